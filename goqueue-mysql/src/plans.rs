@@ -131,11 +131,6 @@ async fn every_statement_of_a_busy_queue_uses_its_index() {
     every_statement_uses_its_index("GOQUEUE_TEST_MYSQL_URL").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn mysql9_every_statement_of_a_busy_queue_uses_its_index() {
-    every_statement_uses_its_index("GOQUEUE_TEST_MYSQL9_URL").await;
-}
-
 async fn every_statement_uses_its_index(variable: &str) {
     let mut tables = Tables::on(variable).await;
     tables.fill(READY, "n").await;

@@ -8,6 +8,8 @@
 )]
 
 mod files;
+mod mysql;
 mod others;
 mod process;
 mod quickstart;
+mod settings;

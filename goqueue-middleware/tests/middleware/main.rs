@@ -1,0 +1,32 @@
+//! The integration tests of this crate, in one program so that they are linked once.
+
+#[cfg(feature = "catch-panic")]
+mod catch_panic;
+#[cfg(feature = "circuit-breaker")]
+mod circuit_breaker;
+mod common;
+#[cfg(feature = "deadline")]
+mod deadline;
+mod hostile;
+#[cfg(all(feature = "concurrency-limit", feature = "rate-limit"))]
+mod limits;
+#[cfg(feature = "logging")]
+mod logging;
+#[cfg(feature = "metrics")]
+mod metrics;
+#[cfg(all(feature = "default", feature = "metrics"))]
+mod on_redis;
+#[cfg(feature = "opentelemetry")]
+mod opentelemetry;
+#[cfg(all(feature = "skip", feature = "timeout"))]
+mod skip_and_timeout;
+#[cfg(all(
+    feature = "catch-panic",
+    feature = "deadline",
+    feature = "logging",
+    feature = "metrics",
+    feature = "trace"
+))]
+mod stack;
+#[cfg(feature = "trace")]
+mod trace;

@@ -1,0 +1,25 @@
+//! The integration tests of this crate, in one program so that they are linked once.
+
+mod conformance;
+mod diagnose;
+mod direct_dispatch;
+mod faults;
+mod given_up;
+mod large_batches;
+mod locked_keys;
+mod log_chaos;
+mod log_conformance;
+mod log_limits;
+mod log_many_partitions;
+mod log_scale;
+mod log_sql;
+mod migrations;
+mod odd_transactions;
+mod records;
+mod rows;
+mod schema;
+mod sink;
+mod support;
+mod tls;
+mod transaction;
+mod wrapped;

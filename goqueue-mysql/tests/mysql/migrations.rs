@@ -1,0 +1,111 @@
+//! Migrates tables while other programs use them.
+
+use std::time::Duration;
+
+use crate::support::*;
+use goqueue_core::Error;
+use goqueue_mysql::{
+    MysqlDriver, migrate,
+    sqlx::{self, mysql::MySqlPoolOptions},
+};
+use tokio::{task::JoinSet, time::Instant};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_number_of_programs_may_migrate_at_once() {
+    let database = Database::new().await;
+    let mut tasks = JoinSet::new();
+    for n in 0..6 {
+        let config = database.config();
+        tasks.spawn(async move {
+            if n % 2 == 0 {
+                migrate(&config).await.map(|migrated| migrated.to)
+            } else {
+                MysqlDriver::connect(&config).await.map(|_| 8)
+            }
+        });
+    }
+    while let Some(done) = tasks.join_next().await {
+        assert_eq!(done.unwrap().unwrap(), 8);
+    }
+    assert_eq!(
+        database
+            .number("SELECT COUNT(*) FROM goqueue_migrations")
+            .await,
+        8
+    );
+    let again = migrate(&database.config()).await.unwrap();
+    assert_eq!((again.from, again.to), (8, 8));
+    push(&database.driver().await, vec![job("q", "x")]).await;
+    database.drop().await;
+}
+
+/// Adds a column while old programs are running, one of them in a long transaction.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_migration_does_not_hold_up_those_who_work() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    push(&driver, vec![job("q", "old")]).await;
+    database
+        .run("ALTER TABLE goqueue_jobs DROP COLUMN lost")
+        .await;
+    database
+        .run("DELETE FROM goqueue_migrations WHERE version >= 7")
+        .await;
+
+    let pool = MySqlPoolOptions::new().connect(&database.url()).await;
+    let mut transaction = pool.as_ref().unwrap().begin().await.unwrap();
+    sqlx::query("SELECT COUNT(*) FROM goqueue_jobs")
+        .execute(&mut *transaction)
+        .await
+        .unwrap();
+    let config = database.config();
+    let migration = tokio::spawn(async move { migrate(&config).await });
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(3) {
+        let asked = Instant::now();
+        push(&driver, vec![job("other", "meanwhile")]).await;
+        let took = asked.elapsed();
+        assert!(took < Duration::from_secs(2), "a push took {took:?}");
+    }
+    assert!(
+        !migration.is_finished(),
+        "the migration waits for the transaction"
+    );
+    transaction.rollback().await.unwrap();
+    assert_eq!(migration.await.unwrap().unwrap().from, 6);
+
+    let taken = take(&driver, 5).await;
+    assert_eq!((bodies_of(&taken), taken[0].lost), (vec!["old".into()], 0));
+    // As if the migrations had not been recorded.
+    database
+        .run("DELETE FROM goqueue_migrations WHERE version >= 7")
+        .await;
+    assert_eq!(migrate(&database.config()).await.unwrap().to, 8);
+    database.drop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_newer_program_may_share_its_tables_until_it_says_otherwise() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    database
+        .run("INSERT INTO goqueue_migrations (version, understood_from) VALUES (10, 1)")
+        .await;
+    database
+        .run("ALTER TABLE goqueue_jobs ADD COLUMN added INT NOT NULL DEFAULT 7")
+        .await;
+    let newer = database.driver().await;
+    push(&newer, vec![job("q", "x")]).await;
+    ack(&driver, &take(&driver, 1).await[0]).await;
+    database
+        .run("INSERT INTO goqueue_migrations (version, understood_from) VALUES (11, 11)")
+        .await;
+    let error = MysqlDriver::connect(&database.config()).await.unwrap_err();
+    assert!(matches!(error, Error::Config(_)), "{error:?}");
+    assert!(error.to_string().contains("version 11"), "{error}");
+    assert!(
+        error.to_string().contains("supports up to 8: upgrade it"),
+        "{error}"
+    );
+    database.drop().await;
+}

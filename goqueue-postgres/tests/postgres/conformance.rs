@@ -1,0 +1,20 @@
+//! Runs the conformance suite on the server, and through a pooler. `cargo
+//! xtask test` starts the servers.
+
+mod postgres {
+    use crate::support::PostgresHarness;
+
+    goqueue_conformance::suite!(PostgresHarness::new(
+        "postgres",
+        "GOQUEUE_TEST_POSTGRES_URL"
+    ));
+}
+
+mod pgbouncer {
+    use crate::support::PostgresHarness;
+
+    goqueue_conformance::suite!(PostgresHarness::through_pooler(
+        "pgbouncer",
+        "GOQUEUE_TEST_PGBOUNCER_URL"
+    ));
+}

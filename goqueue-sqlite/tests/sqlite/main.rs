@@ -1,0 +1,7 @@
+//! The integration tests of this crate, in one program so that they are linked once.
+
+mod conformance;
+mod file;
+mod programs;
+mod support;
+mod transaction;

@@ -1,0 +1,165 @@
+//! Enqueueing in the caller's own transaction, and dead letters of other drivers.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use crate::support::Folder;
+use goqueue_conformance::{FaultyDriver, MemoryDriver};
+use goqueue_core::{
+    Enqueued, Error, Handler, Job, JobContext, JobError, JobResult, Queue, QueueName, Worker,
+    driver::{Driver, PageRequest, Selection},
+};
+use goqueue_sqlite::{
+    EnqueueIn, SqliteDeadLetters,
+    rusqlite::{Connection, TransactionBehavior},
+};
+use serde::{Deserialize, Serialize};
+use std::{sync::Arc, time::Duration};
+
+#[derive(Serialize, Deserialize)]
+struct Ship {
+    order: u64,
+}
+
+impl Job for Ship {
+    const NAME: &'static str = "order.ship";
+    const QUEUE: &'static str = "q";
+}
+
+impl Handler for Ship {
+    async fn handle(self, _: JobContext) -> JobResult {
+        match self.order {
+            0 => Err(JobError::permanent("there is no order 0")),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn worker(queue: &Queue) -> goqueue_core::WorkerBuilder {
+    Worker::builder(queue).only_registered().register::<Ship>()
+}
+
+#[tokio::test]
+async fn a_job_is_stored_if_the_transaction_commits() {
+    let folder = Folder::new();
+    let queue = Queue::new(folder.driver().await);
+    let mut connection = Connection::open(folder.file()).unwrap();
+    for commits in [false, true] {
+        let immediate = TransactionBehavior::Immediate;
+        let tx = connection.transaction_with_behavior(immediate).unwrap();
+        let plain = queue.enqueue_in(&tx, Ship { order: 7 }).store().unwrap();
+        assert!(matches!(plain, Enqueued::Stored(_)));
+        let keyed = queue.enqueue_in(&tx, Ship { order: 8 }).unique_key("8");
+        let keyed = keyed.ordering_key("orders").store().unwrap();
+        let again = queue.enqueue_in(&tx, Ship { order: 8 }).unique_key("8");
+        assert_eq!(again.store().unwrap(), Enqueued::Duplicate(keyed.id()));
+        let stats = queue.inspect().unwrap().stats(&name()).await.unwrap();
+        assert_eq!(stats.ready, 0, "seen before the commit");
+        if commits {
+            tx.commit().unwrap();
+        } else {
+            tx.rollback().unwrap();
+        }
+        let report = worker(&queue).build().unwrap().drain().await.unwrap();
+        assert_eq!(report.finished, if commits { 2 } else { 0 });
+    }
+}
+
+#[tokio::test]
+async fn a_commit_wakes_waiting_workers() {
+    let folder = Folder::new();
+    let queue = Queue::new(folder.driver().await);
+    let (done, ended) = tokio::sync::oneshot::channel();
+    let done = parking_lot::Mutex::new(Some(done));
+    let worker = worker(&queue).on_job_complete(move |_| {
+        let done = done.lock().take();
+        done.unwrap().send(()).unwrap();
+    });
+    let worker = worker.build().unwrap();
+    let commit = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        store_and_commit(&queue, &folder);
+        // Without a notification, the worker polls after some seconds.
+        tokio::time::timeout(Duration::from_secs(2), ended).await
+    };
+    let mut woken = None;
+    let report = worker.run_until(async { woken = Some(commit.await) }).await;
+    assert!(matches!(woken, Some(Ok(Ok(())))), "{woken:?}");
+    assert_eq!(report.unwrap().finished, 1);
+}
+
+fn store_and_commit(queue: &Queue, folder: &Folder) {
+    let mut connection = Connection::open(folder.file()).unwrap();
+    let tx = connection.transaction().unwrap();
+    queue.enqueue_in(&tx, Ship { order: 1 }).store().unwrap();
+    tx.commit().unwrap();
+}
+
+#[tokio::test]
+async fn jobs_that_no_worker_would_see_are_refused() {
+    let folder = Folder::new();
+    let driver = folder.driver().await;
+    let mut other = Connection::open(folder.path().join("other.db")).unwrap();
+    let tx = other.transaction().unwrap();
+    let refused = |queue: Queue| {
+        let refused = queue.enqueue_in(&tx, Ship { order: 1 }).store();
+        refused.unwrap_err()
+    };
+    let error = refused(Queue::new(driver.clone())).to_string();
+    assert!(
+        error.contains("other.db`, but the jobs of this queue are in `"),
+        "{error}"
+    );
+    let wrapped = refused(Queue::new(FaultyDriver::new(Arc::new(driver))));
+    assert!(
+        wrapped.to_string().contains("through a wrapped driver"),
+        "{wrapped}"
+    );
+    let memory = refused(Queue::new(MemoryDriver::new()));
+    assert!(
+        matches!(
+            memory,
+            Error::Unsupported {
+                driver: "memory",
+                ..
+            }
+        ),
+        "{memory}"
+    );
+}
+
+#[tokio::test]
+async fn dead_letters_of_another_driver_can_be_requeued_here() {
+    let folder = Folder::new();
+    let other = Queue::new(MemoryDriver::new());
+    let dead = other
+        .enqueue(Ship { order: 0 })
+        .unique_key("0")
+        .await
+        .unwrap()
+        .id();
+    let sink = SqliteDeadLetters::connect(folder.url(), other.config())
+        .await
+        .unwrap();
+    let worker = worker(&other).dead_letters(sink.clone()).build().unwrap();
+    worker.drain().await.unwrap();
+
+    let inspect = sink.driver().inspect().unwrap();
+    let first = PageRequest::first(9);
+    let letters = inspect.dead_letters(&name(), first).await.unwrap().items;
+    assert_eq!(letters.len(), 1);
+    assert_eq!((letters[0].id, letters[0].attempts), (dead, 1));
+    assert_eq!(letters[0].error, "there is no order 0");
+    let requeued = inspect.requeue_dead(&name(), Selection::All).await.unwrap();
+    assert_eq!(requeued, 1);
+    let here = Queue::new(sink.driver().clone());
+    let again = here
+        .enqueue(Ship { order: 0 })
+        .unique_key("0")
+        .await
+        .unwrap();
+    assert_eq!(again, Enqueued::Duplicate(dead));
+}
+
+fn name() -> QueueName {
+    QueueName::new("q").unwrap()
+}

@@ -1,0 +1,13 @@
+//! The integration tests of this crate, in one program so that they are linked once.
+
+mod conformance;
+mod connect;
+mod cost;
+mod dead_letters;
+mod diagnose;
+mod ends;
+mod hops;
+mod memory;
+mod messages;
+mod sink;
+mod support;

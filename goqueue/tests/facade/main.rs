@@ -1,0 +1,10 @@
+//! The integration tests of this crate, in one program so that they are linked once.
+
+mod driver_swap;
+#[cfg(feature = "log")]
+mod log;
+mod refusals;
+mod retry_trace;
+mod scale;
+mod sinks;
+mod support;

@@ -1,0 +1,8 @@
+//! The integration tests of this crate, in one program so that they are linked once.
+
+mod arrows;
+mod files;
+mod readme;
+mod session;
+mod tree;
+mod words;
