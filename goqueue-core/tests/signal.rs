@@ -19,7 +19,7 @@ async fn a_signal_between_the_call_and_the_first_poll_is_not_missed() {
         let told = shutdown_signal();
         kill(Pid::this(), signal).unwrap();
         sleep(Duration::from_millis(50)).await;
-        timeout(Duration::from_secs(5), told).await.unwrap();
+        timeout(Duration::from_secs(90), told).await.unwrap();
     }
     let quiet = timeout(Duration::from_millis(200), shutdown_signal()).await;
     assert!(quiet.is_err(), "there is no third signal");

@@ -36,9 +36,8 @@ pub const MIN_LEASE: Duration = Duration::from_millis(100);
 /// The longest lease. This is the limit of SQS, so that a setting works on every backend. A job may
 /// take longer, since its lease is extended while it runs.
 pub const MAX_LEASE: Duration = Duration::from_secs(12 * 3600);
-/// The default number of workers that may be lost with a job. The first loss may be an accident, or
-/// the fault of another job on that worker. From then on, jobs that lost a worker run one at a
-/// time, so two more losses leave little doubt.
+/// The default number of workers that may be lost with a job. One loss is ordinary. After the
+/// second, the job runs alone, so that the third is not the fault of another job.
 pub const DEFAULT_MAX_LOST_WORKERS: u32 = 3;
 /// The largest weight of a queue.
 pub const MAX_WEIGHT: u32 = 1_000;

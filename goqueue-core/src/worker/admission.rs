@@ -15,7 +15,7 @@ const GIVEN_BACK: u32 = 20;
 
 /// How often to try to read the outcome of a tracked job before its slot is left to jobs that need no store.
 const MAX_FAILURES: u32 = 3;
-const WITHOUT_STORE: Duration = Duration::from_secs(5);
+pub(super) const WITHOUT_STORE: Duration = Duration::from_secs(5);
 
 /// Whether this worker runs a job now.
 pub(super) enum Admission {
@@ -51,9 +51,6 @@ pub(super) async fn admit(
     }
     if let Some(error) = lost_too_often(shared, running, context) {
         return Admission::Never(Decision::dead(DeadReason::WorkerLost, error));
-    }
-    if let Err(delay) = shared.running.admit(running) {
-        return Admission::Later(delay);
     }
     match running.tracked() {
         None => Admission::Run,
@@ -147,17 +144,12 @@ fn without_handler(shared: &Shared, context: &JobContext) -> Admission {
     Admission::Later(pause(seen.waited, spends_attempt(shared)))
 }
 
-/// Returns an error if the job may have killed too many workers to run it again.
+/// Returns an error if the job may have killed too many workers to run it again, on a backend that
+/// does not count them. For the others, see [`suspects`](super::suspects).
 fn lost_too_often(shared: &Shared, running: &RunningJob, context: &JobContext) -> Option<String> {
     let can = shared.queue.capabilities();
-    let (lost, most) = (running.lost(), shared.settings.max_lost_workers);
     if can.lost_deliveries {
-        return (lost >= most).then(|| {
-            format!(
-                "the worker was lost {lost} times while running this job (killed, crashed or \
-                 disconnected): the job may be the cause and is not retried"
-            )
-        });
+        return None;
     }
     let (attempt, most) = (running.attempt(), context.max_attempts());
     let spare = if can.release_without_attempt {

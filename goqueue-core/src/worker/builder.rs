@@ -127,6 +127,7 @@ impl WorkerBuilder {
 
     /// Sets how many workers may be lost with a job before it is dead-lettered: killed, crashed, or
     /// disconnected from the backend for longer than a lease. They do not count as failed attempts.
+    /// With a limit above 1, the job runs alone the last time.
     ///
     /// SQS cannot distinguish them from failures, so there `max_attempts` limits both.
     pub fn max_lost_workers(mut self, workers: u32) -> Self {

@@ -11,12 +11,13 @@ use tower::Service;
 
 use super::{
     CANCEL_GRACE,
-    admission::{Admission, admit, leave_to_newer},
+    admission::{Admission, WITHOUT_STORE, admit, leave_to_newer},
     dead_letter::{DeadLettered, dead_letter},
     runner::Ready,
     running::{RunningJob, StopReason},
     settler::{Settled, finish},
     shared::Shared,
+    suspects::{is_suspect, run_alone},
     verdict::{Decision, decide},
 };
 use crate::{
@@ -52,6 +53,22 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
         Ok(envelope) => {
             let plan = Plan::new(&shared, &running, envelope);
             let decision = match admit(&shared, &running, &plan.context).await {
+                Admission::Run if is_suspect(&shared, &running) => {
+                    // Boxed, so that it does not enlarge the future of every job.
+                    let run = Box::pin(run_alone(
+                        &shared,
+                        &running,
+                        run_decoded(&shared, &running, &plan),
+                    ));
+                    match run.await {
+                        Ok(Some(decision)) => decision,
+                        Ok(None) => return release(&shared, running, Duration::ZERO).await,
+                        Err(error) => {
+                            tracing::warn!(%error, job = %running.lease().id, "failed to isolate job");
+                            return release(&shared, running, WITHOUT_STORE).await;
+                        }
+                    }
+                }
                 Admission::Run => run_decoded(&shared, &running, &plan).await,
                 Admission::Never(decision) => decision,
                 Admission::Later(delay) => return release(&shared, running, delay).await,
@@ -83,7 +100,7 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
     }
     if let Verdict::Dead { reason, error } = &decision.verdict {
         // A sink may be slow, and other jobs wait for this one.
-        shared.running.clear_suspect(&running);
+        shared.running.mark_ended(&running);
         match dead_letter(&shared, &running, *reason, error).await {
             DeadLettered::ByDriver => {}
             DeadLettered::Done => decision.verdict = Verdict::Ack,
@@ -95,7 +112,7 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
     let settled = Settled::new(running, decision, metrics);
     if is_to_record {
         // The store may be unreachable for long, and other jobs wait for this one.
-        shared.running.clear_suspect(&settled.running);
+        shared.running.mark_ended(&settled.running);
         shared.outcomes.settlements.send(settled).await;
     } else {
         shared.settlements.send(settled).await;
@@ -152,13 +169,6 @@ impl Plan {
 
 async fn run_decoded(shared: &Shared, running: &RunningJob, plan: &Plan) -> Decision {
     let context = &plan.context;
-    if running.lost() > 0 {
-        tokio::select! {
-            biased;
-            () = shared.running.alone(running) => {}
-            () = running.token().cancelled() => return stopped(running, None),
-        }
-    }
     match call(shared, context, running, plan.timeout).await {
         Ending::Cancelled => stopped(running, None),
         Ending::Answered(answer) => match running.stop_reason() {

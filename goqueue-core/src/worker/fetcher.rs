@@ -2,12 +2,12 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{
     task::yield_now,
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, timeout},
 };
 
 use super::{
     runner::Ready, scheduler, settler::Settled, shared::Shared, slots::FreeSlots,
-    verdict::Decision, weights::Weights,
+    suspects::is_suspect, verdict::Decision, weights::Weights,
 };
 use crate::{
     driver::{ReserveRequest, Reserved},
@@ -45,6 +45,7 @@ pub(super) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
     let enough = full_call.min(shared.settings.concurrency);
     let mut has_backlog = false;
     let mut has_failed = false;
+    let mut had_suspect = false;
     let mut last_job = Instant::now();
     loop {
         let mut slots = tokio::select! {
@@ -64,17 +65,23 @@ pub(super) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
         } else {
             WAIT.min(shared.settings.lease / WAIT_OF_LEASE)
         };
-        let shares = weights.shares(slots.len());
+        // Suspects come in a row, and all but the first of a reservation are released.
+        let most = if had_suspect { 1 } else { slots.len() };
+        let shares = weights.shares(most);
         let request = ReserveRequest {
             idle: last_job.elapsed(),
             wait,
-            ..ReserveRequest::new(shares, slots.len(), shared.settings.lease)
+            ..ReserveRequest::new(shares, most, shared.settings.lease)
         };
         let asked = Instant::now();
-        match reserve(&shared, request).await {
+        let reserved = match mode {
+            Mode::Drain if was_idle => reserve_last(&shared, request).await,
+            _ => reserve(&shared, request).await,
+        };
+        match reserved {
             Ok(jobs) => {
                 record_load(&shared, jobs.len(), slots.len(), asked);
-                has_backlog = jobs.len() >= slots.len();
+                has_backlog = jobs.len() >= most;
                 shared.health.good();
                 backoff.reset();
                 // Only after a failed reservation: if reserving works and settling does not, the
@@ -86,7 +93,13 @@ pub(super) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                 if !is_empty {
                     last_job = Instant::now();
                 }
-                start_all(&shared, jobs, slots, asked).await;
+                had_suspect = start_all(&shared, jobs, slots, asked).await;
+                if had_suspect {
+                    shared
+                        .stop
+                        .run_until_cancelled(shared.running.isolation_ended())
+                        .await;
+                }
                 if has_backlog {
                     // Lets short jobs finish, to make room for a larger reservation.
                     yield_now().await;
@@ -111,19 +124,33 @@ pub(super) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
 
 /// In a drain, waits until there may be jobs again. Returns false if there are none left or the worker stops.
 async fn may_have_more(shared: &Shared, was_idle: bool) -> bool {
-    let back = shared.running.all_back();
-    if was_idle && back.is_none() {
-        return false;
-    }
-    let more = async {
-        match back {
-            Some(back) => sleep_until(back).await,
-            None => shared.running.changed().await,
+    !was_idle
+        && shared
+            .stop
+            .run_until_cancelled(shared.running.changed())
+            .await
+            .is_some()
+}
+
+/// Makes a reservation that ends a drain if it is empty, and so must miss no job that is due.
+async fn reserve_last(shared: &Shared, request: ReserveRequest) -> Result<Vec<Reserved>> {
+    let mut is_maintained = false;
+    loop {
+        // A pause of any queue cuts a reservation short.
+        let change = shared.controls.change();
+        let jobs = reserve(shared, request.clone()).await?;
+        if !jobs.is_empty()
+            || shared.stop.is_cancelled()
+            || (is_maintained && !change.is_cancelled())
+        {
+            return Ok(jobs);
         }
-    };
-    tokio::select! {
-        () = more => true,
-        () = shared.stop.cancelled() => false,
+        // A driver may leave due jobs and expired leases to its maintenance.
+        let done = shared
+            .driver()
+            .maintain(&shared.settings.queue_names())
+            .await?;
+        is_maintained = done.promoted == 0 && done.recovered == 0;
     }
 }
 
@@ -160,19 +187,26 @@ fn must_end(error: &Error, mode: Mode) -> bool {
 
 /// Starts the reserved jobs, except those that have already succeeded here. If the worker is
 /// stopping, or the leases have expired in the meantime, no job is started and all are released.
+///
+/// A suspect is started alone, and the other jobs are released. Returns whether there was one.
 async fn start_all(
     shared: &Arc<Shared>,
     jobs: Vec<Reserved>,
     mut slots: FreeSlots,
     asked: Instant,
-) {
+) -> bool {
     let is_late = asked.elapsed() >= shared.settings.lease;
     let is_given_back = shared.stop.is_cancelled() || is_late;
     // All jobs are added before the first one runs.
     let add = |reserved| shared.running.add(reserved, asked);
     let held: Vec<_> = jobs.into_iter().map(add).collect();
     let mut ready = Vec::with_capacity(held.len());
-    for running in held {
+    let suspect = held.iter().position(|job| is_suspect(shared, job));
+    if let Some(at) = suspect {
+        shared.running.isolate(&held[at]);
+    }
+    for (at, running) in held.into_iter().enumerate() {
+        let is_given_back = is_given_back || suspect.is_some_and(|suspect| suspect != at);
         let lease = running.lease();
         let decision = if shared.running.has_succeeded(lease.id) {
             tracing::info!(
@@ -195,4 +229,5 @@ async fn start_all(
         shared.settlements.send(settled).await;
     }
     shared.ready.add(ready);
+    suspect.is_some()
 }

@@ -9,10 +9,12 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 
-use super::suspects::Suspects;
 use crate::{
     context::{ExtendError, LeaseLost},
     driver::{Driver, Lease, LeaseOutcome, Reserved},
@@ -34,6 +36,8 @@ pub(crate) struct RunningJob {
     token: OnceLock<CancellationToken>,
     /// Whether the backend refuses to settle the job.
     is_refused: AtomicBool,
+    /// Whether the job only waits for a sink or the state store.
+    has_ended: AtomicBool,
     /// Set if the outcome of the job is kept.
     tracked: OnceLock<Tracked>,
 }
@@ -55,6 +59,7 @@ impl RunningJob {
             stopped: Mutex::new(None),
             token: OnceLock::new(),
             is_refused: AtomicBool::new(false),
+            has_ended: AtomicBool::new(false),
             tracked: OnceLock::new(),
         }
     }
@@ -171,7 +176,8 @@ pub(super) struct RunningSet {
     /// When all jobs were stopped. Jobs added later are stopped as well.
     stopped_at: OnceLock<Instant>,
     changed: Notify,
-    suspects: Suspects,
+    /// The key of the suspect that has the worker to itself.
+    isolated: watch::Sender<Option<u64>>,
     /// Jobs that succeeded, but whose lease expired before they could be acknowledged.
     succeeded: Mutex<HashSet<JobId>>,
 }
@@ -187,7 +193,7 @@ impl RunningSet {
             jobs: Mutex::default(),
             stopped_at: OnceLock::new(),
             changed: Notify::new(),
-            suspects: Suspects::default(),
+            isolated: watch::Sender::new(None),
             succeeded: Mutex::default(),
         }
     }
@@ -197,9 +203,6 @@ impl RunningSet {
         let key = self.next_key.fetch_add(1, Ordering::Relaxed);
         let expires_at = after(asked, self.lease);
         let job = Arc::new(RunningJob::new(key, reserved, expires_at));
-        if job.lost() > 0 {
-            self.suspects.enter(key);
-        }
         self.lock().insert(key, Arc::clone(&job));
         if self.stopped_at.get().is_some() {
             job.stop(StopReason::Shutdown);
@@ -207,35 +210,44 @@ impl RunningSet {
         job
     }
 
-    /// Admits a job, or returns for how long to release it. Jobs that lost a worker before run one
-    /// at a time.
-    pub(super) fn admit(&self, job: &RunningJob) -> Result<(), Duration> {
-        if job.lost() == 0 {
-            return Ok(());
+    /// Gives the worker to one suspect.
+    pub(super) fn isolate(&self, job: &RunningJob) {
+        self.isolated.send_replace(Some(job.key));
+    }
+
+    pub(super) fn end_isolation(&self, job: &RunningJob) {
+        if job.lost() > 0 {
+            self.isolated
+                .send_if_modified(|key| key.take_if(|key| *key == job.key).is_some());
         }
-        self.suspects.admit(job.key)
     }
 
-    /// Waits until this worker holds no other job that lost a worker before, like this one.
+    /// Waits until no suspect has the worker to itself.
+    pub(super) async fn isolation_ended(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.isolated.subscribe().wait_for(Option::is_none).await;
+    }
+
+    /// Waits until all other jobs have ended. The fetcher does not wait for changes during an isolation.
     pub(super) async fn alone(&self, job: &RunningJob) {
-        self.suspects.alone(job.key).await;
-    }
-
-    /// Returns when all jobs that were not admitted are due again.
-    pub(super) fn all_back(&self) -> Option<Instant> {
-        self.suspects.all_back()
+        let is_running = |other: &Arc<RunningJob>| {
+            other.key != job.key && !other.has_ended.load(Ordering::Acquire)
+        };
+        while self.lock().values().any(is_running) {
+            self.changed().await;
+        }
     }
 
     /// Marks a job as no longer running, although it is not settled yet.
-    pub(super) fn clear_suspect(&self, job: &RunningJob) {
-        if job.lost() > 0 {
-            self.suspects.leave(job.key);
-        }
+    pub(super) fn mark_ended(&self, job: &RunningJob) {
+        job.has_ended.store(true, Ordering::Release);
+        self.end_isolation(job);
+        self.changed.notify_one();
     }
 
     pub(super) fn remove(&self, job: &RunningJob) {
         self.lock().remove(&job.key);
-        self.clear_suspect(job);
+        self.end_isolation(job);
         self.changed.notify_one();
     }
 
@@ -259,10 +271,10 @@ impl RunningSet {
     /// Marks a job that the backend refuses to settle.
     pub(super) fn set_aside(&self, job: &RunningJob) {
         job.is_refused.store(true, Ordering::Release);
-        self.changed.notify_one();
+        self.mark_ended(job);
     }
 
-    /// Waits until a job was removed or set aside since the last call.
+    /// Waits until a job was removed, set aside or marked as ended since the last call.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }

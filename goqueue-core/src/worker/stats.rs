@@ -28,7 +28,7 @@ pub struct WorkerStats {
     /// Runs whose job was dead-lettered.
     pub dead: u64,
     /// Jobs released because the worker stopped, has no handler for them or is too old for them, their queue
-    /// was paused, or the worker was running another job that lost a worker before.
+    /// was paused, or the worker was running another job alone.
     pub released: u64,
     /// Runs whose result was not recorded because the lease was lost.
     pub lease_lost: u64,

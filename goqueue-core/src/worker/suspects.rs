@@ -1,141 +1,147 @@
-use std::{collections::BTreeSet, time::Duration};
+//! Tells a job that kills its workers from the jobs that were lost with it.
+//!
+//! A job becomes a *suspect* when one more lost worker would make it a dead letter. The fetcher keeps
+//! nothing else of the reservation that brings a suspect, and reserves no more until it has ended. It
+//! starts when the worker's other jobs have ended, so a crash during its run is its own.
+//!
+//! A suspect can also be lost before it starts. So a record in the state store marks its run, and only a
+//! job that has left this record behind becomes a dead letter.
 
-use parking_lot::{Mutex, MutexGuard};
-use tokio::{sync::Notify, time::Instant};
+use std::{
+    collections::HashMap,
+    sync::{Arc, LazyLock, Weak},
+    time::Duration,
+};
 
-/// The interval between released suspects. After a worker with 100 short jobs was killed, they have
-/// run again 100 × 20 ms = 2 s after their leases have expired.
-const APART: Duration = Duration::from_millis(20);
-/// The maximum delay, however long the running suspect takes.
-const LONGEST: Duration = Duration::from_secs(10);
+use tokio::{
+    runtime::{Handle, Id},
+    sync::{Mutex, OwnedMutexGuard},
+    time::timeout,
+};
 
-/// The extra time for which a drain waits for released suspects, since their delay only starts when
-/// the backend receives the release.
-const SLACK: Duration = Duration::from_millis(200);
+use super::{
+    running::{RunningJob, StopReason},
+    shared::Shared,
+    verdict::Decision,
+};
+use crate::{
+    dead_letter::DeadReason,
+    driver::{Record, RecordKey, RecordWrite, WriteCondition},
+    error::Result,
+};
 
-/// Jobs that lost a worker before. One of them may have killed it, so they run one at a time: if it
-/// happens again, the others are not affected. For the same reason, the others are released instead
-/// of waiting under a lease, and the next one starts only after they have been released.
-#[derive(Debug, Default)]
-pub(super) struct Suspects {
-    state: Mutex<State>,
-    left: Notify,
+/// How long a suspect below the limit waits for other jobs, which may take hours. It then runs beside them.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// How long the record of a run is kept. If no worker gets the job by then, it runs alone once more.
+const KEPT: Duration = Duration::from_secs(14 * 24 * 3600);
+
+/// Returns whether a job has to run alone.
+pub(super) fn is_suspect(shared: &Shared, job: &RunningJob) -> bool {
+    job.lost() > 0 && job.lost() >= shared.settings.max_lost_workers - 1
 }
 
-#[derive(Debug, Default)]
-struct State {
-    /// The keys of all suspects of this worker, in ascending order of arrival.
-    held: BTreeSet<u64>,
-    running: Option<Running>,
-    /// When all released suspects are due again.
-    all_back: Option<Instant>,
-}
-
-#[derive(Debug)]
-struct Running {
-    key: u64,
-    since: Instant,
-    /// How many others were released in the meantime.
-    others: u32,
-}
-
-impl Suspects {
-    /// Adds a reserved suspect.
-    pub(super) fn enter(&self, key: u64) {
-        self.state().held.insert(key);
-    }
-
-    /// Admits a suspect, or returns for how long to release it. The delay grows with the time the
-    /// running one has taken so far, to avoid polling during a long job.
-    pub(super) fn admit(&self, key: u64) -> Result<(), Duration> {
-        let (mut state, now) = (self.state(), Instant::now());
-        let Some(running) = &mut state.running else {
-            state.running = Some(Running {
-                key,
-                since: now,
-                others: 0,
-            });
-            return Ok(());
-        };
-        running.others += 1;
-        let delay = (now - running.since + APART * running.others).min(LONGEST);
-        state.all_back = state.all_back.max(Some(now + delay + SLACK));
-        Err(delay)
-    }
-
-    /// Returns when all released suspects are due again. `None` if they already are.
-    pub(super) fn all_back(&self) -> Option<Instant> {
-        self.state().all_back.filter(|back| *back > Instant::now())
-    }
-
-    /// Waits until the suspects that were reserved with or before this one have been released.
-    pub(super) async fn alone(&self, key: u64) {
-        let last = self.state().held.last().copied();
-        loop {
-            let left = self.left.notified();
-            let is_alone = self
-                .state()
-                .held
-                .iter()
-                .all(|held| *held == key || Some(*held) > last);
-            if is_alone {
-                return;
-            }
-            left.await;
-        }
-    }
-
-    /// Removes a suspect that was settled or will not run.
-    pub(super) fn leave(&self, key: u64) {
-        let mut state = self.state();
-        state.held.remove(&key);
-        state.running.take_if(|running| running.key == key);
-        drop(state);
-        self.left.notify_waiters();
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn one_runs_and_the_others_come_back_one_after_the_other() {
-        let suspects = Suspects::default();
-        assert_eq!(suspects.admit(1), Ok(()));
-        assert_eq!(suspects.admit(2), Err(APART));
-        assert_eq!(suspects.admit(3), Err(APART * 2));
-        suspects.leave(2);
-        tokio::time::advance(Duration::from_secs(1)).await;
-        assert_eq!(suspects.admit(2), Err(Duration::from_secs(1) + APART * 3));
-        tokio::time::advance(LONGEST).await;
-        assert_eq!(suspects.admit(2), Err(LONGEST));
-        suspects.leave(1);
-        assert_eq!(suspects.admit(2), Ok(()));
-        assert_eq!(suspects.admit(3), Err(APART));
-    }
-
-    #[tokio::test]
-    async fn one_starts_when_those_that_came_with_it_are_gone() {
-        let suspects = Suspects::default();
-        for key in 1..=3 {
-            suspects.enter(key);
-        }
-        let mut alone = Box::pin(suspects.alone(2));
-        assert!(alone.as_mut().now_or_never().is_none());
-        suspects.leave(1);
-        assert!(alone.as_mut().now_or_never().is_none());
-        suspects.enter(4);
-        suspects.leave(3);
-        assert!(
-            alone.now_or_never().is_some(),
-            "later ones do not hold it up"
+/// Dead-letters a suspect, or awaits `run` when no other job is running. Returns `None` if the job was
+/// stopped or paused while it waited.
+///
+/// # Errors
+/// If the state store fails. The job has then not started.
+pub(super) async fn run_alone(
+    shared: &Shared,
+    job: &RunningJob,
+    run: impl Future<Output = Decision>,
+) -> Result<Option<Decision>> {
+    let lost = job.lost();
+    let is_at_limit = lost >= shared.settings.max_lost_workers;
+    if is_at_limit && was_lost_alone(shared, job).await? {
+        let error = format!(
+            "the worker was lost {lost} times while running this job (killed, crashed or \
+             disconnected): the job may be the cause and is not retried"
         );
+        return Ok(Some(Decision::dead(DeadReason::WorkerLost, error)));
     }
+    tracing::warn!(
+        job = %job.lease().id, queue = %job.lease().queue, lost,
+        "job may have killed its workers; running it alone"
+    );
+    let alone = async {
+        shared.running.alone(job).await;
+        lock_runtime().await
+    };
+    let patience = if is_at_limit { Duration::MAX } else { PATIENCE };
+    let lock = tokio::select! {
+        biased;
+        () = shared.stop.cancelled() => return Ok(None),
+        () = job.token().cancelled() => return Ok(None),
+        lock = timeout(patience, alone) => lock,
+    };
+    if shared.controls.is_paused(&job.lease().queue) {
+        return Ok(None);
+    }
+    if lock.is_err() {
+        shared.running.end_isolation(job);
+        return Ok(Some(run.await));
+    }
+    if let Err(error) = mark(shared, job, Some(Record::new(b"{}".to_vec()))).await {
+        // The write may have taken effect.
+        unmark(shared, job).await;
+        return Err(error);
+    }
+    let decision = run.await;
+    if job.stop_reason() != Some(StopReason::LeaseLost) {
+        unmark(shared, job).await;
+    }
+    Ok(Some(decision))
+}
+
+/// Returns whether a worker was lost while it ran only this job. Without a state store the count decides,
+/// and so it does with a limit of 1, which allows no second run.
+async fn was_lost_alone(shared: &Shared, job: &RunningJob) -> Result<bool> {
+    match shared.queue.state_store() {
+        Some(store) if shared.settings.max_lost_workers > 1 => {
+            let read = store.read(vec![key(job)]);
+            let records = shared.queue.within_deadline("read state", read).await?;
+            Ok(records.iter().any(Option::is_some))
+        }
+        _ => Ok(true),
+    }
+}
+
+async fn mark(shared: &Shared, job: &RunningJob, record: Option<Record>) -> Result<()> {
+    let Some(store) = shared.queue.state_store() else {
+        return Ok(());
+    };
+    let write = store.write(vec![RecordWrite {
+        expires_in: record.as_ref().map(|_| KEPT),
+        ..RecordWrite::new(key(job), WriteCondition::Always, record)
+    }]);
+    shared
+        .queue
+        .within_deadline("write state", write)
+        .await
+        .map(drop)
+}
+
+async fn unmark(shared: &Shared, job: &RunningJob) {
+    if let Err(error) = mark(shared, job, None).await {
+        tracing::warn!(%error, job = %job.lease().id, "failed to record the end of an isolated run");
+    }
+}
+
+fn key(job: &RunningJob) -> RecordKey {
+    RecordKey::new("suspect", job.lease().id.to_string())
+}
+
+/// Waits until no other worker of this runtime runs a suspect, since a crash would end both.
+async fn lock_runtime() -> OwnedMutexGuard<()> {
+    type Locks = HashMap<Id, Weak<Mutex<()>>>;
+    static LOCKS: LazyLock<parking_lot::Mutex<Locks>> = LazyLock::new(Default::default);
+    let lock = {
+        let mut locks = LOCKS.lock();
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let known = locks.entry(Handle::current().id()).or_default();
+        let lock = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&lock);
+        lock
+    };
+    lock.lock_owned().await
 }

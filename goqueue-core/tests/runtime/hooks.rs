@@ -280,7 +280,7 @@ async fn hooks_run_in_the_order_they_were_added() {
     assert_eq!(Envelope::decode(&job.body).unwrap().headers["order"], "ab");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_job_of_a_schedule_is_looked_up_in_the_queue_that_a_hook_chose() {
     let elsewhere = QueueName::new("elsewhere").unwrap();
     let target = elsewhere.clone();

@@ -26,8 +26,8 @@ enum Work {
     Panic,
     Yield,
     Sleep(u64),
-    /// Blocks its thread.
-    Block(u64),
+    /// Blocks its thread until another job has succeeded.
+    Block,
     /// Never ends, and blocks its thread when it is dropped.
     BlockOnDrop(u64),
     ShutDownWorker,
@@ -54,7 +54,14 @@ impl Handler for Work {
             Self::Panic => panic!("before the first await"),
             Self::Yield => yield_now().await,
             Self::Sleep(millis) => sleep(Duration::from_millis(millis)).await,
-            Self::Block(millis) => block(millis),
+            Self::Block => {
+                for _ in 0..60_000 {
+                    if !state.done.lock().unwrap().is_empty() {
+                        break;
+                    }
+                    block(1);
+                }
+            }
             Self::BlockOnDrop(millis) => {
                 let _blocking = BlocksOnDrop(millis);
                 pending::<()>().await;
@@ -130,14 +137,11 @@ async fn panicking_jobs_fail_on_two_threads() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_does_not_wait_for_one_that_blocks() {
     for _ in 0..15 {
-        let queue = queue_with([Work::Yield, Work::Block(100)]).await;
+        let queue = queue_with([Work::Yield, Work::Block]).await;
         let (worker, state) = worker(&queue);
         worker.drain().await.unwrap();
         let done = state.done.lock().unwrap();
-        assert!(
-            matches!(done[..], [Work::Yield, Work::Block(_)]),
-            "{done:?}"
-        );
+        assert!(matches!(done[..], [Work::Yield, Work::Block]), "{done:?}");
     }
 }
 
@@ -148,7 +152,7 @@ async fn until_stopped(jobs: Vec<Work>) -> (Report, QueueStats) {
     (report.unwrap().unwrap(), stats(&queue).await)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stopping_worker_releases_the_jobs_it_has_not_started() {
     for stop in [Work::ShutDownWorker, Work::AbortWorker] {
         let jobs = [vec![stop], vec![Work::Succeed; 9]].concat();
@@ -161,7 +165,7 @@ async fn a_stopping_worker_releases_the_jobs_it_has_not_started() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_aborted_worker_releases_jobs_that_take_long_to_drop() {
     let jobs = vec![
         Work::BlockOnDrop(100),
