@@ -1,35 +1,44 @@
 use std::{
-    collections::HashSet,
-    net::{Ipv4Addr, TcpListener},
+    net::{Ipv4Addr, TcpListener, UdpSocket},
+    ops::Range,
 };
 
 use parking_lot::Mutex;
 
-/// The upper limit of the ports. A Redis Cluster node also uses the port that is 10,000 higher.
-const END: u16 = 55_000;
+/// Below the ports of outgoing connections, one of which could otherwise take the port of a server while it
+/// starts or restarts.
+const PORTS: Range<u16> = 20_000..22_700;
+/// A Redis Cluster node also uses the port that is this much higher.
+const BUS: u16 = 10_000;
 
-static HANDED_OUT: Mutex<Option<HashSet<u16>>> = Mutex::new(None);
+/// A process reserves a TCP port by holding the UDP port with the same number.
+static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
 
-/// Returns a free port of 127.0.0.1 below 55,000 that was not returned to this process before. Another
-/// process may still take the port before the caller does.
+/// Returns a free port of 127.0.0.1 below 55,000. While this process runs, no call in any process returns
+/// the port again.
 ///
 /// # Panics
 /// When no port is free.
 #[must_use]
 pub fn free_port() -> u16 {
-    let mut handed_out = HANDED_OUT.lock();
-    let handed_out = handed_out.get_or_insert_default();
-    loop {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("the system has a port");
-        let address = listener.local_addr().expect("a listener has an address");
-        if address.port() < END && handed_out.insert(address.port()) {
-            return address.port();
+    let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    let first = std::process::id() as usize % PORTS.len();
+    for port in PORTS.cycle().skip(first).take(PORTS.len()) {
+        if let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))
+            && is_free(port)
+            && is_free(port + BUS)
+        {
+            RESERVED.lock().push(socket);
+            return port;
         }
     }
+    panic!("no port in {PORTS:?} is free");
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashSet;
+
     use super::*;
 
     #[test]
@@ -37,7 +46,7 @@ mod tests {
         let ports: HashSet<u16> = (0..50).map(|_| free_port()).collect();
         assert_eq!(ports.len(), 50);
         for port in ports {
-            assert!(port < END);
+            assert!(port < 55_000);
             TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
         }
     }

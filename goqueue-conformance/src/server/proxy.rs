@@ -188,6 +188,7 @@ async fn pass(
     state: Arc<State>,
     mut cut: watch::Receiver<()>,
 ) {
+    let also_cut = cut.clone();
     let Ok(mut server) = TcpStream::connect(server).await else {
         return;
     };
@@ -196,8 +197,9 @@ async fn pass(
     let (from_server, to_server) = server.split();
     let is_doomed = AtomicBool::new(false);
     tokio::select! {
+        biased;
         _ = cut.changed() => {}
-        () = ask(from_client, to_server, &state, &is_doomed) => {}
+        () = ask(from_client, to_server, &state, &is_doomed, &also_cut) => {}
         () = answer(from_server, to_client, &state, &is_doomed) => {}
     }
 }
@@ -207,10 +209,15 @@ async fn ask(
     mut server: WriteHalf<'_>,
     state: &State,
     is_doomed: &AtomicBool,
+    cut: &watch::Receiver<()>,
 ) {
     // Keep the end of the forwarded bytes, because a call may arrive in two pieces.
     let (mut buffer, mut kept) = (vec![0; BUFFER], 0);
     while let Ok(read @ 1..) = client.read(&mut buffer[kept..]).await {
+        // After the read, since another thread may cut and send while this loop runs.
+        if cut.has_changed().unwrap_or(true) {
+            return;
+        }
         let end = kept + read;
         let has_call = |window: &[u8]| window == state.call;
         if buffer[..end].windows(state.call.len()).any(has_call) {
