@@ -14,3 +14,8 @@ macro_rules! promise {
     };
 }
 pub(crate) use promise;
+
+/// Reports that a case has nothing to check on this backend. The test runner counts these lines.
+pub(crate) fn not_applicable(reason: &str) {
+    println!("\nnot applicable: {reason}");
+}

@@ -11,7 +11,7 @@ use goqueue_core::{
 };
 
 use crate::{
-    check::promise,
+    check::{not_applicable, promise},
     harness::Harness,
     tools::{Act, Bench, Client, Probe, Run},
 };
@@ -33,7 +33,7 @@ pub(crate) async fn attempts_survive_lost_leases(h: &dyn Harness) {
     one.put("job").await;
     for attempt in 1..=4 {
         let client = if attempt % 2 == 0 { &other } else { &one };
-        let job = client.take_one().await;
+        let job = client.take_briefly().await;
         promise!(
             job.attempt == attempt,
             "after {} lost leases the next delivery is attempt {attempt}",
@@ -61,7 +61,7 @@ pub(crate) async fn lost_deliveries_are_distinguished_from_failures(h: &dyn Harn
             "failed" => client.retry(&job.lease, Duration::ZERO).await,
             "released" => client.release(&job.lease, Duration::ZERO).await,
             _ => {
-                b.elapse(b.lease()).await;
+                client.expire(&[job]).await;
                 lost += u32::from(b.can().lost_deliveries);
             }
         }
@@ -122,7 +122,7 @@ pub(crate) async fn a_job_that_kills_its_workers_is_dead_lettered(h: &dyn Harnes
         client.release(&job.lease, Duration::ZERO).await;
         deliveries += 1;
     }
-    let worker = b.worker(|w| w.max_lost_workers(2));
+    let worker = b.worker(|w| w.max_lost_workers(1));
     let metrics = worker.reported(1, b.patience()).await;
     promise!(
         b.records.runs().is_empty(),
@@ -171,7 +171,7 @@ pub(crate) async fn the_last_attempt_runs(h: &dyn Harness) {
 pub(crate) async fn a_lost_worker_is_not_a_failure(h: &dyn Harness) {
     let b = Bench::new(h).await;
     if !b.can().lost_deliveries {
-        return;
+        return not_applicable("the backend counts lost workers as failures");
     }
     let client = b.client();
     let enqueued = b.queue().enqueue(Probe::failing("job")).max_attempts(2);
@@ -201,7 +201,7 @@ pub(crate) async fn only_the_job_that_kills_workers_is_dead_lettered(h: &dyn Har
     const OTHERS: usize = 3;
     let b = Bench::new(h).await;
     if !b.can().lost_deliveries {
-        return;
+        return not_applicable("the backend counts lost workers as failures");
     }
     let client = b.client();
     let killer = b.enqueue(Probe::new("killer", [Act::Endless])).await;
@@ -211,7 +211,7 @@ pub(crate) async fn only_the_job_that_kills_workers_is_dead_lettered(h: &dyn Har
         let acts = [Act::Endless, work.clone()];
         b.enqueue(Probe::new(format!("slow {n}"), acts)).await;
     }
-    let first = b.killable_worker(|w| w);
+    let first = b.killable_worker();
     b.records
         .until("all jobs run", b.patience(), |runs| runs.len() > OTHERS)
         .await;
@@ -219,7 +219,7 @@ pub(crate) async fn only_the_job_that_kills_workers_is_dead_lettered(h: &dyn Har
     for nth in 2..=3 {
         b.enqueue(Probe::new(format!("new {nth}"), [work.clone()]))
             .await;
-        let worker = b.killable_worker(|w| w);
+        let worker = b.killable_worker();
         b.records.started("killer", nth, b.patience() * 2).await;
         worker.kill().await;
     }
@@ -231,8 +231,8 @@ pub(crate) async fn only_the_job_that_kills_workers_is_dead_lettered(h: &dyn Har
             done.len() == OTHERS + 2
         })
         .await;
-    // The last lease of the killer has to expire.
-    b.elapse(b.lease()).await;
+    b.until("the killer is dead", async || last.handle.stats().dead > 0)
+        .await;
     if let Some(letters) = client.expect_dead_letters(1).await {
         promise!(
             letters[0].id == killer && letters[0].reason == DeadReason::WorkerLost,
@@ -245,34 +245,50 @@ pub(crate) async fn only_the_job_that_kills_workers_is_dead_lettered(h: &dyn Har
     last.stop(b.patience()).await;
 }
 
-pub(crate) async fn suspects_run_one_at_a_time(h: &dyn Harness) {
+pub(crate) async fn one_lost_worker_costs_no_concurrency(h: &dyn Harness) {
     const JOBS: usize = 20;
     let b = Bench::new(h).await;
-    let acts = [Act::Endless, Act::work(b.lease() / 100)];
+    let client = b.client();
     for n in 0..JOBS {
-        b.enqueue(Probe::new(format!("job {n}"), acts.clone()))
-            .await;
+        b.enqueue(Probe::gated(format!("job {n}"))).await;
     }
-    let together = |worker: goqueue_core::WorkerBuilder| worker.concurrency(JOBS);
-    let first = b.killable_worker(together);
+    client.expire(&client.take(JOBS).await).await;
+    let worker = b.worker(|w| w.concurrency(JOBS));
     b.records
         .until("all jobs run at once", b.patience(), |runs| {
             runs.len() == JOBS
         })
         .await;
-    first.kill().await;
-    let second = b.worker(together);
-    // All of them still run soon.
+    b.records.open_gate();
+    client.is_over(0).await;
+    worker.stop(b.patience()).await;
+}
+
+pub(crate) async fn suspects_run_one_at_a_time(h: &dyn Harness) {
+    const JOBS: usize = 20;
+    let b = Bench::new(h).await;
+    if !b.can().lost_deliveries {
+        return not_applicable("the backend counts lost workers as failures");
+    }
+    let client = b.client();
+    for n in 0..JOBS {
+        b.enqueue(Probe::working(format!("job {n}"), b.lease() / 100))
+            .await;
+    }
+    for _ in 0..2 {
+        client.expire(&client.take(JOBS).await).await;
+    }
+    let second = b.worker(|w| w.concurrency(JOBS));
     b.records.ended(JOBS, b.patience()).await;
-    let mut runs = b.records.runs().split_off(JOBS);
+    let mut runs = b.records.runs();
     runs.sort_by_key(|run| run.started);
     let overlaps = runs.windows(2).any(|pair| {
         let end = pair[0].end.map(|end| end.at);
         end.is_none_or(|end| end > pair[1].started)
     });
     promise!(
-        !overlaps || !b.can().lost_deliveries,
-        "jobs that lost their worker run one at a time";
+        !overlaps,
+        "jobs that lost two workers run one at a time";
         "the runs were:{}",
         b.records.summary()
     );
@@ -316,7 +332,7 @@ async fn enqueue_with_attempts(b: &Bench<'_>, attempts: u32) -> goqueue_core::Jo
 /// Reserves the job `times` times and lets each lease expire.
 async fn loses(b: &Bench<'_>, client: &Client, times: u32) {
     for attempt in 1..=times {
-        let job = client.take_one().await;
+        let job = client.take_briefly().await;
         promise!(job.attempt == attempt, "the next delivery is attempt {attempt}"; "{job:?}");
         b.elapse(b.lease()).await;
     }

@@ -123,7 +123,7 @@ async fn trace(h: &dyn Harness, policy: RetryPolicy, expected: &[Step]) {
 
 fn keeps_to(b: &Bench<'_>, planned: Duration, actual: Duration, attempt: u32) {
     let granularity = b.can().delay.granularity;
-    let latest = planned + granularity + b.timing.tolerance;
+    let latest = planned + granularity + b.timing.late();
     promise!(
         actual + Duration::from_millis(2) >= planned && actual <= latest,
         "attempt {attempt} starts {planned:?} to {latest:?} after the previous failure";

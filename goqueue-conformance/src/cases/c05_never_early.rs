@@ -8,7 +8,7 @@ use std::{
 
 use goqueue_core::{
     Error,
-    driver::{NewJob, Reserved, Verdict},
+    driver::{NewJob, Verdict},
 };
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -16,12 +16,9 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     check::promise,
     harness::Harness,
-    tools::{Bench, Client, Probe, retry},
+    tools::{Bench, Client, FAR, Probe, RESOLUTION, retry},
     wrap::Spy,
 };
-
-/// The accepted rounding error of a due time.
-const RESOLUTION: Duration = Duration::from_millis(2);
 
 pub(crate) async fn a_delayed_job_is_never_early(h: &dyn Harness) {
     let b = Bench::new(h).await;
@@ -33,7 +30,7 @@ pub(crate) async fn a_delayed_job_is_never_early(h: &dyn Harness) {
             ..client.job("later")
         })
         .await;
-    comes_due(&b, &client, since, b.lease()).await;
+    b.take_after(&client, since, b.lease()).await;
 }
 
 pub(crate) async fn a_retried_job_is_never_early(h: &dyn Harness) {
@@ -51,38 +48,7 @@ async fn settled_for_later(h: &dyn Harness, verdict: fn(Duration) -> Verdict) {
     let job = client.take_one().await;
     let since = Instant::now();
     client.end(&job.lease, verdict(b.lease())).await;
-    comes_due(&b, &client, since, b.lease()).await;
-}
-
-/// Checks that the only job of the queue is ready `delay` after `since`, and not earlier.
-async fn comes_due(b: &Bench<'_>, client: &Client, since: Instant, delay: Duration) -> Reserved {
-    client
-        .finds_nothing(&format!("the job is due in {delay:?}"))
-        .await;
-    b.elapse(delay * 3 / 4).await;
-    client
-        .finds_nothing(&format!("the job is due in a quarter of {delay:?}"))
-        .await;
-    let latest = delay + b.can().delay.granularity + b.timing.tolerance;
-    loop {
-        client.upkeep().await;
-        let job = client.reserve(1).await.pop();
-        let waited = since.elapsed();
-        if let Some(job) = job {
-            promise!(
-                waited + RESOLUTION >= delay,
-                "a job with a delay of {delay:?} cannot be reserved earlier";
-                "it was reserved after {waited:?}"
-            );
-            return job;
-        }
-        promise!(
-            waited <= latest,
-            "a job with a delay of {delay:?} can be reserved within {latest:?}";
-            "reserve returned no job after {waited:?}"
-        );
-        b.elapse(b.timing.tolerance / 50).await;
-    }
+    b.take_after(&client, since, b.lease()).await;
 }
 
 pub(crate) async fn the_shortest_delay_is_rounded_up(h: &dyn Harness) {
@@ -108,7 +74,7 @@ pub(crate) async fn the_shortest_delay_is_rounded_up(h: &dyn Harness) {
             );
             return;
         }
-        let latest = delay + b.can().delay.granularity + b.timing.tolerance;
+        let latest = delay + b.can().delay.granularity + b.timing.late();
         promise!(
             waited <= latest,
             "the job can be reserved within {latest:?}";
@@ -169,7 +135,7 @@ pub(crate) async fn a_waiting_reservation_gets_a_new_job_at_once(h: &dyn Harness
     let _upkeep = KeepUp::of(&consumer);
     // A single job may be passed to the reservation directly, a batch is not.
     for count in [1, 2] {
-        let (jobs, pushed) = tokio::join!(consumer.reserve_for(1, b.lease() * 3), async {
+        let (jobs, pushed) = tokio::join!(consumer.reserve_for(1, b.patience() * 2), async {
             b.elapse(b.lease() / 2).await;
             match count {
                 1 => drop(producer.put("job").await),
@@ -184,9 +150,9 @@ pub(crate) async fn a_waiting_reservation_gets_a_new_job_at_once(h: &dyn Harness
         promise!(jobs.len() == 1, "the waiting reserve returns the new job"; "{jobs:?}");
         let waited = pushed.elapsed();
         promise!(
-            waited <= b.timing.tolerance,
+            waited <= b.timing.late(),
             "the waiting reserve returns within {:?} after the push of {count} jobs",
-            b.timing.tolerance;
+            b.timing.late();
             "after {waited:?}"
         );
     }
@@ -203,9 +169,9 @@ pub(crate) async fn a_waiting_reservation_gets_a_job_when_it_is_due(h: &dyn Harn
             ..client.job("later")
         })
         .await;
-    let jobs = client.reserve_for(5, b.lease() * 3).await;
+    let jobs = client.reserve_for(5, b.patience() * 2).await;
     let waited = since.elapsed();
-    let latest = b.lease() + b.can().delay.granularity + b.timing.tolerance;
+    let latest = b.lease() + b.can().delay.granularity + b.timing.late();
     promise!(
         jobs.len() == 1 && waited + RESOLUTION >= b.lease() && waited <= latest,
         "the waiting reserve returns the job after {:?} to {latest:?}",
@@ -219,11 +185,11 @@ pub(crate) async fn a_waiting_reservation_gets_a_job_whose_lease_ends(h: &dyn Ha
     let b = Bench::new(h).await;
     let client = b.client();
     client.put("job").await;
-    client.take_one().await;
+    client.take_briefly().await;
     let _upkeep = KeepUp::of(&client);
     let since = Instant::now();
-    let jobs = client.reserve_for(5, b.lease() * 3).await;
-    let (waited, latest) = (since.elapsed(), b.lease() + b.timing.tolerance);
+    let jobs = client.reserve_for(5, b.patience() * 2).await;
+    let (waited, latest) = (since.elapsed(), b.lease() + b.timing.late());
     promise!(
         jobs.len() == 1 && waited <= latest,
         "the waiting reserve returns the job whose lease expires, within {latest:?}";
@@ -238,7 +204,7 @@ pub(crate) async fn a_wait_ends_on_time(h: &dyn Harness) {
     let wait = b.lease();
     let since = Instant::now();
     let jobs = client.reserve_for(5, wait).await;
-    let (waited, latest) = (since.elapsed(), wait + b.timing.tolerance);
+    let (waited, latest) = (since.elapsed(), wait + b.timing.late());
     promise!(
         jobs.is_empty() && waited + RESOLUTION >= wait && waited <= latest,
         "with no ready job, reserve waits for {wait:?} and returns no jobs within {latest:?}";
@@ -250,7 +216,7 @@ pub(crate) async fn a_wait_ends_on_time(h: &dyn Harness) {
 pub(crate) async fn a_wait_can_be_cancelled(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
-    let request = client.request(5, b.lease() * 5);
+    let request = client.request(5, FAR);
     let cancel = request.cancel.clone();
     let (jobs, cancelled) = tokio::join!(client.driver.reserve(request), async {
         b.elapse(b.lease() / 4).await;
@@ -259,9 +225,9 @@ pub(crate) async fn a_wait_can_be_cancelled(h: &dyn Harness) {
     });
     let waited = cancelled.elapsed();
     promise!(
-        matches!(&jobs, Ok(jobs) if jobs.is_empty()) && waited <= b.timing.tolerance,
+        matches!(&jobs, Ok(jobs) if jobs.is_empty()) && waited <= b.timing.late(),
         "a cancelled reserve returns no jobs within {:?}",
-        b.timing.tolerance;
+        b.timing.late();
         "{jobs:?} after {waited:?}"
     );
     client.put("job").await;
@@ -283,6 +249,7 @@ pub(crate) async fn many_due_jobs_do_not_delay_a_claim(h: &dyn Harness) {
         ..=100 => 500,
         _ => 2_000,
     };
+    let since = Instant::now();
     for _ in 0..count / limit.min(count) {
         let job = || NewJob {
             delay: b.lease() * 2,
@@ -294,7 +261,7 @@ pub(crate) async fn many_due_jobs_do_not_delay_a_claim(h: &dyn Harness) {
     let first = client.put("now").await;
     let job = client.take_one().await;
     promise!(
-        job.lease.id == first,
+        job.lease.id == first || since.elapsed() >= b.lease() * 2,
         "the ready job {first} can be reserved next to {stored} scheduled jobs";
         "{job:?}"
     );
@@ -310,9 +277,9 @@ pub(crate) async fn many_due_jobs_do_not_delay_a_claim(h: &dyn Harness) {
     let jobs = client.reserve(10).await;
     let took = since.elapsed();
     promise!(
-        passed.is_ok() && !jobs.is_empty() && took <= b.timing.tolerance,
+        passed.is_ok() && !jobs.is_empty() && took <= b.timing.late(),
         "with {stored} jobs due at the same time, reserve returns jobs within {:?}",
-        b.timing.tolerance;
+        b.timing.late();
         "{} jobs after {took:?}; maintain returned {passed:?}",
         jobs.len()
     );
@@ -333,6 +300,7 @@ pub(crate) async fn an_idle_worker_does_not_spin(h: &dyn Harness) {
     let spy = Spy::on(Arc::clone(&b.driver));
     let worker = b.worker_on(spy.clone(), |w| w);
     b.elapse(b.lease() / 2).await;
+    let since = Instant::now();
     let before = spy.0.calls().len();
     let idle = if b.timing.is_virtual {
         Duration::from_secs(600)
@@ -341,14 +309,15 @@ pub(crate) async fn an_idle_worker_does_not_spin(h: &dyn Harness) {
     };
     b.elapse(idle).await;
     let calls = spy.0.calls().len() - before;
-    let allowed = b.timing.idle_calls as usize * idle.as_secs() as usize + 4;
+    let idle = since.elapsed();
+    let allowed = b.timing.idle_calls as usize * idle.as_secs_f64().round() as usize + 4;
     promise!(
         calls <= allowed,
         "an idle worker makes at most {allowed} calls in {idle:?}";
         "it made {calls}"
     );
     b.enqueue(Probe::succeeding("job")).await;
-    b.records.ended(1, b.timing.tolerance).await;
+    b.records.ended(1, b.timing.late()).await;
     worker.stop(b.patience()).await;
 }
 

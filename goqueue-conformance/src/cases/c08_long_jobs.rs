@@ -14,22 +14,22 @@ use crate::{
 
 pub(crate) async fn a_job_longer_than_its_lease_runs_once(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let work = b.lease() * 5;
+    let work = b.timing.renewable() * if b.timing.is_virtual { 5 } else { 2 };
     b.enqueue(Probe::working("long", work)).await;
     let spies = [
         Spy::on(Arc::clone(&b.driver)),
         Spy::on(h.connect(&b.store).await),
     ];
     let workers = [
-        b.worker_on(spies[0].clone(), |w| w),
-        b.worker_on(spies[1].clone(), |w| w),
+        b.worker_on(spies[0].clone(), |w| w.lease(b.timing.renewable())),
+        b.worker_on(spies[1].clone(), |w| w.lease(b.timing.renewable())),
     ];
     b.records.ended(1, work + b.patience()).await;
     b.client().is_over(0).await;
     b.elapse(b.lease() * 2).await;
     promise!(
         b.records.attempts("long") == [1],
-        "a job that takes five times its lease runs once";
+        "a job that takes several times its lease runs once";
         "the runs were:{}",
         b.records.summary()
     );
@@ -45,12 +45,14 @@ pub(crate) async fn a_job_longer_than_its_lease_runs_once(h: &dyn Harness) {
 pub(crate) async fn many_long_jobs_keep_their_leases(h: &dyn Harness) {
     const JOBS: usize = 50;
     let b = Bench::new(h).await;
-    let work = b.lease() * 2;
+    let work = b.timing.renewable() * 2;
     for n in 0..JOBS {
         b.enqueue(Probe::working(format!("long {n}"), work)).await;
     }
-    let first = b.worker(|w| w.concurrency(JOBS));
-    let second = b.worker_on(h.connect(&b.store).await, |w| w.concurrency(JOBS));
+    let first = b.worker(|w| w.lease(b.timing.renewable()).concurrency(JOBS));
+    let second = b.worker_on(h.connect(&b.store).await, |w| {
+        w.lease(b.timing.renewable()).concurrency(JOBS)
+    });
     b.records.ended(JOBS, work + b.patience()).await;
     b.client().is_over(0).await;
     let runs = b.records.runs().len();
@@ -63,15 +65,18 @@ pub(crate) async fn a_failed_extension_is_retried(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let line = FaultyDriver::new(Arc::clone(&b.driver));
     let faults = line.faults();
-    b.enqueue(Probe::working("long", b.lease() * 3)).await;
-    let worker = b.worker_on(Arc::new(line), |w| w);
+    b.enqueue(Probe::working("long", b.timing.renewable() * 3))
+        .await;
+    let worker = b.worker_on(Arc::new(line), |w| w.lease(b.timing.renewable()));
     b.records.started("long", 1, b.patience()).await;
     for op in [Op::Extend, Op::Extend] {
         faults.fail(op, 1);
-        b.elapse(b.lease()).await;
+        b.elapse(b.timing.renewable()).await;
     }
     faults.lose(Op::Extend, 1);
-    let metrics = worker.reported(1, b.lease() * 3 + b.patience()).await;
+    let metrics = worker
+        .reported(1, b.timing.renewable() * 3 + b.patience())
+        .await;
     promise!(
         metrics[0].outcome == JobOutcome::Succeeded && b.records.attempts("long") == [1],
         "a job keeps its lease when single extensions fail";
@@ -115,12 +120,14 @@ async fn loses_its_lease(h: &dyn Harness, act: Act) {
     b.enqueue(Probe::new("job", [act, Act::work(b.lease() / 2)]))
         .await;
     // One slot and no further reservations, so that this worker does not get the job again.
-    let first = b.worker_on(Arc::new(line), |w| w.concurrency(1));
+    let first = b.worker_on(Arc::new(line), |w| {
+        w.lease(b.timing.renewable()).concurrency(1)
+    });
     b.records.started("job", 1, b.patience()).await;
     faults.fail(Op::Claim, usize::MAX);
     // Only the extensions are lost: settlements still reach the backend.
     faults.slow(Op::Extend, Duration::MAX);
-    let second = b.worker_on(h.connect(&b.store).await, |w| w);
+    let second = b.worker_on(h.connect(&b.store).await, |w| w.lease(b.timing.renewable()));
     b.records.started("job", 2, b.patience()).await;
     let told = |runs: &[Run]| {
         runs[0]
@@ -136,7 +143,7 @@ async fn loses_its_lease(h: &dyn Harness, act: Act) {
         .await;
     let run = &b.records.of("job")[0];
     let lasted = run.end.map_or(Duration::MAX, |end| end.at - run.started);
-    let latest = b.lease() + b.timing.tolerance;
+    let latest = b.timing.renewable() + b.timing.late();
     promise!(
         lasted <= latest,
         "a run is cancelled when its lease expires, within {latest:?}";
@@ -175,10 +182,12 @@ pub(crate) async fn a_job_that_ignores_a_lost_lease_is_dropped(h: &dyn Harness) 
     faults.fail(Op::Extend, usize::MAX);
     b.enqueue(Probe::new("deaf", [Act::Endless, Act::Succeed]))
         .await;
-    let worker = b.worker_on(Arc::new(line), |w| w.concurrency(1));
+    let worker = b.worker_on(Arc::new(line), |w| {
+        w.lease(b.timing.renewable()).concurrency(1)
+    });
     b.records.started("deaf", 1, b.patience()).await;
     let dropped = |runs: &[Run]| runs[0].end.is_some_and(|end| end.is_dropped);
-    let latest = b.lease() + Duration::from_millis(500) + b.timing.tolerance;
+    let latest = b.timing.renewable() + Duration::from_millis(500) + b.timing.late();
     b.records
         .until(
             "a job that ignores cancellation is dropped",

@@ -12,12 +12,12 @@ use goqueue_core::{
     Error, RetryPolicy,
     driver::{NewJob, Reserved},
 };
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::{
-    check::promise,
+    check::{not_applicable, promise},
     harness::Harness,
-    tools::{Act, Bench, Client, Probe, listed},
+    tools::{Act, Bench, Client, FAR, Probe, listed},
 };
 
 pub(crate) async fn a_queue_is_first_in_first_out(h: &dyn Harness) {
@@ -92,13 +92,13 @@ pub(crate) async fn waiting_reservations_get_jobs_in_order(h: &dyn Harness) {
 pub(crate) async fn a_leased_push_does_not_overtake(h: &dyn Harness) {
     let b = Bench::new(h).await;
     if !b.can().direct_dispatch {
-        return;
+        return not_applicable("the driver has no direct dispatch");
     }
     let client = b.client();
     let first = client.put("first").await;
     let second = client.job("second");
     let id = second.id;
-    let reserved = client.driver.push_leased(second, b.lease()).await;
+    let reserved = client.driver.push_leased(second, FAR).await;
     promise!(
         matches!(reserved, Ok(None)),
         "push_leased stores a job behind an earlier one without a lease";
@@ -111,10 +111,7 @@ pub(crate) async fn a_leased_push_does_not_overtake(h: &dyn Harness) {
         client.ack(&job.lease).await;
     }
 
-    let reserved = client
-        .driver
-        .push_leased(client.job("third"), b.lease())
-        .await;
+    let reserved = client.driver.push_leased(client.job("third"), FAR).await;
     let Ok(Some(job)) = reserved else {
         panic!("expected: push_leased leases a job of an empty queue\nhappened: {reserved:?}")
     };
@@ -125,7 +122,7 @@ pub(crate) async fn a_leased_push_does_not_overtake(h: &dyn Harness) {
 }
 
 /// Checks that a driver without ordering refuses ordering keys.
-async fn is_refused(b: &Bench<'_>) {
+pub(super) async fn is_refused(b: &Bench<'_>) {
     let refused = b
         .queue()
         .enqueue(Probe::succeeding("job"))
@@ -202,12 +199,9 @@ pub(crate) async fn a_retried_job_blocks_its_key(h: &dyn Harness) {
     client.store(client.keyed("first", "key")).await;
     client.store(client.keyed("second", "key")).await;
     let job = client.take_one().await;
+    let since = Instant::now();
     client.retry(&job.lease, b.lease()).await;
-    client
-        .finds_nothing("the first job of the key waits for its retry")
-        .await;
-    b.elapse(b.lease()).await;
-    let job = client.take_one().await;
+    let job = b.take_after(&client, since, b.lease()).await;
     is_job(&job, "first");
     client.ack(&job.lease).await;
     is_job(&client.take_one().await, "second");
@@ -217,6 +211,7 @@ pub(crate) async fn a_delayed_job_blocks_its_key(h: &dyn Harness) {
     let b = Bench::new(h).await;
     ordered!(b);
     let client = b.client();
+    let since = Instant::now();
     client
         .store(NewJob {
             delay: b.lease(),
@@ -224,11 +219,7 @@ pub(crate) async fn a_delayed_job_blocks_its_key(h: &dyn Harness) {
         })
         .await;
     client.store(client.keyed("second", "key")).await;
-    client
-        .finds_nothing("the first job of the key is scheduled")
-        .await;
-    b.elapse(b.lease()).await;
-    let job = client.take_one().await;
+    let job = b.take_after(&client, since, b.lease()).await;
     is_job(&job, "first");
     client.ack(&job.lease).await;
     is_job(&client.take_one().await, "second");
@@ -244,12 +235,9 @@ pub(crate) async fn a_released_job_keeps_its_position_in_its_key(h: &dyn Harness
     client.release(&job.lease, Duration::ZERO).await;
     let job = client.take_one().await;
     is_job(&job, "first");
+    let since = Instant::now();
     client.release(&job.lease, b.lease()).await;
-    client
-        .finds_nothing("the first job of the key is scheduled")
-        .await;
-    b.elapse(b.lease()).await;
-    is_job(&client.take_one().await, "first");
+    is_job(&b.take_after(&client, since, b.lease()).await, "first");
 }
 
 pub(crate) async fn a_job_with_a_lost_lease_keeps_its_position_in_its_key(h: &dyn Harness) {
@@ -258,7 +246,7 @@ pub(crate) async fn a_job_with_a_lost_lease_keeps_its_position_in_its_key(h: &dy
     let (client, other) = (b.client(), b.another().await);
     client.store(client.keyed("first", "key")).await;
     client.store(client.keyed("second", "key")).await;
-    client.take_one().await;
+    client.take_briefly().await;
     b.elapse(b.lease()).await;
     let job = other.take_one().await;
     is_job(&job, "first");
@@ -286,7 +274,7 @@ pub(crate) async fn keys_do_not_block_each_other(h: &dyn Harness) {
     let client = b.client();
     client
         .store(NewJob {
-            delay: b.lease() * 9,
+            delay: FAR,
             ..client.keyed("a1", "a")
         })
         .await;
@@ -358,7 +346,7 @@ pub(crate) async fn workers_keep_the_order_of_each_key(h: &dyn Harness) {
         .await;
     b.client().is_over(0).await;
 
-    let mut last: HashMap<String, (usize, tokio::time::Instant)> = HashMap::new();
+    let mut last: HashMap<String, (usize, Instant)> = HashMap::new();
     for run in b.records.runs() {
         let (key, n) = run.tag.split_once('/').expect("tags have two parts");
         let n: usize = n.parse().expect("the second part is a number");

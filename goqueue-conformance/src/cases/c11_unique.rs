@@ -7,12 +7,12 @@ use goqueue_core::{
     Enqueued, Error, JobId,
     driver::{NewJob, PushOutcome, UniqueCapability},
 };
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
     check::promise,
     harness::Harness,
-    tools::{Act, Bench, Client, Probe},
+    tools::{Act, Bench, Client, FAR, Probe},
 };
 
 const NO_HOLD: Duration = Duration::ZERO;
@@ -109,7 +109,7 @@ pub(crate) async fn a_key_is_taken_in_every_state(h: &dyn Harness) {
     let job = client.take_one().await;
     client.release(&job.lease, NO_HOLD).await;
     is_taken_by(&other, "key", id, "after the job was released").await;
-    client.take_one().await;
+    client.take_briefly().await;
     b.elapse(b.lease()).await;
     client.upkeep().await;
     is_taken_by(&other, "key", id, "after the lease of the job expired").await;
@@ -161,7 +161,7 @@ pub(crate) async fn a_purged_job_frees_its_key(h: &dyn Harness) {
     let Some(inspect) = client.inspect() else {
         return crate::cases::c06_dead_letters::inspection_is_refused(&b);
     };
-    client.store(client.unique("key", b.lease() * 9)).await;
+    client.store(client.unique("key", FAR)).await;
     let purged = inspect.purge(&client.queue).await;
     promise!(matches!(purged, Ok(1)), "purge removes one job"; "{purged:?}");
     is_free(&client, "key", "after the job is purged").await;
@@ -174,6 +174,7 @@ pub(crate) async fn a_key_with_a_hold_outlives_its_job(h: &dyn Harness) {
     let client = b.client();
     for (ending, key) in [("done", "one"), ("dead", "two")] {
         let hold = b.lease() * 2;
+        let since = Instant::now();
         let id = client.store(client.unique(key, hold)).await;
         let job = client.take_one().await;
         if ending == "done" {
@@ -181,18 +182,17 @@ pub(crate) async fn a_key_with_a_hold_outlives_its_job(h: &dyn Harness) {
         } else {
             client.dead_letter(&job.lease).await;
         }
-        is_taken_by(
-            &client,
-            key,
-            id,
-            &format!("when the job is {ending}, within the hold of its key"),
+        b.until_after(
+            since,
+            hold,
+            &format!("the key of a job that is {ending} is free"),
+            async || {
+                client.upkeep().await;
+                let outcome = client.push(client.unique(key, NO_HOLD)).await;
+                !matches!(outcome, PushOutcome::Duplicate(of) if of == id)
+            },
         )
         .await;
-        b.elapse(hold * 3 / 4).await;
-        is_taken_by(&client, key, id, "after three quarters of the hold").await;
-        b.elapse(hold / 4 + b.timing.tolerance).await;
-        client.upkeep().await;
-        is_free(&client, key, "after the hold").await;
         let job = client.take_one().await;
         client.ack(&job.lease).await;
     }
@@ -283,7 +283,6 @@ pub(crate) async fn one_of_many_concurrent_duplicates_is_stored(h: &dyn Harness)
         promise!(agree, "the other pushes are duplicates of job {}", stored[0]; "{outcomes:?}");
         let taken = first.take_one().await;
         first.finds_nothing("only one job was stored").await;
-        // Before its lease expires in a later round.
         first.ack(&taken.lease).await;
     }
 }

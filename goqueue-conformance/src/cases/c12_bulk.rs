@@ -47,10 +47,13 @@ pub(crate) async fn thousands_are_stored_in_order(h: &dyn Harness) {
     let mut got = Vec::new();
     while got.len() < JOBS {
         let jobs = client.take(100.min(JOBS - got.len())).await;
-        for job in jobs {
-            got.push(job.lease.id);
-            client.ack(&job.lease).await;
-        }
+        got.extend(jobs.iter().map(|job| job.lease.id));
+        let acks = jobs.into_iter().map(|job| Settlement {
+            lease: job.lease,
+            verdict: Verdict::Ack,
+        });
+        let acked = client.driver.settle(acks.collect()).await;
+        promise!(acked.is_ok(), "the jobs are acked"; "{acked:?}");
     }
     client.is_over(0).await;
     let in_order = got == ids;
@@ -178,7 +181,7 @@ async fn partial(h: &dyn Harness, acts: bool) {
         acts,
     };
     let driver = Arc::new(Wrapped(broken));
-    let queue = Queue::from_shared(driver.clone());
+    let queue = b.queue_on(driver.clone());
     let jobs = (0..PART * 3).map(|n| Probe::succeeding(format!("{n}")));
     let answer = queue.enqueue_all(jobs).await;
     let Err(Error::PartialBatch(failed)) = answer else {
@@ -252,7 +255,7 @@ impl Around for BrokenSecond {
 
 fn watched(b: &Bench<'_>) -> (Arc<Wrapped<Spy>>, Queue) {
     let spy = Spy::on(Arc::clone(&b.driver));
-    let queue = b.impatient(spy.clone(), Duration::from_secs(60));
+    let queue = b.queue_on(spy.clone());
     (spy, queue)
 }
 

@@ -116,7 +116,7 @@ pub(crate) async fn queues_get_their_shares(h: &dyn Harness) {
 pub(crate) async fn blocked_jobs_do_not_reduce_a_share(h: &dyn Harness) {
     let b = Bench::new(h).await;
     if !b.can().ordering {
-        return;
+        return super::c10_order::is_refused(&b).await;
     }
     let client = b.client().on("a");
     // The second job is due long before the first one, which blocks it.
@@ -172,7 +172,7 @@ async fn reserve(b: &Bench<'_>, shares: &[(&str, usize)], max: usize) -> Vec<Res
         .collect();
     let request = ReserveRequest {
         queues,
-        ..b.client().request(max, b.timing.tolerance)
+        ..b.client().request(max, b.timing.late())
     };
     let jobs = b.driver.reserve(request).await;
     jobs.unwrap_or_else(|error| panic!("reserve failed: {error}"))

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::{
     check::promise,
     harness::{Harness, NoServer},
-    tools::{Bench, Probe, TestWorker},
+    tools::{Bench, FAR, Probe, TestWorker},
     wrap::{FaultyDriver, Op, Spy},
 };
 
@@ -17,7 +17,7 @@ pub(crate) async fn an_unreachable_backend_is_an_error(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let (line, faults) = h.faulty(&b.store).await;
     let deadline = b.lease();
-    let queue = b.impatient(line, deadline);
+    let queue = b.impatient(Arc::clone(&line), deadline);
     faults.cut().await;
     let since = Instant::now();
     let answer = queue.enqueue(Probe::succeeding("job")).await;
@@ -27,7 +27,7 @@ pub(crate) async fn an_unreachable_backend_is_an_error(h: &dyn Harness) {
         "enqueue without a connection returns a transient error";
         "{answer:?}"
     );
-    let latest = deadline + b.timing.tolerance;
+    let latest = deadline + b.timing.late();
     promise!(
         took <= latest,
         "enqueue fails within its timeout, {latest:?}";
@@ -48,6 +48,8 @@ pub(crate) async fn an_unreachable_backend_is_an_error(h: &dyn Harness) {
     client.finds_nothing("nothing was stored").await;
 
     faults.restore().await;
+    // A call that times out may have stored its job.
+    let queue = b.queue_on(line);
     let since = Instant::now();
     while let Err(error) = queue.enqueue(Probe::succeeding("job")).await {
         let waited = since.elapsed();
@@ -81,7 +83,7 @@ pub(crate) async fn a_hanging_backend_causes_a_timeout(h: &dyn Harness) {
         "{answer:?}"
     );
     promise!(
-        took >= deadline && took <= deadline + b.timing.tolerance,
+        took >= deadline && took <= deadline + b.timing.late(),
         "enqueue fails when its timeout of {deadline:?} is over";
         "it failed after {took:?}"
     );
@@ -114,7 +116,7 @@ pub(crate) async fn a_worker_resumes_automatically(h: &dyn Harness) {
 
     faults.restore().await;
     // Longer than the maximum delay of the backoff.
-    let within = Duration::from_secs(10);
+    let within = Duration::from_secs(10).max(b.timing.late());
     b.records.started("meanwhile", 1, within).await;
     has_health(&b, &worker, HealthStatus::Healthy).await;
     b.client().is_over(0).await;
@@ -129,14 +131,18 @@ pub(crate) async fn a_worker_backs_off_from_an_unreachable_backend(h: &dyn Harne
     let worker = b.worker_on(spy.clone(), |w| w);
     // By now the backoff has reached its maximum delay.
     b.elapse(Duration::from_secs(5)).await;
+    let since = Instant::now();
     let before = spy.0.calls().len();
-    let time = Duration::from_secs(10);
-    b.elapse(time).await;
-    let calls = spy.0.calls().len() - before;
+    b.elapse(Duration::from_secs(10)).await;
+    b.until("the worker tries again", async || {
+        spy.0.calls().len() > before
+    })
+    .await;
+    let (calls, time) = (spy.0.calls().len() - before, since.elapsed());
     promise!(
-        (1..=20).contains(&calls),
-        "a worker without a connection retries with backoff: 1 to 20 calls in {time:?}";
-        "{calls}"
+        calls as u64 <= 2 * time.as_secs(),
+        "a worker without a connection retries with backoff: at most two calls a second";
+        "{calls} in {time:?}"
     );
     let report = worker.stop(b.patience()).await;
     promise!(report.finished == 0, "the worker stops without waiting for the backend"; "{report:?}");
@@ -145,10 +151,11 @@ pub(crate) async fn a_worker_backs_off_from_an_unreachable_backend(h: &dyn Harne
 pub(crate) async fn a_job_that_finishes_without_a_connection_is_settled_later(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let (line, faults) = h.faulty(&b.store).await;
-    b.enqueue(Probe::working("job", b.lease() / 4)).await;
+    b.enqueue(Probe::gated("job")).await;
     let worker = b.worker_on(line, |w| w);
     b.records.started("job", 1, b.patience()).await;
     faults.cut().await;
+    b.records.open_gate();
     b.records.ended(1, b.patience()).await;
     b.elapse(b.lease() / 8).await;
     faults.restore().await;
@@ -162,8 +169,8 @@ pub(crate) async fn a_job_that_finishes_without_a_connection_is_settled_later(h:
 /// Restarts the backend of an idle worker. Where no server can be restarted, the connection is cut and
 /// restored.
 pub(crate) async fn a_worker_reconnects_to_a_restarted_backend(h: &dyn Harness) {
-    const SOON: Duration = Duration::from_secs(10);
     let b = Bench::to_restart(h).await;
+    let soon = Duration::from_secs(10).max(b.timing.late());
     let (line, faults) = h.faulty(&b.store).await;
     let worker = b.worker_on(line, |w| w);
     has_health(&b, &worker, HealthStatus::Healthy).await;
@@ -175,13 +182,13 @@ pub(crate) async fn a_worker_reconnects_to_a_restarted_backend(h: &dyn Harness) 
     let since = Instant::now();
     while let Err(error) = b.queue().enqueue(Probe::succeeding("job")).await {
         promise!(
-            since.elapsed() < SOON,
-            "enqueue succeeds within {SOON:?} after the restart";
+            since.elapsed() < soon,
+            "enqueue succeeds within {soon:?} after the restart";
             "{error}"
         );
         b.elapse(Duration::from_millis(100)).await;
     }
-    b.records.ended(1, SOON).await;
+    b.records.ended(1, soon).await;
     has_health(&b, &worker, HealthStatus::Healthy).await;
     b.client().is_over(0).await;
     worker.stop(b.patience()).await;
@@ -248,7 +255,7 @@ pub(crate) async fn a_closed_driver_returns_closed(h: &dyn Harness) {
     let queue = b.queue();
     let waiting = {
         let client = client.clone();
-        let request = client.request(1, b.lease() * 20);
+        let request = client.request(1, FAR);
         tokio::spawn(async move { client.driver.reserve(request).await })
     };
     b.elapse(b.lease() / 10).await;

@@ -6,7 +6,7 @@ use goqueue_core::{Envelope, Job, JobId, driver::NewJob};
 use serde_json::value::to_raw_value;
 
 use crate::{
-    check::promise,
+    check::{not_applicable, promise},
     harness::Harness,
     tools::{Bench, Client, Probe, logged},
 };
@@ -56,7 +56,7 @@ pub(crate) async fn a_job_that_requires_a_newer_worker_waits_for_it(h: &dyn Harn
 pub(crate) async fn a_word_that_is_understood_does_not_delay_a_job(h: &dyn Harness) {
     let b = Bench::new(h).await;
     if b.driver.state().is_none() {
-        return;
+        return not_applicable("the backend has no state store");
     }
     let job = b.queue().enqueue(Probe::succeeding("tracked"));
     let stored = job.tracked(b.lease()).await;

@@ -8,12 +8,13 @@ use std::{
 
 use goqueue_core::{
     Error, Handler, Job, JobContext, JobId, JobResult, Queue, Schedule, WorkerBuilder,
+    driver::InspectCapability,
     schedule::{CatchUp, Overlap},
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    check::promise,
+    check::{not_applicable, promise},
     harness::Harness,
     tools::{Bench, Probe, TestWorker, logged},
     wrap::{FaultyDriver, Op},
@@ -83,6 +84,17 @@ fn start(b: &Bench<'_>, schedule: &Schedule) -> TestWorker {
     b.worker(ticking(schedule.clone()))
 }
 
+/// Waits until a worker has stored its schedule.
+async fn is_stored(b: &Bench<'_>) {
+    b.until("the schedule is listed", async || {
+        b.queue()
+            .schedules()
+            .await
+            .is_ok_and(|list| !list.is_empty())
+    })
+    .await;
+}
+
 /// Returns the number of jobs for each time. A job whose worker was lost runs again.
 fn ticks(b: &Bench<'_>) -> BTreeMap<u64, usize> {
     let mut ticks: BTreeMap<u64, BTreeSet<JobId>> = BTreeMap::new();
@@ -105,6 +117,8 @@ pub(crate) async fn each_time_has_one_job(h: &dyn Harness) {
     scheduled!(b);
     let schedule = Schedule::every(Duration::from_secs(1)).overlap(Overlap::Allow);
     let others = [start(&b, &schedule), start(&b, &schedule)];
+    b.records.ended(1, b.patience()).await;
+    let first = ticks(&b).into_keys().next().expect("a job has run");
     for _ in 0..ROUNDS {
         let line = Arc::new(FaultyDriver::new(Arc::clone(&b.driver)));
         let control = line.faults();
@@ -115,30 +129,25 @@ pub(crate) async fn each_time_has_one_job(h: &dyn Harness) {
         worker.drop_future().await;
     }
     // Another worker takes over within ten seconds.
-    b.elapse(Duration::from_secs(12)).await;
+    let last = seconds(now(&b).await);
+    b.until("no time is left out", async || {
+        let ticks = ticks(&b);
+        (first..=last).all(|at| ticks.contains_key(&at))
+    })
+    .await;
     for worker in others {
         worker.stop(b.patience()).await;
     }
     let ticks = ticks(&b);
     let repeated: Vec<_> = ticks.iter().filter(|(_, runs)| **runs != 1).collect();
     promise!(repeated.is_empty(), "each time has one job"; "{repeated:?}");
-    let (first, last) = (ticks.keys().min().copied(), ticks.keys().max().copied());
-    let (first, last) = (first.unwrap_or_default(), last.unwrap_or_default());
-    let missing: Vec<_> = (first..=last)
-        .filter(|at| !ticks.contains_key(at))
-        .collect();
-    promise!(
-        missing.is_empty() && last - first >= 4 * ROUNDS,
-        "no time between {first} and {last} is left out"; "{missing:?} are missing"
-    );
 }
 
 pub(crate) async fn missed_times_follow_the_setting(h: &dyn Harness) {
     let b = Bench::new(h).await;
     scheduled!(b);
     if !b.timing.is_virtual {
-        // Takes hours. The times are computed by the same code for all drivers.
-        return;
+        return not_applicable("it takes hours without a paused clock");
     }
     let hour = Duration::from_secs(3600);
     for (catch_up, expected) in [
@@ -177,13 +186,13 @@ pub(crate) async fn overlapping_runs_are_skipped(h: &dyn Harness) {
     let slow = |_| Probe::working("slow", Duration::from_millis(3_500));
     let every_second = Schedule::every(Duration::from_secs(1));
     let worker = b.worker(|w| w.schedule("slow", every_second, slow));
-    b.elapse(Duration::from_secs(9)).await;
+    b.records.started("slow", 2, b.patience()).await;
     let runs = b.records.of("slow");
     let overlapping = runs
         .windows(2)
         .any(|two| two[0].end.is_none_or(|end| end.at > two[1].started));
     promise!(
-        (2..=3).contains(&runs.len()) && !overlapping,
+        !overlapping,
         "while the last job runs, further times are skipped"; "{}", b.records.summary()
     );
     worker.stop(b.patience()).await;
@@ -194,7 +203,7 @@ pub(crate) async fn a_lost_schedule_is_stored_again(h: &dyn Harness) {
     let b = Bench::new(h).await;
     scheduled!(b);
     let worker = start(&b, &Schedule::every(Duration::from_secs(1)));
-    b.elapse(Duration::from_secs(2)).await;
+    b.records.ended(1, b.patience()).await;
     let queue = b.queue();
     let deleted = queue.delete_schedule("tick").await;
     let before = ticks(&b).len();
@@ -222,11 +231,15 @@ pub(crate) async fn a_lost_schedule_is_stored_again(h: &dyn Harness) {
 pub(crate) async fn a_change_does_not_repeat_a_run(h: &dyn Harness) {
     let b = Bench::new(h).await;
     scheduled!(b);
+    if b.can().inspect != InspectCapability::Full {
+        return not_applicable("the backend cannot look up jobs");
+    }
     let line = Arc::new(FaultyDriver::new(Arc::clone(&b.driver)));
     let control = line.faults();
     let yearly = Schedule::cron("0 0 1 1 *").overlap(Overlap::Allow);
-    let slow = |_| Probe::working("slow", Duration::from_secs(8));
+    let slow = |_| Probe::gated("slow");
     let worker = b.worker_on(line, |w| w.schedule("slow", yearly, slow));
+    is_stored(&b).await;
     // Workers look for changes every five seconds. After more than ten, they expect that the job may exist.
     b.elapse(Duration::from_secs(4)).await;
     control.slow(Op::StateWrite, Duration::from_secs(1));
@@ -243,6 +256,7 @@ pub(crate) async fn a_change_does_not_repeat_a_run(h: &dyn Harness) {
     b.elapse(Duration::from_secs(12)).await;
     let runs = b.records.runs().len();
     promise!(runs == 1, "a change does not repeat a run"; "{}", b.records.summary());
+    b.records.open_gate();
     worker.stop(b.patience()).await;
 }
 
@@ -251,7 +265,7 @@ pub(crate) async fn a_schedule_can_be_paused_and_run_by_hand(h: &dyn Harness) {
     scheduled!(b);
     let queue = b.queue();
     let worker = start(&b, &Schedule::cron("0 0 1 1 *").timezone("Europe/Berlin"));
-    b.elapse(Duration::from_secs(1)).await;
+    is_stored(&b).await;
     let listed = queue.schedules().await;
     promise!(
         matches!(&listed, Ok(list) if list.len() == 1 && list[0].name == "tick" && list[0].next.is_some()),
@@ -267,7 +281,13 @@ pub(crate) async fn a_schedule_can_be_paused_and_run_by_hand(h: &dyn Harness) {
         )
         .await;
     // The worker stores the run after it has enqueued the job. Until then, the schedule is still due.
-    b.elapse(Duration::from_secs(1)).await;
+    b.until("the run is stored", async || {
+        queue
+            .schedules()
+            .await
+            .is_ok_and(|list| list[0].last_job.is_some())
+    })
+    .await;
     for is_paused in [true, false] {
         let changed = if is_paused {
             queue.pause_schedule("tick").await

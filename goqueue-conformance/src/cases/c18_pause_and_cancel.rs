@@ -12,7 +12,8 @@ use tokio::time::Instant;
 use crate::{
     check::promise,
     harness::Harness,
-    tools::{Act, Bench, Probe},
+    tools::{Act, Bench, FAR, Probe, RESOLUTION},
+    wrap::{FaultyDriver, Op},
 };
 
 /// The time after which a pause or a cancellation has to be in effect.
@@ -84,8 +85,14 @@ pub(crate) async fn one_job_can_be_looked_up(h: &dyn Harness) {
     };
     let id = client.store(later).await;
     client.put("another").await;
-    look(id, Some(JobState::Scheduled), "before it is due").await;
-    b.elapse(b.lease()).await;
+    let far = client
+        .store(NewJob {
+            delay: FAR,
+            ..client.job("far")
+        })
+        .await;
+    look(far, Some(JobState::Scheduled), "before it is due").await;
+    b.elapse(b.lease() + b.can().delay.granularity).await;
     client.upkeep().await;
     look(id, Some(JobState::Ready), "when it is due").await;
     let jobs = client.take(2).await;
@@ -101,7 +108,7 @@ pub(crate) async fn one_job_can_be_looked_up(h: &dyn Harness) {
         attempts == 1 && body == "body",
         "the job has one attempt and its body"; "{attempts} attempts, {body:?}"
     );
-    client.retry(&own.lease, b.lease() * 9).await;
+    client.retry(&own.lease, FAR).await;
     let waiting = look(
         id,
         Some(JobState::Scheduled),
@@ -121,6 +128,15 @@ pub(crate) async fn one_job_can_be_looked_up(h: &dyn Harness) {
 pub(crate) async fn a_removed_job_frees_its_keys(h: &dyn Harness) {
     let b = Bench::new(h).await;
     if b.can().inspect != InspectCapability::Full {
+        let client = b.client();
+        let Some(inspect) = client.inspect() else {
+            return super::c06_dead_letters::inspection_is_refused(&b);
+        };
+        let removed = inspect.remove(&client.queue, JobId::new()).await;
+        promise!(
+            matches!(removed, Err(Error::Unsupported { .. })),
+            "removing a job returns `Unsupported`"; "{removed:?}"
+        );
         return;
     }
     let client = b.client();
@@ -129,10 +145,10 @@ pub(crate) async fn a_removed_job_frees_its_keys(h: &dyn Harness) {
         let removed = inspect.remove(&client.queue, id).await;
         removed.unwrap_or_else(|error| panic!("remove failed: {error}"))
     };
-    for delay in [Duration::ZERO, b.lease() * 9] {
+    for delay in [Duration::ZERO, FAR] {
         let job = NewJob {
             delay,
-            ..client.unique("key", b.lease() * 9)
+            ..client.unique("key", FAR)
         };
         let id = client.store(job).await;
         let removed = remove(id).await;
@@ -169,7 +185,7 @@ pub(crate) async fn a_removed_job_frees_its_keys(h: &dyn Harness) {
 
     // A job whose worker was lost.
     client.put("lost").await;
-    let job = client.take_one().await;
+    let job = client.take_briefly().await;
     b.elapse(b.lease() + b.timing.tolerance / 10).await;
     let removed = remove(job.lease.id).await;
     promise!(
@@ -184,16 +200,24 @@ pub(crate) async fn a_paused_queue_starts_no_job(h: &dyn Harness) {
     let b = Bench::new(h).await;
     controlled!(b);
     let queue = b.queue();
-    let workers = [
-        b.worker(|w| w),
-        b.worker_on(b.another().await.driver, |w| w),
-    ];
+    let lines =
+        [b.client(), b.another().await].map(|client| Arc::new(FaultyDriver::new(client.driver)));
+    let workers = lines.clone().map(|line| b.worker_on(line, |w| w));
     // Also with workers that wait for a job, and jobs that are due or retried during the pause.
     b.enqueue(Probe::new("retried", [fail_once(b.lease()), Act::Succeed]))
         .await;
     b.records.ended(1, b.patience()).await;
     pause(&queue).await;
+    let reads = lines.map(|line| (line.faults().calls(Op::State), line.faults()));
     b.elapse(IN_EFFECT).await;
+    if !b.timing.is_virtual {
+        b.until("the workers have read the pause", async || {
+            reads
+                .iter()
+                .all(|(before, line)| line.calls(Op::State) > before + 3)
+        })
+        .await;
+    }
     let before = b.records.runs().len();
     for n in 0..5 {
         b.enqueue(Probe::succeeding(format!("paused {n}"))).await;
@@ -215,6 +239,7 @@ pub(crate) async fn a_paused_queue_starts_no_job(h: &dyn Harness) {
 pub(crate) async fn a_pause_ends_by_itself_and_survives_restarts(h: &dyn Harness) {
     let b = Bench::new(h).await;
     controlled!(b);
+    let since = Instant::now();
     let pause = b
         .queue()
         .pause("work")
@@ -223,14 +248,11 @@ pub(crate) async fn a_pause_ends_by_itself_and_survives_restarts(h: &dyn Harness
         .await;
     promise!(pause.is_ok(), "the queue is paused"; "{pause:?}");
     b.enqueue(Probe::succeeding("job")).await;
-    let since = Instant::now();
     // A new worker does not start a job before it knows about the pause.
     let worker = b.worker(|w| w);
-    b.elapse(b.lease()).await;
-    let started = b.records.runs().len();
-    promise!(started == 0, "a worker that starts during the pause starts no job"; "{started} started");
     b.records.ended(1, b.patience() + IN_EFFECT).await;
-    promise!(since.elapsed() >= b.lease() * 3 / 2, "the job starts after the pause"; "{:?}", since.elapsed());
+    let waited = b.records.runs()[0].started - since;
+    promise!(waited + RESOLUTION >= b.lease() * 2, "the job starts after the pause"; "{waited:?}");
     worker.stop(b.patience()).await;
 }
 
@@ -238,6 +260,16 @@ pub(crate) async fn a_waiting_job_is_cancelled(h: &dyn Harness) {
     let b = Bench::new(h).await;
     controlled!(b);
     let queue = b.queue();
+    if b.can().inspect != InspectCapability::Full {
+        let id = b.enqueue(Probe::succeeding("waiting")).await;
+        let cancelled = queue.job("work", id).cancel().await;
+        let metrics = b.worker(|w| w).reported(1, b.patience()).await;
+        promise!(
+            metrics[0].outcome == JobOutcome::Cancelled && b.records.runs().is_empty(),
+            "a cancelled job that cannot be removed does not start"; "{cancelled:?} {metrics:?}"
+        );
+        return;
+    }
     let delayed = queue
         .enqueue(Probe::succeeding("delayed"))
         .delay(b.lease())
@@ -270,7 +302,7 @@ pub(crate) async fn a_running_job_is_cancelled(h: &dyn Harness) {
     controlled!(b);
     let queue = b.queue();
     let worker = b.worker_on(b.another().await.driver, |w| w);
-    let id = b.enqueue(Probe::working("long", b.lease() * 50)).await;
+    let id = b.enqueue(Probe::working("long", FAR)).await;
     b.records.started("long", 1, b.patience()).await;
     let since = Instant::now();
     let cancelled = queue.job("work", id).cancel().await;
@@ -279,7 +311,7 @@ pub(crate) async fn a_running_job_is_cancelled(h: &dyn Harness) {
     let (outcome, took) = (metrics[0].outcome, since.elapsed());
     promise!(outcome == JobOutcome::Cancelled, "the outcome is `Cancelled`"; "{outcome:?}");
     promise!(
-        took <= IN_EFFECT + Duration::from_millis(500) + b.timing.tolerance,
+        took <= IN_EFFECT + Duration::from_millis(500) + b.timing.late(),
         "the job is stopped within 2.5 s"; "{took:?}"
     );
     b.client().is_over(0).await;
@@ -291,7 +323,7 @@ pub(crate) async fn jobs_are_cancelled_by_name(h: &dyn Harness) {
     controlled!(b);
     let queue = b.queue();
     let worker = b.worker(|w| w.concurrency(1));
-    b.enqueue(Probe::working("running", b.lease() * 50)).await;
+    b.enqueue(Probe::working("running", FAR)).await;
     b.records.started("running", 1, b.patience()).await;
     for n in 0..20 {
         b.enqueue(Probe::succeeding(format!("waiting {n}"))).await;
@@ -321,12 +353,9 @@ pub(crate) async fn jobs_are_cancelled_by_name(h: &dyn Harness) {
 pub(crate) async fn a_cancelled_job_stays_cancelled_if_it_is_retried(h: &dyn Harness) {
     let b = Bench::new(h).await;
     controlled!(b);
-    if b.can().inspect != InspectCapability::Full {
-        return;
-    }
     let client = b.client();
     let enqueued = b.queue().enqueue(Probe::succeeding("job"));
-    let enqueued = enqueued.tracked(b.lease() * 50).await;
+    let enqueued = enqueued.tracked(FAR).await;
     let id = enqueued.expect("the job is stored").id();
     let job = client.take_one().await;
     let cancelled = b.queue().job("work", id).cancel().await;

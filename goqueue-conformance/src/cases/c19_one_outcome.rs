@@ -5,10 +5,10 @@ use std::{sync::Arc, time::Duration};
 use goqueue_core::{
     Error, JobId, JobOutcome, JobRef, JobStatus, driver::InspectCapability, state::Progress,
 };
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
-    check::promise,
+    check::{not_applicable, promise},
     harness::Harness,
     tools::{Act, Bench, Probe},
     wrap::{FaultyDriver, Op},
@@ -43,6 +43,14 @@ async fn has_status(job: &JobRef, expected: JobStatus, when: &str) {
         matches!(&status, Ok(status) if *status == expected),
         "{when}, the status is {expected:?}"; "{status:?}"
     );
+}
+
+async fn reaches(b: &Bench<'_>, job: &JobRef, steps: u64) {
+    b.until("a running job has its latest progress", async || {
+        matches!(job.status().await, Ok(JobStatus::Running(Some(Progress { done, total, .. })))
+            if done == steps && total == steps)
+    })
+    .await;
 }
 
 pub(crate) async fn a_result_is_returned_to_everybody(h: &dyn Harness) {
@@ -115,11 +123,12 @@ pub(crate) async fn an_outcome_expires(h: &dyn Harness) {
     let job = b
         .queue()
         .enqueue(Probe::succeeding("job"))
-        .tracked(b.lease());
+        .tracked(b.timing.renewable());
     let id = job.await.expect("the job is stored").id();
-    let worker = b.worker(|w| w);
+    let worker = b.worker(|w| w.lease(b.timing.renewable()));
     worker.reported(1, b.patience()).await;
-    b.elapse(b.lease() + b.timing.tolerance / 10).await;
+    b.elapse(b.timing.renewable() + b.timing.tolerance / 10)
+        .await;
     let result = b.queue().job("work", id).result::<()>(Duration::ZERO).await;
     promise!(
         matches!(&result, Err(Error::NoResult { status, .. })
@@ -136,30 +145,32 @@ pub(crate) async fn progress_is_stored_once_a_second(h: &dyn Harness) {
     tracked!(b);
     let mut jobs = Vec::new();
     for n in 0..JOBS {
-        jobs.push(enqueue(&b, Probe::new(format!("job {n}"), [Act::Report(STEPS)])).await);
+        jobs.push(
+            enqueue(
+                &b,
+                Probe::new(format!("job {n}"), [Act::Gated(Act::Report(STEPS).into())]),
+            )
+            .await,
+        );
     }
     let line = Arc::new(FaultyDriver::new(Arc::clone(&b.driver)));
     let control = line.faults();
+    let since = Instant::now();
     let worker = b.worker_on(line, |w| w.concurrency(8));
     b.records.started("job 0", 1, b.patience()).await;
-    b.elapse(Duration::from_millis(2_500)).await;
     if b.can().inspect == InspectCapability::Full {
-        let status = jobs[0].status().await;
-        promise!(
-            matches!(&status, Ok(JobStatus::Running(Some(Progress { done, total: STEPS, .. })))
-                if (1..=STEPS).contains(done)),
-            "a running job has its progress"; "{status:?}"
-        );
+        reaches(&b, &jobs[0], STEPS).await;
     }
+    b.records.open_gate();
     for job in &jobs {
         let result = job.result::<u64>(b.patience() * 4).await;
         promise!(matches!(result, Ok(STEPS)), "each job has its output"; "{result:?}");
     }
     let writes = control.calls(Op::StateWrite);
-    let seconds = u64::from(b.timing.is_virtual) * 4 + u64::from(!b.timing.is_virtual) * 12;
+    let seconds = since.elapsed().as_secs() + 1;
     promise!(
-        // One more, since the worker reports itself.
-        writes as u64 <= seconds + JOBS + 1,
+        // The worker also reports itself every 15 seconds.
+        writes as u64 <= seconds + JOBS + seconds.div_ceil(15),
         "progress takes one write a second, whatever the number of jobs and reports"; "{writes} writes"
     );
     worker.stop(b.patience()).await;
@@ -171,21 +182,19 @@ pub(crate) async fn progress_continues_after_a_lost_reply(h: &dyn Harness) {
     let b = Bench::new(h).await;
     tracked!(b);
     if b.can().inspect != InspectCapability::Full {
-        return;
+        return not_applicable("the backend cannot look up jobs");
     }
-    let job = enqueue(&b, Probe::new("job", [Act::Report(STEPS)])).await;
+    let job = enqueue(
+        &b,
+        Probe::new("job", [Act::Gated(Act::Report(STEPS).into())]),
+    )
+    .await;
     let line = Arc::new(FaultyDriver::new(Arc::clone(&b.driver)));
     line.faults().lose(Op::StateWrite, 1);
     let worker = b.worker_on(line, |w| w);
     b.records.started("job", 1, b.patience()).await;
-    let mut last = 0;
-    for _ in 0..8 {
-        b.elapse(Duration::from_millis(500)).await;
-        if let Ok(JobStatus::Running(Some(progress))) = job.status().await {
-            last = progress.done;
-        }
-    }
-    promise!(last > STEPS / 3, "later progress is stored"; "step {last} of {STEPS} after four seconds");
+    reaches(&b, &job, STEPS).await;
+    b.records.open_gate();
     worker.stop(b.patience()).await;
 }
 
@@ -200,7 +209,7 @@ pub(crate) async fn a_stored_outcome_is_final(h: &dyn Harness) {
     .await;
     let line = Arc::new(FaultyDriver::new(Arc::clone(&b.driver)));
     line.faults().slow(Op::Settle, Duration::MAX);
-    let lost = b.worker_on(line, |w| w);
+    let lost = b.worker_on(line, |w| w.lease(b.timing.renewable()));
     let result = job.result::<u64>(b.patience()).await;
     promise!(matches!(result, Ok(1)), "the result is stored before the job leaves its queue"; "{result:?}");
     lost.drop_future().await;
@@ -221,7 +230,7 @@ pub(crate) async fn a_requeued_dead_letter_gets_a_new_outcome(h: &dyn Harness) {
     let b = Bench::new(h).await;
     tracked!(b);
     if b.can().inspect != InspectCapability::Full {
-        return;
+        return not_applicable("the backend cannot look up jobs");
     }
     let job = enqueue(
         &b,
@@ -261,15 +270,16 @@ pub(crate) async fn the_first_outcome_wins(h: &dyn Harness) {
     let line = Arc::new(FaultyDriver::new(Arc::clone(&b.driver)));
     let control = line.faults();
     control.slow(Op::Extend, Duration::MAX);
-    control.slow(Op::StateWrite, b.lease() * 2);
-    let first = b.worker_on(line, |w| w.concurrency(1));
+    control.slow(Op::StateWrite, b.timing.renewable() * 2);
+    let first = b.worker_on(line, |w| w.lease(b.timing.renewable()).concurrency(1));
     b.records.started("job", 1, b.patience()).await;
     control.fail(Op::Claim, usize::MAX);
     let second = b.worker(|w| w);
     let metrics = second.reported(1, b.patience() * 2).await;
     let is_dead = matches!(metrics[0].outcome, JobOutcome::Dead(_));
     promise!(is_dead, "the second worker dead-letters the job"; "{metrics:?}");
-    b.elapse(b.lease() * 5).await;
+    b.elapse(b.timing.renewable() * if b.timing.is_virtual { 5 } else { 2 })
+        .await;
     let status = job.status().await;
     promise!(
         matches!(&status, Ok(JobStatus::Dead { error, .. }) if error == "late"),

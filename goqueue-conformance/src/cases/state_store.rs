@@ -6,12 +6,12 @@ use goqueue_core::driver::{
     MAX_RECORD, PageRequest, Record, RecordKey, RecordWrite, StateStore, WriteCondition,
     WriteOutcome,
 };
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
-    check::promise,
+    check::{not_applicable, promise},
     harness::Harness,
-    tools::{Bench, Client},
+    tools::{Bench, Client, FAR},
 };
 
 /// Returns the store of the driver, or ends the case if there is none. The cases about pauses,
@@ -20,7 +20,7 @@ macro_rules! store {
     ($client:expr) => {
         match $client.driver.state() {
             Some(store) => store,
-            None => return,
+            None => return not_applicable("the backend has no state store"),
         }
     };
 }
@@ -196,15 +196,16 @@ pub(crate) async fn a_record_expires(h: &dyn Harness) {
             expires_in: Some(b.lease()),
             ..put("a", round, WriteCondition::Absent)
         };
+        let since = Instant::now();
         let outcome = write(store, record).await;
         promise!(
             outcome == WriteOutcome::Done,
             "the {round} record can be created, since there is none"; "{outcome:?}"
         );
-        b.elapse(b.lease() / 2).await;
-        promise!(read(store, "a").await.is_some(), "the record exists until it expires"; "it is gone");
-        b.elapse(b.lease() / 2 + b.timing.tolerance / 10).await;
-        promise!(read(store, "a").await.is_none(), "the record expires"; "it exists");
+        b.until_after(since, b.lease(), "the record expires", async || {
+            read(store, "a").await.is_none()
+        })
+        .await;
     }
     client.upkeep().await;
     let lasting = write(store, put("a", "lasting", WriteCondition::Absent)).await;
@@ -218,13 +219,13 @@ pub(crate) async fn a_due_record_goes_to_one_caller(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let (client, other) = (b.client(), b.another().await);
     let (store, other) = (store!(client), store!(other));
-    let hold = b.lease();
+    let hold = FAR;
     let wakes = |id, after| RecordWrite {
         wakes_in: Some(after),
         ..put(id, id, WriteCondition::Always)
     };
     write(store, wakes("now", Duration::ZERO)).await;
-    write(store, wakes("later", b.lease() * 5)).await;
+    write(store, wakes("later", FAR * 2)).await;
     write(store, put("never", "never", WriteCondition::Always)).await;
     let keys = || ["now", "later", "never", "missing"].map(key).to_vec();
     let due = async |store: &dyn StateStore, when: &str, expected: [bool; 4]| {
@@ -240,13 +241,19 @@ pub(crate) async fn a_due_record_goes_to_one_caller(h: &dyn Harness) {
         "the next record is due when the held one returns, within {hold:?}"; "{:?}", first.next
     );
     due(other, "while a caller has it", [false; 4]).await;
-    b.elapse(hold + b.timing.tolerance / 10).await;
-    due(other, "after the hold", [true, false, false, false]).await;
-    write(store, wakes("now", b.lease() * 3)).await;
-    b.elapse(hold + b.timing.tolerance / 10).await;
-    due(store, "after it was written with a later time", [false; 4]).await;
-    b.elapse(b.lease() * 2).await;
-    due(store, "at that time", [true, false, false, false]).await;
+    let mut since = Instant::now();
+    write(store, wakes("now", b.lease())).await;
+    for what in [
+        "a record with a new time is due",
+        "a held record is due again",
+    ] {
+        b.until_after(since, b.lease(), what, async || {
+            since = Instant::now();
+            let due = other.due(keys(), b.lease()).await;
+            due.expect("the backend is reachable").records[0].is_some()
+        })
+        .await;
+    }
 }
 
 /// Several clients ask for the same due records at the same time.
@@ -274,7 +281,7 @@ pub(crate) async fn concurrent_callers_share_the_due_records(h: &dyn Harness) {
         keys.rotate_left(n);
         callers.spawn(async move {
             let store = client.driver.state().expect("the driver has a store");
-            let due = store.due(keys, Duration::from_secs(60)).await;
+            let due = store.due(keys, FAR).await;
             let due = due.unwrap_or_else(|error| panic!("due failed: {error}"));
             due.records.iter().flatten().count()
         });
@@ -294,7 +301,7 @@ pub(crate) async fn records_are_listed_in_pages(h: &dyn Harness) {
         write(store, put(id, id, WriteCondition::Always)).await;
     }
     let expiring = RecordWrite {
-        expires_in: Some(b.lease() * 50),
+        expires_in: Some(FAR),
         ..put("bb", "expiring", WriteCondition::Always)
     };
     write(store, expiring).await;

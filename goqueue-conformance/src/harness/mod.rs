@@ -14,6 +14,7 @@ use crate::wrap::{Faults, FaultyDriver};
 
 pub use in_process::InProcess;
 pub use real_time::real_time_runtime;
+pub(crate) use timing::PATIENCE;
 pub use timing::Timing;
 
 /// A backend under test.

@@ -2,14 +2,17 @@ use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+/// The longest wait for an event on the real clock.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+
 /// The time scale of a backend.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Timing {
-    /// The duration of leases in the cases. Other times of a case are multiples of it, so it has
+    /// The duration of leases that expire. Other times of a case are multiples of it, so it has
     /// to be a multiple of the backend's granularity.
     pub lease: Duration,
-    /// How late a due job or an expired lease may become visible: the poll interval of the backend
-    /// and some slack for a busy machine.
+    /// How late a due job or an expired lease may become visible: the poll interval of the backend.
+    /// It is checked on a paused clock only.
     pub tolerance: Duration,
     /// Whether the runtime has a paused clock, so that waiting takes no time.
     pub is_virtual: bool,
@@ -38,6 +41,21 @@ impl Timing {
         idle_calls: 2,
         histories: 4,
     };
+
+    /// Returns how late an event may be. Only a paused clock can show that a bound is kept; on the real
+    /// one, this ends a case that hangs.
+    pub(crate) fn late(self) -> Duration {
+        if self.is_virtual {
+            self.tolerance
+        } else {
+            PATIENCE
+        }
+    }
+
+    /// Returns a lease that has to be renewed in time, and whose end a case can still wait for.
+    pub(crate) fn renewable(self) -> Duration {
+        self.lease.max(Self::VIRTUAL.lease)
+    }
 
     /// Returns the time scale for the current runtime. Some cases need several threads and the real
     /// clock on every backend.

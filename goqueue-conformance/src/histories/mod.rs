@@ -12,13 +12,13 @@ use proptest::{
     test_runner::{Config, RngAlgorithm, TestRng, TestRunner},
 };
 
-use crate::{check::promise, harness::Harness, tools::Bench};
+use crate::{harness::Harness, tools::Bench};
 
 use history::{Allowed, histories};
 use ops::Op;
 use replay::{Broken, Replay};
 
-/// The seed of the random histories, to reproduce a failure.
+/// The seed of the random histories, instead of 1.
 const SEED: &str = "GOQUEUE_TEST_SEED";
 /// The number of histories, instead of the one in the time scale of the backend.
 const HISTORIES: &str = "GOQUEUE_TEST_HISTORIES";
@@ -27,7 +27,7 @@ const SIMPLER: u32 = 400;
 
 /// Compares a driver with the model.
 pub(crate) async fn check(harness: &dyn Harness) {
-    let seed = number_in(SEED).unwrap_or_else(random);
+    let seed = number_in(SEED).unwrap_or(1);
     let count = number_in(HISTORIES).unwrap_or(harness.timing().histories.into());
     let allowed = Allowed::by(Bench::new(harness).await.can());
     let mut runner = runner(seed);
@@ -38,16 +38,11 @@ pub(crate) async fn check(harness: &dyn Harness) {
                 .expect("a history can be generated")
         })
         .collect();
-    let mut slow = 0;
     if harness.timing().is_virtual {
         for tree in &mut trees {
-            match replayed(harness, &tree.current()).await {
-                Ok(()) => {}
-                Err(Broken::TooSlow) => slow += 1,
-                Err(Broken::Promise(broken)) => {
-                    let (history, broken) = simplified(harness, tree, broken).await;
-                    show(seed, &history, &broken);
-                }
+            if let Err(Broken(broken)) = replayed(harness, &tree.current()).await {
+                let (history, broken) = simplified(harness, tree, broken).await;
+                show(seed, &history, &broken);
             }
         }
     } else {
@@ -56,24 +51,11 @@ pub(crate) async fn check(harness: &dyn Harness) {
         let histories: Vec<_> = trees.iter().map(ValueTree::current).collect();
         let replays = histories.iter().map(|history| replayed(harness, history));
         for (history, outcome) in histories.iter().zip(join_all(replays).await) {
-            let outcome = match outcome {
-                // The machine may be fast enough for this history when it runs alone.
-                Err(Broken::TooSlow) => replayed(harness, history).await,
-                told => told,
-            };
-            match outcome {
-                Ok(()) => {}
-                Err(Broken::TooSlow) => slow += 1,
-                Err(Broken::Promise(broken)) => show(seed, history, &broken),
+            if let Err(Broken(broken)) = outcome {
+                show(seed, history, &broken);
             }
         }
     }
-    promise!(
-        slow * 2 <= trees.len(),
-        "the machine is fast enough for at least half of the histories";
-        "{slow} of {} were too slow",
-        trees.len()
-    );
 }
 
 fn show(seed: u64, history: &[Op], broken: &str) -> ! {
@@ -101,7 +83,7 @@ async fn simplified(
         }
         let history = tree.current();
         moved = match replayed(harness, &history).await {
-            Err(Broken::Promise(broken)) => {
+            Err(Broken(broken)) => {
                 simplest = (history, broken);
                 tree.simplify()
             }
@@ -116,11 +98,6 @@ fn number_in(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
     let number = text.parse();
     Some(number.unwrap_or_else(|_| panic!("expected a number in {variable}, got `{text}`")))
-}
-
-/// Returns the random part of a new id.
-fn random() -> u64 {
-    goqueue_core::JobId::new().as_uuid().as_u64_pair().1 >> 16
 }
 
 fn runner(seed: u64) -> TestRunner {

@@ -32,6 +32,26 @@ pub(super) enum Op {
     Purge { queue: usize },
 }
 
+impl Op {
+    /// Returns whether the operation sets a delay, lease or hold of one step.
+    pub(super) fn sets_next_step(&self) -> bool {
+        matches!(
+            self,
+            Self::Push { delay: 1, .. }
+                | Self::Push {
+                    unique: Some((_, 1)),
+                    ..
+                }
+                | Self::Reserve { lease: 1, .. }
+                | Self::Extend { by: 1, .. }
+                | Self::Settle {
+                    end: Ending::Retry(1) | Ending::Release(1),
+                    ..
+                }
+        )
+    }
+}
+
 /// A verdict, with its time in steps.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Ending {

@@ -8,29 +8,23 @@ use goqueue_core::{
     },
 };
 use goqueue_memory::Store;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use super::{
     history::QUEUES,
     ops::{Ending, Op},
 };
-use crate::tools::{Bench, Client, listed, queue_name};
+use crate::tools::{Bench, Client, FAR, listed, queue_name};
 
-/// Why a replay was stopped.
+/// What was expected and what happened.
 #[derive(Debug)]
-pub(super) enum Broken {
-    /// What was expected and what happened.
-    Promise(String),
-    /// The machine was too slow to keep the operations within their steps, so the expected results
-    /// are unknown.
-    TooSlow,
-}
+pub(super) struct Broken(pub(super) String);
 
 /// Stops the replay unless the condition holds.
 macro_rules! same {
     ($kept:expr, $($what:tt)+) => {
         if !$kept {
-            return Err(Broken::Promise(format!($($what)+)));
+            return Err(Broken(format!($($what)+)));
         }
     };
 }
@@ -39,7 +33,8 @@ pub(super) use same;
 /// The replay of one history on a driver and on the model.
 ///
 /// Time is divided into steps. Operations run at the start of a step, and jobs become due in the middle
-/// of one, so a real clock may be off by half a step.
+/// of one. A real clock does not stand still for the operations. So there, the replay waits for a time of one
+/// step right after the operation that sets it, and longer times never end.
 pub(super) struct Replay<'b> {
     bench: &'b Bench<'b>,
     clients: [Client; 2],
@@ -65,11 +60,16 @@ struct Delivery {
 impl<'b> Replay<'b> {
     pub(super) fn new(bench: &'b Bench<'b>, another: Client) -> Self {
         let granularity = bench.can().delay.granularity;
+        let shortest = if bench.timing.is_virtual {
+            bench.timing.tolerance
+        } else {
+            Duration::from_millis(20)
+        };
         Self {
             bench,
             clients: [bench.client(), another],
             model: Store::default(),
-            step: bench.timing.tolerance.max(granularity) * 2,
+            step: shortest.max(granularity) * 2,
             began: Instant::now(),
             steps: 0,
             jobs: Vec::new(),
@@ -80,20 +80,12 @@ impl<'b> Replay<'b> {
 
     pub(super) async fn run(mut self, history: &[Op]) -> Result<(), Broken> {
         for op in history {
-            let played = self.play(op).await;
-            self.in_time(played)?;
+            self.play(op).await?;
+            if !self.bench.timing.is_virtual && op.sets_next_step() {
+                self.advance(1).await;
+            }
         }
-        let compared = self.compare().await;
-        self.in_time(compared)
-    }
-
-    /// Returns `outcome`, or [`Broken::TooSlow`] if the operation took so long that other jobs may
-    /// have become due in the meantime.
-    fn in_time(&self, outcome: Result<(), Broken>) -> Result<(), Broken> {
-        if self.lag() > self.step * 2 / 5 {
-            return Err(Broken::TooSlow);
-        }
-        outcome
+        self.compare().await
     }
 
     /// Returns when the current step started.
@@ -101,13 +93,11 @@ impl<'b> Replay<'b> {
         self.step * self.steps
     }
 
-    /// Returns the time since the start of the current step.
-    fn lag(&self) -> Duration {
-        self.began.elapsed().saturating_sub(self.now())
-    }
-
     /// Returns a duration that ends in the middle of a step.
     fn time(&self, steps: u32) -> Duration {
+        if steps > 1 && !self.bench.timing.is_virtual {
+            return FAR;
+        }
         (self.step * steps).saturating_sub(self.step / 2 * steps.min(1))
     }
 
@@ -179,7 +169,13 @@ impl<'b> Replay<'b> {
         let expected = self.counts(shares, max);
         let total: usize = expected.iter().map(|(_, count)| count).sum();
         let lease = self.time(lease);
-        let jobs = self.reserved(by, shares, max, lease, total).await?;
+        // A short lease could expire between two claims of the reservation.
+        let first = if self.bench.timing.is_virtual {
+            lease
+        } else {
+            FAR
+        };
+        let jobs = self.reserved(by, shares, max, first, total).await?;
         for (queue, count) in expected {
             let name = QUEUES[queue];
             let got = jobs
@@ -195,6 +191,9 @@ impl<'b> Replay<'b> {
         }
         self.in_order(&jobs)?;
         for job in jobs {
+            if first != lease {
+                self.clients[by].extend(&job.lease, lease).await;
+            }
             self.deliver(job, lease)?;
         }
         Ok(())
@@ -239,18 +238,22 @@ impl<'b> Replay<'b> {
             })
             .collect();
         let mut jobs: Vec<Reserved> = Vec::new();
+        let since = Instant::now();
         loop {
             for queue in &queues {
                 client.on(queue.queue.as_str()).upkeep().await;
             }
             let request = ReserveRequest::new(queues.clone(), max - jobs.len(), lease);
             let more = client.driver.reserve(request).await;
-            let more = more.map_err(|e| Broken::Promise(format!("reserve failed: {e}")))?;
+            let more = more.map_err(|e| Broken(format!("reserve failed: {e}")))?;
             jobs.extend(more);
-            if jobs.len() >= expected || self.lag() > self.step / 5 || jobs.len() == max {
+            if jobs.len() >= expected
+                || since.elapsed() > self.bench.timing.late() * 2 / 5
+                || jobs.len() == max
+            {
                 return Ok(jobs);
             }
-            sleep(self.step / 100).await;
+            sleep(self.bench.timing.tolerance / 50).await;
         }
     }
 
@@ -287,9 +290,7 @@ impl<'b> Replay<'b> {
         let queue = self.model.queue(&job.lease.queue);
         let Some(expected) = queue.claim_job(id, lease) else {
             let expected = "only jobs that are due and not leased are reserved";
-            return Err(Broken::Promise(format!(
-                "expected: {expected}\nhappened: {told}"
-            )));
+            return Err(Broken(format!("expected: {expected}\nhappened: {told}")));
         };
         self.unchanged.remove(&id);
         let lost = if self.bench.can().lost_deliveries {
@@ -368,15 +369,21 @@ impl<'b> Replay<'b> {
 
     async fn elapse(&mut self, steps: u32) -> Result<(), Broken> {
         self.compare().await?;
-        self.steps += steps;
-        self.model.advance(self.step * steps);
         if self.bench.timing.is_virtual {
-            let left = (self.step * self.steps).saturating_sub(self.began.elapsed());
-            self.bench.elapse(left).await;
-        } else {
-            sleep_until(self.began + self.step * self.steps).await;
+            self.advance(steps).await;
         }
         Ok(())
+    }
+
+    async fn advance(&mut self, steps: u32) {
+        self.steps += steps;
+        self.model.advance(self.step * steps);
+        let left = if self.bench.timing.is_virtual {
+            self.now().saturating_sub(self.began.elapsed())
+        } else {
+            self.step * steps
+        };
+        self.bench.elapse(left).await;
     }
 
     pub(super) fn at(&self, queue: usize) -> Client {

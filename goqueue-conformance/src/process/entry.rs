@@ -3,7 +3,7 @@ use std::{collections::BTreeMap, io::BufRead, time::Duration};
 use super::{ARGUMENTS, Arguments, CHILD, Child, Program, say};
 use crate::{
     check::promise,
-    harness::{Harness, real_time_runtime},
+    harness::{Harness, PATIENCE, real_time_runtime},
 };
 
 /// The `child_entry` test of [`suite!`](crate::suite).
@@ -44,20 +44,19 @@ fn leave_with_the_parent() {
 }
 
 async fn check(suite: &str) {
-    const SOON: Duration = Duration::from_secs(10);
     let arguments = Arguments::default().with("greeting", &"good morning");
     let mut child = Child::start(suite, Program::Echo, &arguments);
-    let said = child.hear("started ", SOON).await;
+    let said = child.hear("started ", PATIENCE).await;
     promise!(said == "good morning", "the child gets its arguments"; "it printed `{said}`");
 
     child.tell("ping");
-    child.hear("pong", SOON).await;
+    child.hear("pong", PATIENCE).await;
     child.freeze();
     child.tell("ping");
     let said = child.listen("pong", Duration::from_millis(300)).await;
     promise!(said.is_none(), "a frozen child does not reply"; "it replied");
     child.thaw();
-    child.hear("pong", SOON).await;
+    child.hear("pong", PATIENCE).await;
 
     let status = child.kill();
     promise!(!status.success(), "a killed child does not exit successfully"; "{status}");

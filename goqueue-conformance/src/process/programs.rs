@@ -66,7 +66,12 @@ async fn stubborn(harness: &dyn Harness) {
     let queue = Queue::from_shared(harness.driver().await);
     let job = Probe::new("stubborn", [Act::Announce]);
     queue.enqueue(job).await.expect("a job is stored");
-    work(&queue, Duration::from_secs(60), shutdown_signal()).await;
+    let signal = shutdown_signal();
+    let signal = async {
+        signal.await;
+        say("signalled");
+    };
+    work(&queue, Duration::from_secs(60), signal).await;
 }
 
 async fn work(queue: &Queue, lease: Duration, signal: impl Future<Output = ()> + Send) {

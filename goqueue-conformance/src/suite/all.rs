@@ -12,14 +12,13 @@ use crate::harness::Harness;
 const ONLY: &str = "GOQUEUE_TEST_CASE";
 
 /// Runs many cases concurrently, for backends whose cases mostly wait: with a clock that counts in
-/// seconds, running them one after the other would take most of an hour. A case that fails is retried
-/// once after the others are done, because their load may have caused the failure.
+/// seconds, running them one after the other would take most of an hour.
 ///
 /// `make` creates a harness for each case, `wanted` selects the cases, and `at_once` is the number of
 /// concurrent cases. `GOQUEUE_TEST_CASE` restricts the run to cases whose name contains its value.
 ///
 /// # Panics
-/// When a case fails twice, and when no case is selected.
+/// When a case fails, and when no case is selected.
 pub fn run_all<H: Harness>(
     make: impl Fn() -> H + Sync,
     wanted: impl Fn(&Case) -> bool,
@@ -36,17 +35,11 @@ pub fn run_all<H: Harness>(
         CASES.len()
     );
     let name = make().name().to_owned();
-    let failed = at_a_time(&make, &cases, at_once);
-    let again: Vec<_> = failed.iter().map(|(case, _)| *case).collect();
-    for (case, broken) in &failed {
-        println!("{name}: retrying {case:?}: {broken}");
-    }
-    let broken = at_a_time(&make, &again, at_once.div_ceil(8));
+    let broken = at_a_time(&make, &cases, at_once);
     println!(
-        "{name}: {} of {} cases passed, {} of them on the second try",
+        "{name}: {} of {} cases passed",
         cases.len() - broken.len(),
-        cases.len(),
-        failed.len() - broken.len()
+        cases.len()
     );
     let told: Vec<_> = broken.into_iter().map(|(_, told)| told).collect();
     assert!(told.is_empty(), "{}", told.join("\n"));

@@ -19,6 +19,7 @@ macro_rules! for_each_case {
                 bodies_are_delivered_unchanged,
                 a_retried_job_is_redelivered,
                 a_released_job_is_redelivered,
+                a_drain_leaves_no_due_job,
                 a_job_pushed_while_a_wait_ends_is_not_lost,
                 a_dropped_push_leases_no_job,
                 a_crashed_worker_loses_nothing,
@@ -62,6 +63,7 @@ macro_rules! for_each_case {
                 the_last_attempt_runs,
                 a_lost_worker_is_not_a_failure,
                 only_the_job_that_kills_workers_is_dead_lettered,
+                one_lost_worker_costs_no_concurrency,
                 suspects_run_one_at_a_time,
                 a_requeued_job_starts_over,
             }

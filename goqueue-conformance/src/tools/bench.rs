@@ -2,17 +2,22 @@ use std::{sync::Arc, time::Duration};
 
 use goqueue_core::{
     Config, JobId, Queue, WorkerBuilder,
-    driver::{Capabilities, Driver},
+    driver::{Capabilities, Driver, Reserved},
 };
+use tokio::time::Instant;
 
 use super::{Client, Probe, Records, TestWorker, client::queue_name};
 use crate::{
-    harness::{Harness, Store, Timing},
-    wrap::{FaultControl, Faults, FaultyDriver},
+    check::promise,
+    harness::{Harness, PATIENCE, Store, Timing},
 };
 
 /// The queue of the cases.
 pub(crate) const QUEUE: &str = "work";
+/// A lease or a delay that does not end during a case.
+pub(crate) const FAR: Duration = Duration::from_secs(14 * 60);
+/// The accepted rounding error of a due time.
+pub(crate) const RESOLUTION: Duration = Duration::from_millis(2);
 
 /// An empty store of the backend under test, and a first handle to it.
 pub(crate) struct Bench<'h> {
@@ -21,19 +26,6 @@ pub(crate) struct Bench<'h> {
     pub(crate) driver: Arc<dyn Driver>,
     pub(crate) timing: Timing,
     pub(crate) records: Records,
-}
-
-/// A worker that can be killed without telling the backend, as if its process had crashed.
-pub(crate) struct KillableWorker {
-    worker: TestWorker,
-    line: FaultControl,
-}
-
-impl KillableWorker {
-    pub(crate) async fn kill(self) {
-        self.line.cut().await;
-        self.worker.drop_future().await;
-    }
 }
 
 impl<'h> Bench<'h> {
@@ -77,17 +69,18 @@ impl<'h> Bench<'h> {
             driver,
             queue: queue_name(QUEUE),
             timing: self.timing,
+            lease: FAR,
         }
     }
 
     /// Returns a queue handle for producers.
     pub(crate) fn queue(&self) -> Queue {
-        Queue::from_shared(Arc::clone(&self.driver))
+        self.queue_on(Arc::clone(&self.driver))
     }
 
     /// Returns a queue handle with another driver for the same store.
     pub(crate) fn queue_on(&self, driver: Arc<dyn Driver>) -> Queue {
-        Queue::from_shared(driver)
+        self.impatient(driver, PATIENCE)
     }
 
     /// Returns a queue handle whose calls time out after `deadline`.
@@ -119,16 +112,50 @@ impl<'h> Bench<'h> {
         TestWorker::start(&self.queue_on(driver), &self.records, self.timing, set)
     }
 
-    /// Starts a worker that can be killed.
-    pub(crate) fn killable_worker(
-        &self,
-        set: impl FnOnce(WorkerBuilder) -> WorkerBuilder,
-    ) -> KillableWorker {
-        let line = FaultyDriver::new(Arc::clone(&self.driver));
-        KillableWorker {
-            line: line.faults(),
-            worker: self.worker_on(Arc::new(line), set),
+    /// Waits until a condition holds.
+    pub(crate) async fn until(&self, what: &str, mut holds: impl AsyncFnMut() -> bool) {
+        let (since, within) = (Instant::now(), self.patience());
+        while !holds().await {
+            promise!(since.elapsed() <= within, "within {within:?}, {what}"; "it did not happen");
+            self.elapse(self.timing.tolerance / 20).await;
         }
+    }
+
+    /// Waits until a condition holds, which has to take `delay` from `since`.
+    pub(crate) async fn until_after(
+        &self,
+        since: Instant,
+        delay: Duration,
+        what: &str,
+        holds: impl AsyncFnMut() -> bool,
+    ) {
+        self.until(what, holds).await;
+        let (waited, latest) = (
+            since.elapsed(),
+            delay + self.can().delay.granularity + self.timing.late(),
+        );
+        promise!(
+            waited + RESOLUTION >= delay && waited <= latest,
+            "{what} after {delay:?}, not earlier, and within {latest:?}";
+            "it took {waited:?}"
+        );
+    }
+
+    /// Reserves the next job, which has to take `delay` from `since`.
+    pub(crate) async fn take_after(
+        &self,
+        client: &Client,
+        since: Instant,
+        delay: Duration,
+    ) -> Reserved {
+        let mut jobs = Vec::new();
+        self.until_after(since, delay, "a job can be reserved", async || {
+            client.upkeep().await;
+            jobs = client.reserve(1).await;
+            !jobs.is_empty()
+        })
+        .await;
+        jobs.remove(0)
     }
 
     pub(crate) async fn elapse(&self, time: Duration) {
@@ -141,6 +168,6 @@ impl<'h> Bench<'h> {
 
     /// Returns how long to wait for an expected event: more than a lease.
     pub(crate) fn patience(&self) -> Duration {
-        self.timing.lease * 2 + self.timing.tolerance * 4
+        (self.timing.lease * 2 + self.timing.tolerance * 4).max(self.timing.late())
     }
 }

@@ -12,6 +12,7 @@ use goqueue_core::{
 };
 use tokio::time::{Instant, sleep};
 
+use super::RESOLUTION;
 use crate::{check::promise, harness::Timing};
 
 /// A client process from the backend's point of view: a handle and the calls that a worker makes.
@@ -20,6 +21,8 @@ pub(crate) struct Client {
     pub(crate) driver: Arc<dyn Driver>,
     pub(crate) queue: QueueName,
     pub(crate) timing: Timing,
+    /// The duration of its leases.
+    pub(crate) lease: Duration,
 }
 
 /// Parses a queue name from a case.
@@ -145,7 +148,7 @@ impl Client {
         let queues = vec![QueueShare::new(self.queue.clone(), max)];
         ReserveRequest {
             wait,
-            ..ReserveRequest::new(queues, max, self.timing.lease)
+            ..ReserveRequest::new(queues, max, self.lease)
         }
     }
 
@@ -160,10 +163,10 @@ impl Client {
                 return jobs;
             }
             promise!(
-                start.elapsed() <= self.timing.tolerance,
+                start.elapsed() <= self.timing.late(),
                 "{count} jobs of queue `{}` can be reserved within {:?}",
                 self.queue,
-                self.timing.tolerance;
+                self.timing.late();
                 "only {} were reserved: {}",
                 jobs.len(),
                 listed(&jobs)
@@ -174,6 +177,26 @@ impl Client {
 
     pub(crate) async fn take_one(&self) -> Reserved {
         self.take(1).await.remove(0)
+    }
+
+    /// Reserves one job under a lease that expires after [`Timing::lease`].
+    pub(crate) async fn take_briefly(&self) -> Reserved {
+        let lease = self.timing.lease;
+        Self {
+            lease,
+            ..self.clone()
+        }
+        .take_one()
+        .await
+    }
+
+    /// Lets the leases of these jobs expire now.
+    pub(crate) async fn expire(&self, jobs: &[Reserved]) {
+        let shortest = self.driver.capabilities().delay.granularity.max(RESOLUTION);
+        for job in jobs {
+            self.extend(&job.lease, shortest).await;
+        }
+        sleep(shortest * 2).await;
     }
 
     /// Checks that no job of this queue can be reserved now.
@@ -249,7 +272,7 @@ impl Client {
                 return;
             }
             promise!(
-                start.elapsed() <= self.timing.tolerance,
+                start.elapsed() <= self.timing.late(),
                 "the stats of queue `{}` show {what}",
                 self.queue;
                 "{stats:?}"
@@ -295,7 +318,7 @@ impl Client {
                 return Some(letters);
             }
             promise!(
-                start.elapsed() <= self.timing.tolerance,
+                start.elapsed() <= self.timing.late(),
                 "queue `{}` has {count} dead letters",
                 self.queue;
                 "{letters:?}"

@@ -2,12 +2,13 @@
 
 mod bench;
 mod client;
+mod killable;
 mod logs;
 mod probe;
 mod records;
 mod worker;
 
-pub(crate) use bench::{Bench, QUEUE};
+pub(crate) use bench::{Bench, FAR, QUEUE, RESOLUTION};
 pub(crate) use client::{Client, dead, is_counted_as, listed, queue_name, retry};
 pub(crate) use logs::{install as install_logs, logged};
 pub(crate) use probe::{Act, Probe};

@@ -37,7 +37,9 @@ pub(crate) enum Act {
     DoneWhenCancelled,
     /// Never returns and ignores cancellation.
     Endless,
-    /// Blocks its thread, then works.
+    /// Does this, and returns when the case opens the gate.
+    Gated(Box<Act>),
+    /// Blocks its thread, then never returns.
     Block {
         millis: u64,
     },
@@ -65,6 +67,11 @@ impl Probe {
 
     pub(crate) fn failing(tag: impl Into<String>) -> Self {
         Self::new(tag, [Act::Fail("it never works".into())])
+    }
+
+    /// Creates a job that succeeds when the case opens the gate.
+    pub(crate) fn gated(tag: impl Into<String>) -> Self {
+        Self::new(tag, [Act::Gated(Act::Succeed.into())])
     }
 
     pub(crate) fn working(tag: impl Into<String>, time: Duration) -> Self {
@@ -138,8 +145,12 @@ async fn perform(act: Act, tag: &str, cx: &JobContext) -> JobResult {
         Act::Endless => std::future::pending().await,
         Act::Block { millis } => {
             block(Duration::from_millis(millis));
-            tokio::time::sleep(Duration::from_millis(millis)).await;
-            Ok(())
+            std::future::pending().await
+        }
+        Act::Gated(act) => {
+            let answer = Box::pin(perform(*act, tag, cx)).await;
+            cx.state::<Records>()?.gate().await;
+            answer
         }
         Act::Report(times) => {
             for n in 1..=times {

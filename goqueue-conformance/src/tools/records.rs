@@ -6,6 +6,7 @@ use tokio::{
     sync::Notify,
     time::{Instant, timeout},
 };
+use tokio_util::sync::CancellationToken;
 
 use crate::check::promise;
 
@@ -17,6 +18,7 @@ pub(crate) struct Records(Arc<Inner>);
 struct Inner {
     runs: Mutex<Vec<Run>>,
     changed: Notify,
+    gate: CancellationToken,
 }
 
 /// One run of one job.
@@ -63,6 +65,15 @@ impl Records {
             nth,
             is_over: false,
         }
+    }
+
+    /// Lets the runs end that wait for the gate.
+    pub(crate) fn open_gate(&self) {
+        self.0.gate.cancel();
+    }
+
+    pub(super) async fn gate(&self) {
+        self.0.gate.cancelled().await;
     }
 
     /// Records a run that has ended.

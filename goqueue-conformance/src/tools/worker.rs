@@ -11,6 +11,9 @@ use tokio_util::sync::CancellationToken;
 use super::{Probe, Records};
 use crate::{check::promise, harness::Timing};
 
+/// The lease on the real clock. A stopping worker waits a quarter of it for a long poll.
+const LEASE: Duration = Duration::from_secs(20);
+
 /// A running worker. Dropping it drops the future of the worker.
 #[derive(Debug)]
 pub(crate) struct TestWorker {
@@ -35,7 +38,11 @@ impl TestWorker {
             .register::<Probe>()
             .state(records.clone())
             .concurrency(4)
-            .lease(timing.lease)
+            .lease(if timing.is_virtual {
+                timing.lease
+            } else {
+                LEASE
+            })
             .shutdown_grace(timing.lease)
             .on_job_complete(move |metrics| {
                 seen.lock().push(metrics.clone());
@@ -71,7 +78,7 @@ impl TestWorker {
                 "the worker reports {count} runs within {within:?}";
                 "it reported {metrics:?}"
             );
-            tokio::time::sleep(within / 100).await;
+            tokio::time::sleep(Duration::from_millis(25)).await;
         }
     }
 

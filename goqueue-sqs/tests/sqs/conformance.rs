@@ -2,63 +2,23 @@
 //!
 //! ministack runs every case. LocalStack enforces limits and delivers about seventy messages a
 //! second; it runs all but the cases that move hundreds of jobs.
-//!
-//! The cases run concurrently, each on its own queues: SQS counts in seconds, so most of a case is
-//! waiting.
-
-use crate::support;
-/// The most concurrent cases.
-const AT_ONCE: usize = 16;
 
 mod standard {
-    use super::{
-        AT_ONCE,
-        support::{Kind, MINISTACK, SqsHarness},
-    };
+    use crate::support::{Kind, MINISTACK, SqsHarness};
 
-    fn harness() -> SqsHarness {
-        SqsHarness::new(MINISTACK, Kind::Standard)
-    }
-
-    #[test]
-    fn every_case_holds() {
-        goqueue_conformance::run_all(harness, |_| true, AT_ONCE);
-    }
-
-    #[test]
-    fn child_entry() {
-        goqueue_conformance::child_entry(&harness());
-    }
+    goqueue_conformance::suite!(SqsHarness::new(MINISTACK, Kind::Standard).with_state());
 }
 
 mod fifo {
-    use super::{
-        AT_ONCE,
-        support::{Kind, MINISTACK, SqsHarness},
-    };
+    use crate::support::{Kind, MINISTACK, SqsHarness};
 
-    fn harness() -> SqsHarness {
-        SqsHarness::new(MINISTACK, Kind::Fifo)
-    }
-
-    #[test]
-    fn every_case_holds() {
-        goqueue_conformance::run_all(harness, |_| true, AT_ONCE);
-    }
-
-    #[test]
-    fn child_entry() {
-        goqueue_conformance::child_entry(&harness());
-    }
+    goqueue_conformance::suite!(SqsHarness::new(MINISTACK, Kind::Fifo));
 }
 
-mod strict {
-    use goqueue_conformance::{Case, Clause};
+mod localstack {
+    use goqueue_conformance::Clause;
 
-    use super::{
-        AT_ONCE,
-        support::{Kind, LOCALSTACK, SqsHarness},
-    };
+    use crate::support::{Kind, LOCALSTACK, SqsHarness};
 
     /// Cases that move hundreds of jobs or megabytes, or measure each call.
     const HEAVY: [&str; 9] = [
@@ -73,15 +33,25 @@ mod strict {
         "two_workers_run_each_job_once",
     ];
 
-    fn is_light(case: &Case) -> bool {
-        case.clause != Clause::C13 && !HEAVY.contains(&case.name)
+    fn run(clause: Clause, name: &str) {
+        if clause == Clause::C13 || HEAVY.contains(&name) {
+            return println!("\nnot applicable: too many messages for LocalStack");
+        }
+        goqueue_conformance::run(&SqsHarness::new(LOCALSTACK, Kind::Standard), clause, name);
     }
 
-    #[test]
-    fn every_light_case_holds_on_a_standard_queue() {
-        let harness = || SqsHarness::new(LOCALSTACK, Kind::Standard);
-        goqueue_conformance::run_all(harness, is_light, AT_ONCE);
+    macro_rules! tests {
+        ([] $($clause:ident $module:ident { $($name:ident $(: $clock:ident)?,)+ })+) => {
+            $(mod $module {
+                $(#[test]
+                fn $name() {
+                    super::run(super::Clause::$clause, stringify!($name));
+                })+
+            })+
+        };
     }
+
+    goqueue_conformance::for_each_case! { [tests] [] }
 
     #[test]
     fn child_entry() {

@@ -9,16 +9,16 @@ use crate::{
     check::promise,
     harness::{Harness, NoServer},
     process::{Arguments, Child, Program},
-    tools::{Act, Bench, Client, Probe, Run},
+    tools::{Act, Bench, FAR, Probe, Run},
 };
 
 /// To the backend, a worker that has lost its connection looks like one that has crashed.
 pub(crate) async fn a_crashed_worker_loses_nothing(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let (line, faults) = h.faulty(&b.store).await;
-    b.enqueue(Probe::new("job", [Act::work(b.lease() * 20), Act::Succeed]))
+    b.enqueue(Probe::new("job", [Act::work(FAR), Act::Succeed]))
         .await;
-    let first = b.worker_on(line, |w| w);
+    let first = b.worker_on(line, |w| w.lease(b.timing.renewable()));
     b.records.started("job", 1, b.patience()).await;
     faults.cut().await;
     let second = b.worker(|w| w);
@@ -41,9 +41,9 @@ pub(crate) async fn a_killed_process_loses_nothing(h: &dyn Harness) {
     b.enqueue(Probe::new("job", [Act::Announce])).await;
     let arguments = Arguments::default()
         .with("store", &b.store)
-        .with("lease", &b.lease().as_millis());
+        .with("lease", &b.timing.renewable().as_millis());
     let mut child = Child::start(h.name(), Program::Worker, &arguments);
-    child.hear("running job 1", Duration::from_secs(20)).await;
+    child.hear("running job 1", b.patience()).await;
     child.kill();
 
     // This process has not seen the first run, so its own first run follows the same script.
@@ -54,7 +54,7 @@ pub(crate) async fn a_killed_process_loses_nothing(h: &dyn Harness) {
         if let Some(job) = client.reserve(1).await.pop() {
             break job;
         }
-        let limit = b.lease() + b.timing.tolerance + Duration::from_secs(1);
+        let limit = b.timing.renewable() + b.timing.late() + Duration::from_secs(1);
         promise!(
             killed.elapsed() < limit,
             "the job of a killed process can be reserved again within {limit:?}";
@@ -77,7 +77,7 @@ pub(crate) async fn a_restarted_backend_keeps_its_jobs(h: &dyn Harness) {
     let letter = client.take_one().await;
     client.dead_letter(&letter.lease).await;
     let held = client.put("held").await;
-    let running = client.take_one().await;
+    let running = client.take_briefly().await;
     let ready = client.put("ready").await;
     let mut later = client.job("scheduled");
     later.delay = b.lease() * 2;
@@ -89,21 +89,22 @@ pub(crate) async fn a_restarted_backend_keeps_its_jobs(h: &dyn Harness) {
         promise!(closed.is_ok(), "the only handle closes without an error"; "{closed:?}");
     }
     let client = b.another().await;
-    reachable_again(&client).await;
-    let job = client.take_one().await;
-    promise!(job.lease.id == ready, "the ready job {ready} is still there"; "{job:?}");
-    client.ack(&job.lease).await;
+    // A backend that has just started may refuse the first calls.
+    b.until("the restarted backend replies", async || {
+        client.driver.ping().await.is_ok()
+    })
+    .await;
     b.elapse(b.lease() * 2).await;
     let mut ids: Vec<_> = client
-        .take(2)
+        .take(3)
         .await
         .into_iter()
         .map(|job| job.lease.id)
         .collect();
     ids.sort_unstable();
     promise!(
-        ids == [held, scheduled],
-        "the running and the scheduled job ({held}, {scheduled}) are still there";
+        ids == [held, ready, scheduled],
+        "the running, the ready and the scheduled job ({held}, {ready}, {scheduled}) are still there";
         "{ids:?}"
     );
     promise!(
@@ -114,19 +115,6 @@ pub(crate) async fn a_restarted_backend_keeps_its_jobs(h: &dyn Harness) {
     if let Some(letters) = client.expect_dead_letters(1).await {
         promise!(letters[0].id == dead, "the dead letter {dead} is still there"; "{letters:?}");
     }
-}
-
-/// A backend that has just started may refuse the first calls.
-async fn reachable_again(client: &Client) {
-    let mut last = None;
-    for _ in 0..100 {
-        match client.driver.ping().await {
-            Ok(()) => return,
-            Err(error) => last = Some(error),
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("expected: a restarted backend answers within 10 s\nhappened: {last:?}");
 }
 
 /// Checks that a driver whose jobs die with the process has no server to restart.
@@ -167,7 +155,12 @@ pub(crate) async fn random_faults_lose_nothing(h: &dyn Harness) {
     for _ in 0..3 {
         let (line, faults) = h.faulty(&b.store).await;
         // A job whose reservation is lost several times counts as one that kills its workers.
-        let patient = |w: WorkerBuilder| w.concurrency(2).retry(soon).max_lost_workers(1_000);
+        let patient = |w: WorkerBuilder| {
+            w.lease(b.timing.renewable())
+                .concurrency(2)
+                .retry(soon)
+                .max_lost_workers(1_000)
+        };
         workers.push(b.worker_on(line, patient));
         lines.push(faults);
     }

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use goqueue_core::driver::{LeaseOutcome, Settlement, Verdict};
+use tokio::time::Instant;
 
 use super::runs_with_attempts;
 use crate::{
@@ -33,20 +34,18 @@ pub(crate) async fn a_lost_reservation_is_redelivered(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let line = FaultyDriver::new(Arc::clone(&b.driver));
     let faults = line.faults();
-    let client = b.client_of(Arc::new(line));
+    let mut client = b.client_of(Arc::new(line));
     let id = client.put("job").await;
     client.upkeep().await;
+    client.lease = b.lease();
+    let since = Instant::now();
     faults.lose(Op::Claim, 1);
     let answer = client
         .driver
         .reserve(client.request(1, Duration::ZERO))
         .await;
     promise!(answer.is_err(), "a call whose reply is lost returns an error"; "{answer:?}");
-    client
-        .finds_nothing("the job is leased by the reservation whose reply was lost")
-        .await;
-    b.elapse(b.lease()).await;
-    let job = client.take_one().await;
+    let job = b.take_after(&client, since, b.lease()).await;
     promise!(
         job.lease.id == id && job.attempt == 2,
         "job {id} is redelivered as attempt 2 when that lease expires";
@@ -100,7 +99,7 @@ pub(crate) async fn a_worker_survives_lost_replies(h: &dyn Harness) {
     }
     let line = FaultyDriver::new(Arc::clone(&b.driver));
     let faults = line.faults();
-    let worker = b.worker_on(Arc::new(line), |w| w);
+    let worker = b.worker_on(Arc::new(line), |w| w.lease(b.timing.renewable()));
     for _ in 0..3 {
         for op in [Op::Claim, Op::Extend, Op::Settle, Op::Maintain] {
             faults.lose(op, 1);

@@ -2,9 +2,13 @@
 
 use std::time::Duration;
 
-use goqueue_core::driver::Verdict;
+use goqueue_core::{Worker, driver::Verdict};
 
-use crate::{check::promise, harness::Harness, tools::Bench};
+use crate::{
+    check::promise,
+    harness::Harness,
+    tools::{Bench, Probe},
+};
 
 pub(crate) async fn a_stored_job_is_visible_to_all_clients(h: &dyn Harness) {
     let b = Bench::new(h).await;
@@ -77,4 +81,37 @@ async fn comes_back(h: &dyn Harness, verdict: impl Fn(Duration) -> Verdict) {
         client.ack(&again.lease).await;
     }
     client.is_over(0).await;
+}
+
+pub(crate) async fn a_drain_leaves_no_due_job(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    let (client, queue) = (b.client(), b.queue());
+    b.enqueue(Probe::succeeding("lost")).await;
+    client.take_briefly().await;
+    let delayed = queue.enqueue(Probe::succeeding("delayed")).delay(b.lease());
+    delayed.await.expect("the job is stored");
+    b.elapse(b.lease() + b.can().delay.granularity * 2).await;
+    for _ in 0..5 {
+        let job = queue.enqueue(Probe::succeeding("in a row"));
+        let job = if b.can().ordering {
+            job.ordering_key("key")
+        } else {
+            job
+        };
+        job.await.expect("the job is stored");
+    }
+    let worker = Worker::builder(&queue)
+        .only_registered()
+        .register::<Probe>()
+        .state(b.records.clone());
+    let report = worker
+        .build()
+        .expect("the settings are valid")
+        .drain()
+        .await;
+    promise!(
+        matches!(&report, Ok(report) if report.finished == 7),
+        "a drain runs all seven jobs that are due";
+        "{report:?}; the runs were:{}", b.records.summary()
+    );
 }

@@ -85,18 +85,19 @@ pub(crate) async fn a_dropped_push_leases_no_job(h: &dyn Harness) {
             client.counts("no running jobs", free).await;
         }
     }
-    // Some of the dropped pushes were stored.
-    client.upkeep().await;
-    loop {
-        let jobs = client.reserve(10).await;
-        if jobs.is_empty() {
-            break;
-        }
-        for job in jobs {
+    // Some of the dropped pushes were stored, and the last one may still be on its way.
+    b.until("every stored job has been delivered", async || {
+        client.upkeep().await;
+        for job in client.reserve(ROUNDS).await {
             client.ack(&job.lease).await;
         }
-    }
-    client.is_over(0).await;
+        let Some(inspect) = client.inspect() else {
+            return true;
+        };
+        let stats = inspect.stats(&client.queue).await;
+        stats.is_ok_and(|stats| stats.ready + stats.scheduled + stats.running + stats.dead == 0)
+    })
+    .await;
 }
 
 /// Makes the queue known to the backend.

@@ -3,25 +3,21 @@
 use std::{collections::HashMap, time::Duration};
 
 use goqueue_core::driver::{LeaseOutcome, Settlement, Verdict};
+use tokio::time::Instant;
 
 use crate::{
     check::promise,
     harness::Harness,
-    tools::{Bench, dead, retry},
+    tools::{Bench, FAR, dead, retry},
 };
 
 pub(crate) async fn a_leased_job_is_not_delivered_again(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let (holder, other) = (b.client(), b.another().await);
     let id = holder.put("job").await;
-    holder.take_one().await;
-    other.finds_nothing("the job is leased").await;
-    b.elapse(b.lease() * 3 / 4).await;
-    other
-        .finds_nothing("the job is still leased after three quarters of the lease")
-        .await;
-    b.elapse(b.lease() / 4).await;
-    let job = other.take_one().await;
+    let since = Instant::now();
+    holder.take_briefly().await;
+    let job = b.take_after(&other, since, b.lease()).await;
     promise!(
         job.lease.id == id && job.attempt == 2,
         "when the lease expires, the job is redelivered as attempt 2";
@@ -31,21 +27,19 @@ pub(crate) async fn a_leased_job_is_not_delivered_again(h: &dyn Harness) {
 
 pub(crate) async fn an_extended_lease_holds(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (holder, other) = (b.client(), b.another().await);
+    let (mut holder, other) = (b.client(), b.another().await);
     holder.put("job").await;
+    holder.lease = b.timing.renewable();
     let job = holder.take_one().await;
     for _ in 0..3 {
-        b.elapse(b.lease() * 3 / 4).await;
-        let outcome = holder.extend(&job.lease, b.lease()).await;
+        let outcome = holder.extend(&job.lease, FAR).await;
         promise!(outcome == LeaseOutcome::Done, "extending a valid lease returns Done"; "{outcome:?}");
+        b.elapse(holder.lease * 2 / 5).await;
         other.finds_nothing("the lease was extended").await;
     }
-    b.elapse(b.lease() * 3 / 4).await;
-    other
-        .finds_nothing("the last extension was for a full lease")
-        .await;
-    b.elapse(b.lease() / 4).await;
-    let again = other.take_one().await;
+    let since = Instant::now();
+    holder.extend(&job.lease, b.lease()).await;
+    let again = b.take_after(&other, since, b.lease()).await;
     promise!(again.attempt == 2, "extensions do not count as deliveries (attempt 2)"; "{again:?}");
 }
 
@@ -54,7 +48,7 @@ pub(crate) async fn an_extension_counts_from_now(h: &dyn Harness) {
     let (holder, other) = (b.client(), b.another().await);
     holder.put("job").await;
     let job = holder.take_one().await;
-    holder.extend(&job.lease, b.lease() * 20).await;
+    holder.extend(&job.lease, FAR).await;
     holder.extend(&job.lease, b.lease()).await;
     b.elapse(b.lease()).await;
     let again = other.take_one().await;
@@ -69,7 +63,7 @@ pub(crate) async fn an_expired_lease_returns_what_happened_to_the_job(h: &dyn Ha
     let b = Bench::new(h).await;
     let client = b.client();
     client.put("job").await;
-    let job = client.take_one().await;
+    let job = client.take_briefly().await;
     b.elapse(b.lease() + b.timing.tolerance).await;
     match client.settle(&job.lease, Verdict::Ack).await {
         LeaseOutcome::Done => client.is_over(0).await,
@@ -96,7 +90,7 @@ pub(crate) async fn a_batch_returns_one_outcome_per_lease(h: &dyn Harness) {
         lease: leases[name].clone(),
         verdict,
     };
-    let later = b.lease() * 20;
+    let later = FAR;
     let outcomes = client
         .driver
         .settle(vec![

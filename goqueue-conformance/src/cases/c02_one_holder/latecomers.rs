@@ -1,7 +1,5 @@
 //! Workers that return after their lease has expired.
 
-use std::time::Duration;
-
 use goqueue_core::JobOutcome;
 
 use crate::{
@@ -15,12 +13,13 @@ use crate::{
 pub(crate) async fn an_ack_delayed_by_a_lost_connection_is_refused(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let (line, faults) = h.faulty(&b.store).await;
-    b.enqueue(Probe::working("job", b.lease() / 4)).await;
-    let worker = b.worker_on(line, |w| w);
+    b.enqueue(Probe::gated("job")).await;
+    let worker = b.worker_on(line, |w| w.lease(b.timing.renewable()));
     b.records.started("job", 1, b.patience()).await;
     faults.cut().await;
+    b.records.open_gate();
     b.records.ended(1, b.patience()).await;
-    b.elapse(b.lease()).await;
+    b.elapse(b.timing.renewable()).await;
     let (client, other) = (b.client(), b.another().await);
     let job = client.take_one().await;
     faults.restore().await;
@@ -45,19 +44,19 @@ pub(crate) async fn an_ack_of_a_frozen_worker_is_refused(h: &dyn Harness) {
     if !b.can().durable {
         return an_ack_of_a_disconnected_worker_is_refused(&b).await;
     }
-    b.enqueue(Probe::new("job", [Act::AnnounceAndWork { millis: 500 }]))
+    b.enqueue(Probe::new("job", [Act::AnnounceAndWork { millis: 8_000 }]))
         .await;
     let arguments = Arguments::default()
         .with("store", &b.store)
-        .with("lease", &b.lease().as_millis());
+        .with("lease", &b.timing.renewable().as_millis());
     let mut child = Child::start(h.name(), Program::Worker, &arguments);
-    child.hear("running job 1", Duration::from_secs(20)).await;
+    child.hear("running job 1", b.patience()).await;
     child.freeze();
-    b.elapse(b.lease()).await;
+    b.elapse(b.timing.renewable()).await;
     let (client, other) = (b.client(), b.another().await);
     let job = client.take_one().await;
     child.thaw();
-    let outcome = child.hear("outcome ", Duration::from_secs(20)).await;
+    let outcome = child.hear("outcome ", b.patience()).await;
     promise!(
         outcome == "lease_lost" || !b.can().stale_settle,
         "the thawed worker reports `lease_lost`";
@@ -74,12 +73,12 @@ pub(crate) async fn an_ack_of_a_frozen_worker_is_refused(h: &dyn Harness) {
 /// Checks the same for drivers whose store cannot be shared with another process.
 async fn an_ack_of_a_disconnected_worker_is_refused(b: &Bench<'_>) {
     let (line, faults) = b.harness.faulty(&b.store).await;
-    b.enqueue(Probe::new("job", [Act::work(b.lease() * 2)]))
+    b.enqueue(Probe::new("job", [Act::work(b.timing.renewable() * 2)]))
         .await;
-    let worker = b.worker_on(line, |w| w);
+    let worker = b.worker_on(line, |w| w.lease(b.timing.renewable()));
     b.records.started("job", 1, b.patience()).await;
     faults.cut().await;
-    b.elapse(b.lease()).await;
+    b.elapse(b.timing.renewable()).await;
     let client = b.client();
     let job = client.take_one().await;
     faults.restore().await;

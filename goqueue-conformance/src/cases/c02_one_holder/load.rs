@@ -1,13 +1,10 @@
 //! Many concurrent reservations.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    time::Duration,
-};
+use std::collections::{BTreeSet, HashMap};
 
 use goqueue_core::{
     JobId,
-    driver::{LeaseOutcome, ReserveRequest, Settlement, Verdict},
+    driver::{LeaseOutcome, Settlement, Verdict},
 };
 use tokio::task::JoinSet;
 
@@ -73,12 +70,9 @@ async fn exclusive(h: &dyn Harness, count: usize, claimers: usize) {
 /// Reserves and acks until the queue has been empty for a while.
 async fn claim_all(client: Client, max: usize) -> Vec<JobId> {
     let mut claimed = Vec::new();
+    client.upkeep().await;
     loop {
-        client.upkeep().await;
-        let request = ReserveRequest {
-            lease: Duration::from_secs(60),
-            ..client.request(max, client.timing.tolerance / 2)
-        };
+        let request = client.request(max, client.timing.tolerance / 2);
         let jobs = client.driver.reserve(request).await;
         let jobs = jobs.unwrap_or_else(|error| panic!("a reserve under load failed: {error}"));
         if jobs.is_empty() {

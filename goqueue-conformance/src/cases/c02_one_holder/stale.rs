@@ -10,7 +10,7 @@ use goqueue_core::{
 use crate::{
     check::promise,
     harness::Harness,
-    tools::{Bench, Client, dead, retry},
+    tools::{Bench, Client, FAR, dead, retry},
 };
 
 pub(crate) async fn a_stale_ack_changes_nothing(h: &dyn Harness) {
@@ -39,7 +39,8 @@ pub(crate) async fn a_stale_extension_changes_nothing(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let (old, new) = (b.client(), b.another().await);
     let (stale, held) = overtaken(&b, &old, &new).await;
-    let outcome = old.extend(&stale.lease, b.lease() * 10).await;
+    new.extend(&held.lease, b.lease()).await;
+    let outcome = old.extend(&stale.lease, FAR).await;
     is_lost(&b, outcome, "an extension");
     b.elapse(b.lease()).await;
     let third = old.take_one().await;
@@ -60,7 +61,7 @@ pub(crate) async fn a_stale_lease_next_to_the_current_one_is_lost(h: &dyn Harnes
     let client = b.client();
     let (stale, held) = overtaken(&b, &client, &client).await;
     let leases = vec![stale.lease.clone(), held.lease.clone()];
-    let extended = client.driver.extend(leases, b.lease()).await;
+    let extended = client.driver.extend(leases, FAR).await;
     promise!(
         matches!(extended.as_deref(), Ok([Lost, Done])) || !b.can().stale_settle,
         "extending the old and the current lease of a job in one call returns [Lost, Done]";
@@ -95,7 +96,7 @@ async fn stale(h: &dyn Harness, verdict: Verdict) {
         (stats.ready, stats.scheduled, stats.running, stats.dead) == (0, 0, 1, 0)
     })
     .await;
-    let outcome = new.extend(&held.lease, b.lease()).await;
+    let outcome = new.extend(&held.lease, FAR).await;
     promise!(
         outcome == LeaseOutcome::Done,
         "after a stale {what} the current lease can be extended";
@@ -108,7 +109,7 @@ async fn stale(h: &dyn Harness, verdict: Verdict) {
 /// Reserves a job as `old`, lets the lease expire, and reserves the job again as `new`.
 async fn overtaken(b: &Bench<'_>, old: &Client, new: &Client) -> (Reserved, Reserved) {
     old.put("job").await;
-    let stale = old.take_one().await;
+    let stale = old.take_briefly().await;
     b.elapse(b.lease()).await;
     let held = new.take_one().await;
     (stale, held)
@@ -128,7 +129,7 @@ pub(crate) async fn a_settled_lease_is_lost(h: &dyn Harness) {
         return stale_settlements_may_pass(&b).await;
     }
     let client = b.client();
-    let later = b.lease() * 20;
+    let later = FAR;
     let endings = [
         Verdict::Ack,
         retry(later),

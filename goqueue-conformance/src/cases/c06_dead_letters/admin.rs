@@ -9,12 +9,13 @@ use goqueue_core::{
         UniqueCapability, Verdict,
     },
 };
+use tokio::time::Instant;
 
 use super::{inspected, inspection_is_refused, make_dead_letters};
 use crate::{
     check::promise,
     harness::Harness,
-    tools::{Bench, Client},
+    tools::{Bench, Client, FAR, RESOLUTION},
 };
 
 pub(crate) async fn requeueing_twice_moves_once(h: &dyn Harness) {
@@ -225,7 +226,7 @@ pub(crate) async fn a_purge_keeps_dead_letters_and_running_jobs(h: &dyn Harness)
     client.put("ready").await;
     client
         .store(NewJob {
-            delay: b.lease() * 9,
+            delay: FAR,
             ..client.job("scheduled")
         })
         .await;
@@ -278,13 +279,14 @@ pub(crate) async fn jobs_are_listed_in_every_state(h: &dyn Harness) {
     let client = b.client();
     let inspect = inspected!(b, client);
     let is_full = b.can().inspect == InspectCapability::Full;
+    let since = Instant::now();
     client.put("first").await;
     let job = client.take_one().await;
     client
         .end(
             &job.lease,
             Verdict::Retry {
-                delay: b.lease() * 9,
+                delay: FAR,
                 error: "busy".into(),
             },
         )
@@ -344,10 +346,10 @@ pub(crate) async fn jobs_are_listed_in_every_state(h: &dyn Harness) {
         .remove(0);
     promise!(
         retried.last_error.as_deref() == Some("busy")
-            && retried.due_in <= b.lease() * 9
-            && retried.due_in >= b.lease() * 8,
+            && retried.due_in <= FAR
+            && retried.due_in + since.elapsed() + RESOLUTION >= FAR,
         "the retried job has its last error, `busy`, and is due in about {:?}",
-        b.lease() * 9;
+        FAR;
         "{retried:?}"
     );
 }

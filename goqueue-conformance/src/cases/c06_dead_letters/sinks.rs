@@ -77,7 +77,7 @@ pub(crate) async fn a_failing_sink_never_loses_the_job(h: &dyn Harness) {
         .await
         .unwrap_or_else(|error| panic!("enqueue failed: {error}"))
         .id();
-    let sink = Sink::failing(8);
+    let sink = Sink::failing(u32::MAX);
     let worker = b.worker(|w| w.dead_letters(sink.clone()));
     b.records.ended(1, b.patience()).await;
     b.client()
@@ -86,6 +86,11 @@ pub(crate) async fn a_failing_sink_never_loses_the_job(h: &dyn Harness) {
         })
         .await;
     promise!(sink.letters().is_empty(), "the failing sink has no dead letter yet"; "{sink:?}");
+    b.until("the sink is tried again and again", async || {
+        sink.tries() >= 8
+    })
+    .await;
+    sink.0.lock().failures_left = 0;
     let metrics = worker.reported(1, b.patience() * 3).await;
     let letters = sink.letters();
     promise!(
@@ -135,9 +140,9 @@ pub(crate) async fn shutdown_releases_a_job_whose_sink_fails(h: &dyn Harness) {
     let sink = Sink::failing(u32::MAX);
     let worker = b.worker(|w| w.dead_letters(sink.clone()).shutdown_grace(b.lease() / 2));
     b.records.ended(1, b.patience()).await;
-    b.elapse(b.lease() / 2).await;
+    b.until("a failing sink is retried", async || sink.tries() > 1)
+        .await;
     worker.stop(b.lease() / 2 + b.patience()).await;
-    promise!(sink.tries() > 1, "a failing sink is retried"; "{sink:?}");
     let job = b.client().take_one().await;
     promise!(job.lease.id == id, "job {id} is given back when the worker stops"; "{job:?}");
 }

@@ -10,11 +10,12 @@ use goqueue_core::{
     dead_letter::DeadReason,
     driver::{JobState, PageRequest},
 };
+use tokio::time::Instant;
 
 use crate::{
-    check::promise,
+    check::{not_applicable, promise},
     harness::Harness,
-    tools::{Act, Bench, Probe, TestWorker, logged},
+    tools::{Act, Bench, FAR, Probe, TestWorker, logged},
     wrap::{Call, Spy},
 };
 
@@ -208,6 +209,7 @@ pub(crate) async fn a_timeout_drops_the_handler(h: &dyn Harness) {
     let job = Probe::new("job", [Act::Endless, Act::Succeed]);
     let enqueued = b.queue().enqueue(job).timeout(limit).await;
     promise!(enqueued.is_ok(), "the job is stored"; "{enqueued:?}");
+    let since = Instant::now();
     let worker = b.worker(|w| w.retry(AT_ONCE));
     let metrics = worker.reported(2, b.patience()).await;
     promise!(
@@ -217,9 +219,8 @@ pub(crate) async fn a_timeout_drops_the_handler(h: &dyn Harness) {
         "{metrics:?}"
     );
     let run = &b.records.of("job")[0];
-    let lasted = run.end.map(|end| (end.is_dropped, end.at - run.started));
-    // The timeout starts before the handler's first line, which may be late on a busy machine.
-    let allowed = limit / 2..=limit + b.timing.tolerance;
+    let lasted = run.end.map(|end| (end.is_dropped, end.at - since));
+    let allowed = limit..=limit + b.timing.late();
     promise!(
         matches!(lasted, Some((true, lasted)) if allowed.contains(&lasted)),
         "the handler is dropped after {limit:?}";
@@ -319,9 +320,12 @@ pub(crate) async fn an_undecodable_job_is_dead_lettered_immediately(h: &dyn Harn
         .0
         .calls()
         .iter()
-        .filter(|call| matches!(call, Call::Claim(_)))
-        .count();
-    promise!(reserved < 20, "the worker makes fewer than 20 reservations"; "{reserved}");
+        .map(|call| match call {
+            Call::Settle(jobs) => jobs.len(),
+            _ => 0,
+        })
+        .sum::<usize>();
+    promise!(reserved == 7, "each of the seven jobs is reserved once"; "{reserved}");
     let dead = JobOutcome::Dead(DeadReason::Undecodable);
     let died = metrics
         .iter()
@@ -355,7 +359,7 @@ pub(crate) async fn an_undecodable_job_is_dead_lettered_immediately(h: &dyn Harn
 pub(crate) async fn the_last_error_is_stored_with_the_job(h: &dyn Harness) {
     let b = Bench::new(h).await;
     b.enqueue(Probe::failing("job")).await;
-    let worker = b.worker(|w| w.retry(RetryPolicy::constant(b.lease() * 20)));
+    let worker = b.worker(|w| w.retry(RetryPolicy::constant(FAR)));
     worker.reported(1, b.patience()).await;
     worker.stop(b.patience()).await;
     let client = b.client();
@@ -368,7 +372,9 @@ pub(crate) async fn the_last_error_is_stored_with_the_job(h: &dyn Harness) {
     let kept = match page {
         Ok(page) => page.items.first().and_then(|info| info.last_error.clone()),
         // The capability is checked by `jobs_are_listed_in_every_state`.
-        Err(goqueue_core::Error::Unsupported { .. }) => return,
+        Err(goqueue_core::Error::Unsupported { .. }) => {
+            return not_applicable("the backend cannot list jobs");
+        }
         Err(error) => panic!("peek failed: {error}"),
     };
     promise!(

@@ -38,6 +38,10 @@ pub(crate) async fn an_unknown_job_waits_for_a_worker_with_its_handler(h: &dyn H
     let b = Bench::new(h).await;
     let id = enqueue(&b).await;
     let old = b.worker(|w| w);
+    b.until("the worker has got the job", async || {
+        old.handle.stats().released > 0
+    })
+    .await;
     // Long enough for the job to be released more than once.
     b.elapse(b.lease() * 2).await;
     goes_on(&b, &old).await;

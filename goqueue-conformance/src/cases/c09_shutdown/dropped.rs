@@ -1,13 +1,12 @@
 //! Dropped workers and workers that run only for milliseconds.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use super::{LateReply, have_attempt_one};
 use crate::{
     check::promise,
     harness::Harness,
     tools::{Act, Bench, Probe, Run},
-    wrap::Wrapped,
 };
 
 /// Timeouts, `select!` and aborted tasks all drop the future of the worker.
@@ -53,15 +52,12 @@ pub(crate) async fn a_dropped_worker_loses_no_reservation(h: &dyn Harness) {
     for n in 0..JOBS {
         b.enqueue(Probe::succeeding(format!("job {n}"))).await;
     }
-    let by = b.lease() / 4;
-    let late = LateReply {
-        inner: Arc::clone(&b.driver),
-        by,
-    };
-    let worker = b.worker_on(Arc::new(Wrapped(late)), |w| w.concurrency(JOBS));
-    b.elapse(by / 2).await;
+    let late = LateReply::on(&b);
+    let worker = b.worker_on(late.clone(), |w| w.concurrency(JOBS));
+    late.0.has_claimed(&b).await;
     worker.drop_future().await;
-    b.elapse(by).await;
+    late.0.reply.cancel();
+    b.elapse(LateReply::BY).await;
     let jobs = b.client().take(JOBS).await;
     have_attempt_one(&b, &jobs);
     let (runs, told) = (b.records.runs().len(), b.records.summary());
@@ -88,9 +84,8 @@ pub(crate) async fn short_lived_workers_lose_nothing(h: &dyn Harness) {
         let has_ended = |run: &&Run| run.end.is_some_and(|end| !end.is_dropped);
         runs.iter().filter(has_ended).count() >= JOBS
     };
-    let since = tokio::time::Instant::now();
-    for life in (10..200).step_by(7).cycle() {
-        if are_done(&b.records.runs()) || since.elapsed() > PATIENCE {
+    for life in (10..200).step_by(7) {
+        if are_done(&b.records.runs()) {
             break;
         }
         let mut worker = b.worker(|w| w.lease(PATIENCE * 2).shutdown_grace(Duration::ZERO));

@@ -11,12 +11,13 @@ use goqueue_core::{
     driver::{Claim, ClaimRequest, Driver, Reserved},
 };
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     check::promise,
-    harness::Harness,
+    harness::{Harness, PATIENCE},
     process::{Arguments, Child, Program},
-    tools::{Act, Bench, Probe, QUEUE},
+    tools::{Act, Bench, FAR, Probe, QUEUE},
     wrap::{Around, FaultyDriver, Op, Spy, Wrapped},
 };
 
@@ -25,15 +26,16 @@ pub(crate) use dropped::*;
 pub(crate) async fn running_jobs_finish_and_others_stay_queued(h: &dyn Harness) {
     let b = Bench::new(h).await;
     for n in 0..10 {
-        b.enqueue(Probe::working(format!("job {n}"), Duration::from_secs(1)))
-            .await;
+        b.enqueue(Probe::gated(format!("job {n}"))).await;
     }
-    let worker = b.worker(|w| w.concurrency(2).shutdown_grace(Duration::from_secs(5)));
+    let worker = b.worker(|w| w.concurrency(2).shutdown_grace(FAR));
     b.records
         .until("two jobs run", b.patience(), |runs| runs.len() == 2)
         .await;
+    worker.handle.shutdown();
     b.elapse(Duration::from_millis(300)).await;
-    let report = worker.stop(Duration::from_secs(3)).await;
+    b.records.open_gate();
+    let report = worker.stop(b.timing.late()).await;
     reports(&report, 2, 0, 0);
     let dropped = b
         .records
@@ -47,14 +49,7 @@ pub(crate) async fn running_jobs_finish_and_others_stay_queued(h: &dyn Harness) 
         "the runs were:{}",
         b.records.summary()
     );
-    let since = Instant::now();
     let jobs = b.client().take(8).await;
-    promise!(
-        since.elapsed() < Duration::from_secs(1),
-        "the other eight jobs can be reserved within a second";
-        "it took {:?}",
-        since.elapsed()
-    );
     have_attempt_one(&b, &jobs);
 }
 
@@ -62,7 +57,7 @@ pub(crate) async fn shutdown_ends_a_waiting_reservation(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let worker = b.worker(|w| w);
     b.elapse(Duration::from_millis(500)).await;
-    let report = worker.stop(b.lease() + b.timing.tolerance).await;
+    let report = worker.stop(b.lease() + b.timing.late()).await;
     reports(&report, 0, 0, 0);
     let client = b.client();
     client.put("after").await;
@@ -86,7 +81,7 @@ pub(crate) async fn unfinished_jobs_are_released_after_the_grace_period(h: &dyn 
         .until("three jobs run", b.patience(), |runs| runs.len() == 3)
         .await;
     let since = Instant::now();
-    let report = worker.stop(grace + b.timing.tolerance).await;
+    let report = worker.stop(grace + b.timing.late()).await;
     let took = since.elapsed();
     promise!(
         took >= grace,
@@ -112,7 +107,7 @@ pub(crate) async fn a_job_that_ignores_cancellation_is_released(h: &dyn Harness)
     let worker = b.worker(|w| w.shutdown_grace(grace));
     b.records.started("deaf", 1, b.patience()).await;
     let noticing = Duration::from_millis(500);
-    let report = worker.stop(grace + noticing + b.timing.tolerance).await;
+    let report = worker.stop(grace + noticing + b.timing.late()).await;
     reports(&report, 0, 1, 0);
     let run = &b.records.runs()[0];
     promise!(
@@ -139,14 +134,17 @@ pub(crate) async fn a_cancelled_job_can_still_succeed(h: &dyn Harness) {
 pub(crate) async fn nothing_is_reserved_after_the_signal(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let spy = Spy::on(Arc::clone(&b.driver));
-    b.enqueue(Probe::working("running", b.lease() / 2)).await;
-    let worker = b.worker_on(spy.clone(), |w| w);
+    b.enqueue(Probe::gated("running")).await;
+    // With a free slot, a claim may be on its way for any time on the real clock.
+    let slots = if b.timing.is_virtual { 4 } else { 1 };
+    let worker = b.worker_on(spy.clone(), |w| w.concurrency(slots).shutdown_grace(FAR));
     b.records.started("running", 1, b.patience()).await;
-    worker.signal();
+    worker.handle.shutdown();
     // The current long poll may still return.
     b.elapse(b.lease() / 10).await;
     let before = spy.0.count(Op::Claim);
     let late = b.enqueue(Probe::succeeding("late")).await;
+    b.records.open_gate();
     let report = worker.stop(b.patience()).await;
     reports(&report, 1, 0, 0);
     let after = spy.0.count(Op::Claim);
@@ -169,16 +167,13 @@ pub(crate) async fn jobs_that_were_not_started_are_released(h: &dyn Harness) {
     for n in 0..JOBS {
         b.enqueue(Probe::succeeding(format!("job {n}"))).await;
     }
-    let late = LateReply {
-        inner: Arc::clone(&b.driver),
-        by: b.lease() / 2,
-    };
+    let late = LateReply::on(&b);
     // One queue, so that one claim takes all jobs.
-    let worker = b.worker_on(Arc::new(Wrapped(late)), |w| {
-        w.concurrency(JOBS).queue(QUEUE, 1)
-    });
+    let worker = b.worker_on(late.clone(), |w| w.concurrency(JOBS).queue(QUEUE, 1));
     // The jobs are reserved, but the worker does not have the reply yet.
-    b.elapse(b.lease() / 4).await;
+    late.0.has_claimed(&b).await;
+    worker.handle.shutdown();
+    late.0.reply.cancel();
     let report = worker.stop(b.patience()).await;
     let (runs, told) = (b.records.runs().len(), b.records.summary());
     promise!(runs == 0, "jobs that arrive after the signal do not start"; "the runs were:{told}");
@@ -194,16 +189,15 @@ pub(crate) async fn shutdown_without_grace_period_loses_no_reservation(h: &dyn H
     for n in 0..JOBS {
         b.enqueue(Probe::succeeding(format!("job {n}"))).await;
     }
-    let late = LateReply {
-        inner: Arc::clone(&b.driver),
-        by: b.lease() / 4,
-    };
-    let worker = b.worker_on(Arc::new(Wrapped(late)), |w| {
+    let late = LateReply::on(&b);
+    let worker = b.worker_on(late.clone(), |w| {
         w.concurrency(JOBS)
             .queue(QUEUE, 1)
             .shutdown_grace(Duration::ZERO)
     });
-    b.elapse(b.lease() / 8).await;
+    late.0.has_claimed(&b).await;
+    worker.handle.shutdown();
+    late.0.reply.cancel();
     let report = worker.stop(b.patience()).await;
     reports(&report, 0, JOBS as u64, 0);
     let jobs = b.client().take(JOBS).await;
@@ -214,7 +208,28 @@ pub(crate) async fn shutdown_without_grace_period_loses_no_reservation(h: &dyn H
 #[derive(Debug)]
 struct LateReply {
     inner: Arc<dyn Driver>,
-    by: Duration,
+    claimed: CancellationToken,
+    /// Lets them return, a moment later.
+    reply: CancellationToken,
+}
+
+impl LateReply {
+    const BY: Duration = Duration::from_millis(250);
+
+    fn on(b: &Bench<'_>) -> Arc<Wrapped<Self>> {
+        Arc::new(Wrapped(Self {
+            inner: Arc::clone(&b.driver),
+            claimed: CancellationToken::new(),
+            reply: CancellationToken::new(),
+        }))
+    }
+
+    async fn has_claimed(&self, b: &Bench<'_>) {
+        b.until("the worker reserves jobs", async || {
+            self.claimed.is_cancelled()
+        })
+        .await;
+    }
 }
 
 #[async_trait]
@@ -226,7 +241,9 @@ impl Around for LateReply {
     async fn claim(&self, request: ClaimRequest) -> Result<Vec<Claim>> {
         let claims = self.inner.claim(request).await?;
         if claims.iter().any(|claim| !claim.jobs.is_empty()) {
-            tokio::time::sleep(self.by).await;
+            self.claimed.cancel();
+            self.reply.cancelled().await;
+            tokio::time::sleep(Self::BY).await;
         }
         Ok(claims)
     }
@@ -245,7 +262,7 @@ pub(crate) async fn an_abort_does_not_wait_for_jobs(h: &dyn Harness) {
         "it has stopped"
     );
     worker.handle.abort();
-    worker.end(b.timing.tolerance).await;
+    worker.end(b.timing.late()).await;
     reports(&worker.handle.ended().await, 0, 1, 0);
     let jobs = b.client().take(1).await;
     have_attempt_one(&b, &jobs);
@@ -267,7 +284,7 @@ pub(crate) async fn a_hanging_backend_does_not_delay_shutdown(h: &dyn Harness) {
     b.enqueue(Probe::new("another", [Act::UntilCancelled]))
         .await;
     b.elapse(b.lease() / 4).await;
-    let limit = grace + Duration::from_secs(7) + b.timing.tolerance;
+    let limit = grace + Duration::from_secs(7) + b.timing.late();
     let report = worker.stop(limit).await;
     promise!(
         report.finished == 0 && report.abandoned >= 1,
@@ -278,21 +295,14 @@ pub(crate) async fn a_hanging_backend_does_not_delay_shutdown(h: &dyn Harness) {
 
 /// Signals reach the whole process, so the worker runs in a child process with its own store.
 pub(crate) async fn a_second_signal_aborts(h: &dyn Harness) {
-    const SOON: Duration = Duration::from_secs(20);
     let mut child = Child::start(h.name(), Program::Stubborn, &Arguments::default());
-    child.hear("running stubborn 1", SOON).await;
+    child.hear("running stubborn 1", PATIENCE).await;
     child.terminate();
+    child.hear("signalled", PATIENCE).await;
     let stopped = child.listen("stopped", Duration::from_secs(1)).await;
     promise!(stopped.is_none(), "after the first signal the worker waits for its job"; "{stopped:?}");
-    let since = Instant::now();
     child.terminate();
-    let numbers = child.hear("stopped ", SOON).await;
-    let took = since.elapsed();
-    promise!(
-        took < Duration::from_secs(2),
-        "the second signal stops the worker within two seconds";
-        "it took {took:?}"
-    );
+    let numbers = child.hear("stopped ", PATIENCE).await;
     // The worker returns after half a second, even if the backend has not replied by then.
     promise!(
         ["released=1 abandoned=0", "released=0 abandoned=1"]

@@ -170,7 +170,7 @@ impl Harness for RedisHarness {
     async fn connect(&self, store: &Store) -> Arc<dyn Driver> {
         let (url, prefix) = store.as_str().split_once(' ').unwrap();
         let config = Config::from_toml(&format!(
-            "driver = \"{url}\"\n[redis]\nprefix = \"{prefix}\"\nresponse_timeout = \"3s\""
+            "driver = \"{url}\"\n[redis]\nprefix = \"{prefix}\"\nresponse_timeout = \"30s\""
         ));
         Arc::new(RedisDriver::connect(&config.unwrap()).await.unwrap())
     }

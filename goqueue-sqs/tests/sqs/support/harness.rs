@@ -1,10 +1,13 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use goqueue_conformance::{Harness, NoServer, Store, Timing};
+use goqueue_conformance::{
+    Harness, MemoryDriver, NoServer, Store, Timing,
+    wrap::{Around, Wrapped},
+};
 use goqueue_core::{
     Config, JobId,
-    driver::{Driver, DriverUrl},
+    driver::{Driver, DriverUrl, StateStore},
 };
 use goqueue_sqs::SqsDriver;
 use tokio::runtime::{Builder, Runtime};
@@ -42,6 +45,7 @@ pub struct SqsHarness {
     name: String,
     service: Service,
     kind: Kind,
+    state: Option<Arc<dyn Driver>>,
 }
 
 impl SqsHarness {
@@ -51,7 +55,32 @@ impl SqsHarness {
             name: format!("{}{suffix}", service.name),
             service,
             kind,
+            state: None,
         }
+    }
+
+    /// Adds the state store of another backend, as `state.url` does.
+    pub fn with_state(self) -> Self {
+        Self {
+            state: Some(Arc::new(MemoryDriver::new())),
+            ..self
+        }
+    }
+}
+
+#[derive(Debug)]
+struct WithState {
+    jobs: Arc<dyn Driver>,
+    state: Arc<dyn Driver>,
+}
+
+impl Around for WithState {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.jobs
+    }
+
+    fn state(&self) -> Option<&dyn StateStore> {
+        self.state.state()
     }
 }
 
@@ -69,13 +98,10 @@ impl Harness for SqsHarness {
             .unwrap()
     }
 
-    /// SQS counts in whole seconds and rounds up, so a lease or a delay may take one more. The
-    /// lease is long enough for a hundred single acks and two thousand pushes on two busy cores.
     fn timing(&self) -> Timing {
         Timing {
             tolerance: Duration::from_secs(3),
             histories: 3,
-            lease: Duration::from_secs(10),
             ..Timing::REAL
         }
     }
@@ -87,7 +113,11 @@ impl Harness for SqsHarness {
     async fn connect(&self, store: &Store) -> Arc<dyn Driver> {
         let text = "[sqs]\nresponse_timeout = \"30s\"";
         let config = Config::from_toml(text).unwrap().with_driver(store.as_str());
-        Arc::new(SqsDriver::connect(&config).await.unwrap())
+        let jobs = Arc::new(SqsDriver::connect(&config).await.unwrap());
+        match self.state.clone() {
+            Some(state) => Arc::new(Wrapped(WithState { jobs, state })),
+            None => jobs,
+        }
     }
 
     async fn restart_server(&self, _: &Store) -> Result<(), NoServer> {
