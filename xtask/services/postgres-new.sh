@@ -1,2 +1,1 @@
-export postgres_bin="$cache/debian-unstable/current/postgresql"
 . "$(dirname "$0")/postgres.sh"

@@ -4,4 +4,4 @@ echo 'CREATE DATABASE test' | "$bin/postgres" --single -D data postgres
 # Commits survive a crash of the process, but not of the machine. The benchmarks change it back.
 echo 'fsync = off' >>data/postgresql.conf
 exec "$bin/postgres" -D data -p "$port" -c listen_addresses=127.0.0.1 -c unix_socket_directories= \
-    -c max_connections=300
+    -c max_connections=600

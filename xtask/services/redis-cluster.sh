@@ -4,7 +4,7 @@ for node in "$port" $((port + 1)) $((port + 2)); do
     mkdir "$node"
     # Clients keep using the address that they connected to, so that a test can use a proxy.
     redis-server --port "$node" --bind 127.0.0.1 --save '' --appendonly yes --dir "$node" \
-        --cluster-enabled yes --cluster-node-timeout 2000 \
+        --cluster-enabled yes --cluster-node-timeout 600000 \
         --cluster-preferred-endpoint-type unknown-endpoint &
     nodes="$nodes 127.0.0.1:$node"
     until redis-cli -p "$node" ping; do sleep 0.05; done

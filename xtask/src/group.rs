@@ -43,9 +43,14 @@ impl Group {
         })
     }
 
+    /// Makes a command start in this group, without standard input.
+    pub(crate) fn include(&self, command: &mut Command) {
+        command.stdin(Stdio::null()).process_group(self.id.as_raw());
+    }
+
     /// Starts a process without standard input.
     pub(crate) fn spawn(&mut self, command: &mut Command) -> io::Result<&mut Child> {
-        command.stdin(Stdio::null()).process_group(self.id.as_raw());
+        self.include(command);
         Ok(self.children.push_mut(command.spawn()?))
     }
 

@@ -1,7 +1,6 @@
 //! The development tasks of this workspace, run as `cargo xtask …`.
 
 mod check;
-mod failures;
 mod group;
 mod services;
 mod session;
@@ -15,8 +14,6 @@ use std::process::ExitCode;
 use cargo_metadata::{Metadata, MetadataCommand};
 use clap::{Args, Parser, Subcommand};
 use tokio::process::Command;
-
-use crate::services::Service;
 
 /// The drivers of the chaos tests, and the services that install their servers.
 const CHAOS: [(&str, &str); 6] = [
@@ -38,16 +35,11 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Run `cargo test` with the services that the tests need
+    /// Run the tests with the services that they need
     ///
     /// Starts the services before the tests and stops them afterwards. A service whose environment
-    /// variable, such as GOQUEUE_TEST_REDIS_URL, is already set is not started. If at most three of
-    /// all tests fail, they run a second time, alone. Exits with the exit code of cargo.
-    Test {
-        /// Arguments for `cargo test`, as in `cargo xtask test -- -p goqueue-core lease`
-        #[arg(last = true, value_name = "ARGS")]
-        args: Vec<String>,
-    },
+    /// variable, such as GOQUEUE_TEST_REDIS_URL, is already set is not started.
+    Test(test::Options),
     /// Run a command with the given services and their URLs in its environment
     With {
         /// The names of the services
@@ -105,7 +97,7 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
         .no_deps()
         .exec()?;
     match task {
-        Task::Test { args } => test::run(args, &workspace).await,
+        Task::Test(options) => test::run(options, &workspace).await,
         Task::With { services, command } => {
             let names: Vec<&str> = services.iter().map(String::as_str).collect();
             let mut run = Command::new(&command[0]);
@@ -130,29 +122,18 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
     }
 }
 
-/// Runs a command with the services of these names, none of which may be skipped.
+/// Runs a command with the services of these names.
 async fn with(
     names: &[&str],
     title: &str,
-    command: Command,
+    mut command: Command,
     workspace: &Metadata,
 ) -> Result<u8, Box<dyn Error>> {
-    let mut chosen = Vec::new();
-    for name in names {
-        let service = services::ALL.iter().find(|service| service.name == *name);
-        let service = service.ok_or_else(|| {
-            let all: Vec<&str> = services::ALL.iter().map(|service| service.name).collect();
-            format!(
-                "unknown service `{name}`, expected one of: {}",
-                all.join(", ")
-            )
-        })?;
-        chosen.push(Service {
-            skip: None,
-            ..*service
-        });
-    }
-    let (code, summary) = session::run(title, chosen, workspace, |_| command).await?;
+    let (code, summary) =
+        session::run(title, services::named(names)?, workspace, async |session| {
+            session.tasks.run(command.envs(session.environment)).await
+        })
+        .await?;
     eprintln!("{summary}");
     Ok(code)
 }

@@ -22,11 +22,9 @@ pub(crate) struct Service {
     /// The environment variables for the tests, starting with its URL. `{port}`, `{cache}` and `{scripts}`
     /// are replaced.
     pub(crate) variables: &'static [(&'static str, &'static str)],
-    /// A text in the names of its tests, if they are skipped when it cannot be installed.
-    pub(crate) skip: Option<&'static str>,
 }
 
-const REDIS: &[&str] = &["debian", "redis-server --version", "redis-server"];
+const REDIS: &[&str] = &["debian", "redis-server --version", "redis-server", "redis"];
 const PING: (&str, &str) = ("PING\r\n", "+PONG");
 /// Logs in to the database `test` as `postgres` and runs a query.
 const SELECT: (&str, &str) = (
@@ -50,7 +48,6 @@ pub(crate) const ALL: &[Service] = &[
         install: REDIS,
         ready: PING,
         variables: &[("GOQUEUE_TEST_REDIS_URL", "redis://127.0.0.1:{port}/0")],
-        skip: None,
     },
     Service {
         name: "redis-cluster",
@@ -61,21 +58,32 @@ pub(crate) const ALL: &[Service] = &[
             "GOQUEUE_TEST_REDIS_CLUSTER_URL",
             "redis-cluster://127.0.0.1:{port}",
         )],
-        skip: None,
+    },
+    Service {
+        name: "redis-old",
+        crates: &["goqueue-redis"],
+        install: &["conda", "redis-server", "6.2.6"],
+        ready: PING,
+        variables: &[
+            ("GOQUEUE_TEST_REDIS_OLD_URL", "redis://127.0.0.1:{port}/0"),
+            (
+                "GOQUEUE_TEST_REDIS_SERVER",
+                "{cache}/conda/redis-server-6.2.6/bin/redis-server",
+            ),
+        ],
     },
     Service {
         name: "valkey",
         crates: &["goqueue-redis"],
-        install: &["unstable"],
+        install: &["conda", "valkey-server", "9.1.0"],
         ready: PING,
         variables: &[
             ("GOQUEUE_TEST_VALKEY_URL", "redis://127.0.0.1:{port}/0"),
             (
                 "GOQUEUE_TEST_VALKEY_SERVER",
-                "{cache}/debian-unstable/current/valkey-server",
+                "{cache}/conda/valkey-server-9.1.0/bin/valkey-server",
             ),
         ],
-        skip: Some("valkey_"),
     },
     Service {
         name: "mariadb",
@@ -86,35 +94,58 @@ pub(crate) const ALL: &[Service] = &[
             "goqueue-examples",
             "goqueue-mysql",
         ],
-        install: &["debian", "mariadbd --version", "mariadb-server"],
+        install: &["debian", "mariadbd --version", "mariadb-server", "mariadb"],
         ready: ("", "MariaDB"),
         variables: &[(
             "GOQUEUE_TEST_MYSQL_URL",
             "mysql://root@127.0.0.1:{port}/test",
         )],
-        skip: None,
+    },
+    Service {
+        name: "mysql-old",
+        crates: &["goqueue-mysql"],
+        install: &["conda", "mysql-server", "8.0.33"],
+        ready: ("", "caching_sha2_password"),
+        variables: &[
+            (
+                "GOQUEUE_TEST_MYSQL8_URL",
+                "mysql://root@127.0.0.1:{port}/test",
+            ),
+            (
+                "GOQUEUE_TEST_MYSQLD",
+                "{cache}/conda/mysql-server-8.0.33/bin/mysqld",
+            ),
+        ],
     },
     Service {
         name: "mysql",
         crates: &["goqueue-chaos", "goqueue-mysql"],
-        install: &["unstable"],
+        install: &["conda", "mysql-server", "9.6.0"],
         ready: ("", "caching_sha2_password"),
         variables: &[
-            ("GOQUEUE_TEST_MYSQL9_URL", "mysql://root@127.0.0.1:{port}"),
+            (
+                "GOQUEUE_TEST_MYSQL9_URL",
+                "mysql://root@127.0.0.1:{port}/test",
+            ),
             (
                 "GOQUEUE_TEST_MYSQLD",
-                "{cache}/debian-unstable/current/mysqld",
+                "{cache}/conda/mysql-server-9.6.0/bin/mysqld",
             ),
         ],
-        skip: Some("mysql9_"),
     },
     Service {
         name: "postgres",
-        crates: &["goqueue", "goqueue-chaos", "goqueue-postgres"],
+        crates: &[
+            "goqueue",
+            "goqueue-chaos",
+            "goqueue-cli",
+            "goqueue-postgres",
+        ],
         install: &[
             "debian",
             "'{scripts}/postgres-bin/postgres' --version",
             "postgresql",
+            "postgresql@15",
         ],
         ready: SELECT,
         variables: &[
@@ -124,29 +155,30 @@ pub(crate) const ALL: &[Service] = &[
             ),
             ("GOQUEUE_TEST_POSTGRES_BIN", "{scripts}/postgres-bin"),
         ],
-        skip: None,
     },
     Service {
         name: "postgres-new",
         crates: &["goqueue-postgres"],
-        install: &["unstable"],
+        install: &["conda", "postgresql", "18.6"],
         ready: SELECT,
-        variables: &[(
-            "GOQUEUE_TEST_POSTGRES_NEW_URL",
-            "postgres://postgres@127.0.0.1:{port}/test",
-        )],
-        skip: Some("postgres_new_"),
+        variables: &[
+            (
+                "GOQUEUE_TEST_POSTGRES_NEW_URL",
+                "postgres://postgres@127.0.0.1:{port}/test",
+            ),
+            ("GOQUEUE_TEST_POSTGRES_BIN", "{scripts}/postgres-bin"),
+            ("postgres_bin", "{cache}/conda/postgresql-18.6/bin"),
+        ],
     },
     Service {
         name: "pgbouncer",
         crates: &["goqueue-postgres"],
-        install: &["debian", "pgbouncer --version", "pgbouncer"],
+        install: &["debian", "pgbouncer --version", "pgbouncer", "pgbouncer"],
         ready: SELECT,
         variables: &[(
             "GOQUEUE_TEST_PGBOUNCER_URL",
             "postgres://postgres@127.0.0.1:{port}/test",
         )],
-        skip: None,
     },
     Service {
         name: "sqs",
@@ -157,7 +189,6 @@ pub(crate) const ALL: &[Service] = &[
             ("GOQUEUE_TEST_SQS_URL", SQS_URL),
             ("GOQUEUE_TEST_SQS_SERVER", "{cache}/sqs/bin/ministack"),
         ],
-        skip: None,
     },
     Service {
         name: "sqs-strict",
@@ -174,20 +205,38 @@ pub(crate) const ALL: &[Service] = &[
             "\"sqs\": \"running\"",
         ),
         variables: &[("GOQUEUE_TEST_SQS_STRICT_URL", SQS_URL)],
-        skip: None,
     },
     Service {
         name: "chromium",
         crates: &["goqueue-web"],
-        install: &["debian", "chromedriver --version", "chromium-driver"],
+        install: &[
+            "debian",
+            "chromedriver --version",
+            "chromium-driver",
+            "--cask google-chrome chromedriver",
+        ],
         ready: (
             "GET /status HTTP/1.1\r\nHost: localhost\r\n\r\n",
             "\"ready\":true",
         ),
         variables: &[("GOQUEUE_TEST_CHROMIUM_URL", "http://127.0.0.1:{port}")],
-        skip: Some("chromium_"),
     },
 ];
+
+/// Returns the services with these names.
+pub(crate) fn named(names: &[&str]) -> Result<Vec<Service>, String> {
+    let find = |name: &&str| {
+        let service = ALL.iter().find(|service| service.name == *name);
+        service.copied().ok_or_else(|| {
+            let all: Vec<&str> = ALL.iter().map(|service| service.name).collect();
+            format!(
+                "unknown service `{name}`, expected one of: {}",
+                all.join(", ")
+            )
+        })
+    };
+    names.iter().map(find).collect()
+}
 
 impl Service {
     /// Returns the variables for a server on this port.
@@ -216,13 +265,17 @@ impl Service {
 
 fn script(name: &str) -> Command {
     let mut command = Command::new("sh");
-    let path = env::var("PATH").unwrap_or_default();
     command
         .args(["-eu", &format!("{SCRIPTS}/{name}.sh")])
         .env("cache", cache())
-        // The directories of servers are usually only in root's `PATH`.
-        .env("PATH", format!("{path}:/usr/local/sbin:/usr/sbin"));
+        .env("PATH", path());
     command
+}
+
+/// Returns `PATH` with the directories of servers, which are usually only in that of root.
+pub(crate) fn path() -> String {
+    let path = env::var("PATH").unwrap_or_default();
+    format!("{path}:/usr/local/sbin:/usr/sbin")
 }
 
 fn filled(text: &str) -> String {

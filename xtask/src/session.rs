@@ -1,13 +1,13 @@
 //! Runs a command together with servers.
 
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::env;
 use std::error::Error;
 use std::fs::{self, File, TryLockError};
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use cargo_metadata::Metadata;
@@ -16,11 +16,11 @@ use nix::sys::signal::kill;
 use nix::unistd::Pid;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::group::{Group, code, until_interrupted};
-use crate::services::{Service, cache};
+use crate::services::{Service, cache, path};
 
 const READY_WITHIN: Duration = Duration::from_secs(120);
 const REPLY_WITHIN: Duration = Duration::from_secs(2);
@@ -28,16 +28,25 @@ const POLL_EVERY: Duration = Duration::from_millis(25);
 /// The number of ports for each service.
 const PORTS: u16 = 3;
 
+/// What a command needs to use the servers.
+#[derive(Debug)]
+pub(crate) struct Session<'a> {
+    /// The group for its processes.
+    pub(crate) tasks: &'a mut Group,
+    pub(crate) environment: HashMap<&'static str, String>,
+    /// The directory for logs.
+    pub(crate) dir: &'a Path,
+}
+
 /// Starts `services`, runs a command with their URLs in its environment, and ends everything that was
 /// started, also when this process is interrupted. Returns the exit code of the command and a summary.
 ///
-/// The data and logs are in `TARGET/services/PID`; the logs stay there if the command fails. `command`
-/// gets the names of the tests to skip, because their service could not be installed.
+/// The data and logs are in `TARGET/services/PID`; the logs stay there if the command fails.
 pub(crate) async fn run(
     title: &str,
     mut services: Vec<Service>,
     workspace: &Metadata,
-    command: impl FnOnce(&[&str]) -> Command,
+    command: impl AsyncFnOnce(Session<'_>) -> io::Result<ExitStatus>,
 ) -> io::Result<(u8, String)> {
     let started = Instant::now();
     let dir = create_dir(workspace.target_directory.join("services").as_std_path())?;
@@ -46,9 +55,14 @@ pub(crate) async fn run(
 
     services.retain(|service| !is_given(service));
     let result = until_interrupted(async {
-        let skipped = install(&mut services, &mut tasks, &dir, &mut notes).await?;
+        install(&services, &mut tasks, &dir).await?;
         let environment = start(&services, &mut servers, &dir).await?;
-        let status = tasks.run(command(&skipped).envs(environment)).await?;
+        let session = Session {
+            tasks: &mut tasks,
+            environment,
+            dir: &dir,
+        };
+        let status = command(session).await?;
         for (Service { name, .. }, server) in services.iter().zip(&mut servers.children) {
             if let Some(status) = server.try_wait()? {
                 notes.push(format!("`{name}` exited during the run ({status})"));
@@ -92,9 +106,9 @@ fn create_dir(root: &Path) -> io::Result<PathBuf> {
         }
     }
     let mut dir = root.join(own);
-    // A second attempt keeps the logs of the first one.
+    // A later pass keeps the logs of one that failed.
     while dir.exists() {
-        dir.push("again");
+        dir.push("next");
     }
     fs::create_dir(&dir)?;
     Ok(dir)
@@ -110,38 +124,20 @@ fn is_given(service: &Service) -> bool {
     is_given
 }
 
-/// Installs the services that are missing. Removes those that cannot be installed and may be skipped, and
-/// returns the names of their tests.
-async fn install(
-    services: &mut Vec<Service>,
-    tasks: &mut Group,
-    dir: &Path,
-    notes: &mut Vec<String>,
-) -> Result<Vec<&'static str>, Box<dyn Error>> {
-    let (mut results, mut skipped) = (HashMap::new(), Vec::new());
-    for service in std::mem::take(services) {
-        // Some services are installed together.
-        let result = match results.entry(service.install) {
-            Entry::Occupied(done) => done.into_mut(),
-            Entry::Vacant(missing) => {
-                let result = run_installer(&service, tasks, &dir.join("install.log")).await;
-                missing.insert(result.map_err(|error| error.to_string()))
-            }
-        };
-        let (name, (variable, _)) = (service.name, service.variables[0]);
-        match (result, service.skip) {
-            (Ok(()), _) => services.push(service),
-            (Err(reason), Some(tests)) => {
-                notes.push(format!("{name}: NOT TESTED ({reason})"));
-                skipped.push(tests);
-            }
-            (Err(reason), None) => {
-                let hint = format!("To use a running server, set {variable} to its URL.");
-                return Err(format!("`{name}` is missing: {reason}\n  {hint}").into());
-            }
+/// Installs the services that are missing. The error names all that cannot be installed.
+async fn install(services: &[Service], tasks: &mut Group, dir: &Path) -> Result<(), String> {
+    let mut missing = String::new();
+    for service in services {
+        if let Err(reason) = run_installer(service, tasks, &dir.join("install.log")).await {
+            let (name, (variable, _)) = (service.name, service.variables[0]);
+            missing += &format!("\n  `{name}` is missing: {reason}, or set {variable}");
         }
     }
-    Ok(skipped)
+    if missing.is_empty() {
+        Ok(())
+    } else {
+        Err(missing)
+    }
 }
 
 async fn run_installer(
@@ -174,11 +170,12 @@ async fn start(
     services: &[Service],
     servers: &mut Group,
     dir: &Path,
-) -> Result<Vec<(&'static str, String)>, Box<dyn Error>> {
-    let ports: Vec<u16> = free_ports().take(services.len()).collect();
+) -> Result<HashMap<&'static str, String>, Box<dyn Error>> {
+    let (ports, _reserved): (Vec<u16>, Vec<UdpSocket>) = free_ports().take(services.len()).unzip();
     let with_ports = || services.iter().zip(ports.iter().copied());
-    let environment: Vec<_> = with_ports()
+    let environment: HashMap<_, _> = with_ports()
         .flat_map(|(service, port)| service.environment(port))
+        .chain([("PATH", path())])
         .collect();
     for (service, port) in with_ports() {
         let data = dir.join(service.name);
@@ -187,7 +184,7 @@ async fn start(
         let mut starter = service.starter(port);
         starter.current_dir(&data).env("TMPDIR", &data);
         // A service may need the URL of another one.
-        starter.envs(environment.iter().cloned());
+        starter.envs(&environment);
         servers.spawn(starter.stdout(log.try_clone()?).stderr(log))?;
     }
     for ((service, port), server) in with_ports().zip(&mut servers.children) {
@@ -205,13 +202,14 @@ async fn start(
 /// Returns the first ports of groups of [`PORTS`] free ports.
 ///
 /// They are below those of outgoing connections, one of which could otherwise take the port before the
-/// server does. Runs at the same time begin at different ports.
-fn free_ports() -> impl Iterator<Item = u16> {
+/// server does, and apart from those of the tests' private servers. A run reserves a group by holding the UDP
+/// port with its first number.
+fn free_ports() -> impl Iterator<Item = (u16, UdpSocket)> {
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    let first = 10_000 + (std::process::id() % 250) as u16 * 40;
-    (first..22_000)
+    (13_000..20_000)
         .step_by(PORTS.into())
-        .filter(move |first| (*first..first + PORTS).all(is_free))
+        .filter_map(|first| Some((first, UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?)))
+        .filter(move |(first, _)| (*first..first + PORTS).all(is_free))
 }
 
 async fn until_ready(service: &Service, port: u16, server: &mut Child) -> Result<(), String> {

@@ -1,6 +1,10 @@
-# debian.sh COMMAND PACKAGE: installs a Debian package if a command with its program fails.
+# debian.sh COMMAND PACKAGE FORMULA: installs a Debian package if a command with its program fails. Where it cannot, it
+# names the command to run, which on macOS installs a formula of Homebrew.
 eval "$1" >/dev/null 2>&1 && exit
-if [ ! -e /etc/debian_version ] || [ "$(id -u)" != 0 ]; then
+if [ "$(uname)" = Darwin ]; then
+    echo "install it with \`brew install $3\`" >&2
+    exit 1
+elif [ ! -e /etc/debian_version ] || [ "$(id -u)" != 0 ]; then
     echo "install it, on Debian with \`sudo apt-get install $2\`" >&2
     exit 1
 fi

@@ -4,7 +4,7 @@ shift
 # The environment is made again when the versions change.
 [ "$(cat "$venv/installed" 2>/dev/null)" = "$*" ] && exit
 echo "installing $* to $venv"
-sh -eu "$(dirname "$0")/debian.sh" "python3 -c 'import ensurepip'" python3-venv
+sh -eu "$(dirname "$0")/debian.sh" "python3 -c 'import ensurepip'" python3-venv python
 python3 -m venv --clear "$venv"
-"$venv/bin/python" -m pip install --quiet --disable-pip-version-check "$@"
+"$venv/bin/python" -m pip install --quiet --no-compile --disable-pip-version-check "$@"
 echo "$*" >"$venv/installed"

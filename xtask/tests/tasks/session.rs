@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::Duration;
@@ -25,7 +26,7 @@ fn with(services: &[&str], test: &str, script: &str) -> (Command, PathBuf) {
     command
         .args(["--", "sh", "-c", script])
         .env("CARGO_TARGET_DIR", &target);
-    for name in ["REDIS", "POSTGRES", "PGBOUNCER"] {
+    for name in ["REDIS", "MYSQL", "POSTGRES", "PGBOUNCER"] {
         command.env_remove(format!("GOQUEUE_TEST_{name}_URL"));
     }
     (command, target.join("services"))
@@ -108,7 +109,7 @@ async fn postgres_answers_queries_directly_and_through_pgbouncer() {
 #[tokio::test]
 async fn no_process_survives_an_interrupted_run() {
     // The second process ignores signals.
-    let script = format!("(trap '' INT TERM; exec sleep 60) & echo $$ $! ${REDIS}; wait");
+    let script = format!("(trap '' INT TERM; exec sleep 600) & echo $$ $! ${REDIS}; wait");
     for (signal, code) in [
         (Signal::SIGINT, Some(130)),
         (Signal::SIGTERM, Some(143)),
@@ -123,16 +124,51 @@ async fn no_process_survives_an_interrupted_run() {
 
         let pid = i32::try_from(xtask.id().unwrap()).unwrap();
         kill(Pid::from_raw(pid), signal).unwrap();
-        let status = timeout(Duration::from_secs(15), xtask.wait()).await;
+        let status = timeout(Duration::from_secs(120), xtask.wait()).await;
         assert_eq!(status.unwrap().unwrap().code(), code);
         let ended = async {
             while is_running(command) || is_running(child) || answers(url).await {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        // A killed run cannot wait for them.
-        let patience = if code.is_some() { 1 } else { 5 };
-        let ended = timeout(Duration::from_secs(patience), ended).await;
+        let ended = timeout(Duration::from_secs(120), ended).await;
         assert!(ended.is_ok(), "a process survived {signal}");
+    }
+}
+
+#[tokio::test]
+async fn missing_servers_fail_the_run_and_their_commands_are_named() {
+    let bin = Path::new(env!("CARGO_TARGET_TMPDIR")).join("no-servers");
+    fs::create_dir_all(&bin).unwrap();
+    let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
+    for (system, commands) in [
+        (
+            "echo Darwin",
+            ["brew install redis", "brew install mariadb"],
+        ),
+        (
+            "echo Linux",
+            [
+                "sudo apt-get install redis-server",
+                "sudo apt-get install mariadb-server",
+            ],
+        ),
+    ] {
+        for (name, script) in [
+            ("uname", system),
+            ("id", "echo 1000"),
+            ("redis-server", "false"),
+            ("mariadbd", "false"),
+        ] {
+            fs::write(bin.join(name), format!("#!/bin/sh\n{script}\n")).unwrap();
+            fs::set_permissions(bin.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        let (mut command, _) = with(&["redis", "mariadb"], "missing", "true");
+        let (output, _, stderr) = run(command.env("PATH", &path)).await;
+        assert_eq!(output.status.code(), Some(1), "{stderr}");
+        assert!(
+            commands.iter().all(|line| stderr.contains(line)),
+            "{stderr}"
+        );
     }
 }

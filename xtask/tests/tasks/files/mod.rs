@@ -1,5 +1,7 @@
 //! The files of the repository, for the tests that check all of them.
 
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,0 +1,127 @@
+//! Builds the test programs and lists their tests.
+
+use std::error::Error;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use cargo_metadata::{Artifact, Message, Metadata, Package};
+use tokio::process::Command;
+
+use crate::cargo;
+use crate::services::Service;
+
+/// The features of the examples and guides that need MySQL. They are off by default, so that examples
+/// build without it.
+const WITH_MYSQL: &str = "--features=goqueue-examples/mysql,goqueue-guides/mysql";
+
+/// The kinds of tests, in the order in which they start. Unit tests are short, and use the processors
+/// while the last integration tests wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Documentation,
+    Integration,
+    Unit,
+}
+
+/// A test, and the command that runs it alone.
+#[derive(Debug)]
+pub(super) struct Test {
+    /// The name of its program and its path, such as `redis faults::a_restart`.
+    pub(super) name: String,
+    pub(super) package: String,
+    pub(super) kind: Kind,
+    pub(super) dir: PathBuf,
+    pub(super) program: OsString,
+    pub(super) args: Vec<String>,
+}
+
+impl Test {
+    pub(super) fn needs(&self, service: &Service) -> bool {
+        service.crates.contains(&self.package.as_str())
+    }
+}
+
+/// Returns the tests of these crates, or of all crates if none is named. The tests of the documentation
+/// count as one.
+pub(super) async fn tests(
+    crates: &[String],
+    workspace: &Metadata,
+) -> Result<Vec<Test>, Box<dyn Error>> {
+    let mut args = vec!["test".to_owned()];
+    if crates.is_empty() {
+        args.extend(["--workspace", WITH_MYSQL].map(String::from));
+    } else {
+        args.extend(crates.iter().map(|name| format!("--package={name}")));
+        args.push("--all-features".into());
+    }
+    let mut build = Command::new(cargo());
+    build.args(&args).current_dir(&workspace.workspace_root);
+    build.args(["--no-run", "--message-format=json-render-diagnostics"]);
+    let (mut tests, mut has_documentation) = (Vec::new(), false);
+    for message in Message::parse_stream(output(&mut build).await?.as_bytes()) {
+        if let Message::CompilerArtifact(artifact) = message?
+            && artifact.profile.test
+        {
+            has_documentation |= artifact.target.doctest;
+            tests.extend(list(&artifact, &workspace[&artifact.package_id]).await?);
+        }
+    }
+    if has_documentation {
+        args.extend(["--doc", "--no-fail-fast"].map(String::from));
+        tests.push(Test {
+            name: "documentation".into(),
+            package: String::new(),
+            kind: Kind::Documentation,
+            dir: workspace.workspace_root.clone().into(),
+            program: cargo(),
+            args,
+        });
+    }
+    Ok(tests)
+}
+
+async fn list(artifact: &Artifact, package: &Package) -> Result<Vec<Test>, Box<dyn Error>> {
+    let program = artifact
+        .executable
+        .as_ref()
+        .ok_or("a test has no program")?;
+    let dir = package
+        .manifest_path
+        .parent()
+        .ok_or("a crate has no directory")?;
+    let kind = if artifact.target.is_test() {
+        Kind::Integration
+    } else {
+        Kind::Unit
+    };
+    let listed = output(Command::new(program).args(["--list", "--format=terse"])).await?;
+    let paths = listed
+        .lines()
+        .filter_map(|line| line.strip_suffix(": test"));
+    let test = |path: &str| Test {
+        name: format!("{} {path}", artifact.target.name),
+        package: package.name.to_string(),
+        kind,
+        dir: dir.into(),
+        program: program.into(),
+        args: [path, "--exact", "--nocapture", "--include-ignored"]
+            .map(String::from)
+            .into(),
+    };
+    Ok(paths.map(test).collect())
+}
+
+/// Returns the standard output of a command that has to succeed.
+async fn output(command: &mut Command) -> Result<String, Box<dyn Error>> {
+    let output = command
+        .stdout(Stdio::piped())
+        .spawn()?
+        .wait_with_output()
+        .await?;
+    if !output.status.success() {
+        let program = command.as_std().get_program().display();
+        return Err(format!("`{program}` failed ({})", output.status).into());
+    }
+    Ok(String::from_utf8(output.stdout)?)
+}

@@ -1,0 +1,88 @@
+//! `cargo xtask test`.
+
+mod build;
+mod passes;
+mod runner;
+
+use std::error::Error;
+use std::num::NonZeroUsize;
+
+use cargo_metadata::Metadata;
+use clap::Parser;
+use clap::builder::PossibleValuesParser;
+
+use crate::{services, session};
+use passes::{PASSES, Pass};
+use runner::Results;
+
+#[derive(Debug, Parser)]
+#[command(bin_name = "cargo xtask test", no_binary_name = true)]
+pub(crate) struct Options {
+    /// Run the second tier instead of the first: other servers and versions, chaos and the browser
+    #[arg(long, conflicts_with = "pass")]
+    extended: bool,
+    /// Run one pass only
+    #[arg(long, value_parser = PossibleValuesParser::new(PASSES.map(|pass| pass.name)))]
+    pass: Option<String>,
+    /// Test only this crate
+    #[arg(short, long, value_name = "CRATE")]
+    package: Vec<String>,
+    /// Run each test this many times. Every run has to pass
+    #[arg(long, value_name = "N")]
+    repeat: Option<NonZeroUsize>,
+    /// Run this many tests at once [default: 32]
+    #[arg(short, long, value_name = "N")]
+    jobs: Option<NonZeroUsize>,
+    /// Run only the tests whose name contains one of these texts
+    #[arg(value_name = "FILTER")]
+    filters: Vec<String>,
+    /// The same arguments, after `--`.
+    #[arg(last = true, hide = true)]
+    rest: Vec<String>,
+}
+
+impl Options {
+    fn selects(&self, pass: &Pass) -> bool {
+        match &self.pass {
+            Some(name) => name == pass.name,
+            None => self.extended == (pass.name != PASSES[0].name),
+        }
+    }
+}
+
+/// Builds the tests and runs each of them once in each selected pass. Returns the exit code.
+pub(crate) async fn run(mut options: Options, workspace: &Metadata) -> Result<u8, Box<dyn Error>> {
+    if !options.rest.is_empty() {
+        options = Options::parse_from(std::env::args().skip(2).filter(|arg| arg != "--"));
+    }
+    let mut tests = build::tests(&options.package, workspace).await?;
+    if !options.filters.is_empty() {
+        tests.retain(|test| options.filters.iter().any(|text| test.name.contains(text)));
+    }
+    let (mut results, mut summaries, mut exit) = (Results::default(), Vec::new(), 0);
+    for pass in PASSES.iter().filter(|pass| options.selects(pass)) {
+        let tests: Vec<_> = tests.iter().filter(|test| (pass.runs)(test)).collect();
+        if tests.is_empty() {
+            continue;
+        }
+        let mut servers = services::named(pass.services)?;
+        servers.retain(|service| tests.iter().any(|test| test.needs(service)));
+        let tests = tests.repeat(options.repeat.map_or(1, usize::from));
+        let title = format!("pass `{}`", pass.name);
+        let (code, summary) = session::run(&title, servers, workspace, async |session| {
+            runner::run(pass, tests, options.jobs, session, &mut results).await
+        })
+        .await?;
+        summaries.push(summary);
+        exit = exit.max(code);
+        let is_interrupted = code > 128;
+        if is_interrupted {
+            break;
+        }
+    }
+    if summaries.is_empty() {
+        return Err("no test of this tier matches the selection".into());
+    }
+    println!("\n{results}\n{}", summaries.join("\n"));
+    Ok(exit)
+}

@@ -1,0 +1,120 @@
+//! Which tests run on which servers.
+
+use super::build::{Kind, Test};
+
+/// A run of some tests with one set of servers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pass {
+    pub(super) name: &'static str,
+    pub(super) services: &'static [&'static str],
+    /// Pairs of a variable that tests read and the one that gives its value, without `GOQUEUE_TEST_`.
+    pub(super) aliases: &'static [(&'static str, &'static str)],
+    pub(super) runs: fn(&Test) -> bool,
+}
+
+/// An integration test with one of these words in its name belongs to the pass `extras`.
+const EXTRAS: [&str; 5] = ["chaos", "chromium", "cluster", "localstack", "pgbouncer"];
+
+/// The first pass is the first tier, and the others are the second.
+pub(super) const PASSES: [Pass; 4] = [
+    Pass {
+        name: "main",
+        services: &["redis", "mariadb", "postgres", "sqs"],
+        aliases: &[],
+        runs: |test| !is_extra(test),
+    },
+    Pass {
+        name: "extras",
+        services: &[
+            "redis",
+            "redis-cluster",
+            "mariadb",
+            "postgres",
+            "pgbouncer",
+            "sqs",
+            "sqs-strict",
+            "chromium",
+        ],
+        aliases: &[],
+        runs: |test| is_extra(test) && !needs_mysql9(test),
+    },
+    Pass {
+        name: "oldest",
+        services: &["redis-old", "mysql-old"],
+        aliases: &[("REDIS_URL", "REDIS_OLD_URL"), ("MYSQL_URL", "MYSQL8_URL")],
+        runs: |test| is_of(test, &["goqueue-redis", "goqueue-mysql"]),
+    },
+    Pass {
+        name: "newest",
+        services: &["valkey", "mysql", "postgres-new"],
+        aliases: &[
+            ("REDIS_URL", "VALKEY_URL"),
+            ("REDIS_SERVER", "VALKEY_SERVER"),
+            ("MYSQL_URL", "MYSQL9_URL"),
+            ("POSTGRES_URL", "POSTGRES_NEW_URL"),
+        ],
+        runs: |test| {
+            is_of(
+                test,
+                &["goqueue-redis", "goqueue-mysql", "goqueue-postgres"],
+            ) || needs_mysql9(test)
+        },
+    },
+];
+
+fn is_extra(test: &Test) -> bool {
+    test.kind == Kind::Integration && EXTRAS.iter().any(|word| test.name.contains(word))
+}
+
+fn needs_mysql9(test: &Test) -> bool {
+    is_extra(test) && test.name.contains("mysql9")
+}
+
+/// Returns whether a test of the first tier belongs to one of these crates.
+fn is_of(test: &Test, crates: &[&str]) -> bool {
+    crates.contains(&test.package.as_str()) && !is_extra(test)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn passes(package: &str, kind: Kind, name: &str) -> Vec<&'static str> {
+        let test = Test {
+            name: name.into(),
+            package: package.into(),
+            kind,
+            dir: Default::default(),
+            program: Default::default(),
+            args: Vec::new(),
+        };
+        let passes = PASSES.iter().filter(|pass| (pass.runs)(&test));
+        passes.map(|pass| pass.name).collect()
+    }
+
+    #[test]
+    fn a_test_runs_in_the_passes_that_have_its_servers() {
+        use Kind::{Integration, Unit};
+        assert_eq!(passes("goqueue-core", Unit, "a_cluster_url"), ["main"]);
+        assert_eq!(
+            passes("goqueue-redis", Integration, "cluster::a"),
+            ["extras"]
+        );
+        assert_eq!(
+            passes("goqueue-chaos", Integration, "chaos mysql9_a"),
+            ["newest"]
+        );
+        assert_eq!(
+            passes("goqueue-mysql", Integration, "log::a"),
+            ["main", "oldest", "newest"]
+        );
+    }
+
+    #[test]
+    fn every_service_is_in_a_pass() {
+        for service in crate::services::ALL {
+            let has_it = |pass: &Pass| pass.services.contains(&service.name);
+            assert!(PASSES.iter().any(has_it), "{}", service.name);
+        }
+    }
+}
