@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use driver::ListDriver;
 use goqueue_conformance::InProcess;
-use list_driver::ListDriver;
 
 #[path = "../../list_driver.rs"]
-mod list_driver;
+mod driver;
 
 goqueue_conformance::suite!(InProcess::new("list", || Arc::new(ListDriver::default())));

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
-use crate::common;
 use std::sync::{Arc, Mutex};
 
 use crate::common::{Act, run};

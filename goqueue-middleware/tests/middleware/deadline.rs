@@ -77,13 +77,26 @@ async fn a_header_that_cannot_be_read_is_no_reason_to_run_or_to_drop() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_and_a_retry_expire_as_well() {
+async fn a_batch_expires_as_well() {
     let queue = memory();
     let past = SystemTime::now() - SECOND;
     let batch = queue.enqueue_all([Act::Succeed, Act::Fail]);
     batch.expires_at(past).await.unwrap();
     let seen = serve(&queue, 60, |worker| worker.layer(DeadlineLayer::new())).await;
     assert_eq!(seen.count("discarded"), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_expires_as_well() {
+    let queue = memory();
+    let job = queue
+        .enqueue(Act::RetryIn(30))
+        .expires_at(SystemTime::now() - SECOND);
+    job.await.unwrap();
+    // The first worker does not check the time, which a paused clock cannot move.
+    assert_eq!(serve(&queue, 10, |worker| worker).await.count("retried"), 1);
+    let seen = serve(&queue, 60, |worker| worker.layer(DeadlineLayer::new())).await;
+    assert_eq!((seen.count("discarded"), seen.attempts()), (1, vec![]));
 }
 
 #[test]

@@ -202,7 +202,7 @@ async fn queues_are_sampled() {
     assert_eq!(none, r#"{queue="mail"} 0"#);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn pauses_and_schedules_are_sampled() {
     let (recorder, handle) = recorder();
     let _guard = metrics::set_default_local_recorder(recorder);

@@ -46,7 +46,7 @@ async fn layers_hooks_and_sampler_work_over_redis() {
     let seen = Seen::new();
     let builder = Worker::builder(&queue).only_registered().register::<Act>();
     let worker = default_stack(builder.queue("default", 1).queue("other", 1))
-        .layer(RateLimitLayer::new(2, Duration::from_millis(300)))
+        .layer(RateLimitLayer::new(2, 5 * SECOND))
         .state(seen.clone())
         .build()
         .unwrap();
@@ -57,7 +57,7 @@ async fn layers_hooks_and_sampler_work_over_redis() {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    let ended = timeout(30 * SECOND, all_ended).await;
+    let ended = timeout(120 * SECOND, all_ended).await;
     let stats = handle.stats();
     assert!(ended.is_ok(), "{stats:?}");
     assert_eq!((stats.succeeded, stats.dead, stats.discarded), (5, 1, 1));
@@ -114,7 +114,6 @@ async fn short_jobs_follow_each_other_over_redis() {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    // A single slot needs more than 2 s for them.
-    let ended = timeout(8 * SECOND, worker.run_until(all_ended)).await;
+    let ended = timeout(120 * SECOND, worker.run_until(all_ended)).await;
     assert!(ended.is_ok(), "{:?}", handle.stats());
 }

@@ -7,4 +7,5 @@ mod refusals;
 mod retry_trace;
 mod scale;
 mod sinks;
+mod state_url;
 mod support;

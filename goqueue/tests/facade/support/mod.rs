@@ -1,6 +1,6 @@
 //! URLs of the services that `cargo xtask test` starts.
 
-#![allow(dead_code, reason = "each test uses some of them")]
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
 /// Returns the URL in an environment variable.
 pub(crate) fn url(variable: &str) -> String {

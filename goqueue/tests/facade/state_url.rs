@@ -1,0 +1,94 @@
+//! Schedules, pauses, cancellations and results on SQS, with each other backend as `state.url`.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+
+use goqueue::{JobStatus, Schedule, WorkerBuilder, prelude::*};
+use serde::{Deserialize, Serialize};
+use tokio::{sync::mpsc, time::timeout};
+
+use crate::support::{sqlite, sqs, unique, url};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+#[derive(Serialize, Deserialize, Job)]
+#[job(name = "state.double", register = false)]
+struct Double(u32);
+
+impl Handler for Double {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        cx.state::<mpsc::UnboundedSender<u32>>()?.send(self.0)?;
+        cx.output(&(self.0 * 2))
+    }
+}
+
+async fn lends_its_store(state: &str) {
+    let name = unique();
+    let jobs = sqs(&name[8..], false);
+    let text = format!("driver = '{jobs}'\nenqueue_timeout = '2m'\n[state]\nurl = '{state}'");
+    let config = Config::from_toml(&text).unwrap();
+    let client = Queue::connect(&config).await.unwrap();
+    let queue = Queue::connect(&config).await.unwrap();
+    let (sender, mut runs) = mpsc::unbounded_channel::<u32>();
+    let worker = |queue: &Queue| -> WorkerBuilder {
+        Worker::builder(queue)
+            .only_registered()
+            .register::<Double>()
+            .queue(&name, 1)
+            .state(sender.clone())
+    };
+    let enqueue = async |number| {
+        let enqueued = client
+            .enqueue(Double(number))
+            .queue(&name)
+            .tracked(PATIENCE)
+            .await;
+        client.job(&name, enqueued.unwrap().id())
+    };
+
+    client.pause(&name).await.unwrap();
+    let (kept, cancelled) = (enqueue(21).await, enqueue(13).await);
+    let report = worker(&queue).build().unwrap().drain().await.unwrap();
+    assert_eq!(report.finished, 0);
+
+    cancelled.cancel().await.unwrap();
+    client.resume(&name).await.unwrap();
+    worker(&queue).build().unwrap().drain().await.unwrap();
+    assert_eq!(kept.result::<u32>(PATIENCE).await.unwrap(), 42);
+    assert_eq!(cancelled.status().await.unwrap(), JobStatus::Cancelled);
+    assert_eq!((runs.try_recv(), runs.len()), (Ok(21), 0));
+
+    let every_second = Schedule::every(Duration::from_secs(1));
+    let scheduled = worker(&queue)
+        .queue("default", 1)
+        .schedule(&name, every_second, |_| Double(7));
+    let twice = async {
+        assert_eq!([runs.recv().await, runs.recv().await], [Some(7); 2]);
+    };
+    timeout(PATIENCE, scheduled.build().unwrap().run_until(twice))
+        .await
+        .unwrap()
+        .unwrap();
+    client.delete_schedule(&name).await.unwrap();
+}
+
+#[tokio::test]
+async fn redis_lends_its_store() {
+    lends_its_store(&url("GOQUEUE_TEST_REDIS_URL")).await;
+}
+
+#[tokio::test]
+async fn postgres_lends_its_store() {
+    lends_its_store(&url("GOQUEUE_TEST_POSTGRES_URL")).await;
+}
+
+#[tokio::test]
+async fn mysql_lends_its_store() {
+    lends_its_store(&url("GOQUEUE_TEST_MYSQL_URL")).await;
+}
+
+#[tokio::test]
+async fn sqlite_lends_its_store() {
+    lends_its_store(&sqlite(&unique())).await;
+}
