@@ -5,7 +5,7 @@ use goqueue_core::{
     Config, Envelope, JobId, QueueName,
     driver::{DriverUrl, JobState},
 };
-use proptest::{collection::vec, prelude::*, sample::Index};
+use proptest::{collection::vec, prelude::*, sample::Index, test_runner::RngSeed};
 
 const SECRET: &str = "hunter2";
 
@@ -69,6 +69,7 @@ fn edited(text: &[u8], edits: Vec<(Index, Index, Vec<u8>)>) -> Vec<u8> {
 fn config(cases: u32) -> ProptestConfig {
     let default = ProptestConfig {
         failure_persistence: None,
+        rng_seed: RngSeed::Fixed(1),
         ..ProptestConfig::default()
     };
     match std::env::var_os("PROPTEST_CASES") {
