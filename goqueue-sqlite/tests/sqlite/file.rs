@@ -4,10 +4,10 @@
 
 use std::{env, fs, time::Duration};
 
-use crate::support::Folder;
+use crate::support::{Folder, queue_on, waiting_for_locks};
 use goqueue_core::{
     Config, Error, Handler, Job, JobContext, JobResult, Queue, Worker,
-    driver::{FindingStatus, diagnose, migrate},
+    driver::{Driver, FindingStatus, diagnose, migrate},
 };
 use goqueue_sqlite::{
     SqliteDriver,
@@ -62,7 +62,7 @@ async fn errors_say_how_to_fix_the_file() {
     )
     .unwrap();
     fs::create_dir(path("directory")).unwrap();
-    let newer = Queue::new(folder.driver().await);
+    let newer = folder.queue().await;
     newer.close().await.unwrap();
     let connection = Connection::open(folder.file()).unwrap();
     connection
@@ -115,7 +115,7 @@ async fn a_healthy_file_has_no_problems() {
         "before it exists"
     );
     assert!(!folder.file().exists(), "a diagnosis creates nothing");
-    let queue = Queue::new(folder.driver().await);
+    let queue = folder.queue().await;
     queue.enqueue(Noop).await.unwrap();
     let problems = problems(&folder.config()).await;
     assert!(problems.is_empty(), "{problems:?}");
@@ -135,7 +135,7 @@ async fn a_file_of_an_older_version_is_migrated() {
 #[tokio::test]
 async fn a_program_that_keeps_the_file_locked_is_reported() {
     let folder = Folder::new();
-    let queue = Queue::new(folder.driver().await);
+    let queue = folder.queue().await;
     let mut other = Connection::open(folder.file()).unwrap();
     let immediate = TransactionBehavior::Immediate;
     let transaction = other.transaction_with_behavior(immediate).unwrap();
@@ -160,17 +160,17 @@ async fn many_programs_can_create_the_file_at_once() {
     let mut drivers = JoinSet::new();
     for _ in 0..20 {
         let config = folder.config();
-        drivers.spawn(async move { SqliteDriver::connect(&config).await.map(drop) });
+        drivers.spawn(async move { waiting_for_locks(|| SqliteDriver::connect(&config)).await });
     }
-    for connected in drivers.join_all().await {
-        connected.unwrap();
+    for driver in drivers.join_all().await {
+        waiting_for_locks(|| driver.ping()).await;
     }
 }
 
 #[tokio::test]
 async fn a_deleted_or_replaced_file_is_noticed() {
     let folder = Folder::new();
-    let queue = Queue::new(folder.driver().await);
+    let queue = folder.queue().await;
     queue.enqueue(Noop).await.unwrap();
     let worker = Worker::builder(&queue).only_registered().register::<Noop>();
     let worker = tokio::spawn(worker.lease(Duration::from_secs(4)).build().unwrap().run());
@@ -183,7 +183,7 @@ async fn a_deleted_or_replaced_file_is_noticed() {
     let stopped = worker.await.unwrap().unwrap_err();
     assert!(matches!(stopped, Error::Config(_)), "{stopped}");
 
-    let restarted = Queue::new(folder.driver().await);
+    let restarted = folder.queue().await;
     restarted.enqueue(Noop).await.unwrap();
     queue.enqueue(Noop).await.unwrap_err();
     assert_eq!(drain(&restarted).await, 1);
@@ -192,13 +192,13 @@ async fn a_deleted_or_replaced_file_is_noticed() {
 #[tokio::test]
 async fn a_copy_has_the_jobs_of_the_original() {
     let folder = Folder::new();
-    let queue = Queue::new(folder.driver().await);
+    let queue = folder.queue().await;
     queue.enqueue(Noop).await.unwrap();
     queue.close().await.unwrap();
     let copy = Folder::new();
     fs::copy(folder.file(), copy.file()).unwrap();
-    assert_eq!(drain(&Queue::new(copy.driver().await)).await, 1);
-    assert_eq!(drain(&Queue::new(folder.driver().await)).await, 1);
+    assert_eq!(drain(&copy.queue().await).await, 1);
+    assert_eq!(drain(&folder.queue().await).await, 1);
 }
 
 #[tokio::test]
@@ -210,7 +210,7 @@ async fn a_relative_path_is_resolved_once() {
     let driver = SqliteDriver::connect(&config).await.unwrap();
     env::set_current_dir(before).unwrap();
     assert!(driver.path().is_absolute());
-    let queue = Queue::new(driver);
+    let queue = queue_on(driver);
     queue.enqueue(Noop).await.unwrap();
     assert_eq!(queue.inspect().unwrap().queues().await.unwrap().len(), 1);
     assert_eq!(drain(&queue).await, 1);

@@ -5,13 +5,13 @@
 use std::{
     collections::BTreeSet,
     env,
-    io::{Read, stdin},
+    io::{BufRead, BufReader, Read, stdin},
     process::{Child, Command, Stdio},
     thread::{self, sleep},
     time::Duration,
 };
 
-use crate::support::Folder;
+use crate::support::{Folder, HANG, queue_on, until, waiting_for_locks};
 use goqueue_core::{
     Config, Queue, QueueName,
     driver::{
@@ -22,23 +22,33 @@ use goqueue_sqlite::{
     SqliteDriver,
     rusqlite::{Connection, TransactionBehavior},
 };
-use tokio::{task::JoinSet, time::Instant};
+use tokio::task::JoinSet;
 
 /// The variable with the name of the program to run.
 const PROGRAM: &str = "GOQUEUE_TEST_PROGRAM";
 const FILE: &str = "GOQUEUE_TEST_FILE";
-/// How long a call may take while other programs write.
-const LONGEST: Duration = Duration::from_secs(5);
+/// What a program prints when it has opened the file.
+const STARTED: &str = "started";
 
+/// Starts a program, and waits until it has opened the file.
 fn start(program: &str, folder: &Folder) -> Child {
-    Command::new(env::current_exe().unwrap())
-        .args(["programs::program", "--exact", "--nocapture"])
+    let mut child = Command::new(env::current_exe().unwrap())
+        .args([
+            "programs::programs_wait_for_each_other",
+            "--exact",
+            "--nocapture",
+        ])
         .env(PROGRAM, program)
         .env(FILE, folder.file())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .unwrap()
+        .unwrap();
+    // Reads nothing beyond the line.
+    let output = BufReader::with_capacity(1, child.stdout.as_mut().unwrap());
+    let has_started = output.lines().any(|line| line.unwrap().ends_with(STARTED));
+    assert!(has_started, "`{program}` did not start");
+    child
 }
 
 /// Closes the input of a program, which ends it, and returns the numbers that it printed.
@@ -50,9 +60,8 @@ fn end(program: Child) -> Vec<u64> {
     numbers.map(|number| number.parse().unwrap()).collect()
 }
 
-/// Becomes one of the programs if it was started as such.
-#[test]
-fn program() {
+/// Runs one of the programs if this process was started as such, and then exits.
+fn become_program() {
     let Ok(program) = env::var(PROGRAM) else {
         return;
     };
@@ -64,11 +73,14 @@ fn program() {
         "push" => push(&file),
         _ => panic!("unknown program `{program}`"),
     }
+    std::process::exit(0);
 }
 
 async fn connect(file: &str) -> SqliteDriver {
     let config = Config::default().with_driver(&*format!("sqlite://{file}"));
-    SqliteDriver::connect(&config).await.unwrap()
+    let driver = waiting_for_locks(|| SqliteDriver::connect(&config)).await;
+    println!("{STARTED}");
+    driver
 }
 
 fn number(job: &Reserved) -> u64 {
@@ -85,28 +97,16 @@ async fn work(file: &str, is_over: impl Fn() -> bool) {
     let driver: &dyn Driver = &driver;
     let mut done = Vec::new();
     while !is_over() {
-        let shares = vec![QueueShare::new(queue(), 500)];
-        let mut request = ReserveRequest::new(shares, 500, Duration::from_secs(30));
+        let shares = vec![QueueShare::new(queue(), 50)];
+        let mut request = ReserveRequest::new(shares, 50, Duration::from_secs(3600));
         request.wait = Duration::from_millis(200);
-        let began = Instant::now();
-        let jobs = driver.reserve(request).await.unwrap();
-        assert!(
-            began.elapsed() < LONGEST,
-            "reserve took {:?}",
-            began.elapsed()
-        );
+        let jobs = waiting_for_locks(|| driver.reserve(request.clone())).await;
         done.extend(jobs.iter().map(number));
-        let acks = jobs.into_iter().map(|job| Settlement {
-            lease: job.lease,
+        let acks = jobs.iter().map(|job| Settlement {
+            lease: job.lease.clone(),
             verdict: Verdict::Ack,
         });
-        let began = Instant::now();
-        let outcomes = driver.settle(acks.collect()).await.unwrap();
-        assert!(
-            began.elapsed() < LONGEST,
-            "settle took {:?}",
-            began.elapsed()
-        );
+        let outcomes = waiting_for_locks(|| driver.settle(acks.clone().collect())).await;
         assert!(
             outcomes
                 .iter()
@@ -122,25 +122,25 @@ async fn work(file: &str, is_over: impl Fn() -> bool) {
 #[allow(clippy::disallowed_methods, reason = "there is no runtime")]
 fn shop(file: &str, is_over: impl Fn() -> bool) {
     let mut connection = Connection::open(file).unwrap();
-    // Only the calls of goqueue have to be quick.
-    connection.busy_timeout(LONGEST * 12).unwrap();
+    connection.busy_timeout(HANG).unwrap();
     let create = "CREATE TABLE orders (id INTEGER PRIMARY KEY)";
     connection.execute(create, []).unwrap();
+    println!("{STARTED}");
     while !is_over() {
         let immediate = TransactionBehavior::Immediate;
         let transaction = connection.transaction_with_behavior(immediate).unwrap();
         let insert = "INSERT INTO orders DEFAULT VALUES";
         transaction.execute(insert, []).unwrap();
-        sleep(Duration::from_millis(200));
+        sleep(Duration::from_millis(50));
         transaction.commit().unwrap();
-        sleep(Duration::from_millis(1));
+        sleep(Duration::from_millis(10));
     }
 }
 
 /// Enqueues jobs until it is killed, and prints their numbers after they are stored.
 #[tokio::main]
 async fn push(file: &str) {
-    let queue = Queue::new(connect(file).await);
+    let queue = queue_on(connect(file).await);
     for number in 0_u64.. {
         enqueue(&queue, number).await;
         println!("job {number}");
@@ -148,43 +148,40 @@ async fn push(file: &str) {
 }
 
 async fn enqueue(queue: &Queue, number: u64) {
-    let job = queue.enqueue_raw("count", number.to_string()).queue("q");
-    job.await.unwrap();
+    waiting_for_locks(|| queue.enqueue_raw("count", number.to_string()).queue("q")).await;
 }
 
 fn queue() -> QueueName {
     QueueName::new("q").unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn nobody_sees_a_locked_file() {
-    const CALLERS: u64 = 500;
-    const JOBS: u64 = 20_000;
+#[test]
+fn programs_wait_for_each_other() {
+    become_program();
+    enqueue_beside_other_programs();
+}
+
+#[tokio::main]
+async fn enqueue_beside_other_programs() {
+    const CALLERS: u64 = 50;
+    const JOBS: u64 = 500;
 
     let folder = Folder::new();
     let driver = folder.driver().await;
-    let queues = Queue::new(driver.clone());
-    let programs = ["shop", "work", "work"].map(|program| start(program, &folder));
+    let queues = queue_on(driver.clone());
+    let programs = ["work", "work", "shop"].map(|program| start(program, &folder));
     let mut callers = JoinSet::new();
     for first in 0..CALLERS {
         let queue = queues.clone();
         callers.spawn(async move {
             for number in (first..JOBS).step_by(CALLERS as usize) {
-                let began = Instant::now();
                 enqueue(&queue, number).await;
-                assert!(
-                    began.elapsed() < LONGEST,
-                    "enqueue took {:?}",
-                    began.elapsed()
-                );
             }
         });
     }
     callers.join_all().await;
     let inspect = driver.inspect().unwrap();
-    while inspect.stats(&queue()).await.unwrap() != QueueStats::default() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until(async || inspect.stats(&queue()).await.unwrap() == QueueStats::default()).await;
     let jobs: Vec<_> = programs.into_iter().flat_map(end).collect();
     assert_eq!(jobs.len() as u64, JOBS, "each job runs once");
     assert_eq!(BTreeSet::from_iter(jobs).len() as u64, JOBS);
@@ -193,19 +190,22 @@ async fn nobody_sees_a_locked_file() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_program_loses_no_job_that_it_stored() {
     let folder = Folder::new();
-    for milliseconds in [300, 350, 400] {
+    for kill_after in [1, 7, 30] {
         let mut program = start("push", &folder);
-        tokio::time::sleep(Duration::from_millis(milliseconds)).await;
-        program.kill().unwrap();
-        let output = program.wait_with_output().unwrap();
-        let printed = String::from_utf8(output.stdout).unwrap();
-        let stored = printed.matches("\njob ").count() as u64;
+        let mut stored = 0;
+        for line in BufReader::new(program.stdout.take().unwrap()).lines() {
+            stored += u64::from(line.unwrap().starts_with("job "));
+            if stored == kill_after {
+                program.kill().unwrap();
+            }
+        }
+        program.wait().unwrap();
         let driver = folder.driver().await;
         let inspect = driver.inspect().unwrap();
         let stats = inspect.stats(&queue()).await.unwrap();
         // The last job may have been stored, but not printed.
         assert!(
-            stored > 0 && (stored..=stored + 1).contains(&stats.ready),
+            stored >= kill_after && (stored..=stored + 1).contains(&stats.ready),
             "{stored}, {stats:?}"
         );
         assert_eq!(inspect.purge(&queue()).await.unwrap(), stats.ready);

@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use crate::support::Folder;
+use crate::support::{Folder, HANG, queue_on, until};
 use goqueue_conformance::{FaultyDriver, MemoryDriver};
 use goqueue_core::{
     Enqueued, Error, Handler, Job, JobContext, JobError, JobResult, Queue, QueueName, Worker,
-    driver::{Driver, PageRequest, Selection},
+    driver::{Driver, PageRequest, QueueShare, ReserveRequest, Selection},
 };
 use goqueue_sqlite::{
     EnqueueIn, SqliteDeadLetters,
@@ -41,7 +41,7 @@ fn worker(queue: &Queue) -> goqueue_core::WorkerBuilder {
 #[tokio::test]
 async fn a_job_is_stored_if_the_transaction_commits() {
     let folder = Folder::new();
-    let queue = Queue::new(folder.driver().await);
+    let queue = folder.queue().await;
     let mut connection = Connection::open(folder.file()).unwrap();
     for commits in [false, true] {
         let immediate = TransactionBehavior::Immediate;
@@ -67,28 +67,25 @@ async fn a_job_is_stored_if_the_transaction_commits() {
 #[tokio::test]
 async fn a_commit_wakes_waiting_workers() {
     let folder = Folder::new();
-    let queue = Queue::new(folder.driver().await);
-    let (done, ended) = tokio::sync::oneshot::channel();
-    let done = parking_lot::Mutex::new(Some(done));
-    let worker = worker(&queue).on_job_complete(move |_| {
-        let done = done.lock().take();
-        done.unwrap().send(()).unwrap();
-    });
-    let worker = worker.build().unwrap();
+    let queue = folder.queue().await;
+    let driver = queue.driver();
+    let hour = Duration::from_secs(3600);
+    let mut request = ReserveRequest::new(vec![QueueShare::new(name(), 1)], 1, hour);
+    // Without a notification, the reservation claims again only after this time.
+    request.wait = hour;
     let commit = async {
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        until(async || driver.dispatcher().has_waiters()).await;
+        // Calls run in order, so the first claim has found nothing by then.
+        driver.ping().await.unwrap();
         store_and_commit(&queue, &folder);
-        // Without a notification, the worker polls after some seconds.
-        tokio::time::timeout(Duration::from_secs(2), ended).await
     };
-    let mut woken = None;
-    let report = worker.run_until(async { woken = Some(commit.await) }).await;
-    assert!(matches!(woken, Some(Ok(Ok(())))), "{woken:?}");
-    assert_eq!(report.unwrap().finished, 1);
+    let (jobs, ()) = tokio::join!(tokio::time::timeout(HANG, driver.reserve(request)), commit);
+    assert_eq!(jobs.unwrap().unwrap().len(), 1);
 }
 
 fn store_and_commit(queue: &Queue, folder: &Folder) {
     let mut connection = Connection::open(folder.file()).unwrap();
+    connection.busy_timeout(HANG).unwrap();
     let tx = connection.transaction().unwrap();
     queue.enqueue_in(&tx, Ship { order: 1 }).store().unwrap();
     tx.commit().unwrap();
@@ -151,7 +148,7 @@ async fn dead_letters_of_another_driver_can_be_requeued_here() {
     assert_eq!(letters[0].error, "there is no order 0");
     let requeued = inspect.requeue_dead(&name(), Selection::All).await.unwrap();
     assert_eq!(requeued, 1);
-    let here = Queue::new(sink.driver().clone());
+    let here = queue_on(sink.driver().clone());
     let again = here
         .enqueue(Ship { order: 0 })
         .unique_key("0")
