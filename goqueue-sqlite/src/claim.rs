@@ -4,7 +4,7 @@ use bytes::Bytes;
 use goqueue_core::driver::{Claim, ClaimRequest, Lease, LeaseToken, QueueShare, Reserved};
 use rusqlite::params;
 
-use crate::{push::job_id, time, writer::Tx};
+use crate::{column::count, push::job_id, time, writer::Tx};
 
 /// The contents of a lease token.
 #[derive(Clone, Copy, Debug)]
@@ -59,8 +59,8 @@ fn claim_from(tx: &Tx<'_>, from: &QueueShare, until: i64) -> rusqlite::Result<Cl
         seqs.push(seq);
         jobs.push(Reserved {
             body: Bytes::from(row.get::<_, Vec<u8>>("body")?),
-            attempt: row.get::<_, u32>("attempt")? + 1,
-            lost: row.get("lost")?,
+            attempt: count(row, "attempt")? + 1,
+            lost: count(row, "lost")?,
             lease: Lease {
                 queue: from.queue.clone(),
                 id: job_id(row.get("id")?),

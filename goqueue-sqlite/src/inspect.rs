@@ -10,7 +10,13 @@ use goqueue_core::{
 };
 use rusqlite::{Connection, OptionalExtension, Row, params, types::Type};
 
-use crate::{SqliteDriver, push::job_id, time, writer::Tx};
+use crate::{
+    SqliteDriver,
+    column::{count, text},
+    push::job_id,
+    time,
+    writer::Tx,
+};
 
 /// The maximum number of jobs that one transaction changes.
 const CHUNK: usize = 1_000;
@@ -169,10 +175,10 @@ impl SqliteDriver {
 fn queues(connection: &Connection) -> rusqlite::Result<Vec<QueueName>> {
     let mut queues = connection.prepare(sql!("queues"))?;
     let queues = queues.query_map([], |row| {
-        let name: String = row.get("queue")?;
-        QueueName::new(name).map_err(|error| corrupt(error.into()))
+        // No worker can serve a queue with an invalid name.
+        Ok(text(row, "queue")?.and_then(|name| QueueName::new(name).ok()))
     })?;
-    queues.collect()
+    queues.filter_map(Result::transpose).collect()
 }
 
 fn stats(connection: &Connection, queue: &QueueName) -> rusqlite::Result<QueueStats> {
@@ -225,9 +231,9 @@ fn job(row: &Row<'_>, state: JobState, now: i64) -> rusqlite::Result<JobInfo> {
     Ok(JobInfo {
         id: job_id(row.get("id")?),
         state,
-        attempts: row.get("attempt")?,
+        attempts: count(row, "attempt")?,
         due_in: time::until(row.get("due")?, now),
-        last_error: row.get("last_error")?,
+        last_error: text(row, "last_error")?,
         body: body(row)?,
     })
 }
@@ -282,14 +288,14 @@ fn dead_letters(
 }
 
 fn letter(row: &Row<'_>, queue: &QueueName) -> rusqlite::Result<DeadLetterInfo> {
-    let reason: String = row.get("reason")?;
+    let reason = text(row, "reason")?.unwrap_or_default();
     Ok(DeadLetterInfo {
         id: job_id(row.get("id")?),
         queue: queue.clone(),
         // A newer version may have stored another reason.
         reason: reason.parse().unwrap_or(DeadReason::Exhausted),
-        error: row.get("error")?,
-        attempts: row.get("attempts")?,
+        error: text(row, "error")?.unwrap_or_default(),
+        attempts: count(row, "attempts")?,
         died_at: row.get::<_, i64>("died_at")?.unsigned_abs() / 1_000,
         body: body(row)?,
     })
@@ -321,7 +327,7 @@ fn purge(tx: &mut Tx<'_>, queue: &QueueName) -> rusqlite::Result<usize> {
     let queue = queue.as_str();
     let mut purge = tx.connection.prepare_cached(sql!("purge"))?;
     let purged = purge.query_map(params![queue, tx.now, CHUNK as i64], |row| {
-        Ok((row.get("id")?, row.get("unique_key")?))
+        Ok((row.get("id")?, text(row, "unique_key")?))
     })?;
     let purged: Vec<([u8; 16], Option<String>)> = purged.collect::<rusqlite::Result<_>>()?;
     for (id, key) in &purged {
