@@ -5,7 +5,7 @@ use std::{cell::Cell, path::Path, thread, time::Duration};
 use rusqlite::{Connection, OpenFlags};
 use tokio::time::Instant;
 
-use crate::config::Synchronous;
+use crate::{config::Synchronous, error::is_locked};
 
 /// How long a statement waits for a lock of another connection.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -19,7 +19,9 @@ pub(crate) fn open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Co
         path,
         OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE,
     )?;
-    connection.pragma_update(None, "journal_mode", "wal")?;
+    // On macOS, a plain `fsync` leaves the data in the cache of the drive. Other systems ignore this.
+    connection.pragma_update(None, "fullfsync", true)?;
+    switch_to_wal(&connection)?;
     connection.pragma_update(
         None,
         "synchronous",
@@ -30,6 +32,18 @@ pub(crate) fn open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Co
     )?;
     connection.pragma_update(None, "journal_size_limit", LOG_SIZE)?;
     Ok(connection)
+}
+
+/// Switches the file to the write-ahead log. The statement reads before it writes, so SQLite does not
+/// wait for another writer by itself.
+fn switch_to_wal(connection: &Connection) -> rusqlite::Result<()> {
+    let began = Instant::now();
+    loop {
+        match connection.pragma_update(None, "journal_mode", "wal") {
+            Err(error) if is_locked(&error) && pause(began.elapsed()) => {}
+            done => return done,
+        }
+    }
 }
 
 /// Opens an existing file, and changes none of its settings.
@@ -79,13 +93,29 @@ thread_local! {
 /// SQLite's own handler waits up to 100 ms, and so rarely gets the lock while other programs write all
 /// the time. Some of them pause only for microseconds between transactions. Beside such a program, two of
 /// three test runs failed with attempts every millisecond, and none with more frequent ones after 0.2 s.
-#[allow(clippy::disallowed_methods, reason = "runs on a thread that may block")]
 fn wait_for_lock(attempts: i32) -> bool {
     if attempts == 0 {
         BEGAN.set(Instant::now());
     }
-    let waited = BEGAN.get().elapsed();
+    pause(BEGAN.get().elapsed())
+}
+
+/// Sleeps between two attempts. Returns whether to make another one.
+#[allow(clippy::disallowed_methods, reason = "runs on a thread that may block")]
+fn pause(waited: Duration) -> bool {
     let is_long = waited > Duration::from_millis(200);
     thread::sleep(Duration::from_micros(if is_long { 50 } else { 1_000 }));
     waited < PATIENCE
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commits_flush_the_cache_of_the_drive() {
+        let connection = open(Path::new(":memory:"), Synchronous::Full).unwrap();
+        let is_on = connection.pragma_query_value(None, "fullfsync", |row| row.get(0));
+        assert_eq!(is_on, Ok(true));
+    }
 }
