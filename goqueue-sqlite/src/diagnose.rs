@@ -55,7 +55,10 @@ fn all(path: &Path) -> Vec<Finding> {
             "`{}` will be created when a program connects",
             path.display()
         );
-        return vec![Finding::good("file", found)];
+        return vec![
+            Finding::good("file", found),
+            library(rusqlite::version_number()),
+        ];
     }
     let mut findings = Vec::new();
     let checked = file::open_existing(path).and_then(|mut connection| {
@@ -78,23 +81,59 @@ fn all(path: &Path) -> Vec<Finding> {
         },
     );
     findings.push(log(path));
+    findings.push(library(rusqlite::version_number()));
     findings
 }
 
 fn schema(connection: &Connection) -> rusqlite::Result<Finding> {
-    let version = migrate::version(connection)?;
-    Ok(if version > migrate::VERSION {
+    let schema = migrate::Schema::read(connection)?;
+    let version = schema.version;
+    Ok(if schema.is_too_new() {
         let known = migrate::VERSION;
         let found = format!("version {version} is newer than this program, which knows {known}");
         Finding::problem("schema", found, "update goqueue in this program")
-    } else if version < migrate::VERSION {
+    } else if (1..3).contains(&version) && has_invalid_id(connection)? {
+        Finding::problem(
+            "schema",
+            "the id of a job does not have 16 bytes, which stops workers of older versions",
+            "make the job a dead letter: goqueue migrate",
+        )
+    } else if schema.needs_migration() {
         Finding::good(
             "schema",
             "the tables will be created or updated when a program connects",
         )
+    } else if version > migrate::VERSION {
+        Finding::good(
+            "schema",
+            format!("version {version} is newer, and this program can use it"),
+        )
     } else {
         Finding::good("schema", format!("version {version} is current"))
     })
+}
+
+/// Returns whether there is a row that the tables refuse from version 3 on.
+fn has_invalid_id(connection: &Connection) -> rusqlite::Result<bool> {
+    let exists = "SELECT EXISTS (SELECT 1 FROM goqueue_jobs WHERE length(id) <> 16)";
+    connection.query_row(exists, [], |row| row.get(0))
+}
+
+/// Checks a version of SQLite, such as 3051003 for 3.51.3, for the WAL-reset bug.
+pub(crate) fn library(number: i32) -> Finding {
+    let (major, minor, patch) = (number / 1_000_000, number / 1_000 % 1_000, number % 1_000);
+    let version = format!("SQLite {major}.{minor}.{patch}");
+    if number >= 3_051_003 {
+        return Finding::good("library", version);
+    }
+    Finding::warning(
+        "library",
+        format!(
+            "{version} may have the WAL-reset bug, which in rare cases corrupts a file that several \
+             connections write"
+        ),
+        "use SQLite 3.51.3 or newer; to see which crate holds it back: cargo tree -i libsqlite3-sys",
+    )
 }
 
 /// Checks that no program keeps a transaction open.
@@ -152,4 +191,18 @@ fn log(path: &Path) -> Finding {
 
 fn size_of(path: &Path) -> u64 {
     path.metadata().map_or(0, |metadata| metadata.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use goqueue_core::driver::FindingStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_library_with_the_wal_reset_bug_is_a_warning() {
+        assert!(library(3_046_000).found.starts_with("SQLite 3.46.0 may"));
+        assert_eq!(library(3_051_002).status, FindingStatus::Warning);
+        assert_eq!(library(3_051_003).status, FindingStatus::Good);
+    }
 }

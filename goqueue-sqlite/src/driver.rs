@@ -20,6 +20,7 @@ use tokio::task::spawn_blocking;
 use crate::{
     claim,
     config::{self, SqliteConfig},
+    diagnose::library,
     error::{during, failed},
     file, maintain, migrate, push, settle,
     writer::Writer,
@@ -86,6 +87,11 @@ impl SqliteDriver {
         let settings = SqliteConfig::of(config)?;
         let path = config::path_of(&config.driver)?;
         let connection = blocking(move || migrate::open(&path, settings.synchronous)).await??;
+        // `goqueue doctor` only sees the library that the command itself contains.
+        let library = library(rusqlite::version_number());
+        if let Some(fix) = library.fix {
+            tracing::warn!("{}; {fix}", library.found);
+        }
         // SQLite's own form of the path is absolute and contains no links.
         let path = connection.path().unwrap_or_default().into();
         let dispatcher = Arc::new(Dispatcher::new());

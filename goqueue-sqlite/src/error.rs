@@ -73,6 +73,10 @@ pub(crate) fn fix(path: &Path, error: &rusqlite::Error) -> String {
             )
         }
         Some(ErrorCode::DatabaseCorrupt) => recover(path),
+        // SQLite's general error, such as a table that is missing or exists already.
+        Some(ErrorCode::Unknown) | None => {
+            "the `goqueue_` tables are incomplete or were changed; restore all of them from one backup".into()
+        }
         _ => "check the disk and its free space: df -h".into(),
     }
 }

@@ -16,9 +16,10 @@ use crate::{
     file, folder,
 };
 
-const MIGRATIONS: [&str; 2] = [
+const MIGRATIONS: [&str; 3] = [
     include_str!("../migrations/0001_jobs.sql"),
     include_str!("../migrations/0002_records.sql"),
+    include_str!("../migrations/0003_format.sql"),
 ];
 
 /// The schema version of this release.
@@ -48,40 +49,82 @@ fn open_and_migrate(path: &Path, synchronous: Synchronous) -> Result<(Connection
         Ok((connection, from))
     });
     let (connection, from) = connected.map_err(|error| connecting(path, error))?;
-    if from > VERSION {
+    if from.is_too_new() {
         let problem = format!(
-            "`{}` was written by a newer version of goqueue: it has schema {from}, and this \
-             program knows schema {VERSION}",
-            path.display()
+            "`{}` was written by a newer version of goqueue: it needs a program that knows schema \
+             {}, and this one knows schema {VERSION}",
+            path.display(),
+            from.oldest_reader
         );
         return Err(ConfigError::new("driver", problem).into());
     }
-    Ok((connection, SchemaChange { from, to: VERSION }))
+    let (from, to) = (from.version, from.version.max(VERSION));
+    Ok((connection, SchemaChange { from, to }))
 }
 
-/// Applies missing migrations, and returns the version before.
-fn migrate(connection: &mut Connection) -> rusqlite::Result<u32> {
-    let from = version(connection)?;
-    if from >= VERSION {
+/// Applies missing migrations, and returns the schema before.
+fn migrate(connection: &mut Connection) -> rusqlite::Result<Schema> {
+    let from = Schema::read(&*connection.transaction()?)?;
+    if !from.needs_migration() {
         return Ok(from);
     }
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     // Another process may have been faster.
-    let from = version(&transaction)?;
-    for migration in MIGRATIONS.iter().skip(from as usize) {
+    let from = Schema::read(&transaction)?;
+    if from.lacks_row {
+        let restore = "INSERT INTO goqueue_schema (version) VALUES (?1)";
+        transaction.execute(restore, [from.oldest_reader])?;
+    }
+    for migration in MIGRATIONS.iter().skip(from.version as usize) {
         transaction.execute_batch(migration)?;
     }
     transaction.commit()?;
     Ok(from)
 }
 
-/// Returns the schema version of a file; 0 if it has no tables of goqueue.
-pub(crate) fn version(connection: &Connection) -> rusqlite::Result<u32> {
-    // Not `Connection::table_exists`, which does not notice new tables of other connections.
-    let exists = "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'goqueue_schema')";
-    if !connection.query_row(exists, [], |row| row.get::<_, bool>(0))? {
-        return Ok(0);
+/// What a file says about its tables.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Schema {
+    /// The number of applied migrations; 0 if there are no tables of goqueue.
+    pub(crate) version: u32,
+    /// The oldest version whose programs can use the tables.
+    oldest_reader: u32,
+    /// Whether `goqueue_schema` is empty, as after restoring a dump without data.
+    lacks_row: bool,
+}
+
+impl Schema {
+    pub(crate) fn read(connection: &Connection) -> rusqlite::Result<Self> {
+        // Not `Connection::table_exists`, which does not notice new tables of other connections.
+        let exists = |name: &str| {
+            let exists = "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = ?1)";
+            connection.query_row(exists, [name], |row| row.get::<_, bool>(0))
+        };
+        if !exists("goqueue_schema")? {
+            return Ok(Self::default());
+        }
+        let stored = "SELECT max(version) FROM goqueue_schema";
+        let stored: Option<u32> = connection.query_row(stored, [], |row| row.get(0))?;
+        let (version, oldest_reader): (u32, u32) = if exists("goqueue_format")? {
+            let format = "SELECT version, oldest_reader FROM goqueue_format";
+            connection.query_row(format, [], |row| row.try_into())?
+        } else if exists("goqueue_records")? {
+            (2, 2)
+        } else {
+            (1, 1)
+        };
+        Ok(Self {
+            version: version.max(stored.unwrap_or_default()),
+            oldest_reader: oldest_reader.max(stored.unwrap_or_default()),
+            lacks_row: stored.is_none(),
+        })
     }
-    let version = "SELECT version FROM goqueue_schema";
-    connection.query_row(version, [], |row| row.get(0))
+
+    pub(crate) fn is_too_new(self) -> bool {
+        self.oldest_reader > VERSION
+    }
+
+    pub(crate) fn needs_migration(self) -> bool {
+        !self.is_too_new() && (self.version < VERSION || self.lacks_row)
+    }
 }

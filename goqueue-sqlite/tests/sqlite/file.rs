@@ -4,7 +4,7 @@
 
 use std::{env, fs, time::Duration};
 
-use crate::support::{Folder, queue_on, waiting_for_locks};
+use crate::support::{Folder, HANG, queue_on, waiting_for_locks};
 use goqueue_core::{
     Config, Error, Handler, Job, JobContext, JobResult, Queue, Worker,
     driver::{Driver, FindingStatus, diagnose, migrate},
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 #[derive(Serialize, Deserialize)]
-struct Noop;
+pub(crate) struct Noop;
 
 impl Job for Noop {
     const NAME: &'static str = "noop";
@@ -30,13 +30,13 @@ impl Handler for Noop {
 }
 
 /// Runs all jobs and returns their number.
-async fn drain(queue: &Queue) -> u64 {
+pub(crate) async fn drain(queue: &Queue) -> u64 {
     let worker = Worker::builder(queue).only_registered().register::<Noop>();
     worker.build().unwrap().drain().await.unwrap().finished
 }
 
 /// Returns the problems and warnings with their fixes.
-async fn problems(config: &Config) -> Vec<String> {
+pub(crate) async fn problems(config: &Config) -> Vec<String> {
     let findings = diagnose(config).await.unwrap();
     let bad = findings
         .iter()
@@ -129,7 +129,7 @@ async fn a_file_of_an_older_version_is_migrated() {
     let old = Connection::open(folder.file()).unwrap();
     old.execute_batch(first).unwrap();
     let change = migrate(&folder.config()).await.unwrap();
-    assert_eq!((change.from, change.to), (1, 2));
+    assert_eq!((change.from, change.to), (1, 3));
 }
 
 #[tokio::test]
@@ -214,4 +214,35 @@ async fn a_relative_path_is_resolved_once() {
     queue.enqueue(Noop).await.unwrap();
     assert_eq!(queue.inspect().unwrap().queues().await.unwrap().len(), 1);
     assert_eq!(drain(&queue).await, 1);
+}
+
+#[tokio::test]
+async fn the_first_connection_waits_for_a_program_that_writes() {
+    let folder = Folder::new();
+    let other = Connection::open(folder.file()).unwrap();
+    other.busy_timeout(HANG).unwrap();
+    let write = "CREATE TABLE orders (id); BEGIN; INSERT INTO orders VALUES (1)";
+    other.execute_batch(write).unwrap();
+    let commit = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        other.execute_batch("COMMIT").unwrap();
+    };
+    let config = folder.config();
+    let (driver, ()) = tokio::join!(waiting_for_locks(|| SqliteDriver::connect(&config)), commit);
+    driver.ping().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_backup_waits_for_no_writer() {
+    let (folder, copy) = (Folder::new(), Folder::new());
+    let queue = folder.queue().await;
+    queue.enqueue(Noop).await.unwrap();
+    let [writer, backup] = [(); 2].map(|()| Connection::open(folder.file()).unwrap());
+    writer
+        .execute_batch("BEGIN; DELETE FROM goqueue_jobs")
+        .unwrap();
+    backup
+        .execute("VACUUM INTO ?1", [copy.file().to_str()])
+        .unwrap();
+    assert_eq!(drain(&copy.queue().await).await, 1);
 }

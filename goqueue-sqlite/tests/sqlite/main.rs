@@ -3,5 +3,6 @@
 mod conformance;
 mod file;
 mod programs;
+mod schema;
 mod support;
 mod transaction;
