@@ -5,18 +5,22 @@ use goqueue_core::{
     QueueName, Result,
     driver::{Claim, ClaimRequest, Lease, LeaseToken, QueueShare, Reserved},
 };
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
     driver::{BATCH, Inner},
+    layout::STEP,
     record::{Record, millis},
     scripts::{CLAIM, key},
 };
 
-/// The poll interval of waiting workers, which are also notified of jobs.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The poll interval while notifications do not arrive.
 const POLL_INTERVAL_ALONE: Duration = Duration::from_millis(600);
+/// The minimum time for which a worker that found no job is notified.
+const NOTIFIED_FOR: Duration = Duration::from_secs(15);
+/// The minimum time between two warnings about jobs of a later format.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Inner {
     /// Claims jobs with one call per queue.
@@ -42,27 +46,50 @@ impl Inner {
                 .listener
                 .hears(key(&self.prefix, queue, "waiting"), queue);
         let token = new_token();
-        let mut command = CLAIM.command(&self.prefix, queue);
-        command
-            .arg(most.min(BATCH.jobs))
-            .arg(millis(request.lease))
-            .arg(&token.to_be_bytes()[..6]);
-        let reply = self.connection.run("claim", &CLAIM, &command).await?;
-        let (next_due, has_more, records): (Option<u64>, bool, Vec<Record>) = reply;
+        let notified_for = self.poll_interval.saturating_mul(3).max(NOTIFIED_FOR);
+        let (mut has_old, mut has_more_old) = (false, false);
+        let (next_due, has_more, records, newer): (Option<u64>, bool, Vec<Record>, u64) = loop {
+            let mut command = CLAIM.command(&self.prefix, queue);
+            command
+                .arg(most.min(if has_more_old { STEP } else { BATCH.jobs }))
+                .arg(millis(request.lease))
+                .arg(&token.to_be_bytes()[..6])
+                .arg(millis(notified_for))
+                .arg(has_old);
+            match self.connection.run("claim", &CLAIM, &command).await? {
+                Some(reply) => break reply,
+                None => (has_old, has_more_old) = (true, self.move_some(queue).await?),
+            }
+        };
+        if newer > 0 {
+            self.warn_of_newer(queue);
+        }
 
-        let poll_interval = if is_notified {
-            POLL_INTERVAL
+        // Programs that write layout 1 notify on another channel.
+        let poll_interval = if is_notified && !has_old {
+            self.poll_interval
         } else {
-            POLL_INTERVAL_ALONE
+            self.poll_interval.min(POLL_INTERVAL_ALONE)
         };
         let next_due = next_due.map_or(Duration::MAX, Duration::from_millis);
         let tokens = (token + 2..).step_by(2);
         let reserved = |(record, token)| reserved(queue, record, token);
         Ok(Claim {
             jobs: records.into_iter().zip(tokens).map(reserved).collect(),
-            has_more,
+            has_more: has_more || has_more_old,
             next: Some(next_due.min(poll_interval)),
         })
+    }
+
+    fn warn_of_newer(&self, queue: &QueueName) {
+        let mut warned = self.warned_of_newer.lock();
+        if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *warned = Some(Instant::now());
+            tracing::warn!(
+                %queue,
+                "jobs stored by a newer goqueue are left for a worker that can read them; upgrade this one"
+            );
+        }
     }
 }
 

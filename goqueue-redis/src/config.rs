@@ -10,7 +10,7 @@ use goqueue_core::{
 use redis::{Client, ClientTlsConfig, ConnectionInfo, RedisResult, TlsCertificates};
 use serde::Deserialize;
 
-use crate::{RedisDriver, diagnose::diagnose, driver::NAME, url::Servers};
+use crate::{RedisDriver, diagnose::diagnose, driver::NAME, layout::migrate, url::Servers};
 
 /// The URL schemes of this driver.
 pub const SCHEMES: &[&str] = &[
@@ -39,6 +39,9 @@ pub struct RedisConfig {
     /// The time limit for connecting. Defaults to 3 seconds.
     #[serde(deserialize_with = "deserialize_duration")]
     pub connect_timeout: Duration,
+    /// How often an idle worker polls, in case a notification was lost. Defaults to 5 seconds.
+    #[serde(deserialize_with = "deserialize_duration")]
+    pub poll_interval: Duration,
     /// A PEM file with the CA certificates to verify the server with, instead of those of the
     /// system. Requires a URL with TLS.
     pub ca_file: Option<PathBuf>,
@@ -54,6 +57,7 @@ impl Default for RedisConfig {
             prefix: "goqueue".into(),
             response_timeout: Duration::from_secs(5),
             connect_timeout: Duration::from_secs(3),
+            poll_interval: Duration::from_secs(5),
             ca_file: None,
             client_cert_file: None,
             client_key_file: None,
@@ -71,6 +75,7 @@ pub(crate) struct Settings {
     pub(crate) prefix: String,
     pub(crate) response_timeout: Duration,
     pub(crate) connect_timeout: Duration,
+    pub(crate) poll_interval: Duration,
     pub(crate) retention: Duration,
 }
 
@@ -81,6 +86,7 @@ impl Settings {
         for (key, given) in [
             ("redis.response_timeout", table.response_timeout),
             ("redis.connect_timeout", table.connect_timeout),
+            ("redis.poll_interval", table.poll_interval),
         ] {
             if given < Duration::from_millis(1) {
                 let problem = format!("expected at least 1ms, got {given:?}");
@@ -89,10 +95,7 @@ impl Settings {
         }
         let servers = Servers::parse(&config.driver)?;
         let certificates = certificates(&table, &servers)?;
-        let client = |node: &ConnectionInfo| match &certificates {
-            Some(certificates) => Client::build_with_tls(node.clone(), certificates.clone()),
-            None => Client::open(node.clone()),
-        };
+        let client = |node| client(node, certificates.as_ref());
         let clients: RedisResult<_> = servers.nodes.iter().map(client).collect();
         Ok(Self {
             clients: clients.map_err(|error| ConfigError::new("redis", error.to_string()))?,
@@ -101,8 +104,20 @@ impl Settings {
             prefix: table.prefix,
             response_timeout: table.response_timeout,
             connect_timeout: table.connect_timeout,
+            poll_interval: table.poll_interval,
             retention: config.dead_letter.retention,
         })
+    }
+}
+
+/// Returns a client for one server.
+pub(crate) fn client(
+    node: &ConnectionInfo,
+    certificates: Option<&TlsCertificates>,
+) -> RedisResult<Client> {
+    match certificates {
+        Some(certificates) => Client::build_with_tls(node.clone(), certificates.clone()),
+        None => Client::open(node.clone()),
     }
 }
 
@@ -121,7 +136,7 @@ pub fn connect(config: Config) -> ConnectFuture {
 }
 
 inventory::submit! {
-    DriverEntry::new(SCHEMES, connect).with_check(check).with_diagnose(diagnose)
+    DriverEntry::new(SCHEMES, connect).with_check(check).with_diagnose(diagnose).with_migrate(migrate)
 }
 
 /// Checks the prefix. Braces are excluded because they would change the hash tag of a key.

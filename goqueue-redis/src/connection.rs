@@ -1,23 +1,27 @@
 //! The connection to a server or a cluster.
 
-use std::{future, sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
-use goqueue_core::{Error, Result, config::ConfigError, driver::Gate};
+use goqueue_core::{Config, Error, Result, config::ConfigError, driver::Gate};
 use parking_lot::RwLock;
 use redis::{
     Client, Cmd, FromRedisValue, RedisError, RedisResult, Value,
-    aio::{ConnectionLike, ConnectionManager, ConnectionManagerConfig},
-    cluster::ClusterClient,
-    cluster_async::ClusterConnection,
+    aio::{ConnectionManager, ConnectionManagerConfig},
+    cmd,
 };
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
+    cluster::{Cluster, Nodes},
     config::Settings,
     driver::NAME,
-    error::{is_temporary, needs_new_connection, to_error},
+    error::{is_rejected, is_temporary, needs_new_connection, to_error},
     scripts::Script,
+    url::form_encoded,
 };
 
 /// The pauses between retries while the server is temporarily unavailable, such as during a
@@ -26,6 +30,9 @@ const RETRY_PAUSES: [u64; 5] = [50, 100, 200, 300, 350];
 
 /// The maximum number of commands that wait to be written.
 const WRITE_BUFFER: usize = 1024;
+
+/// The minimum time between two checks of a connection.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Sends commands until it is closed. Reconnects when necessary, and retries commands that the
 /// server has certainly not run.
@@ -36,42 +43,59 @@ pub(crate) struct Connection {
     pub(crate) gate: Gate,
 }
 
+#[expect(clippy::large_enum_variant, reason = "a driver has only one")]
 enum AnyClient {
     Server(Client, ConnectionManagerConfig),
-    Cluster(ClusterClient),
+    Cluster(Arc<Nodes>),
 }
 
 /// An open connection.
 struct Open {
     to: AnyConnection,
-    /// A task on the runtime of the connection. When that runtime has ended, the connection never
-    /// responds.
-    runtime: AbortOnDropHandle<()>,
+    /// Notified when a caller has stopped waiting for a reply.
+    abandoned: Arc<Notify>,
+    /// Ends when the connection will never respond: its server is silent, or its runtime has ended.
+    watcher: AbortOnDropHandle<()>,
+}
+
+/// Reports a call that is dropped. Callers with a short timeout of their own would otherwise never
+/// find out that the server is silent.
+struct Pending<'a>(&'a Notify);
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        self.0.notify_one();
+    }
 }
 
 #[derive(Clone)]
 enum AnyConnection {
     Server(ConnectionManager),
-    Cluster(ClusterConnection),
+    Cluster(Arc<Cluster>),
 }
 
 impl Connection {
+    /// Connects. If a login with a `+` is rejected, tries it with a space, and changes the settings.
+    pub(crate) async fn log_in(config: &Config, settings: &mut Settings) -> Result<Self> {
+        match (Self::open(settings).await, form_encoded(&config.driver)) {
+            (Err(error), Some(url)) if error.to_string().contains("WRONGPASS") => {
+                *settings = Settings::of(&config.clone().with_driver(url.as_str()))?;
+                Self::open(settings).await
+            }
+            (opened, _) => opened,
+        }
+    }
+
     /// Connects without retries.
-    pub(crate) async fn open(settings: &Settings) -> Result<Self> {
+    async fn open(settings: &Settings) -> Result<Self> {
         // With several crypto libraries in one program, rustls refuses to choose. Fails if the program
         // has chosen already.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-        let client = AnyClient::new(settings).map_err(|error| connect_error(settings, &error))?;
-        let open = match timeout(settings.connect_timeout, client.connect()).await {
-            Ok(connected) => connected.map_err(|error| connect_error(settings, &error))?,
-            Err(_) => {
-                return Err(Error::Timeout {
-                    driver: NAME,
-                    operation: "connect",
-                    after: settings.connect_timeout,
-                });
-            }
-        };
+        let client = AnyClient::new(settings);
+        let open = client
+            .connect()
+            .await
+            .map_err(|error| connect_error(settings, &error))?;
         Ok(Self {
             client,
             current: RwLock::new(open),
@@ -117,9 +141,10 @@ impl Connection {
     }
 
     async fn send_with_retries(&self, command: &Cmd) -> RedisResult<Value> {
+        let began = Instant::now();
         for pause in RETRY_PAUSES {
             match self.send_once(command).await {
-                Err(error) if is_temporary(&error) => {
+                Err(error) if is_temporary(&error) && began.elapsed() < self.response_timeout => {
                     tracing::debug!(%error, "server temporarily unavailable; retrying");
                     sleep(Duration::from_millis(pause)).await;
                 }
@@ -131,16 +156,14 @@ impl Connection {
 
     async fn send_once(&self, command: &Cmd) -> RedisResult<Value> {
         let mut open = Arc::clone(&self.current.read());
-        if open.runtime.is_finished() {
+        if open.watcher.is_finished() {
             open = self.client.connect().await?;
             *self.current.write() = Arc::clone(&open);
         }
-        let reply = match open.to.clone() {
-            AnyConnection::Server(mut server) => server.send_packed_command(command).await,
-            AnyConnection::Cluster(mut cluster) => cluster.req_packed_command(command).await,
-        };
-        let reply = reply.and_then(Value::extract_error);
-        // The client of a cluster finds out by itself.
+        let pending = Pending(&open.abandoned);
+        let reply = open.to.send(command).await;
+        mem::forget(pending);
+        // A cluster replaces its connection by itself.
         if let Err(error) = &reply
             && needs_new_connection(error)
             && let AnyClient::Server(client, config) = &self.client
@@ -158,13 +181,50 @@ impl Connection {
 
 impl Open {
     fn new(to: AnyConnection) -> Arc<Self> {
-        let runtime = AbortOnDropHandle::new(tokio::spawn(future::pending()));
-        Arc::new(Self { to, runtime })
+        let abandoned = Arc::new(Notify::new());
+        let watching = to.clone().watch(Arc::clone(&abandoned));
+        let watcher = AbortOnDropHandle::new(tokio::spawn(watching));
+        Arc::new(Self {
+            to,
+            abandoned,
+            watcher,
+        })
+    }
+}
+
+impl AnyConnection {
+    async fn send(&self, command: &Cmd) -> RedisResult<Value> {
+        match self {
+            Self::Server(server) => server
+                .clone()
+                .send_packed_command(command)
+                .await?
+                .extract_error(),
+            Self::Cluster(cluster) => cluster.send(command).await,
+        }
+    }
+
+    /// Checks the connection after calls were abandoned. Returns if a single server is silent.
+    async fn watch(self, abandoned: Arc<Notify>) {
+        let check = async {
+            loop {
+                abandoned.notified().await;
+                let reply = self.send(&cmd("PING")).await;
+                if matches!((&self, reply), (Self::Server(_), Err(error)) if error.is_timeout()) {
+                    return;
+                }
+                sleep(CHECK_PAUSE).await;
+            }
+        };
+        match &self {
+            Self::Server(_) => check.await,
+            Self::Cluster(cluster) => tokio::join!(check, cluster.follow()).0,
+        }
     }
 }
 
 impl AnyClient {
-    fn new(settings: &Settings) -> RedisResult<Self> {
+    fn new(settings: &Settings) -> Self {
         if !settings.servers.is_cluster {
             // The callers retry.
             let config = ConnectionManagerConfig::new()
@@ -172,18 +232,9 @@ impl AnyClient {
                 .set_connection_timeout(Some(settings.connect_timeout))
                 .set_response_timeout(Some(settings.response_timeout))
                 .set_pipeline_buffer_size(WRITE_BUFFER);
-            return Ok(Self::Server(settings.clients[0].clone(), config));
+            return Self::Server(settings.clients[0].clone(), config);
         }
-        // The client would also retry commands whose reply was lost, and push jobs twice.
-        let mut builder = ClusterClient::builder(settings.servers.nodes.clone())
-            .retries(0)
-            .connection_timeout(settings.connect_timeout)
-            .response_timeout(settings.response_timeout)
-            .overall_response_timeout(Some(settings.response_timeout));
-        if let Some(certificates) = &settings.certificates {
-            builder = builder.certs(certificates.clone());
-        }
-        builder.build().map(Self::Cluster)
+        Self::Cluster(Arc::new(Nodes::new(settings)))
     }
 
     async fn connect(&self) -> RedisResult<Arc<Open>> {
@@ -191,7 +242,11 @@ impl AnyClient {
             Self::Server(client, config) => AnyConnection::Server(
                 ConnectionManager::new_with_config(client.clone(), config.clone()).await?,
             ),
-            Self::Cluster(client) => AnyConnection::Cluster(client.get_async_connection().await?),
+            Self::Cluster(nodes) => {
+                // Boxed, since it would be part of the future of every call.
+                let cluster = Box::pin(Cluster::connect(Arc::clone(nodes))).await?;
+                AnyConnection::Cluster(Arc::new(cluster))
+            }
         };
         Ok(Open::new(connection))
     }
@@ -203,20 +258,13 @@ fn connect_error(settings: &Settings, error: &RedisError) -> Error {
         let problem = "expected a cluster node, got a single server: use `redis://`";
         return ConfigError::new("driver", problem).into();
     }
-    // The client loses the codes of errors while connecting.
-    let is_rejected = [
-        "WRONGPASS",
-        "NOAUTH",
-        "NOPERM",
-        "invalid password",
-        "out of range",
-    ]
-    .iter()
-    .any(|part| text.contains(part));
+    if error.is_timeout() {
+        return to_error("connect", error.clone(), settings.connect_timeout);
+    }
     Error::Backend {
         driver: NAME,
         operation: "connect",
-        transient: !is_rejected,
+        transient: !is_rejected(error),
         source: format!("{}: {text}", settings.servers).into(),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::select_ok;
 use goqueue_core::{
     BoxError, Config, Error, JobId, QueueName, Result,
     driver::{
@@ -18,6 +19,7 @@ use crate::{
     connection::Connection,
     driver::Inner,
     info::{self, Info},
+    layout,
     scripts::key,
 };
 
@@ -33,14 +35,14 @@ const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(1);
 #[must_use = "the diagnosis runs when this is awaited"]
 pub fn diagnose(config: Config) -> DiagnoseFuture {
     Box::pin(async move {
-        let settings = match Settings::of(&config) {
+        let mut settings = match Settings::of(&config) {
             Ok(settings) => settings,
             Err(error) => {
                 let fix = "correct the setting";
                 return vec![Finding::problem("configuration", error.to_string(), fix)];
             }
         };
-        let connection = match Connection::open(&settings).await {
+        let connection = match Connection::log_in(&config, &mut settings).await {
             Ok(connection) => connection,
             Err(error) => return vec![unreachable(&settings, &error)],
         };
@@ -50,7 +52,9 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
         findings.push(notifications(&connection, &settings).await);
         findings.push(clock(&connection).await);
         findings.push(lease(&config, &settings));
-        findings.push(permissions(&RedisDriver::new(connection, settings)).await);
+        let driver = RedisDriver::new(connection, settings, None);
+        findings.extend(layout::diagnose(&driver).await);
+        findings.push(permissions(&driver).await);
         findings
     })
 }
@@ -65,6 +69,9 @@ fn unreachable(settings: &Settings, error: &Error) -> Finding {
         }
         _ if text.contains("NOAUTH") || text.contains("NOPERM") => {
             format!("add a user and password to the URL; the user needs `{PERMISSIONS}`")
+        }
+        _ if text.contains("certificate") => {
+            "check `redis.ca_file`, and that the server's certificate is valid for the host in the URL".into()
         }
         _ => format!(
             "check that a server is running at {servers}, that this host can connect to it, and \
@@ -142,7 +149,7 @@ async fn permissions(driver: &RedisDriver) -> Finding {
         text if text.contains("out of memory") => "raise `maxmemory` or drain the queues".into(),
         text if text.contains("MISCONF") => "check the server's disk: it cannot save".into(),
         _ => format!(
-            "grant the missing permissions: `ACL SETUSER … ~{prefix}:* &{prefix}:* {PERMISSIONS}`"
+            "grant the missing permissions: `ACL SETUSER … resetchannels ~{prefix}:* &{prefix}:* {PERMISSIONS}`"
         ),
     };
     Finding::problem(CHECK, text, fix)
@@ -190,8 +197,10 @@ async fn notifications(connection: &Connection, settings: &Settings) -> Finding 
     let prefix = &settings.prefix;
     let channel = format!("{prefix}:{QUEUE}");
     let subscribe = async {
-        let subscription = settings.clients[0].get_async_pubsub().await;
-        subscription?.subscribe(&channel).await?;
+        let nodes = settings.clients.iter();
+        let (mut subscription, _) =
+            select_ok(nodes.map(|node| Box::pin(node.get_async_pubsub()))).await?;
+        subscription.subscribe(&channel).await?;
         let mut publish = cmd("PUBLISH");
         publish.arg(&channel).arg("");
         let () = connection.send("publish", &publish).await?;

@@ -11,10 +11,11 @@ use goqueue_core::{
 };
 use parking_lot::Mutex;
 use redis::cmd;
+use tokio::time::{Instant, timeout};
 
 use crate::{
-    config::Settings, connection::Connection, info::check_server, listener::Listener,
-    push::Registered,
+    config::Settings, connection::Connection, info::check_server, layout::check_readable,
+    listener::Listener, push::Registered,
 };
 
 pub(crate) const NAME: &str = "redis";
@@ -66,6 +67,9 @@ pub(crate) struct Inner {
     pub(crate) registered: Mutex<Registered>,
     /// How long dead letters are kept.
     pub(crate) retention: Duration,
+    pub(crate) poll_interval: Duration,
+    pub(crate) warned_of_newer: Mutex<Option<Instant>>,
+    eviction_policy: Option<String>,
     servers: String,
 }
 
@@ -87,16 +91,33 @@ impl RedisDriver {
     /// Logs a warning when `maxmemory-policy` is not `noeviction`.
     ///
     /// # Errors
-    /// Returns [`Error::Config`](goqueue_core::Error::Config) for an invalid URL or setting.
+    /// Returns [`Error::Config`](goqueue_core::Error::Config) for an invalid URL or setting,
+    /// and for data that needs a newer version of goqueue.
     /// When the server cannot be reached or rejects the login, the error names the server.
     pub async fn connect(config: &Config) -> Result<Self> {
-        let settings = Settings::of(config)?;
-        let connection = Connection::open(&settings).await?;
-        check_server(&connection, &settings.servers).await?;
-        Ok(Self::new(connection, settings))
+        let mut settings = Settings::of(config)?;
+        let connection = Connection::log_in(config, &mut settings).await?;
+        let eviction_policy = check_server(&connection, &settings.servers).await?;
+        let readable = check_readable(&connection, &settings.prefix);
+        // One silent node must not keep a program from starting.
+        timeout(settings.connect_timeout, readable)
+            .await
+            .unwrap_or(Ok(()))?;
+        Ok(Self::new(connection, settings, eviction_policy))
     }
 
-    pub(crate) fn new(connection: Connection, settings: Settings) -> Self {
+    /// Returns the server's `maxmemory-policy` at the time of connecting, or `None` if the server did
+    /// not report it. With any policy but `noeviction`, a full server loses jobs.
+    #[must_use]
+    pub fn eviction_policy(&self) -> Option<&str> {
+        self.0.eviction_policy.as_deref()
+    }
+
+    pub(crate) fn new(
+        connection: Connection,
+        settings: Settings,
+        eviction_policy: Option<String>,
+    ) -> Self {
         let dispatcher = Arc::new(Dispatcher::new());
         Self(Arc::new(Inner {
             connection,
@@ -107,6 +128,9 @@ impl RedisDriver {
             prefix: settings.prefix,
             is_cluster: settings.servers.is_cluster,
             retention: settings.retention,
+            poll_interval: settings.poll_interval,
+            warned_of_newer: Mutex::default(),
+            eviction_policy,
         }))
     }
 }

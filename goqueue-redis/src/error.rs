@@ -23,6 +23,28 @@ const TEMPORARY: [&str; 9] = [
 /// As [`TEMPORARY`], but until memory is freed or the disk is repaired.
 const LASTING: [&str; 2] = ["MISCONF", "OOM"];
 
+/// Parts of transient errors that have no code of their own.
+const TRANSIENT_TEXTS: [&str; 3] = [
+    "Script killed by user",
+    "while the cluster is down",
+    "non local key in a cluster node",
+];
+
+/// Parts of errors of connecting that only another configuration fixes. The client loses their codes.
+const REJECTED_TEXTS: [&str; 11] = [
+    "WRONGPASS",
+    "NOAUTH",
+    "NOPERM",
+    "NOPROTO",
+    "DENIED",
+    "invalid password",
+    "out of range",
+    "SELECT is not allowed",
+    "invalid peer certificate",
+    "alert: CertificateRequired",
+    "alert: UnknownCA",
+];
+
 /// Explains the codes whose text from the server is unclear.
 const EXPLAINED: [(&str, &str); 5] = [
     ("CLUSTERDOWN", "part of the cluster is down"),
@@ -57,6 +79,27 @@ fn is_transient(error: &RedisError) -> bool {
         || LASTING.iter().any(|code| has_code(error, code))
         || has_too_many_clients(error)
         || matches!(error.kind(), ErrorKind::Io | ErrorKind::Parse)
+        || has_text(error, &TRANSIENT_TEXTS)
+}
+
+fn has_text(error: &RedisError, parts: &[&str]) -> bool {
+    let text = error.to_string();
+    parts.iter().any(|part| text.contains(part))
+}
+
+/// Returns whether connecting again would fail in the same way.
+pub(crate) fn is_rejected(error: &RedisError) -> bool {
+    has_text(error, &REJECTED_TEXTS)
+        || error.code() == Some("NOPERM")
+        || error.to_string().contains("doesn't support HELLO")
+}
+
+/// Returns whether a cluster may have a new master of which its client does not learn by itself.
+pub(crate) fn may_be_failover(error: &RedisError) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::Io | ErrorKind::ClusterConnectionNotFound
+    ) || has_code(error, "CLUSTERDOWN")
 }
 
 /// Returns whether only a new connection can help: the server does not respond, rejected the login, or is a
@@ -110,6 +153,17 @@ mod tests {
             (
                 "READONLY You can't write against a read only replica.",
                 true,
+                true,
+            ),
+            ("ERR Script killed by user with SCRIPT KILL...", false, true),
+            (
+                "ERR Script attempted to execute a command while the cluster is down",
+                false,
+                true,
+            ),
+            (
+                "ERR Lua script attempted to access a non local key in a cluster node",
+                false,
                 true,
             ),
             ("MOVED 3999 127.0.0.1:6381", true, true),

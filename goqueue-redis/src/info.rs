@@ -60,17 +60,21 @@ impl FromRedisValue for Infos {
     }
 }
 
-/// Checks the settings that endanger jobs, when connecting.
-pub(crate) async fn check_server(connection: &Connection, servers: &Servers) -> Result<()> {
+/// Checks the settings that endanger jobs, when connecting. Returns the `maxmemory-policy`, on a
+/// cluster an unsafe one if a node has it.
+pub(crate) async fn check_server(
+    connection: &Connection,
+    servers: &Servers,
+) -> Result<Option<String>> {
     let infos = match Info::of(connection).await {
         Ok(infos) => infos,
         Err(error) => {
             // The user may lack the permission. Everything else works without it.
             tracing::debug!(%error, "server settings not checked");
-            return Ok(());
+            return Ok(None);
         }
     };
-    for info in infos {
+    for info in &infos {
         if !servers.is_cluster && info.field("cluster_enabled") == Some("1") {
             let problem = "expected a single server, got a cluster node: use `redis-cluster://`";
             return Err(ConfigError::new("driver", problem).into());
@@ -90,7 +94,12 @@ pub(crate) async fn check_server(connection: &Connection, servers: &Servers) -> 
             );
         }
     }
-    Ok(())
+    let policies = infos
+        .iter()
+        .filter_map(|info| info.field("maxmemory_policy"));
+    Ok(policies
+        .max_by_key(|policy| *policy != SAFE_POLICY)
+        .map(Into::into))
 }
 
 type Check = fn(&Info) -> Option<Finding>;

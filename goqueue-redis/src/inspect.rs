@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use goqueue_core::{
     Error, JobId, QueueName, Result,
     dead_letter::DeadReason,
@@ -15,8 +16,9 @@ use uuid::Uuid;
 use crate::{
     RedisDriver,
     driver::Inner,
+    layout::old_key,
     record::Record,
-    scripts::{DEAD_DELETE, DEAD_REQUEUE, FIND, PEEK, PURGE, STATS, Script, key},
+    scripts::{DEAD_DELETE, DEAD_READ, DEAD_REQUEUE, FIND, PEEK, PURGE, STATS, Script, key},
 };
 
 /// The maximum number of items of a page, and of dead letters per call.
@@ -27,10 +29,10 @@ impl Inspect for RedisDriver {
     async fn queues(&self) -> Result<Vec<QueueName>> {
         let mut smembers = cmd("SMEMBERS");
         smembers.arg(self.0.queues_key());
-        let names: Vec<String> = self.0.connection.send("list queues", &smembers).await?;
+        let names: Vec<Bytes> = self.0.connection.send("list queues", &smembers).await?;
         let names = names
             .into_iter()
-            .filter_map(|name| QueueName::new(name).ok());
+            .filter_map(|name| QueueName::new(str::from_utf8(&name).ok()?).ok());
         let mut names: Vec<_> = names.collect();
         names.sort_unstable();
         Ok(names)
@@ -118,6 +120,7 @@ impl Inspect for RedisDriver {
     }
 
     async fn purge(&self, queue: &QueueName) -> Result<u64> {
+        self.0.move_all(queue).await?;
         // Jobs whose lease has expired are not running anymore.
         self.0.catch_up(queue).await?;
         // No more than there are now: concurrent pushes must not keep it from ending.
@@ -137,13 +140,13 @@ impl Inspect for RedisDriver {
 impl Inner {
     /// Runs maintenance until there is nothing left to do.
     async fn catch_up(&self, queue: &QueueName) -> Result<()> {
-        while self.maintain_queue(queue).await?.next.is_zero() {}
+        while self.maintain_queue(queue).await?.0.next.is_zero() {}
         Ok(())
     }
 
     /// Returns a live job, and deletes it if asked to, unless it is running.
     async fn find(&self, queue: &QueueName, id: JobId, delete: bool) -> Result<Option<JobInfo>> {
-        let (mut part, mut cursor) = (1_u8, 0_u64);
+        let (mut part, mut cursor) = (1_i8, 0_u64);
         while part > 0 {
             let mut command = FIND.command(&self.prefix, queue);
             command.arg(id.as_uuid()).arg(u8::from(delete));
@@ -151,6 +154,10 @@ impl Inner {
             let reply = self.connection.run("find a job", &FIND, &command).await?;
             let found: Option<(u64, Option<u64>, Record)>;
             (part, cursor, found) = reply;
+            if part < 0 {
+                self.move_all(queue).await?;
+                part = 1;
+            }
             if let Some((now, lease, mut record)) = found {
                 // A job whose lease has expired is ready, after one more attempt.
                 record.due = lease.unwrap_or(record.due);
@@ -200,26 +207,37 @@ impl Inner {
             Some(id) => [b"(", &id.as_uuid().as_bytes()[..]].concat(),
             None => first.into(),
         };
-        let mut range = cmd(range);
-        range
-            .arg(key(&self.prefix, queue, "dead_ids"))
-            .arg(start)
-            .arg(last);
-        range.arg("LIMIT").arg(0).arg(limit);
-        let ids: Vec<Uuid> = self.connection.send("list dead letters", &range).await?;
-        Ok(ids.into_iter().map(JobId::from).collect())
+        let mut ids: Vec<Uuid> = Vec::new();
+        // Layout 1 first, since dead letters move from there meanwhile.
+        for key in [
+            old_key(&self.prefix, queue, "dead_ids"),
+            key(&self.prefix, queue, "dead_ids"),
+        ] {
+            let mut range = cmd(range);
+            range.arg(key).arg(&start).arg(last);
+            range.arg("LIMIT").arg(0).arg(limit);
+            ids.append(&mut self.connection.send("list dead letters", &range).await?);
+        }
+        ids.sort_unstable();
+        ids.dedup();
+        if is_newest_first {
+            ids.reverse();
+        }
+        Ok(ids.into_iter().take(limit).map(JobId::from).collect())
     }
 
     async fn dead_records(&self, queue: &QueueName, ids: &[JobId]) -> Result<Vec<DeadLetterInfo>> {
-        if ids.is_empty() {
-            return Ok(Vec::new());
+        let mut records: Vec<Option<Record>> = Vec::new();
+        while records.len() < ids.len() {
+            let mut command = DEAD_READ.command(&self.prefix, queue);
+            for id in &ids[records.len()..] {
+                command.arg(id.as_uuid());
+            }
+            let read = self
+                .connection
+                .run("list dead letters", &DEAD_READ, &command);
+            records.append(&mut read.await?);
         }
-        let mut get = cmd("HMGET");
-        get.arg(key(&self.prefix, queue, "dead"));
-        for id in ids {
-            get.arg(id.as_uuid());
-        }
-        let records: Vec<Option<Record>> = self.connection.send("list dead letters", &get).await?;
         let records = records.into_iter().flatten();
         Ok(records.map(|record| dead_letter(queue, record)).collect())
     }
@@ -240,6 +258,7 @@ impl Inner {
                 .run("change dead letters", script, &command)
                 .await
         };
+        self.move_all(queue).await?;
         let mut number = 0;
         match which {
             Selection::Ids(ids) => {

@@ -18,6 +18,7 @@
 //! ```
 
 mod claim;
+mod cluster;
 mod config;
 mod connection;
 mod dead_letters;
@@ -26,6 +27,7 @@ mod driver;
 mod error;
 mod info;
 mod inspect;
+mod layout;
 mod listener;
 mod maintain;
 mod push;
@@ -39,3 +41,4 @@ pub use config::{MAX_PREFIX, RedisConfig, SCHEMES, check, connect};
 pub use dead_letters::RedisDeadLetters;
 pub use diagnose::diagnose;
 pub use driver::{CAPABILITIES, RedisDriver};
+pub use layout::migrate;

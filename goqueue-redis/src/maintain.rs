@@ -16,7 +16,7 @@ impl Inner {
             next: INTERVAL,
             ..Maintenance::default()
         };
-        let passes = queues.iter().map(|queue| self.maintain_queue(queue));
+        let passes = queues.iter().map(|queue| self.maintain_and_move(queue));
         for pass in join_all(passes).await {
             let pass = pass?;
             all.promoted += pass.promoted;
@@ -27,16 +27,26 @@ impl Inner {
         Ok(all)
     }
 
-    pub(crate) async fn maintain_queue(&self, queue: &QueueName) -> Result<Maintenance> {
+    async fn maintain_and_move(&self, queue: &QueueName) -> Result<Maintenance> {
+        let (mut pass, has_old) = self.maintain_queue(queue).await?;
+        if has_old && self.move_some(queue).await? {
+            pass.next = Duration::ZERO;
+        }
+        Ok(pass)
+    }
+
+    /// Makes one pass. Also returns whether the queue has data in layout 1.
+    pub(crate) async fn maintain_queue(&self, queue: &QueueName) -> Result<(Maintenance, bool)> {
         let mut command = MAINTAIN.command(&self.prefix, queue);
         command.arg(millis(self.retention));
         let reply = self.connection.run("maintain", &MAINTAIN, &command).await?;
-        let (promoted, recovered, purged, has_more) = reply;
-        Ok(Maintenance {
+        let (promoted, recovered, purged, has_more, has_old) = reply;
+        let pass = Maintenance {
             promoted,
             recovered,
             purged,
             next: if has_more { Duration::ZERO } else { INTERVAL },
-        })
+        };
+        Ok((pass, has_old))
     }
 }

@@ -1,16 +1,17 @@
 use std::{
     collections::HashSet,
+    pin::pin,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use futures_util::future::join;
+use futures_util::future::{Either, select};
 use goqueue_core::{
     Error, JobId, QueueName, Result,
     driver::{Lease, LeaseToken, NewJob, PushOutcome, Reserved},
 };
 use redis::{Cmd, FromRedisValue, cmd};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use crate::{
@@ -22,6 +23,8 @@ use crate::{
 
 /// How often the name of a queue is added to the set of all queues, in case a failover has lost it.
 const REGISTER_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a finished push waits for that. The set may be on a silent node of a cluster.
+const REGISTER_WAIT: Duration = Duration::from_millis(100);
 
 /// The queues that were added to the set of all queues in the current interval.
 pub(crate) struct Registered {
@@ -133,7 +136,16 @@ impl Inner {
         }
         let mut register = cmd("SADD");
         register.arg(self.queues_key()).arg(queue.as_str());
-        let (registered, pushed) = join(self.connection.send("push", &register), pushing).await;
+        let registering = pin!(self.connection.send("push", &register));
+        let (registered, pushed) = match select(registering, pin!(pushing)).await {
+            Either::Left((registered, pushing)) => (registered, pushing.await),
+            Either::Right((pushed, registering)) if !self.is_cluster => (registering.await, pushed),
+            Either::Right((pushed, registering)) => match timeout(REGISTER_WAIT, registering).await
+            {
+                Ok(registered) => (registered, pushed),
+                Err(_) => return pushed,
+            },
+        };
         match registered {
             Ok(()) => {
                 self.registered.lock().queues.insert(queue.clone());

@@ -6,6 +6,8 @@ use futures_util::future::join_all;
 use goqueue_core::{QueueName, Result};
 use redis::{Arg, Cmd, cmd};
 
+use crate::layout::old_key;
+
 /// A script, and the keys of a queue that it uses.
 pub(crate) struct Script {
     keys: &'static str,
@@ -14,7 +16,7 @@ pub(crate) struct Script {
 }
 
 /// Defines scripts from their keys, which become local variables, and the files in `lua` that make
-/// up the source.
+/// up the source. Keys that begin with `old_` are those of layout 1.
 macro_rules! scripts {
     ($($name:ident: $keys:literal, $($file:literal)+;)+) => {
         $(
@@ -35,9 +37,12 @@ scripts! {
     PUSH: "ready, waiting", "push";
     PUSH_LEASED: "ready, running, leases, waiting", "push_leased";
     PUSH_ANY:
-        "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held",
-        "record" "keys" "push_any";
-    CLAIM: "ready, scheduled, running, leases, waiting", "record" "due" "claim";
+        "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held, \
+         old_ordering, old_blocked, old_blocked_due, old_unique, old_unique_held",
+        "record" "keys" "old_keys" "push_any";
+    CLAIM:
+        "ready, scheduled, running, leases, waiting, moving, old_ready, old_scheduled, old_leases",
+        "record" "due" "claim";
     EXTEND: "leases, waiting", "extend";
     ACK: "running, leases", "ack";
     SETTLE:
@@ -45,22 +50,45 @@ scripts! {
          unique_held, dead, dead_ids, dead_times",
         "record" "keys" "dead" "settle";
     MAINTAIN:
-        "ready, scheduled, running, leases, waiting, unique, unique_held, dead, dead_ids, dead_times",
+        "ready, scheduled, running, leases, waiting, unique, unique_held, dead, dead_ids, \
+         dead_times, moving, old_ready, old_scheduled, old_leases, old_unique_held, \
+         old_dead_times",
         "record" "due" "dead" "maintain";
-    STATS: "ready, scheduled, leases, blocked, blocked_due, dead_ids", "stats";
-    PEEK: "ready, scheduled, running, leases, blocked, blocked_due", "record" "peek";
+    STATS:
+        "ready, scheduled, leases, blocked, blocked_due, dead_ids, old_ready, old_scheduled, \
+         old_leases, old_blocked, old_blocked_due, old_dead_ids",
+        "stats";
+    PEEK:
+        "ready, scheduled, running, leases, blocked, blocked_due, old_ready, old_scheduled, \
+         old_running, old_leases, old_blocked, old_blocked_due",
+        "record" "old_record" "peek";
     FIND:
-        "ready, scheduled, running, leases, waiting, ordering, blocked, blocked_due, unique, unique_held",
-        "record" "keys" "find";
+        "ready, scheduled, running, leases, waiting, ordering, blocked, blocked_due, unique, \
+         unique_held, old_ready, old_scheduled, old_running, old_leases, old_blocked, \
+         old_blocked_due, old_unique",
+        "record" "old_record" "keys" "old_keys" "find";
     PURGE:
-        "ready, scheduled, ordering, blocked, blocked_due, unique, unique_held",
-        "record" "keys" "purge";
+        "ready, scheduled, ordering, blocked, blocked_due, unique, unique_held, old_blocked, \
+         old_blocked_due, old_unique",
+        "record" "old_record" "keys" "old_keys" "purge";
+    DEAD_READ: "dead, old_dead", "record" "old_record" "dead_read";
     DEAD_STORE: "dead, dead_ids, dead_times", "record" "dead" "dead_store";
     DEAD_DELETE: "dead, dead_ids, dead_times", "dead" "dead_delete";
     DEAD_REQUEUE:
         "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held, dead, \
-         dead_ids, dead_times",
-        "record" "keys" "dead" "dead_requeue";
+         dead_ids, dead_times, old_ordering, old_blocked, old_blocked_due, old_unique, \
+         old_unique_held",
+        "record" "keys" "old_keys" "dead" "dead_requeue";
+    MIGRATE:
+        "ready, scheduled, waiting, moving, ordering, blocked, blocked_due, unique, unique_held, \
+         dead, dead_ids, dead_times, old_ready, old_scheduled, old_running, old_leases, \
+         old_ordering, old_blocked, old_blocked_due, old_unique, old_unique_held, old_dead, \
+         old_dead_ids, old_dead_times",
+        "record" "old_record" "keys" "old_keys" "dead" "migrate";
+    FORMATS:
+        "ready, scheduled, old_ready, old_scheduled, old_leases, old_blocked, old_unique_held, \
+         old_dead_times",
+        "record" "formats";
     // These take any number of keys.
     STATE_WRITE: "_", "state_write";
     STATE_DUE: "_", "state_due";
@@ -70,7 +98,11 @@ impl Script {
     /// Returns the command that runs the script on a queue. The arguments have to be added.
     pub(crate) fn command(&self, prefix: &str, queue: &QueueName) -> Cmd {
         let keys = self.keys.split(", ");
-        self.on_keys(keys.map(|name| key(prefix, queue, name)).collect())
+        let keys = keys.map(|name| match name.strip_prefix("old_") {
+            Some(name) => old_key(prefix, queue, name),
+            None => key(prefix, queue, name),
+        });
+        self.on_keys(keys.collect())
     }
 
     /// Returns the command that runs the script on these keys.

@@ -115,16 +115,19 @@ impl Inner {
     }
 
     async fn read_records(&self, keys: &[RecordKey]) -> Result<Vec<Option<Stored>>> {
-        // The client of a cluster splits the command by slots.
-        let calls = keys.chunks(MAX_RECORDS).map(async |keys| {
+        // The client of a cluster can split the command, but leaves out nodes that it has not reached.
+        let most = if self.is_cluster { 1 } else { MAX_RECORDS };
+        let calls = keys.chunks(most).map(async |keys| {
             let mut get = cmd("MGET");
             for key in keys {
                 get.arg(self.record_key(key));
             }
             self.connection.send("read records", &get).await
         });
-        let records: Result<Vec<Vec<_>>> = join_all(calls).await.into_iter().collect();
-        Ok(records?.into_iter().flatten().collect())
+        let records: Result<Vec<Vec<Option<Bytes>>>> = join_all(calls).await.into_iter().collect();
+        // A value that is no record counts as none, so that the others can be read.
+        let decode = |stored: Option<Bytes>| Stored::decode(stored?);
+        Ok(records?.into_iter().flatten().map(decode).collect())
     }
 
     /// Adds records that never expire to the lists of their kinds. These are in other slots of a cluster. The records
@@ -182,13 +185,18 @@ fn encode(write: &RecordWrite) -> Vec<u8> {
 
 impl FromRedisValue for Stored {
     fn from_redis_value(value: Value) -> Result<Self, ParsingError> {
-        let mut stored = Bytes::from_redis_value(value)?;
+        Self::decode(Bytes::from_redis_value(value)?).ok_or_else(|| "invalid record".into())
+    }
+}
+
+impl Stored {
+    fn decode(mut stored: Bytes) -> Option<Self> {
         if stored.len() < HEADER {
-            return Err("invalid record".into());
+            return None;
         }
         let version = stored.get_u64();
         stored.advance(6);
-        Ok(Self {
+        Some(Self {
             expires: stored.get_u8() == 1,
             record: Record {
                 version,

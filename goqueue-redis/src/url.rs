@@ -27,6 +27,13 @@ impl Servers {
     }
 }
 
+/// Returns the URL of a unix socket with each `+` in its options read as a space, if it has any.
+pub(crate) fn form_encoded(url: &DriverUrl) -> Option<String> {
+    let (socket, options) = url.expose().split_once('?')?;
+    (url.scheme() == "redis+unix" && options.contains('+'))
+        .then(|| format!("{socket}?{}", options.replace('+', "%20")))
+}
+
 /// Splits the URL into one for each server. Errors must not contain secrets.
 fn parse(url: &DriverUrl) -> Result<Servers, String> {
     let scheme = url.scheme();
@@ -39,6 +46,8 @@ fn parse(url: &DriverUrl) -> Result<Servers, String> {
                 "unknown option `{option}`: expected `db`, `user` or `pass`"
             ));
         }
+        // These stand for themselves, as in the passwords of the other forms.
+        let rest = rest.replace('+', "%2B").replace('#', "%23");
         return Ok(Servers {
             nodes: vec![server(&format!("{scheme}://{rest}"), "", "")?],
             is_cluster: false,

@@ -12,7 +12,7 @@ end
 -- while a worker waits, and holds that time. It is also the name of the channel.
 local function notify(due)
   local next_due = redis.call('GET', waiting)
-  if next_due and due < tonumber(next_due) then
+  if next_due and due < (tonumber(next_due) or math.huge) then
     redis.call('DEL', waiting)
     -- A user without permission to publish can still push. Workers then find the job by polling.
     redis.pcall('PUBLISH', waiting, '')

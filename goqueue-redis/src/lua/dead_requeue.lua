@@ -1,4 +1,5 @@
--- Makes dead letters ready again, without attempts. Those whose unique key is held by a live job stay.
+-- Makes dead letters ready again, without attempts. Those whose unique key is held by a live job stay,
+-- and so do those of a later format.
 --
 -- ARGV: their ids.
 -- Returns how many were requeued.
@@ -6,11 +7,14 @@ local now = clock()
 
 local function requeue(id)
   local record = redis.call('HGET', dead, id)
-  if not record then
+  if not record or is_newer(record) then
     return 0
   end
-  local job = decode(record)
+  local job = decode(record, now)
   if job.unique_key ~= '' then
+    if select(3, old_holder(job.unique_key, now)) then
+      return 0
+    end
     local held_until = redis.call('ZSCORE', unique_held, job.unique_key)
     if not held_until and redis.call('HEXISTS', unique, job.unique_key) == 1 then
       return 0
@@ -18,7 +22,7 @@ local function requeue(id)
     take_unique(job, held_until or 0)
   end
   job.due, job.attempts, job.lost, job.error = now, 0, 0, ''
-  add(job, now)
+  add_behind_old(job, now)
   return delete_dead({ id })
 end
 

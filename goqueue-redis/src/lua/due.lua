@@ -17,7 +17,7 @@ local function recover(now)
   for _, lease in ipairs(expired) do
     local record = redis.call('HGET', running, lease)
     if record then
-      local job = decode(valid(record, now))
+      local job = decode(record, now)
       job.due, job.attempts, job.lost = now, job.attempts + 1, math.min(job.lost + 1, 255)
       redis.call('RPUSH', ready, encode(job))
       redis.call('HDEL', running, lease)

@@ -3,7 +3,7 @@
 --
 -- ARGV: the id, 1 to delete the job, and where to continue: the number of a part, from 1, and its cursor.
 -- Returns where to continue, or part 0 at the end, and, if the job was found, the time, the end of its lease if it
--- has one, and its record.
+-- has one, and its record. Part -1 means that the job has to be moved from layout 1 before it can be deleted.
 local id, delete, part, cursor = ARGV[1], ARGV[2] == '1', tonumber(ARGV[3]), ARGV[4]
 local now = clock()
 local size = 0
@@ -19,11 +19,11 @@ local function members(key, before)
   end
 end
 
-local function ready_between(first, last)
+local function ready_between(ready, first, last)
   local records = redis.call('LRANGE', ready, first, last)
   for _, record in ipairs(records) do
     size = size + #record
-    if string.sub(valid(record, now), 8, 23) == id then
+    if string.sub(ready == old_ready and record or valid(record, now), 8, 23) == id then
       return ready, record
     end
   end
@@ -43,23 +43,27 @@ local function ready_near()
       high = middle
     end
   end
-  return ready_between(math.max(0, low - 50), low + 149)
+  return ready_between(ready, math.max(0, low - 50), low + 149)
 end
 
 -- Searches the whole ready list from the end, since workers take jobs from the front meanwhile.
-local function ready_all()
-  local seen = tonumber(cursor)
-  cursor = seen + 200 < redis.call('LLEN', ready) and seen + 200 or 0
-  return ready_between(-seen - 200, -seen - 1)
+local function all_of(ready)
+  return function()
+    local seen = tonumber(cursor)
+    cursor = seen + 200 < redis.call('LLEN', ready) and seen + 200 or 0
+    return ready_between(ready, -seen - 200, -seen - 1)
+  end
 end
 
 local parts = {
-  members(leases, 0), ready_near, members(scheduled, 7), members(blocked, 13), ready_all,
+  -- Layout 1 first, since jobs move from there meanwhile.
+  members(old_blocked, 13), members(old_scheduled, 7), all_of(old_ready), members(old_leases, 0),
+  members(leases, 0), ready_near, members(scheduled, 7), members(blocked, 13), all_of(ready),
   -- Again, since the job may have started or failed meanwhile.
   members(leases, 0), members(scheduled, 7),
 }
 local key, member
-for _ = 1, 10 do
+for _ = 1, #parts do
   key, member = parts[part]()
   if tonumber(cursor) == 0 then
     part = (part + 1) % (#parts + 1)
@@ -73,13 +77,26 @@ if not member then
 end
 
 local record, expiry = member, false
-if key == leases then
-  record, expiry = redis.call('HGET', running, member), tonumber(redis.call('ZSCORE', leases, member))
-elseif key == blocked then
+if key == leases or key == old_leases then
+  record = redis.call('HGET', key == leases and running or old_running, member)
+  expiry = tonumber(redis.call('ZSCORE', key, member))
+elseif key == blocked or key == old_blocked then
   record = string.sub(member, 7)
 end
-record = valid(record, now)
-if delete and (expiry or 0) <= now then
+if not record then
+  return { part, cursor, false }
+end
+delete = delete and (expiry or 0) <= now
+if delete and is_newer(record) then
+  return refuse_newer()
+end
+local is_old = key == old_blocked or key == old_scheduled or key == old_ready or key == old_leases
+record = (is_old and converted or valid)(record, now)
+if delete and key == old_blocked then
+  delete_old_blocked(member, decode(record), now)
+elseif delete and is_old then
+  return { -1, 0, false }
+elseif delete then
   if key == ready then
     redis.call('LREM', ready, -1, member)
   else

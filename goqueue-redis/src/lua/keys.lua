@@ -48,7 +48,7 @@ local function unblock_next(ordering_key, now)
   end
   local member = redis.call('ZRANGEBYSCORE', blocked, key_number, key_number, 'LIMIT', 0, 1)[1]
   if member then
-    local job = decode(string.sub(member, 7))
+    local job = decode(string.sub(member, 7), now)
     local first = redis.call('LINDEX', ready, 0)
     if job.due <= now and first and #first > 6 and job.due < struct.unpack('>I6', first, 2) then
       -- It goes to the front, so that the jobs of one key do not wait for the whole queue one after the
@@ -72,7 +72,7 @@ end
 local function holder(unique_key, now)
   local taken = redis.call('HGET', unique, unique_key)
   local held_until = taken and redis.call('ZSCORE', unique_held, unique_key)
-  if taken and (not held_until or tonumber(held_until) > now) then
+  if taken and #taken >= 22 and (not held_until or tonumber(held_until) > now) then
     return string.sub(taken, 1, 16)
   end
 end
@@ -85,7 +85,7 @@ end
 -- Frees the unique key of a job that has ended, or keeps it until its time.
 local function free_unique(job, now)
   local taken = redis.call('HGET', unique, job.unique_key)
-  if taken and string.sub(taken, 1, 16) == job.id then
+  if taken and #taken >= 22 and string.sub(taken, 1, 16) == job.id then
     local held_until = struct.unpack('>I6', taken, 17)
     if held_until > now then
       redis.call('ZADD', unique_held, held_until, job.unique_key)

@@ -2,8 +2,8 @@
 -- letters and unique keys. Each a bounded number.
 --
 -- ARGV: the retention of dead letters in milliseconds.
--- Returns the numbers of promoted jobs, recovered jobs and deleted dead letters, and whether there may
--- be more.
+-- Returns the numbers of promoted jobs, recovered jobs and deleted dead letters, whether there may be
+-- more, and whether the queue has data in layout 1.
 local now = clock()
 -- Permits the writes on a server that is out of memory; see claim.lua.
 redis.call('ZREM', leases, '')
@@ -22,4 +22,5 @@ if #free > 0 then
   redis.call('ZREM', unique_held, unpack(free))
 end
 local has_more = math.max(promoted, recovered, #expired, #free) == MOST
-return { promoted, recovered, #expired, has_more }
+local old = redis.call('EXISTS', old_ready, old_scheduled, old_leases, old_unique_held, old_dead_times, moving)
+return { promoted, recovered, #expired, has_more, old > 0 }

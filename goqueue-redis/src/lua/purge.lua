@@ -5,22 +5,42 @@
 local MOST = 100
 local now = clock()
 
-local members = redis.call('ZPOPMIN', blocked, MOST)
-for i = 1, #members, 2 do
-  redis.call('ZREM', blocked_due, members[i])
-  drop_unique(decode(string.sub(members[i], 7)), now)
+-- In layout 1, only jobs that a running one blocks are left.
+local members = redis.call('ZRANGE', old_blocked, 0, MOST - 1)
+for _, member in ipairs(members) do
+  delete_old_blocked(member, decode_old(string.sub(member, 7), now), now)
 end
 if #members > 0 then
-  return #members / 2
+  return #members
 end
 
-local records = redis.call('LPOP', ready, MOST) or {}
-local later = redis.call('ZPOPMIN', scheduled, MOST)
-for i = 1, #later, 2 do
-  records[#records + 1] = later[i]
+members = redis.call('ZRANGE', blocked, 0, MOST - 1)
+for _, member in ipairs(members) do
+  local job = decode(string.sub(member, 7), now)
+  if job.newer then
+    return refuse_newer()
+  end
+  redis.call('ZREM', blocked, member)
+  redis.call('ZREM', blocked_due, member)
+  drop_unique(job, now)
+end
+if #members > 0 then
+  return #members
+end
+
+local records = redis.call('LRANGE', ready, 0, MOST - 1)
+for _, record in ipairs(redis.call('ZRANGE', scheduled, 0, MOST - 1)) do
+  records[#records + 1] = record
 end
 for _, record in ipairs(records) do
-  local job = decode(valid(record, now))
+  if is_newer(record) then
+    return refuse_newer()
+  end
+end
+redis.call('LTRIM', ready, MOST, -1)
+redis.call('ZREMRANGEBYRANK', scheduled, 0, MOST - 1)
+for _, record in ipairs(records) do
+  local job = decode(record, now)
   drop_unique(job, now)
   finish(job, now)
 end

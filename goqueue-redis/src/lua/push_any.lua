@@ -4,10 +4,12 @@
 -- and its record, whose time is ignored.
 -- Returns for each job nil, or the id of the job that holds its unique key.
 local now = clock()
+local has_old = redis.call('EXISTS', old_ordering, old_unique) > 0
+local add = has_old and add_behind_old or add
 local holders = {}
 for i = 1, #ARGV, 3 do
   local delay, hold, job = tonumber(ARGV[i]), tonumber(ARGV[i + 1]), decode(ARGV[i + 2])
-  local id = job.unique_key ~= '' and holder(job.unique_key, now)
+  local id = job.unique_key ~= '' and (holder(job.unique_key, now) or has_old and old_holder(job.unique_key, now))
   if not id then
     if job.unique_key ~= '' then
       take_unique(job, hold > 0 and now + hold + 1 or 0)

@@ -38,7 +38,7 @@ for i = #ARGV - 3, 1, -4 do
   local record = redis.call('HGET', running, lease)
   if record then
     local due = tonumber(delay) > 0 and now + delay + 1 or now
-    verdicts[verdict](decode(record), due, error)
+    verdicts[verdict](decode(record, now), due, error)
     redis.call('HDEL', running, lease)
     redis.call('ZREM', leases, lease)
   else

@@ -6,8 +6,8 @@ local NEVER = 2 ^ 48 - 1
 local now = clock()
 local next_wake, due = NEVER, {}
 for i, key in ipairs(KEYS) do
-  local wakes = redis.call('GETRANGE', key, 8, 13)
-  local wakes_at = wakes == '' and NEVER or struct.unpack('>I6', wakes)
+  local wakes = redis.call('GETRANGE', key, 8, 14)
+  local wakes_at = #wakes < 7 and NEVER or struct.unpack('>I6', wakes)
   due[i] = wakes_at <= now and redis.call('GET', key)
   if due[i] then
     wakes_at = now + ARGV[i]

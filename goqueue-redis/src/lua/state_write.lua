@@ -7,7 +7,9 @@ local now = clock()
 local outcomes = {}
 for i, key in ipairs(KEYS) do
   local expected, record, wakes, expires = unpack(ARGV, i * 4 - 3, i * 4)
-  local version = redis.call('GETRANGE', key, 0, 7)
+  -- A value that is too short for a record counts as none.
+  local header = redis.call('GETRANGE', key, 0, 14)
+  local version = #header == 15 and string.sub(header, 1, 8) or ''
   if version == string.sub(record, 1, 8) then
     -- A write whose reply was lost is repeated.
     outcomes[i] = true

@@ -1,0 +1,220 @@
+//! The connection to a cluster, which follows a failover also if the former master is silent.
+//!
+//! The client library learns of a new master from a redirection or a closed connection. A silent node
+//! causes neither, so after a failure the other nodes are asked, and the connection is replaced.
+
+use std::{io, sync::Arc, time::Duration};
+
+use futures_util::future::{select_ok, try_join_all};
+use parking_lot::{Mutex, RwLock};
+use redis::{
+    AsyncConnectionConfig, Cmd, ConnectionAddr, ConnectionInfo, RedisResult, Value,
+    aio::{ConnectionLike, MultiplexedConnection},
+    cluster::ClusterClient,
+    cluster_async::ClusterConnection,
+    cmd, from_redis_value_ref,
+};
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    config::{Settings, client},
+    error::may_be_failover,
+};
+
+/// The minimum time between two searches for new masters.
+const SEARCH_PAUSE: Duration = Duration::from_millis(500);
+/// How long other nodes may take to respond after one has reported that the cluster is down.
+const SECOND_OPINION: Duration = Duration::from_millis(250);
+
+/// The nodes to ask for the slots: those of the URL, and those that the cluster has last reported.
+pub(crate) struct Nodes {
+    settings: Settings,
+    reported: Mutex<Vec<ConnectionInfo>>,
+}
+
+/// The cluster as one node sees it.
+struct Topology {
+    source: ConnectionInfo,
+    masters: Vec<ConnectionInfo>,
+    all: Vec<ConnectionInfo>,
+}
+
+pub(crate) struct Cluster {
+    nodes: Arc<Nodes>,
+    current: RwLock<Arc<Connected>>,
+}
+
+struct Connected {
+    connection: ClusterConnection,
+    masters: Vec<ConnectionInfo>,
+    failed: Notify,
+}
+
+impl Cluster {
+    /// Connects through the first node that responds.
+    pub(crate) async fn connect(nodes: Arc<Nodes>) -> RedisResult<Self> {
+        let current = RwLock::new(nodes.connect(nodes.topology().await?).await?);
+        Ok(Self { nodes, current })
+    }
+
+    pub(crate) async fn send(&self, command: &Cmd) -> RedisResult<Value> {
+        let current = Arc::clone(&self.current.read());
+        let reply = current.connection.clone().req_packed_command(command).await;
+        let reply = reply.and_then(Value::extract_error);
+        if reply.as_ref().is_err_and(may_be_failover) {
+            current.failed.notify_one();
+        }
+        reply
+    }
+
+    /// Replaces the connection whenever it has failed. Never returns.
+    pub(crate) async fn follow(&self) {
+        loop {
+            let current = Arc::clone(&self.current.read());
+            current.failed.notified().await;
+            while let Err(error) = self.replace(&current).await {
+                tracing::debug!(%error, "failed to reconnect to the cluster; retrying");
+                sleep(SEARCH_PAUSE).await;
+            }
+            drop(current);
+            sleep(SEARCH_PAUSE).await;
+        }
+    }
+
+    async fn replace(&self, failed: &Connected) -> RedisResult<()> {
+        let topology = self.nodes.topology().await?;
+        let masters = &topology.masters;
+        if masters.iter().all(|node| contains(&failed.masters, node)) {
+            // While a master is silent, the present connection serves the others better than a new one,
+            // which would stop all calls whenever it tries to reach that master.
+            try_join_all(masters.iter().map(|node| self.nodes.open(node))).await?;
+        }
+        let new = self.nodes.connect(topology).await?;
+        *self.current.write() = new;
+        Ok(())
+    }
+}
+
+impl Nodes {
+    pub(crate) fn new(settings: &Settings) -> Self {
+        Self {
+            settings: settings.clone(),
+            reported: Mutex::default(),
+        }
+    }
+
+    /// Asks all nodes at once, and returns the first reply.
+    async fn topology(&self) -> RedisResult<Topology> {
+        let mut nodes = self.settings.servers.nodes.clone();
+        for node in &*self.reported.lock() {
+            add(&mut nodes, node);
+        }
+        let (topology, _) = select_ok(nodes.iter().map(|node| Box::pin(self.ask(node)))).await?;
+        self.reported.lock().clone_from(&topology.all);
+        Ok(topology)
+    }
+
+    async fn ask(&self, node: &ConnectionInfo) -> RedisResult<Topology> {
+        let mut connection = self.open(node).await?;
+        let slots: Vec<Vec<Value>> = cmd("CLUSTER")
+            .arg("SLOTS")
+            .query_async(&mut connection)
+            .await?;
+        // The user needs no permission for this.
+        let state: RedisResult<String> = cmd("CLUSTER")
+            .arg("INFO")
+            .query_async(&mut connection)
+            .await;
+        if state.is_ok_and(|state| state.contains("cluster_state:fail")) {
+            // It may be cut off from the others, and know nothing of a failover.
+            sleep(SECOND_OPINION).await;
+        }
+        let (mut masters, mut all) = (Vec::new(), Vec::new());
+        for range in &slots {
+            // The first and the last slot, the master, and its replicas.
+            for (at, entry) in range.iter().skip(2).enumerate() {
+                let Some(other) = reported_by(node, entry) else {
+                    continue;
+                };
+                add(&mut all, &other);
+                if at == 0 {
+                    add(&mut masters, &other);
+                }
+            }
+        }
+        Ok(Topology {
+            source: node.clone(),
+            masters,
+            all,
+        })
+    }
+
+    async fn open(&self, node: &ConnectionInfo) -> RedisResult<MultiplexedConnection> {
+        let config = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(self.settings.connect_timeout))
+            .set_response_timeout(Some(self.settings.response_timeout));
+        client(node, self.settings.certificates.as_ref())?
+            .get_multiplexed_async_connection_with_config(&config)
+            .await
+    }
+
+    async fn connect(&self, topology: Topology) -> RedisResult<Arc<Connected>> {
+        let settings = &self.settings;
+        // The client would also retry commands whose reply was lost, and push jobs twice.
+        let mut builder = ClusterClient::builder([topology.source])
+            .retries(0)
+            .connection_timeout(settings.connect_timeout)
+            .response_timeout(settings.response_timeout)
+            .overall_response_timeout(Some(settings.response_timeout));
+        if let Some(certificates) = &settings.certificates {
+            builder = builder.certs(certificates.clone());
+        }
+        // It connects to one node, reads the slots, and connects to the others, of which some may be silent.
+        let limit = settings
+            .connect_timeout
+            .saturating_mul(2)
+            .saturating_add(settings.response_timeout);
+        let connected = timeout(limit, builder.build()?.get_async_connection()).await;
+        Ok(Arc::new(Connected {
+            connection: connected.map_err(io::Error::from)??,
+            masters: topology.masters,
+            failed: Notify::new(),
+        }))
+    }
+}
+
+/// Returns the node of an entry of `CLUSTER SLOTS`. Without a host, it has that of `source`.
+fn reported_by(source: &ConnectionInfo, entry: &Value) -> Option<ConnectionInfo> {
+    let [its_host, its_port, ..] = entry.as_sequence()? else {
+        return None;
+    };
+    let mut address = source.addr().clone();
+    let (ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. }) =
+        &mut address
+    else {
+        return None;
+    };
+    *port = from_redis_value_ref(its_port).ok()?;
+    match from_redis_value_ref::<Option<String>>(its_host)
+        .ok()?
+        .as_deref()
+    {
+        None | Some("") => {}
+        Some("?") => return None,
+        Some(name) => *host = name.into(),
+    }
+    Some(source.clone().set_addr(address))
+}
+
+fn contains(nodes: &[ConnectionInfo], node: &ConnectionInfo) -> bool {
+    nodes.iter().any(|known| known.addr() == node.addr())
+}
+
+fn add(nodes: &mut Vec<ConnectionInfo>, node: &ConnectionInfo) {
+    if !contains(nodes, node) {
+        nodes.push(node.clone());
+    }
+}
