@@ -14,13 +14,8 @@ use goqueue_core::{
 #[tokio::test]
 async fn dead_letters_are_listed_steered_and_end_with_their_retention() {
     let server = Server::start().await;
-    let config = goqueue_core::Config::from_toml(&format!(
-        "driver = \"{}\"\n[dead_letter]\nretention = \"1s\"",
-        server.url()
-    ));
-    let driver = goqueue_redis::RedisDriver::connect(&config.unwrap())
-        .await
-        .unwrap();
+    let driver = with_retention(&server.url(), Duration::from_secs(1)).await;
+    let began = UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
     let jobs: Vec<_> = (0..25).map(|n| job("q", format!("{n}"))).collect();
     let ids: Vec<JobId> = jobs.iter().map(|job| job.id).collect();
     driver.push(jobs).await.unwrap();
@@ -53,7 +48,11 @@ async fn dead_letters_are_listed_steered_and_end_with_their_retention() {
         .duration_since(UNIX_EPOCH)
         .unwrap()
         .as_millis() as u64;
-    assert!(now - listed[0].died_at < 5_000, "{}", listed[0].died_at);
+    assert!(
+        (began..=now).contains(&listed[0].died_at),
+        "{}",
+        listed[0].died_at
+    );
     assert_eq!(listed[0].reason, DeadReason::Permanent);
     let one = driver
         .dead_letter(&queue("q"), ids[4])
@@ -95,7 +94,7 @@ async fn every_state_is_listed_page_by_page() {
         let mut job = job("q", format!("{n:02}"));
         if n >= 10 {
             // Many with the same due time, and some blocked by their ordering key.
-            job.delay = Duration::from_secs(100 + n / 10);
+            job.delay = Duration::from_secs(3_600 + n / 10);
             job.ordering_key = (n % 3 == 0).then(|| "k".into());
         }
         jobs.push(job);

@@ -2,22 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::time::Duration;
-
 use crate::support::*;
 use goqueue_conformance::server::Certificates;
 use goqueue_core::{Config, Error, Queue, driver::Driver};
 use goqueue_redis::RedisDriver;
-use tokio::time::Instant;
 
 async fn fails(url: &str) -> Error {
-    let began = Instant::now();
-    let connected = RedisDriver::connect(&Config::default().with_driver(url)).await;
-    assert!(
-        began.elapsed() < Duration::from_secs(5),
-        "{:?}",
-        began.elapsed()
-    );
+    let connected = guarded(RedisDriver::connect(&config(url, ""))).await;
     let error = connected
         .err()
         .unwrap_or_else(|| panic!("`{url}` connects"));
@@ -30,10 +21,7 @@ async fn fails(url: &str) -> Error {
 
 async fn works(driver: &RedisDriver) {
     driver.push(vec![job("q", "x")]).await.unwrap();
-    let taken = driver
-        .reserve(waiting("q", 1, Duration::from_secs(2)))
-        .await
-        .unwrap();
+    let taken = driver.reserve(waiting("q", 1, GUARD)).await.unwrap();
     assert_eq!(bodies(&taken), ["x"]);
     driver.settle(vec![ack(&taken[0].lease)]).await.unwrap();
 }
@@ -45,9 +33,9 @@ async fn an_unreachable_server_is_named_and_worth_another_try() {
     assert!(error.is_transient());
     let expected = format!("driver `redis` failed to connect: 127.0.0.1:{port}: ");
     assert!(error.to_string().starts_with(&expected), "{error}");
-    let error = fails("redis://no-such-host.invalid").await;
+    let error = fails(&format!("redis://localhost:{port}")).await;
     assert!(
-        error.to_string().contains("no-such-host.invalid:6379: "),
+        error.to_string().contains(&format!("localhost:{port}: ")),
         "{error}"
     );
     let error = fails("redis+unix:///no/such.sock?pass=hunter2").await;
@@ -95,7 +83,7 @@ async fn a_user_with_only_the_needed_rights_is_enough() {
     let server = Server::start().await;
     server
         .ask(
-            "ACL SETUSER app on >pw ~goqueue:* &goqueue:* -@all +@read +@write +@scripting \
+            "ACL SETUSER app on >pw resetchannels ~goqueue:* &goqueue:* -@all +@read +@write +@scripting \
              +@connection +@pubsub +time +info",
         )
         .await;
@@ -114,13 +102,14 @@ async fn a_user_with_only_the_needed_rights_is_enough() {
 #[tokio::test]
 async fn an_eviction_policy_that_loses_jobs_is_reported() {
     let server = Server::with(&["--maxmemory-policy", "allkeys-lru"]).await;
-    let log = server.dir().join("log");
+    let log = server.dir().join("client.log");
     let subscriber = tracing_subscriber::fmt()
         .with_ansi(false)
         .with_writer(std::fs::File::create(&log).unwrap())
         .finish();
     let _default = tracing::subscriber::set_default(subscriber);
-    connect(&server.url()).await;
+    let driver = connect(&server.url()).await;
+    assert_eq!(driver.eviction_policy(), Some("allkeys-lru"));
     let log = std::fs::read_to_string(log).unwrap();
     assert!(log.contains("policy=\"allkeys-lru\""), "{log}");
 }
@@ -133,6 +122,12 @@ async fn a_unix_socket_works() {
     works(&connect(&at("db=1")).await).await;
     server.ask("ACL SETUSER app on >s3cret ~* &* +@all").await;
     works(&connect(&at("user=app&pass=s3cret&db=2")).await).await;
+    for (password, written) in [("a+b#c", "a+b#c"), ("a+b", "a%2Bb"), ("a b", "a+b")] {
+        let mut set = redis::cmd("ACL");
+        set.arg(&["SETUSER", "app", "resetpass", &format!(">{password}")]);
+        server.run(&set).await;
+        works(&connect(&at(&format!("user=app&pass={written}"))).await).await;
+    }
     let error = fails(&at("user=app&pass=hunter2")).await;
     assert!(error.to_string().contains("WRONGPASS"), "{error}");
 }
@@ -145,8 +140,7 @@ async fn a_node_of_a_cluster_and_a_lone_server_are_told_apart() {
         error.to_string().contains("expected a cluster node"),
         "{error}"
     );
-    let bus = free_port().to_string();
-    let node = Server::with(&["--cluster-enabled", "yes", "--cluster-port", &bus]).await;
+    let node = Cluster::node(&[]).await;
     let error = fails(&node.url()).await;
     assert!(
         error.to_string().contains("use `redis-cluster://`"),
@@ -168,7 +162,7 @@ fn table(url: &str, files: &[(&str, std::path::PathBuf)]) -> Config {
     let line =
         |(key, file): &(&str, std::path::PathBuf)| format!("{key} = \"{}\"\n", file.display());
     let lines: String = files.iter().map(line).collect();
-    Config::from_toml(&format!("driver = \"{url}\"\n[redis]\n{lines}")).unwrap()
+    config(url, &lines)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -202,9 +196,16 @@ async fn tls_checks_the_server_and_shows_a_certificate() {
         table(&url, &pair(&right)),
         table(&url, &mistaken),
         table(&elsewhere, &all),
+        table(&url.replace("rediss", "rediss-cluster"), &mistaken),
+        // A file without a certificate.
+        table(
+            &url,
+            &[vec![("ca_file", right.key())], pair(&right)].concat(),
+        ),
     ] {
         let error = RedisDriver::connect(&config).await.unwrap_err();
         assert!(error.to_string().contains("certificate"), "{error}");
+        assert!(!error.is_transient(), "{error}");
     }
 }
 

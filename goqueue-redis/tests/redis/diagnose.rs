@@ -2,14 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use crate::support::{Cluster, Server, free_port};
-use goqueue_core::{
-    Config,
-    driver::{Finding, FindingStatus},
-};
+use crate::support::{Cluster, Server, config, free_port, until};
+use goqueue_core::driver::{Finding, FindingStatus};
 
 async fn diagnose(url: &str) -> Vec<Finding> {
-    goqueue_redis::diagnose(Config::default().with_driver(url)).await
+    goqueue_redis::diagnose(config(url, "")).await
 }
 
 fn of<'a>(findings: &'a [Finding], check: &str) -> &'a Finding {
@@ -74,7 +71,7 @@ async fn a_user_without_rights_is_told_which_are_missing() {
     // The permissions in the README are sufficient.
     server
         .ask(
-            "ACL SETUSER whole on >hunter2 ~goqueue:* &goqueue:* +@read +@write +@scripting \
+            "ACL SETUSER whole on >hunter2 resetchannels ~goqueue:* &goqueue:* +@read +@write +@scripting \
              +@connection +@pubsub +time +info",
         )
         .await;
@@ -87,7 +84,7 @@ async fn a_user_without_rights_is_told_which_are_missing() {
     );
 
     server
-        .ask("ACL SETUSER reader on >hunter2 ~goqueue:* &goqueue:* +@read +@scripting +@connection +time +del")
+        .ask("ACL SETUSER reader on >hunter2 resetchannels ~goqueue:* &goqueue:* +@read +@scripting +@connection +time +del")
         .await;
     let findings = diagnose(&url("reader")).await;
     let permissions = of(&findings, "permissions");
@@ -96,7 +93,10 @@ async fn a_user_without_rights_is_told_which_are_missing() {
         permissions.found.contains("failed to push"),
         "{permissions:?}"
     );
-    assert!(fix(&findings, "permissions").contains("~goqueue:* &goqueue:* +@read +@write"));
+    assert!(
+        fix(&findings, "permissions")
+            .contains("resetchannels ~goqueue:* &goqueue:* +@read +@write")
+    );
     assert_eq!(
         of(&findings, "eviction policy").status,
         FindingStatus::Unknown
@@ -163,15 +163,23 @@ async fn a_cluster_is_looked_at_as_a_whole() {
     for node in &cluster.nodes {
         node.ask("CONFIG SET cluster-require-full-coverage no")
             .await;
-        node.ask("CLUSTER DELSLOTS 16383").await;
     }
-    let findings = diagnose(&cluster.url()).await;
-    let slots = of(&findings, "cluster slots");
-    assert_eq!(slots.status, FindingStatus::Problem);
-    assert!(
-        slots.found.contains("16383 of 16384 slots assigned"),
-        "{slots:?}"
-    );
+    // A message of the owner that is still on its way assigns the slot again.
+    until(async || {
+        for node in cluster.nodes.iter().rev() {
+            // Fails on a node that has already forgotten it.
+            let _ = redis::cmd("CLUSTER")
+                .arg("DELSLOTS")
+                .arg(16_383)
+                .exec_async(&mut node.raw().await)
+                .await;
+        }
+        let findings = diagnose(&cluster.url()).await;
+        let slots = of(&findings, "cluster slots");
+        slots.status == FindingStatus::Problem
+            && slots.found.contains("16383 of 16384 slots assigned")
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -184,12 +192,13 @@ async fn nobody_there_and_a_short_lease_are_findings() {
     );
 
     let server = Server::start().await;
-    let toml = format!("driver = \"{}\"\nworker.lease = \"6s\"\n", server.url());
-    let findings = goqueue_redis::diagnose(Config::from_toml(&toml).unwrap()).await;
+    let mut config = config(&server.url(), "");
+    config.worker.lease = std::time::Duration::from_secs(360);
+    let findings = goqueue_redis::diagnose(config).await;
     let lease = of(&findings, "lease against timeout");
     assert_eq!(lease.status, FindingStatus::Warning);
     assert_eq!(
         lease.found,
-        "`worker.lease` 6s, `redis.response_timeout` 5s"
+        "`worker.lease` 360s, `redis.response_timeout` 300s"
     );
 }

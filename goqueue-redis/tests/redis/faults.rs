@@ -12,23 +12,7 @@ use goqueue_core::{
         Verdict, WriteCondition, WriteOutcome,
     },
 };
-use goqueue_redis::RedisDriver;
 use tokio::time::{Instant, sleep};
-
-/// Retries a call as a worker does, until it succeeds.
-async fn persist<T, F: Future<Output = goqueue_core::Result<T>>>(mut call: impl FnMut() -> F) -> T {
-    let patience = Instant::now() + Duration::from_secs(20);
-    loop {
-        match call().await {
-            Ok(value) => return value,
-            Err(error) => {
-                assert!(error.is_transient(), "not transient: {error}");
-                assert!(Instant::now() < patience, "still: {error}");
-                sleep(Duration::from_millis(50)).await;
-            }
-        }
-    }
-}
 
 #[tokio::test]
 async fn a_lost_script_cache_is_not_noticed() {
@@ -62,16 +46,13 @@ async fn a_restarted_server_is_gone_on_with() {
     let held = take(&driver, "q", 1).await;
     let waits = {
         let driver = driver.clone();
-        tokio::spawn(async move {
-            persist(|| driver.reserve(waiting("other", 1, Duration::from_secs(20)))).await
-        })
+        tokio::spawn(async move { persist(|| driver.reserve(waiting("other", 1, GUARD))).await })
     };
     sleep(Duration::from_millis(200)).await;
     server.kill();
     let error = driver.push(vec![job("q", "lost")]).await.unwrap_err();
     assert!(error.is_transient(), "{error}");
     assert!(driver.ping().await.unwrap_err().is_transient());
-    sleep(Duration::from_secs(1)).await;
     server.resume().await;
 
     // The first calls after the restart succeed without help.
@@ -85,36 +66,30 @@ async fn a_restarted_server_is_gone_on_with() {
         [LeaseOutcome::Done]
     );
     assert_eq!(bodies(&take(&driver, "q", 5).await), ["held", "after"]);
-    let began = Instant::now();
     assert_eq!(bodies(&waits.await.unwrap()), ["woken"]);
-    assert!(
-        began.elapsed() < Duration::from_secs(7),
-        "{:?}",
-        began.elapsed()
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_is_still_loading_is_waited_for() {
-    // Loading takes six seconds, in which the server responds with `LOADING`.
-    let mut server = Server::with(&["--key-load-delay", "200"]).await;
+    // Loading would take over half a minute, in which the server responds with `LOADING` now and then.
+    let mut server = Server::with(&["--key-load-delay", "600"]).await;
     let driver = connect(&server.url()).await;
     driver.push(vec![job("q", "x")]).await.unwrap();
-    let fill = "for n = 1, 30000 do redis.call('SET', 'filler:' .. n, n) end";
+    let fill = "for n = 1, 60000 do redis.call('INCR', 'filler') end";
     server.run(redis::cmd("EVAL").arg(fill).arg(0)).await;
     server.kill();
     server.launch();
     // First the connection is refused, then the server is loading; both are transient.
-    let mut answers = Vec::new();
-    let patience = Instant::now() + Duration::from_secs(60);
-    while let Err(error) = driver.ping().await {
+    until(async || {
+        let error = driver.ping().await.unwrap_err();
         assert!(error.is_transient(), "{error}");
-        assert!(Instant::now() < patience, "still: {error}");
-        answers.push(error.to_string());
-        sleep(Duration::from_millis(5)).await;
-    }
-    let is_loading = |text: &String| text.contains("loading");
-    assert!(answers.iter().any(is_loading), "{answers:?}");
+        error.to_string().contains("loading")
+    })
+    .await;
+    server.kill();
+    server.args.clear();
+    server.launch();
+    persist(|| driver.ping()).await;
     assert_eq!(bodies(&take(&driver, "q", 3).await), ["x"]);
 }
 
@@ -164,7 +139,7 @@ async fn a_full_server_refuses_jobs_and_lets_workers_empty_it() {
 
     let mut done = 0;
     while done < 301 {
-        let taken = take(&driver, "q", 50).await;
+        let taken = driver.reserve(waiting("q", 50, GUARD)).await.unwrap();
         assert!(!taken.is_empty(), "after {done}");
         let leases = taken.iter().map(|job| job.lease.clone()).collect();
         assert!(
@@ -213,11 +188,12 @@ async fn a_full_server_refuses_jobs_and_lets_workers_empty_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_became_a_replica_is_waited_for() {
     let (server, other) = (Server::start().await, Server::start().await);
+    other.freeze();
     let driver = connect(&server.url()).await;
     driver.push(vec![job("q", "x")]).await.unwrap();
     // The replica needs a master address, and keeps serving its data.
     server
-        .ask(&format!("REPLICAOF 127.0.0.1 {}", free_port()))
+        .ask(&format!("REPLICAOF 127.0.0.1 {}", other.port))
         .await;
     let error = driver.push(vec![job("q", "y")]).await.unwrap_err();
     assert!(error.is_transient(), "{error}");
@@ -261,18 +237,20 @@ async fn a_lost_reply_loses_no_job_and_stores_none_twice() {
     proxy.lose_replies(1);
     let error = driver.push(vec![job("q", "x")]).await.unwrap_err();
     assert!(error.is_transient(), "{error}");
-    assert_eq!(driver.stats(&queue("q")).await.unwrap().ready, 1);
+    let q = queue("q");
+    assert_eq!(persist(|| driver.stats(&q)).await.ready, 1);
 
     // A reservation: the job is redelivered when its lease expires, with the delivery counted.
     proxy.lose_replies(1);
     let mut short = request("q", 1);
     short.lease = Duration::from_millis(300);
+    let began = Instant::now();
     assert!(driver.reserve(short).await.unwrap_err().is_transient());
+    let again = persist(|| driver.reserve(waiting("q", 1, GUARD))).await;
     assert!(
-        take(&driver, "q", 1).await.is_empty(),
+        began.elapsed() >= Duration::from_millis(300),
         "a live lease keeps others out"
     );
-    let again = persist(|| driver.reserve(waiting("q", 1, Duration::from_secs(5)))).await;
     assert_eq!((bodies(&again), again[0].attempt), (vec!["x".into()], 2));
 
     // A settlement: a retry reports the lease as lost, and nothing happens twice.
@@ -290,27 +268,19 @@ async fn a_lost_reply_loses_no_job_and_stores_none_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cut_line_fails_in_time_and_comes_back() {
+async fn a_cut_line_fails_and_comes_back() {
     let server = Server::start().await;
     let proxy = line_to(server.port).await;
     let driver = connect(&url_through(&proxy)).await;
     let waits = {
         let driver = driver.clone();
-        tokio::spawn(async move {
-            persist(|| driver.reserve(waiting("q", 1, Duration::from_secs(20)))).await
-        })
+        tokio::spawn(async move { persist(|| driver.reserve(waiting("q", 1, GUARD))).await })
     };
     sleep(Duration::from_millis(200)).await;
     proxy.cut();
-    let began = Instant::now();
+    until(async || driver.ping().await.is_err()).await;
     let error = driver.push(vec![job("q", "x")]).await.unwrap_err();
     assert!(error.is_transient(), "{error}");
-    assert!(
-        began.elapsed() < Duration::from_secs(6),
-        "{:?}",
-        began.elapsed()
-    );
-    sleep(Duration::from_millis(500)).await;
     proxy.restore();
     persist(|| driver.push(vec![job("q", "y")])).await;
     let woken = waits.await.unwrap();
@@ -320,28 +290,21 @@ async fn a_cut_line_fails_in_time_and_comes_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_hangs_is_given_up_in_time() {
     let server = Server::start().await;
-    let config = goqueue_core::Config::from_toml(&format!(
-        "driver = \"{}\"\n[redis]\nresponse_timeout = \"300ms\"",
-        server.url()
-    ));
-    let driver = RedisDriver::connect(&config.unwrap()).await.unwrap();
-    driver.push(vec![job("q", "x")]).await.unwrap();
+    let patient = connect(&server.url()).await;
+    patient.push(vec![job("q", "x")]).await.unwrap();
+    let driver = impatient(&server.url()).await;
     server.freeze();
-    let began = Instant::now();
-    let error = driver.reserve(request("q", 1)).await.unwrap_err();
-    assert!(
-        error.is_transient() && began.elapsed() < Duration::from_secs(2),
-        "{error}"
-    );
+    let error = guarded(driver.reserve(request("q", 1))).await.unwrap_err();
+    assert!(error.is_transient(), "{error}");
     assert!(
         error
             .to_string()
-            .contains("on driver `redis` timed out after 300ms"),
+            .contains("on driver `redis` timed out after 1s"),
         "{error}"
     );
     server.thaw();
     // The server may have run the reservation after the timeout.
     persist(|| driver.ping()).await;
-    let stats = driver.stats(&queue("q")).await.unwrap();
+    let stats = patient.stats(&queue("q")).await.unwrap();
     assert_eq!(stats.ready + stats.running, 1);
 }

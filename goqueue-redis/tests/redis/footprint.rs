@@ -8,7 +8,7 @@ use goqueue_core::Queue;
 
 #[tokio::test]
 async fn a_waiting_job_of_100_bytes_takes_less_than_320_bytes() {
-    const JOBS: i64 = 100_000;
+    const JOBS: i64 = 2_000;
     let server = Server::with(&["--appendonly", "no"]).await;
     let queue = Queue::new(connect(&server.url()).await);
     let payload = format!("\"{}\"", "x".repeat(98));
@@ -25,12 +25,17 @@ async fn a_waiting_job_of_100_bytes_takes_less_than_320_bytes() {
         let (driver, jobs) = (driver.driver().clone(), jobs.collect());
         async move { driver.push(jobs).await.unwrap() }
     };
-    batch(&queue).await;
-    let before = server.info("used_memory").await;
     for _ in 0..JOBS / 500 {
         batch(&queue).await;
     }
-    let each = (server.info("used_memory").await - before) / JOBS;
+    assert_eq!(
+        server.keys().await,
+        ["goqueue:queues", "goqueue:{bench}:2:ready"]
+    );
+    let size = server
+        .ask("MEMORY USAGE goqueue:{bench}:2:ready SAMPLES 0")
+        .await;
+    let each = redis::from_redis_value::<i64>(size).unwrap() / JOBS;
     println!("{each} bytes a job");
     assert!((100..=320).contains(&each), "{each} bytes");
 }

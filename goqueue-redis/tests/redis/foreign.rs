@@ -7,7 +7,10 @@ use std::time::Duration;
 use crate::support::*;
 use goqueue_core::{
     dead_letter::DeadReason,
-    driver::{Driver, Inspect, LeaseOutcome, NewJob, PageRequest, Settlement, Verdict},
+    driver::{
+        Driver, Inspect, JobState, LeaseOutcome, NewJob, PageRequest, Record, RecordKey,
+        RecordWrite, Settlement, StateStore, Verdict, WriteCondition,
+    },
 };
 use tokio::time::sleep;
 
@@ -156,4 +159,57 @@ async fn a_key_of_another_type_stops_the_call_and_loses_nothing() {
         server.ask(&format!("DEL {key}")).await;
         assert_eq!(driver.stats(&queue("q")).await.unwrap().ready, 1, "{key}");
     }
+}
+
+#[tokio::test]
+async fn a_foreign_value_in_any_key_stops_no_other_job() {
+    let server = Server::start().await;
+    let (driver, q) = (connect(&server.url()).await, queue("q"));
+    server.ask("SET goqueue:{q}:2:waiting foreign").await;
+    let mut first = job("q", "first");
+    first.ordering_key = Some("k".into());
+    driver.push(vec![first]).await.unwrap();
+    server.ask("ZADD goqueue:{q}:2:blocked 1 ......odd").await;
+    server.ask("ZADD goqueue:{q}:2:leases 1e14 foreign").await;
+    server
+        .ask("ZADD goqueue:{q}:2:dead_ids 0 0123456789abcdef")
+        .await;
+    server
+        .ask("HSET goqueue:{q}:2:dead 0123456789abcdef foreign")
+        .await;
+    server
+        .run(redis::cmd("SADD").arg("goqueue:queues").arg(b"\xff"))
+        .await;
+
+    assert_eq!(driver.queues().await.unwrap(), [queue("q")]);
+    assert_eq!(driver.stats(&q).await.unwrap().ready, 2);
+    let letters = driver
+        .dead_letters(&q, PageRequest::first(9))
+        .await
+        .unwrap();
+    assert_eq!(letters.items[0].body, "foreign");
+    let taken = take(&driver, "q", 9).await;
+    let running = driver
+        .peek(&q, JobState::Running, PageRequest::first(9))
+        .await
+        .unwrap();
+    assert_eq!(running.items.len(), 1);
+    driver.settle(vec![ack(&taken[0].lease)]).await.unwrap();
+    assert_eq!(bodies(&take(&driver, "q", 9).await), ["odd"]);
+}
+
+#[tokio::test]
+async fn a_foreign_state_record_counts_as_none() {
+    let server = Server::start().await;
+    let driver = connect(&server.url()).await;
+    server.ask("SET goqueue:{q}:2:state:pause 0123456789").await;
+    let (key, record) = (RecordKey::new("pause", "q"), Some(Record::new("paused")));
+    assert_eq!(driver.read(vec![key.clone()]).await.unwrap(), [None]);
+    assert_eq!(
+        driver.due(vec![key.clone()], HOUR).await.unwrap().records,
+        [None]
+    );
+    let write = RecordWrite::new(key.clone(), WriteCondition::Absent, record.clone());
+    driver.write(vec![write]).await.unwrap();
+    assert_eq!(driver.read(vec![key]).await.unwrap(), [record]);
 }

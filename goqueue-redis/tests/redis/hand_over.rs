@@ -2,26 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::time::Duration;
-
 use crate::support::*;
-use goqueue_core::{
-    Result,
-    driver::{Driver, Inspect, LeaseOutcome, Reserved},
-};
-use goqueue_redis::RedisDriver;
-use tokio::{task::JoinHandle, time::sleep};
-
-/// Starts a reservation, and returns when it waits.
-async fn waits(driver: &RedisDriver) -> JoinHandle<Result<Vec<Reserved>>> {
-    let driver = driver.clone();
-    let waits = tokio::spawn(async move {
-        let request = waiting("q", 10, Duration::from_secs(20));
-        driver.reserve(request).await
-    });
-    sleep(Duration::from_millis(100)).await;
-    waits
-}
+use goqueue_core::driver::{Driver, Inspect, LeaseOutcome};
 
 async fn scripts(server: &Server) -> u64 {
     let calls = server.calls().await;
@@ -29,17 +11,17 @@ async fn scripts(server: &Server) -> u64 {
     scripts.map(|(_, calls)| calls).sum()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn it_is_stored_and_handed_over_in_one_call() {
     let server = Server::start().await;
     let driver = connect(&server.url()).await;
     driver.push(vec![job("q", "first")]).await.unwrap();
     let first = take(&driver, "q", 1).await.remove(0);
     for body in ["not known to the server", "known"] {
-        let waits = waits(&driver).await;
+        let waits = waits(&server, &driver, "q").await;
         server.ask("CONFIG RESETSTAT").await;
         driver.push_one(job("q", body)).await.unwrap();
-        let jobs = waits.await.unwrap().unwrap();
+        let jobs = waits.await.unwrap();
         let calls = scripts(&server).await;
         assert_eq!(bodies(&jobs), [body]);
         assert_eq!(jobs[0].attempt, 1);
@@ -59,7 +41,7 @@ async fn it_is_stored_and_handed_over_in_one_call() {
     assert_eq!(left.len(), 1, "the names of the queues: {left:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_job_with_others_before_it_takes_its_turn() {
     let server = Server::start().await;
     let (driver, other) = (connect(&server.url()).await, connect(&server.url()).await);
@@ -68,21 +50,21 @@ async fn a_job_with_others_before_it_takes_its_turn() {
     let ready = ready.iter().find(|key| key.ends_with("ready")).unwrap();
     // Hidden, and restored without a notification.
     server.ask(&format!("RENAME {ready} {ready}.aside")).await;
-    let waits = waits(&driver).await;
+    let waits = waits(&server, &driver, "q").await;
     server.ask(&format!("RENAME {ready}.aside {ready}")).await;
     driver.push_one(job("q", "next")).await.unwrap();
-    let jobs = waits.await.unwrap().unwrap();
+    let jobs = waits.await.unwrap();
     assert_eq!(bodies(&jobs)[0], "to be moved");
     if jobs.len() == 1 {
         assert_eq!(bodies(&take(&other, "q", 10).await), ["next"]);
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_full_server_refuses_it_and_nobody_gets_it() {
     let server = Server::start().await;
     let driver = connect(&server.url()).await;
-    let waits = waits(&driver).await;
+    let waits = waits(&server, &driver, "q").await;
     server.ask("CONFIG SET maxmemory 1").await;
     let outcome = driver.push_one(job("q", "no room")).await;
     let told = format!("{outcome:?}");
@@ -90,5 +72,5 @@ async fn a_full_server_refuses_it_and_nobody_gets_it() {
     assert!(!waits.is_finished());
     server.ask("CONFIG SET maxmemory 0").await;
     driver.push_one(job("q", "room")).await.unwrap();
-    assert_eq!(bodies(&waits.await.unwrap().unwrap()), ["room"]);
+    assert_eq!(bodies(&waits.await.unwrap()), ["room"]);
 }

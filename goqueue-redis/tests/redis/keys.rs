@@ -16,7 +16,8 @@ async fn jobs_of_a_key_do_not_wait_behind_later_jobs() {
         .iter_mut()
         .for_each(|job| job.ordering_key = Some("a".into()));
     driver.push(first.to_vec()).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(5)).await;
+    // The time of a job without keys may be off by 100 ms.
+    tokio::time::sleep(Duration::from_millis(110)).await;
     let later = (0..100).map(|n| job("q", format!("{n}")));
     driver.push(later.collect()).await.unwrap();
     let taken = take(&driver, "q", 1).await;

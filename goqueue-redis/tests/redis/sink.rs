@@ -3,12 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use crate::support;
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use crate::support::*;
 use goqueue_conformance::MemoryDriver;
 use goqueue_core::{
-    Config, Queue, Worker,
+    Queue, Worker,
     dead_letter::DeadReason,
     driver::{Driver, Inspect, PageRequest, Selection},
 };
@@ -17,11 +17,7 @@ use goqueue_redis::RedisDeadLetters;
 #[tokio::test]
 async fn dead_jobs_of_another_driver_arrive_and_can_be_made_jobs_here() {
     let server = Server::start().await;
-    let config = Config::from_toml(&format!(
-        "driver = \"{}\"\n[dead_letter]\nretention = \"1s\"",
-        server.url()
-    ))
-    .unwrap();
+    let config = config(&server.url(), "");
     let sink = RedisDeadLetters::connect(server.url(), &config)
         .await
         .unwrap();
@@ -99,12 +95,7 @@ async fn an_empty_key_of_a_foreign_letter_is_none() {
 #[tokio::test]
 async fn a_letter_stored_twice_is_one_and_old_ones_go() {
     let server = Server::start().await;
-    let config = Config::from_toml(&format!(
-        "driver = \"{}\"\n[dead_letter]\nretention = \"200ms\"",
-        server.url()
-    ))
-    .unwrap();
-    let driver = goqueue_redis::RedisDriver::connect(&config).await.unwrap();
+    let driver = connect(&server.url()).await;
     let sink = RedisDeadLetters::from(driver.clone());
     let letter = support::letter("q", "raw bytes that are no envelope").await;
     for _ in 0..2 {
@@ -113,7 +104,13 @@ async fn a_letter_stored_twice_is_one_and_old_ones_go() {
             .unwrap();
     }
     assert_eq!(driver.stats(&queue("q")).await.unwrap().dead, 1);
-    tokio::time::sleep(Duration::from_millis(250)).await;
+    // As if it had been stored long ago.
+    let mut age = redis::cmd("ZADD");
+    age.arg("goqueue:{q}:2:dead_times")
+        .arg("XX")
+        .arg(1)
+        .arg(letter.id.as_uuid());
+    server.run(&age).await;
     let second = support::letter("q", "another").await;
     goqueue_core::DeadLetters::store(&sink, second.clone())
         .await

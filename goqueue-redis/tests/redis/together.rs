@@ -7,7 +7,7 @@ use std::{collections::HashSet, time::Duration};
 use crate::support::*;
 use goqueue_core::driver::{Driver, Inspect, PushOutcome, UniqueKey};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn they_travel_together_and_each_gets_its_own_answer() {
     let server = Server::start().await;
     let driver = connect(&server.url()).await;
@@ -71,10 +71,7 @@ async fn a_caller_that_gives_up_holds_nobody_else_up() {
     };
     tokio::time::sleep(Duration::from_millis(100)).await;
     server.thaw();
-    let outcome = tokio::time::timeout(Duration::from_secs(10), waits)
-        .await
-        .unwrap()
-        .unwrap();
+    let outcome = tokio::time::timeout(GUARD, waits).await.unwrap().unwrap();
     assert!(matches!(outcome.unwrap(), PushOutcome::Stored));
     let taken = take(&driver, "q", 10).await;
     assert!(bodies(&taken).contains(&"patient".to_owned()));

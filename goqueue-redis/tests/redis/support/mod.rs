@@ -11,7 +11,9 @@
 mod cluster;
 mod dead_letter;
 mod harness;
+mod old;
 mod server;
+mod wait;
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,9 +32,14 @@ pub use cluster::Cluster;
 pub use dead_letter::{Hopeless, letter};
 pub use goqueue_conformance::server::{Proxy, free_port};
 pub use harness::RedisHarness;
+pub use old::Old;
 pub use server::{Server, line_to, shared_url, url_of, url_through};
+pub use wait::{GUARD, guarded, persist, until, waits};
 
-pub const LEASE: Duration = Duration::from_secs(30);
+pub const HOUR: Duration = Duration::from_secs(3_600);
+pub const LEASE: Duration = HOUR;
+/// The timeouts of a driver whose server is made silent.
+pub const SHORT: Duration = Duration::from_secs(1);
 
 pub fn queue(name: &str) -> QueueName {
     QueueName::new(name).unwrap()
@@ -118,8 +125,32 @@ pub fn bodies(jobs: &[Reserved]) -> Vec<String> {
         .collect()
 }
 
+/// Returns a configuration with which nothing times out or polls. `more` continues the table `[redis]`.
+pub fn config(url: &str, more: &str) -> Config {
+    let toml = format!(
+        "driver = '{url}'\nworker.lease = '1h'\n[redis]\nresponse_timeout = '5m'\n\
+         connect_timeout = '5m'\npoll_interval = '1h'\n{more}"
+    );
+    Config::from_toml(&toml).unwrap()
+}
+
 pub async fn connect(url: &str) -> RedisDriver {
-    RedisDriver::connect(&Config::default().with_driver(url))
+    guarded(RedisDriver::connect(&config(url, "")))
         .await
         .unwrap()
+}
+
+/// Connects a driver with short timeouts. Any call of it may fail on a slow machine.
+pub async fn impatient(url: &str) -> RedisDriver {
+    let toml = format!(
+        "driver = '{url}'\n[redis]\nresponse_timeout = '{SHORT:?}'\nconnect_timeout = '{SHORT:?}'"
+    );
+    let config = Config::from_toml(&toml).unwrap();
+    persist(|| RedisDriver::connect(&config)).await
+}
+
+/// Connects a driver that keeps dead letters only for this time.
+pub async fn with_retention(url: &str, retention: Duration) -> RedisDriver {
+    let config = config(url, &format!("[dead_letter]\nretention = '{retention:?}'"));
+    RedisDriver::connect(&config).await.unwrap()
 }

@@ -3,7 +3,7 @@ use std::{path::Path, process::Command, time::Duration};
 use goqueue_conformance::server::{PrivateServer, Proxy};
 use redis::{Cmd, Value, aio::MultiplexedConnection};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = super::GUARD;
 
 /// Returns the URL of the server that the tests of this binary share.
 pub fn shared_url() -> String {
@@ -16,7 +16,7 @@ pub fn url_of(variable: &str) -> String {
     })
 }
 
-fn program() -> String {
+pub(super) fn program() -> String {
     std::env::var("GOQUEUE_TEST_REDIS_SERVER").unwrap_or_else(|_| "redis-server".into())
 }
 
@@ -33,7 +33,7 @@ pub fn url_through(proxy: &Proxy) -> String {
 pub struct Server {
     process: PrivateServer,
     pub port: u16,
-    pub(super) args: Vec<String>,
+    pub args: Vec<String>,
 }
 
 impl Server {
@@ -77,7 +77,7 @@ impl Server {
         command
             .args(["--port", &self.port.to_string()])
             .args(["--bind", "127.0.0.1", "--save", ""])
-            .args(["--appendonly", "yes", "--appendfsync", "always", "--dir"])
+            .args(["--appendonly", "yes", "--appendfsync", "no", "--dir"])
             .arg(self.process.dir())
             .args(&self.args);
         self.process.launch(&mut command);
@@ -103,6 +103,10 @@ impl Server {
                 .arg(line.split(' ').skip(1).collect::<Vec<_>>()),
         )
         .await
+    }
+
+    pub async fn raw(&self) -> MultiplexedConnection {
+        try_raw(&self.url()).await.unwrap()
     }
 
     pub async fn run(&self, cmd: &Cmd) -> Value {
@@ -157,14 +161,19 @@ fn url_on(port: u16) -> String {
 
 async fn serves(url: String) -> bool {
     match try_raw(&url).await {
-        Ok(mut raw) => raw.send_packed_command(&redis::cmd("PING")).await.is_ok(),
+        Ok(mut raw) => {
+            let reply = redis::cmd("PING").exec_async(&mut raw).await;
+            reply.err().is_none_or(|error| is_answer(&error))
+        }
         Err(error) => is_answer(&error),
     }
 }
 
 async fn try_raw(url: &str) -> redis::RedisResult<MultiplexedConnection> {
     let client = redis::Client::open(url)?;
-    let config = redis::AsyncConnectionConfig::new().set_response_timeout(Some(PATIENCE));
+    let config = redis::AsyncConnectionConfig::new()
+        .set_connection_timeout(Some(PATIENCE))
+        .set_response_timeout(Some(PATIENCE));
     client
         .get_multiplexed_async_connection_with_config(&config)
         .await
