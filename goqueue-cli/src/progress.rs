@@ -92,10 +92,14 @@ pub(crate) struct Interrupt(watch::Receiver<bool>);
 impl Interrupt {
     pub(crate) fn listen() -> Self {
         let (told, interrupt) = watch::channel(false);
+        // Installs the handlers before the first step starts.
+        let first = goqueue::shutdown_signal();
         tokio::spawn(async move {
-            goqueue::shutdown_signal().await;
+            first.await;
+            let second = goqueue::shutdown_signal();
             told.send_replace(true);
-            goqueue::shutdown_signal().await;
+            say!("note: stopping after this step; a second signal aborts");
+            second.await;
             std::process::exit(1);
         });
         Self(interrupt)

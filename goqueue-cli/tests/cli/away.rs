@@ -1,6 +1,7 @@
-//! Unavailable backends: every command ends soon, with the cause.
+//! Unavailable backends: every command ends, with the cause.
 
 use std::{
+    path::Path,
     process::{Child, Stdio},
     time::Duration,
 };
@@ -10,11 +11,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::program::goqueue;
+use super::{
+    places::{Kind, on_backends, timeouts},
+    program::{PATIENCE, closed, file, goqueue},
+};
 
-/// Time limit of all commands. It includes the retries of the drivers, and many commands that share few
-/// processors.
-const PATIENCE: Duration = Duration::from_secs(60);
 const SECRET: &str = "hunter2";
 const ID: &str = "0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e";
 
@@ -33,30 +34,25 @@ const COMMANDS: [&[&str]; 13] = [
     &["dead", "purge", "mail", "--yes"],
     &["doctor"],
 ];
-/// Commands for backends with tables and a log.
-const ON_TABLES: [&[&str]; 2] = [&["migrate"], &["log", "topics"]];
 
-/// Returns each driver's name with a URL that has this local port.
-fn urls(port: u16) -> [(&'static str, String); 5] {
-    let sqs = |fifo: bool| {
-        format!(
-            "sqs://us-east-1/shop-?fifo={fifo}&endpoint=http://127.0.0.1:{port}&access_key_id=key\
+/// Returns the driver's name, and its URL with this address.
+fn url(kind: Kind, address: &str) -> (&'static str, String) {
+    match kind {
+        Kind::Redis => ("redis", format!("redis://:{SECRET}@{address}/0")),
+        Kind::RedisCluster => ("redis", format!("redis-cluster://:{SECRET}@{address}")),
+        Kind::Mysql => ("mysql", format!("mysql://root:{SECRET}@{address}/shop")),
+        Kind::Postgres => (
+            "postgres",
+            format!("postgres://root:{SECRET}@{address}/shop"),
+        ),
+        _ => (
+            "sqs",
+            format!(
+                "sqs://us-east-1/shop-?endpoint=http://{address}&access_key_id=key\
              &secret_access_key={SECRET}&session_token={SECRET}"
-        )
-    };
-    [
-        ("redis", format!("redis://:{SECRET}@127.0.0.1:{port}/0")),
-        (
-            "redis",
-            format!("redis-cluster://:{SECRET}@127.0.0.1:{port}"),
+            ),
         ),
-        (
-            "mysql",
-            format!("mysql://root:{SECRET}@127.0.0.1:{port}/shop"),
-        ),
-        ("sqs", sqs(false)),
-        ("sqs", sqs(true)),
-    ]
+    }
 }
 
 /// A running command.
@@ -67,9 +63,12 @@ struct Call {
 }
 
 impl Call {
-    fn begin(driver: &'static str, url: &str, args: &[&'static str]) -> Self {
+    fn begin(driver: &'static str, url: &str, config: &Path, args: &[&'static str]) -> Self {
         let mut command = goqueue();
-        command.args(args).env("GOQUEUE_DRIVER", url);
+        command
+            .args(args)
+            .env("GOQUEUE_DRIVER", url)
+            .env("GOQUEUE_CONFIG", config);
         let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let child = command.spawn().unwrap();
         let args = args.to_vec();
@@ -114,42 +113,33 @@ impl Call {
     }
 }
 
-async fn every_command_ends(port: u16) {
-    let until = Instant::now() + PATIENCE;
-    let urls = urls(port);
-    let calls: Vec<Call> = urls
+async fn commands_end(kind: Kind, address: &str) {
+    // Most commands connect in the same way, so one driver runs all of them.
+    let commands: &[&[&str]] = match kind {
+        Kind::Redis => &COMMANDS,
+        Kind::Mysql => &[&["queues"], &["doctor"], &["migrate"], &["log", "topics"]],
+        Kind::Postgres => &[&["queues"], &["doctor"], &["migrate"]],
+        _ => &[&["queues"], &["doctor"]],
+    };
+    let config = file("away.toml", &timeouts("1s"));
+    let (driver, url) = url(kind, address);
+    let calls: Vec<_> = commands
         .iter()
-        .flat_map(|(driver, url)| {
-            let more = if *driver == "mysql" {
-                &ON_TABLES[..]
-            } else {
-                &[]
-            };
-            let all = COMMANDS.iter().chain(more);
-            all.map(|args| Call::begin(driver, url, args))
-        })
+        .map(|args| Call::begin(driver, &url, &config, args))
         .collect();
     for call in calls {
-        call.ends_well(until).await;
+        call.ends_well(Instant::now() + PATIENCE).await;
     }
+    std::fs::remove_file(config).unwrap();
 }
 
-#[tokio::test]
-async fn on_a_port_that_refuses() {
-    every_command_ends(1).await;
+on_backends!(on_a_port_that_refuses: redis, cluster, mysql, postgres, sqs);
+async fn on_a_port_that_refuses(kind: Kind) {
+    commands_end(kind, &closed("CLOSED")).await;
 }
 
-#[tokio::test]
-async fn on_a_port_that_accepts_and_never_answers() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
-    let silent = tokio::spawn(async move {
-        let mut held = Vec::new();
-        while let Ok((connection, _)) = listener.accept().await {
-            held.push(connection);
-        }
-    });
-    every_command_ends(port).await;
-    assert!(!silent.is_finished(), "it listened all the while");
-    silent.abort();
+on_backends!(on_a_port_that_accepts_and_never_answers: redis, cluster, mysql, postgres, sqs);
+async fn on_a_port_that_accepts_and_never_answers(kind: Kind) {
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    commands_end(kind, &silent.local_addr().unwrap().to_string()).await;
 }

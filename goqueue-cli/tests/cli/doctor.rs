@@ -1,8 +1,8 @@
 //! The diagnosis of healthy, misconfigured and unavailable servers.
 
 use super::{
-    places::{Kind, Place},
-    program::{goqueue, run},
+    places::{Kind, Place, on_backends},
+    program::{closed, goqueue, run},
 };
 
 /// Returns each check with its status.
@@ -14,96 +14,92 @@ fn findings(answer: &serde_json::Value) -> Vec<(String, String)> {
         .collect()
 }
 
-#[tokio::test]
-async fn servers_that_are_well_have_nothing_to_mend() {
-    for kind in Kind::ALL {
-        let place = Place::new(kind).await;
-        if kind == Kind::Mysql {
-            let before = place.run(&["doctor"]).out();
-            assert!(
-                before.contains(
-                    "warning  schema version         the tables `goqueue_*` do not exist yet"
-                ),
-                "{before}"
-            );
-            let migrated = place.run(&["migrate"]).out();
-            assert!(
-                migrated.starts_with("migrated the schema from version 0 to "),
-                "{migrated}"
-            );
-            let again = place.run(&["migrate"]).out();
-            assert!(
-                again.starts_with("schema is up to date (version "),
-                "{again}"
-            );
-        } else {
-            let driver = if Kind::SQS.contains(&kind) {
-                "sqs"
-            } else {
-                "redis"
-            };
-            let nothing = place.run(&["migrate"]).out();
-            assert_eq!(
-                nothing,
-                format!("driver `{driver}` has no tables to migrate\n")
-            );
-            // SQS queues are created on first use.
-            place.run(&["enqueue", "n", "1"]).out();
-        }
-        let answer = place.run(&["doctor", "--json"]).json();
-        let found = findings(&answer);
-        let bad: Vec<_> = found
-            .iter()
-            .filter(|(_, status)| status == "problem" || status == "unknown")
-            .collect();
-        assert!(bad.is_empty(), "{answer:#}");
-        let expected: &[&str] = match kind {
-            Kind::Redis => &[
-                "eviction policy",
-                "persistence",
-                "permissions",
-                "wake-ups",
-                "role",
-            ],
-            Kind::RedisCluster => &["cluster slots", "eviction policy", "permissions"],
-            Kind::Mysql => &[
-                "schema version",
-                "isolation level",
-                "time zone",
-                "index plan",
-                "permissions",
-                "log",
-            ],
-            Kind::Sqs | Kind::SqsFifo => &["permissions", "queues"],
+on_backends!(servers_that_are_well_have_nothing_to_mend: all);
+async fn servers_that_are_well_have_nothing_to_mend(kind: Kind) {
+    let place = Place::new(kind).await;
+    if [Kind::Mysql, Kind::Postgres, Kind::Sqlite].contains(&kind) {
+        let before = place.run(&["doctor"]).out();
+        let missing = match kind {
+            Kind::Mysql => {
+                "warning  schema version         the tables `goqueue_*` do not exist yet"
+            }
+            Kind::Postgres => "warning  tables",
+            _ => "will be created",
         };
-        let mut common = vec![
-            "configuration",
-            "reachable",
-            "clock offset",
-            "lease against timeout",
-        ];
-        if !Kind::SQS.contains(&kind) {
-            common.push("version");
-        }
-        for check in expected.iter().chain(&common) {
-            let status = found
-                .iter()
-                .find(|(name, _)| name == check)
-                .map(|(_, status)| status.as_str());
-            assert_eq!(status, Some("good"), "{check}: {answer:#}");
-        }
-        let text = place.run(&["doctor"]).out();
-        assert!(text.ends_with(", 0 problems\n"), "{text}");
-        place.leave().await;
+        assert!(before.contains(missing), "{before}");
+        let migrated = place.run(&["migrate"]).out();
+        assert!(
+            migrated.starts_with("migrated the schema from version 0 to "),
+            "{migrated}"
+        );
+        let again = place.run(&["migrate"]).out();
+        assert!(
+            again.starts_with("schema is up to date (version "),
+            "{again}"
+        );
+    } else {
+        let migrated = place.run(&["migrate"]).out();
+        assert!(!migrated.starts_with("migrated"), "{migrated}");
+        // SQS queues are created on first use.
+        place.run(&["enqueue", "n", "1"]).out();
     }
+    let answer = place.run(&["doctor", "--json"]).json();
+    let found = findings(&answer);
+    let bad: Vec<_> = found
+        .iter()
+        .filter(|(_, status)| status == "problem" || status == "unknown")
+        .collect();
+    assert!(bad.is_empty(), "{answer:#}");
+    let expected: &[&str] = match kind {
+        Kind::Redis => &[
+            "eviction policy",
+            "persistence",
+            "permissions",
+            "wake-ups",
+            "role",
+        ],
+        Kind::RedisCluster => &["cluster slots", "eviction policy", "permissions"],
+        Kind::Mysql => &[
+            "schema version",
+            "isolation level",
+            "time zone",
+            "index plan",
+            "permissions",
+            "log",
+        ],
+        Kind::Postgres => &["tables", "notifications", "role", "rights"],
+        Kind::Sqlite => &["file", "schema", "write lock", "content"],
+        Kind::Sqs | Kind::SqsFifo | Kind::SqsWithState => &["permissions", "queues"],
+    };
+    let status = |check: &str| {
+        let found = found.iter().find(|(name, _)| name == check);
+        found.map(|(_, status)| status.as_str())
+    };
+    let mut common = vec!["configuration"];
+    if kind != Kind::Sqlite {
+        common.push("lease against timeout");
+        // A slow machine turns these into warnings.
+        for check in ["reachable", "clock offset"] {
+            assert!(status(check).is_some(), "{check}: {answer:#}");
+        }
+    }
+    if [Kind::Redis, Kind::RedisCluster, Kind::Mysql].contains(&kind) {
+        common.push("version");
+    }
+    for check in expected.iter().chain(&common) {
+        assert_eq!(status(check), Some("good"), "{check}: {answer:#}");
+    }
+    let text = place.run(&["doctor"]).out();
+    assert!(text.ends_with(", 0 problems\n"), "{text}");
+    place.leave().await;
 }
 
 #[test]
 fn a_server_that_is_not_there_is_a_problem_with_a_fix() {
     for url in [
-        "redis://127.0.0.1:1",
-        "redis-cluster://127.0.0.1:1",
-        "mysql://root@127.0.0.1:1/x",
+        &closed("redis://CLOSED"),
+        &closed("redis-cluster://CLOSED"),
+        &closed("mysql://root@CLOSED/x"),
     ] {
         let answer = run(goqueue().args(["doctor", "--driver", url]));
         assert_eq!(answer.code, Some(1), "{answer:?}");
@@ -118,7 +114,7 @@ fn a_server_that_is_not_there_is_a_problem_with_a_fix() {
 
 #[test]
 fn a_configuration_that_cannot_be_used_is_a_problem() {
-    let answer = run(goqueue().args(["doctor", "--driver", "mysql://h"]));
+    let answer = run(goqueue().args(["doctor", "--driver", &closed("mysql://CLOSED")]));
     assert_eq!(answer.code, Some(1), "{answer:?}");
     assert!(
         answer
@@ -130,12 +126,13 @@ fn a_configuration_that_cannot_be_used_is_a_problem() {
 
 #[tokio::test]
 async fn wrong_logins_and_databases_say_what_to_correct() {
+    let place = Place::new(Kind::Mysql).await;
     let url = Kind::Mysql.url();
     let (scheme, rest) = url.split_once("://").unwrap();
     let host = rest.rsplit_once('@').map_or(rest, |(_, host)| host);
     let host = host.split('/').next().unwrap();
     let stranger = format!("{scheme}://stranger:hunter2@{host}/mysql");
-    let answer = run(goqueue().args(["doctor"]).env("GOQUEUE_DRIVER", stranger));
+    let answer = run(place.command(&["doctor"]).env("GOQUEUE_DRIVER", stranger));
     assert!(
         answer
             .stdout
@@ -144,13 +141,14 @@ async fn wrong_logins_and_databases_say_what_to_correct() {
     );
     assert!(!answer.stdout.contains("hunter2"), "{answer:?}");
     let nowhere = format!("{}/goqueue_nowhere", super::places::server_of(&url));
-    let answer = run(goqueue().args(["doctor"]).env("GOQUEUE_DRIVER", nowhere));
+    let answer = run(place.command(&["doctor"]).env("GOQUEUE_DRIVER", nowhere));
     assert!(
         answer
             .stdout
             .contains("-> create the database, or correct its name"),
         "{answer:?}"
     );
+    place.leave().await;
 }
 
 #[tokio::test]

@@ -1,6 +1,11 @@
 //! Interrupted long operations lose nothing, and continue when they are run again.
 
-use std::{collections::BTreeSet, process::Stdio, time::Duration};
+use std::{
+    collections::BTreeSet,
+    io::{BufRead, BufReader, Read},
+    process::Stdio,
+    time::Duration,
+};
 
 use goqueue::{
     JobId, Queue,
@@ -10,20 +15,17 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::{
-    jobs::{mail, many_die},
-    places::{Kind, Place},
+    gate::Gate,
+    jobs::{counts, mail, many_die},
+    places::{Kind, Place, on_backends},
+    program::PATIENCE,
 };
 
-const LETTERS: u64 = 6_000;
-
-/// Ready, dead.
-async fn counts(queue: &Queue) -> (u64, u64) {
-    let stats = queue.inspect().unwrap().stats(&mail()).await.unwrap();
-    (stats.ready, stats.dead)
-}
+/// More than three steps of the command.
+const LETTERS: u64 = 610;
 
 /// Runs the command and sends it a signal once it has moved some dead letters. Returns its exit code and
 /// its standard error.
@@ -33,25 +35,25 @@ async fn stopped(
     args: &[&str],
     signal: Signal,
 ) -> (Option<i32>, String) {
-    let (_, before) = counts(queue).await;
-    let child = place
-        .command(args)
-        .stdout(Stdio::piped())
+    let before = counts(queue).await;
+    let (mut gate, mut command) = Gate::before(place, args).await;
+    let mut child = command
+        .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let id = Pid::from_raw(child.id().try_into().unwrap());
-    let patience = Instant::now() + Duration::from_secs(60);
-    while counts(queue).await.1 == before {
-        assert!(Instant::now() < patience, "nothing is moved");
-        sleep(Duration::from_millis(1)).await;
+    gate.hold_after_change(queue, before).await;
+    kill(Pid::from_raw(child.id().try_into().unwrap()), signal).unwrap();
+    let mut stderr = BufReader::new(child.stderr.take().unwrap());
+    let mut said = String::new();
+    if signal != Signal::SIGKILL {
+        while !said.contains("stopping after this step") {
+            assert!(stderr.read_line(&mut said).unwrap() > 0, "{said}");
+        }
+        gate.open();
     }
-    kill(id, signal).unwrap();
-    let output = child.wait_with_output().unwrap();
-    (
-        output.status.code(),
-        String::from_utf8(output.stderr).unwrap(),
-    )
+    stderr.read_to_string(&mut said).unwrap();
+    (child.wait().unwrap().code(), said)
 }
 
 /// Stops a retry with Ctrl-C: it reports the interruption, and each job exists once.
@@ -68,31 +70,29 @@ async fn stopped_half_way(place: &Place, queue: &Queue, retry: &[&str], letters:
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_retry_that_is_stopped_loses_nothing_and_goes_on() {
-    for kind in [Kind::Redis, Kind::Mysql] {
-        let place = Place::new(kind).await;
-        let queue = place.queue().await;
-        many_die(&queue, LETTERS as usize).await;
-        let retry = ["dead", "retry", "mail", "--all"];
+on_backends!(a_retry_that_is_stopped_loses_nothing_and_goes_on: redis, mysql, postgres);
+async fn a_retry_that_is_stopped_loses_nothing_and_goes_on(kind: Kind) {
+    let place = Place::new(kind).await;
+    let queue = place.queue().await;
+    many_die(&queue, LETTERS as usize).await;
+    let retry = ["dead", "retry", "mail", "--all"];
 
-        stopped_half_way(&place, &queue, &retry, LETTERS).await;
+    stopped_half_way(&place, &queue, &retry, LETTERS).await;
 
-        let (code, _) = stopped(&place, &queue, &retry, Signal::SIGKILL).await;
-        assert_eq!(code, None);
-        let (ready, dead) = counts(&queue).await;
-        assert_eq!(ready + dead, LETTERS);
+    let (code, _) = stopped(&place, &queue, &retry, Signal::SIGKILL).await;
+    assert_eq!(code, None);
+    let (ready, dead) = counts(&queue).await;
+    assert_eq!(ready + dead, LETTERS);
 
-        place.run(&retry).out();
-        assert_eq!(counts(&queue).await, (LETTERS, 0));
-        place.leave().await;
-    }
+    place.run(&retry).out();
+    assert_eq!(counts(&queue).await, (LETTERS, 0));
+    place.leave().await;
 }
 
 /// Reserves all ready jobs, and returns their IDs.
 async fn take_all(queue: &Queue, at_least: usize) -> Vec<JobId> {
     let mut ids = Vec::new();
-    let patience = Instant::now() + Duration::from_secs(60);
+    let patience = Instant::now() + PATIENCE;
     loop {
         let request =
             ClaimRequest::new(vec![QueueShare::new(mail(), 10)], Duration::from_secs(600));
@@ -106,19 +106,9 @@ async fn take_all(queue: &Queue, at_least: usize) -> Vec<JobId> {
     }
 }
 
-// Separate tests, since each waits for a minute.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_retry_on_sqs_that_is_stopped_loses_nothing_and_goes_on() {
-    retry_on_sqs(Kind::Sqs).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_retry_on_fifo_queues_that_is_stopped_loses_nothing_and_goes_on() {
-    retry_on_sqs(Kind::SqsFifo).await;
-}
-
-async fn retry_on_sqs(kind: Kind) {
-    const LETTERS: u64 = 400;
+on_backends!(a_scan_that_is_stopped_loses_nothing_and_goes_on: sqs, sqs_fifo);
+async fn a_scan_that_is_stopped_loses_nothing_and_goes_on(kind: Kind) {
+    const LETTERS: u64 = 60;
     let place = Place::new(kind).await;
     let queue = place.queue().await;
     many_die(&queue, LETTERS as usize).await;
@@ -146,12 +136,7 @@ async fn retry_on_sqs(kind: Kind) {
         (LETTERS..=LETTERS + 10).contains(&(ready + dead)),
         "{ready} + {dead}"
     );
-    let patience = Instant::now() + Duration::from_secs(90);
-    while counts(&queue).await.1 > 0 {
-        assert!(Instant::now() < patience, "{:?}", counts(&queue).await);
-        place.run(&retry).out();
-        sleep(Duration::from_secs(1)).await;
-    }
+    place.run(&retry);
     let ids = take_all(&queue, LETTERS as usize).await;
     assert!(ids.len() as u64 <= LETTERS + 10, "{}", ids.len());
     let distinct: BTreeSet<JobId> = ids.into_iter().collect();
@@ -170,19 +155,10 @@ async fn a_removal_that_is_stopped_goes_on() {
     let (_, left) = counts(&queue).await;
     assert!(left > 0 && left < LETTERS, "{left}: not half-way");
     let purged = place.run(&purge).out();
-    let shown = goqueue_count(left);
     assert_eq!(
         purged,
-        format!("deleted {shown} dead letters from queue `mail`\n")
+        format!("deleted {left} dead letters from queue `mail`\n")
     );
     assert_eq!(counts(&queue).await, (0, 0));
     place.leave().await;
-}
-
-/// Formats a number like the command.
-fn goqueue_count(number: u64) -> String {
-    if number < 1_000 {
-        return number.to_string();
-    }
-    format!("{},{:03}", number / 1_000, number % 1_000)
 }

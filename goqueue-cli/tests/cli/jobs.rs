@@ -78,6 +78,23 @@ pub(super) fn mail() -> QueueName {
     QueueName::new("mail").unwrap()
 }
 
+/// Returns the number of ready jobs and of dead letters in queue `mail`.
+pub(super) async fn counts(queue: &Queue) -> (u64, u64) {
+    let stats = queue.inspect().unwrap().stats(&mail()).await.unwrap();
+    (stats.ready, stats.dead)
+}
+
+/// Enqueues jobs with the payloads 0, 1, 2 and so on.
+pub(super) async fn enqueue_numbers(queue: &Queue, count: u64) {
+    for n in 0..count {
+        queue
+            .enqueue_raw("n", serde_json::json!(n))
+            .queue("mail")
+            .await
+            .unwrap();
+    }
+}
+
 /// Works until queue `mail` has only dead letters.
 pub(super) async fn work(queue: &Queue, is_open: bool) {
     loop {
@@ -91,7 +108,7 @@ pub(super) async fn work(queue: &Queue, is_open: bool) {
         if stats.ready + stats.scheduled + stats.running == 0 {
             return;
         }
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        tokio::time::sleep(Duration::from_millis(250)).await;
     }
 }
 
@@ -120,8 +137,10 @@ pub(super) async fn many_die(queue: &Queue, count: usize) {
         driver.push(jobs).await.unwrap();
         let mut leases: Vec<Lease> = Vec::new();
         while leases.len() < some {
-            let request =
-                ClaimRequest::new(vec![QueueShare::new(mail(), some)], Duration::from_secs(60));
+            let request = ClaimRequest::new(
+                vec![QueueShare::new(mail(), some)],
+                Duration::from_secs(600),
+            );
             let claims = driver.claim(request).await.unwrap().into_iter();
             leases.extend(claims.flat_map(|claim| claim.jobs).map(|job| job.lease));
         }

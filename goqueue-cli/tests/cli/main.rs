@@ -9,6 +9,8 @@ mod away;
 mod control;
 mod dead;
 mod doctor;
+#[cfg(unix)]
+mod gate;
 mod golden;
 #[cfg(unix)]
 mod interrupt;

@@ -1,16 +1,16 @@
 //! The backends, isolated for each test.
 
-use std::{path::PathBuf, process::Command};
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use goqueue::{
     Config, JobId, Queue,
-    mysql::sqlx::{
-        self, AssertSqlSafe, ConnectOptions, Connection, MySqlConnection,
-        mysql::MySqlConnectOptions,
-    },
+    mysql::sqlx::{self, AssertSqlSafe, Connection, MySqlConnection, PgConnection},
 };
 
-use super::program::{Answer, file, goqueue, run};
+use super::program::{Answer, goqueue, run};
 
 /// The backends that the command is tested on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,28 +18,75 @@ pub(super) enum Kind {
     Redis,
     RedisCluster,
     Mysql,
+    Postgres,
+    Sqlite,
     Sqs,
     SqsFifo,
+    /// SQS with `state.url`.
+    SqsWithState,
+}
+
+/// Declares a test per backend for an `async fn(Kind)`. `listing` stands for the backends that list waiting
+/// jobs, and keep a unique key as long as its job is live.
+macro_rules! on_backends {
+    ($test:ident: all) => { on_backends!($test: listing, sqs, sqs_fifo); };
+    ($test:ident: listing $(, $more:ident)*) => {
+        on_backends!($test: redis, cluster, mysql, postgres, sqlite $(, $more)*);
+    };
+    ($test:ident: $($backend:ident),+) => {
+        mod $test {$(
+            #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+            async fn $backend() {
+                super::$test(crate::places::Kind::named(stringify!($backend))).await;
+            }
+        )+}
+    };
+}
+pub(super) use on_backends;
+
+/// Returns the settings for all timeouts of requests, as TOML.
+pub(super) fn timeouts(limit: &str) -> String {
+    let keys = [
+        "redis.connect",
+        "redis.response",
+        "sqs.connect",
+        "sqs.response",
+        "mysql.acquire",
+        "mysql.answer",
+        "postgres.acquire",
+        "postgres.answer",
+    ];
+    keys.map(|key| format!("{key}_timeout = \"{limit}\"\n"))
+        .concat()
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 5] = [
-        Self::Redis,
-        Self::RedisCluster,
-        Self::Mysql,
-        Self::Sqs,
-        Self::SqsFifo,
-    ];
-    /// Backends that list waiting jobs, and keep a unique key as long as its job is live.
-    pub(super) const LISTING: [Self; 3] = [Self::Redis, Self::RedisCluster, Self::Mysql];
-    pub(super) const SQS: [Self; 2] = [Self::Sqs, Self::SqsFifo];
+    pub(super) fn named(name: &str) -> Self {
+        match name {
+            "redis" => Self::Redis,
+            "cluster" => Self::RedisCluster,
+            "mysql" => Self::Mysql,
+            "postgres" => Self::Postgres,
+            "sqlite" => Self::Sqlite,
+            "sqs" => Self::Sqs,
+            "sqs_fifo" => Self::SqsFifo,
+            "sqs_with_state" => Self::SqsWithState,
+            _ => panic!("unknown backend `{name}`"),
+        }
+    }
+
+    pub(super) fn is_sqs(self) -> bool {
+        matches!(self, Self::Sqs | Self::SqsFifo | Self::SqsWithState)
+    }
 
     pub(super) fn url(self) -> String {
         let variable = match self {
             Self::Redis => "GOQUEUE_TEST_REDIS_URL",
             Self::RedisCluster => "GOQUEUE_TEST_REDIS_CLUSTER_URL",
             Self::Mysql => "GOQUEUE_TEST_MYSQL_URL",
-            Self::Sqs | Self::SqsFifo => "GOQUEUE_TEST_SQS_URL",
+            Self::Postgres => "GOQUEUE_TEST_POSTGRES_URL",
+            Self::Sqlite => return "sqlite://".into(),
+            Self::Sqs | Self::SqsFifo | Self::SqsWithState => "GOQUEUE_TEST_SQS_URL",
         };
         std::env::var(variable).unwrap_or_else(|_| {
             panic!("{variable} is not set: `cargo xtask test` starts the server and sets it")
@@ -47,11 +94,12 @@ impl Kind {
     }
 }
 
-/// The part of a backend that belongs to one test: a prefix or a database.
+/// The part of a backend that belongs to one test: a prefix, a database, a schema or a file.
 pub(super) struct Place {
     pub(super) url: String,
     pub(super) config: PathBuf,
-    database: Option<String>,
+    /// The statement that removes the tables.
+    removal: Option<String>,
 }
 
 impl Place {
@@ -62,28 +110,45 @@ impl Place {
     /// Creates a place with additional settings, as TOML.
     pub(super) async fn with(kind: Kind, settings: &str) -> Self {
         let id = JobId::new().as_uuid().simple().to_string();
-        let (mut url, mut table, mut database) = (kind.url(), String::new(), None);
+        let name = format!("goqueue_cli_{id}");
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(&name);
+        std::fs::create_dir_all(&folder).unwrap();
+        let (mut url, mut table, mut removal) = (kind.url(), String::new(), None);
+        let prefix = format!("redis.prefix = \"cli-{id}\"\n");
         match kind {
             Kind::Mysql => {
-                let name = format!("goqueue_cli_{id}");
                 run_sql(&url, &format!("CREATE DATABASE {name}")).await;
                 url = format!("{}/{name}", server_of(&url));
-                database = Some(name);
+                removal = Some(format!("DROP DATABASE {name}"));
             }
-            Kind::Redis | Kind::RedisCluster => {
-                table = format!("[redis]\nprefix = \"cli-{id}\"\n");
+            Kind::Postgres => {
+                run_sql(&url, &format!("CREATE SCHEMA {name}")).await;
+                url.push(if url.contains('?') { '&' } else { '?' });
+                url += &format!("options=-csearch_path%3D{name}");
+                removal = Some(format!("DROP SCHEMA {name} CASCADE"));
             }
-            Kind::Sqs | Kind::SqsFifo => {
+            Kind::Sqlite => url += folder.join("jobs.db").to_str().unwrap(),
+            Kind::Redis | Kind::RedisCluster => table = prefix,
+            Kind::Sqs | Kind::SqsFifo | Kind::SqsWithState => {
                 let (region, options) = url.split_once("/?").unwrap();
                 url = format!("{region}/cli-{id}-?{options}");
-                table = format!("[sqs]\nfifo = {}\n", kind == Kind::SqsFifo);
+                table = format!("sqs.fifo = {}\n", kind == Kind::SqsFifo);
+                if kind == Kind::SqsWithState {
+                    table += &format!("state.url = '{}'\n{prefix}", Kind::Redis.url());
+                }
             }
         }
-        let toml = format!("driver = \"{url}\"\n{settings}\n{table}");
+        let patient = timeouts("60s") + "enqueue_timeout = '2m'\nworker.lease = '5m'";
+        let config = folder.join("goqueue.toml");
+        std::fs::write(
+            &config,
+            format!("driver = '{url}'\n{patient}\n{table}{settings}\n"),
+        )
+        .unwrap();
         Self {
-            config: file("goqueue.toml", &toml),
             url,
-            database,
+            config,
+            removal,
         }
     }
 
@@ -111,11 +176,11 @@ impl Place {
         run_sql(&self.url, text).await;
     }
 
-    /// Removes the configuration file and the database.
+    /// Removes the files and the tables.
     pub(super) async fn leave(self) {
-        std::fs::remove_file(&self.config).unwrap();
-        if let Some(name) = &self.database {
-            run_sql(&self.url, &format!("DROP DATABASE {name}")).await;
+        std::fs::remove_dir_all(self.config.parent().unwrap()).unwrap();
+        if let Some(removal) = &self.removal {
+            self.sql(removal).await;
         }
     }
 }
@@ -126,10 +191,15 @@ pub(super) fn server_of(url: &str) -> String {
     format!("{scheme}://{}", rest.split('/').next().unwrap())
 }
 
-pub(super) async fn run_sql(url: &str, text: &str) {
-    let options: MySqlConnectOptions = url.parse().unwrap();
-    let mut connection: MySqlConnection = options.connect().await.unwrap();
-    let done = sqlx::raw_sql(AssertSqlSafe(text.to_owned())).execute(&mut connection);
-    done.await.unwrap();
-    connection.close().await.unwrap();
+async fn run_sql(url: &str, text: &str) {
+    let statement = sqlx::raw_sql(AssertSqlSafe(text.to_owned()));
+    if url.starts_with("postgres") {
+        let mut connection = PgConnection::connect(url).await.unwrap();
+        statement.execute(&mut connection).await.unwrap();
+        connection.close().await.unwrap();
+    } else {
+        let mut connection = MySqlConnection::connect(url).await.unwrap();
+        statement.execute(&mut connection).await.unwrap();
+        connection.close().await.unwrap();
+    }
 }

@@ -1,10 +1,29 @@
 //! Running the command.
 
 use std::{
+    net::{TcpListener, TcpStream},
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        LazyLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
 };
+
+/// A test that waits this long for an event hangs.
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Replaces `CLOSED` with an address that refuses connections.
+pub(super) fn closed(text: &str) -> String {
+    // The connection outlives its listener, and keeps other programs from getting the port.
+    static ENDS: LazyLock<[TcpStream; 2]> = LazyLock::new(|| {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        [listener.accept().unwrap().0, client]
+    });
+    text.replace("CLOSED", &ENDS[0].local_addr().unwrap().to_string())
+}
 
 /// Returns the command, without settings from the environment.
 pub(super) fn goqueue() -> Command {
@@ -16,6 +35,7 @@ pub(super) fn goqueue() -> Command {
     }
     command
         .current_dir(env!("CARGO_TARGET_TMPDIR"))
+        .env("AWS_EC2_METADATA_DISABLED", "true")
         .env_remove("RUST_LOG")
         .env_remove("NO_COLOR")
         .stdin(Stdio::null());

@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use super::{
     jobs::{Receipt, Welcome, fail_once, three_die},
-    places::{Kind, Place},
-    program::{goqueue, run},
+    places::{Kind, Place, on_backends},
+    program::{closed, goqueue, run},
 };
 
 /// Fields, each with the kinds of its values.
@@ -108,160 +108,156 @@ pub(super) fn compare_fields(command: &str, answer: &Value) {
     }
 }
 
-#[tokio::test]
-async fn sqs_answers_with_the_same_fields() {
-    for kind in Kind::SQS {
-        let place = Place::new(kind).await;
-        let queue = place.queue().await;
-        three_die(&queue).await;
-        let json = |args: &[&str]| place.run(&[args, &["--json"]].concat()).json();
-        let stored = json(&["enqueue", "n", "1", "--queue", "mail"]);
-        compare_fields("goqueue enqueue --json", &stored);
-        compare_fields("goqueue queues --json", &json(&["queues"]));
-        compare_fields("goqueue stats --json", &json(&["stats", "mail"]));
-        let watched = json(&["stats", "mail", "--watch", "--count", "1"]);
-        compare_fields("goqueue stats --watch --json", &watched);
-        compare_fields(
-            "goqueue dead list --json",
-            &json(&["dead", "list", "mail", "--limit", "1"]),
-        );
-        let all = json(&["dead", "list", "mail"]);
-        let id = all["dead_letters"][0]["id"].as_str().unwrap();
-        compare_fields(
-            "goqueue dead show --json",
-            &json(&["dead", "show", "mail", id]),
-        );
-        for args in [
-            &["dead", "retry", "mail", "--all", "--dry-run"][..],
-            &["dead", "retry", "mail", id],
-            &["dead", "delete", "mail", "--name", "mail.welcome", "--yes"],
-            &["dead", "purge", "mail", "--yes"],
-        ] {
-            let answer = json(args);
-            compare_fields("goqueue dead retry --json", &answer);
-        }
-        compare_fields("goqueue purge --json", &json(&["purge", "mail", "--yes"]));
-        compare_fields("goqueue config check --json", &json(&["config", "check"]));
-        let diagnosed = place.run(&["doctor", "--json"]);
-        assert!(!diagnosed.stdout.contains("test-secret"), "{diagnosed:?}");
-        let diagnosed = serde_json::from_str(&diagnosed.stdout).unwrap();
-        compare_fields("goqueue doctor --json", &diagnosed);
-        place.leave().await;
+on_backends!(sqs_answers_with_the_same_fields: sqs, sqs_fifo);
+async fn sqs_answers_with_the_same_fields(kind: Kind) {
+    let place = Place::new(kind).await;
+    let queue = place.queue().await;
+    three_die(&queue).await;
+    let json = |args: &[&str]| place.run(&[args, &["--json"]].concat()).json();
+    let stored = json(&["enqueue", "n", "1", "--queue", "mail"]);
+    compare_fields("goqueue enqueue --json", &stored);
+    compare_fields("goqueue queues --json", &json(&["queues"]));
+    compare_fields("goqueue stats --json", &json(&["stats", "mail"]));
+    let watched = json(&["stats", "mail", "--watch", "--count", "1"]);
+    compare_fields("goqueue stats --watch --json", &watched);
+    compare_fields(
+        "goqueue dead list --json",
+        &json(&["dead", "list", "mail", "--limit", "1"]),
+    );
+    let all = json(&["dead", "list", "mail"]);
+    let id = all["dead_letters"][0]["id"].as_str().unwrap();
+    compare_fields(
+        "goqueue dead show --json",
+        &json(&["dead", "show", "mail", id]),
+    );
+    for args in [
+        &["dead", "retry", "mail", "--all", "--dry-run"][..],
+        &["dead", "retry", "mail", id],
+        &["dead", "delete", "mail", "--name", "mail.welcome", "--yes"],
+        &["dead", "purge", "mail", "--yes"],
+    ] {
+        let answer = json(args);
+        compare_fields("goqueue dead retry --json", &answer);
     }
+    compare_fields("goqueue purge --json", &json(&["purge", "mail", "--yes"]));
+    compare_fields("goqueue config check --json", &json(&["config", "check"]));
+    let diagnosed = place.run(&["doctor", "--json"]);
+    assert!(!diagnosed.stdout.contains("test-secret"), "{diagnosed:?}");
+    let diagnosed = serde_json::from_str(&diagnosed.stdout).unwrap();
+    compare_fields("goqueue doctor --json", &diagnosed);
+    place.leave().await;
 }
 
-#[tokio::test]
-async fn every_field_is_documented_and_every_documented_field_is_there() {
-    for kind in [Kind::Redis, Kind::Mysql] {
-        let place = Place::new(kind).await;
-        let queue = place.queue().await;
-        // One job with every option, some without, and one that cannot be decoded.
-        let full = queue
-            .enqueue(Welcome { user_id: 9 })
-            .unique_key("u")
-            .ordering_key("o");
-        full.timeout(Duration::from_secs(5)).await.unwrap();
-        queue.driver().push(vec![no_job(&queue)]).await.unwrap();
-        three_die(&queue).await;
-        fail_once(&queue).await;
-        let json = |args: &[&str]| place.run(&[args, &["--json"]].concat()).json();
-        let enqueue = |args: &[&str]| {
-            place
-                .run(&[&["enqueue", "mail.welcome", "{}", "--queue"], args].concat())
-                .out();
-        };
-        enqueue(&[
-            "mail",
-            "--ordering-key",
-            "o",
-            "--unique-key",
-            "u",
-            "--timeout",
-            "5s",
-            "--max-attempts",
-            "3",
-            "--header",
-            "a=b",
-        ]);
-        enqueue(&["mail"]);
-        enqueue(&["mail", "--delay", "1h"]);
-        queue.driver().push(vec![no_job(&queue)]).await.unwrap();
+on_backends!(every_field_is_documented_and_every_documented_field_is_there: redis, mysql, postgres, sqlite);
+async fn every_field_is_documented_and_every_documented_field_is_there(kind: Kind) {
+    let place = Place::new(kind).await;
+    let queue = place.queue().await;
+    // One job with every option, some without, and one that cannot be decoded.
+    let full = queue
+        .enqueue(Welcome { user_id: 9 })
+        .unique_key("u")
+        .ordering_key("o");
+    full.timeout(Duration::from_secs(5)).await.unwrap();
+    queue.driver().push(vec![no_job(&queue)]).await.unwrap();
+    three_die(&queue).await;
+    fail_once(&queue).await;
+    let json = |args: &[&str]| place.run(&[args, &["--json"]].concat()).json();
+    let enqueue = |args: &[&str]| {
+        place
+            .run(&[&["enqueue", "mail.welcome", "{}", "--queue"], args].concat())
+            .out();
+    };
+    enqueue(&[
+        "mail",
+        "--ordering-key",
+        "o",
+        "--unique-key",
+        "u",
+        "--timeout",
+        "5s",
+        "--max-attempts",
+        "3",
+        "--header",
+        "a=b",
+    ]);
+    enqueue(&["mail"]);
+    enqueue(&["mail", "--delay", "1h"]);
+    queue.driver().push(vec![no_job(&queue)]).await.unwrap();
 
-        enqueue(&["idle"]);
-        place.run(&["purge", "idle", "--yes"]).out();
-        place.run(&["pause", "mail", "--reason", "test"]).out();
-        compare("goqueue queues --json", &[json(&["queues"])]);
-        let quiet = json(&["stats", "unused"]);
-        compare("goqueue stats --json", &[json(&["stats", "mail"]), quiet]);
-        compare(
-            "goqueue peek --json",
-            &[
-                json(&["peek", "mail"]),
-                json(&["peek", "mail", "--limit", "1"]),
-                json(&["peek", "mail", "--state", "scheduled"]),
-            ],
-        );
-        compare(
-            "goqueue dead list --json",
-            &[
-                json(&["dead", "list", "mail"]),
-                json(&["dead", "list", "mail", "--limit", "1"]),
-            ],
-        );
-        let ids: Vec<String> = json(&["dead", "list", "mail"])["dead_letters"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|letter| letter["id"].as_str().unwrap().to_owned())
-            .collect();
-        let shown: Vec<Value> = ids
-            .iter()
-            .map(|id| json(&["dead", "show", "mail", id]))
-            .collect();
-        compare("goqueue dead show --json", &shown);
-        let dry = ["dead", "retry", "mail", "--all", "--dry-run"];
-        compare(
-            "goqueue dead retry --json",
-            &[
-                json(&dry),
-                json(&["dead", "delete", "mail", "--all", "--yes"]),
-            ],
-        );
-        compare("goqueue purge --json", &[json(&["purge", "mail", "--yes"])]);
-        let stored = json(&["enqueue", "n", "1"]);
-        let id = stored["id"].as_str().unwrap();
-        compare_fields("goqueue show --json", &json(&["show", "default", id]));
-        compare("goqueue enqueue --json", &[stored]);
-        let schedules = json(&["schedule", "list"]);
-        assert_eq!(schedules, serde_json::json!({ "schedules": [] }));
-        let watched = place.run(&[
-            "stats",
-            "mail",
-            "unused",
-            "default",
-            "--watch",
-            "--count",
-            "2",
-            "--interval",
-            "100ms",
-            "--json",
-        ]);
-        let lines: Vec<Value> = watched
-            .out()
-            .lines()
-            .map(|line| serde_json::from_str(line).unwrap())
-            .collect();
-        assert_eq!(lines.len(), 2);
-        let mut watched = lines;
-        // The update of an unavailable backend, which this test does not produce.
-        watched.push(serde_json::json!({ "at": 0, "error": "no answer", "queues": [] }));
-        compare("goqueue stats --watch --json", &watched);
-        compare("goqueue config check --json", &[json(&["config", "check"])]);
-        let broken = run(goqueue().args(["doctor", "--json", "--driver", "redis://127.0.0.1:1"]));
-        let broken = serde_json::from_str(&broken.stdout).unwrap();
-        compare("goqueue doctor --json", &[json(&["doctor"]), broken]);
-        place.leave().await;
-    }
+    enqueue(&["idle"]);
+    place.run(&["purge", "idle", "--yes"]).out();
+    place.run(&["pause", "mail", "--reason", "test"]).out();
+    compare("goqueue queues --json", &[json(&["queues"])]);
+    let quiet = json(&["stats", "unused"]);
+    compare("goqueue stats --json", &[json(&["stats", "mail"]), quiet]);
+    compare(
+        "goqueue peek --json",
+        &[
+            json(&["peek", "mail"]),
+            json(&["peek", "mail", "--limit", "1"]),
+            json(&["peek", "mail", "--state", "scheduled"]),
+        ],
+    );
+    compare(
+        "goqueue dead list --json",
+        &[
+            json(&["dead", "list", "mail"]),
+            json(&["dead", "list", "mail", "--limit", "1"]),
+        ],
+    );
+    let ids: Vec<String> = json(&["dead", "list", "mail"])["dead_letters"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|letter| letter["id"].as_str().unwrap().to_owned())
+        .collect();
+    let shown: Vec<Value> = ids
+        .iter()
+        .map(|id| json(&["dead", "show", "mail", id]))
+        .collect();
+    compare("goqueue dead show --json", &shown);
+    let dry = ["dead", "retry", "mail", "--all", "--dry-run"];
+    compare(
+        "goqueue dead retry --json",
+        &[
+            json(&dry),
+            json(&["dead", "delete", "mail", "--all", "--yes"]),
+        ],
+    );
+    compare("goqueue purge --json", &[json(&["purge", "mail", "--yes"])]);
+    let stored = json(&["enqueue", "n", "1"]);
+    let id = stored["id"].as_str().unwrap();
+    compare_fields("goqueue show --json", &json(&["show", "default", id]));
+    compare("goqueue enqueue --json", &[stored]);
+    let schedules = json(&["schedule", "list"]);
+    assert_eq!(schedules, serde_json::json!({ "schedules": [] }));
+    let watched = place.run(&[
+        "stats",
+        "mail",
+        "unused",
+        "default",
+        "--watch",
+        "--count",
+        "2",
+        "--interval",
+        "100ms",
+        "--json",
+    ]);
+    let lines: Vec<Value> = watched
+        .out()
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
+    assert_eq!(lines.len(), 2);
+    let mut watched = lines;
+    // The update of an unavailable backend, which this test does not produce.
+    watched.push(serde_json::json!({ "at": 0, "error": "no answer", "queues": [] }));
+    compare("goqueue stats --watch --json", &watched);
+    compare("goqueue config check --json", &[json(&["config", "check"])]);
+    let broken = run(goqueue().args(["doctor", "--json", "--driver", &closed("redis://CLOSED")]));
+    let broken = serde_json::from_str(&broken.stdout).unwrap();
+    compare("goqueue doctor --json", &[json(&["doctor"]), broken]);
+    place.leave().await;
 }
 
 fn no_job(queue: &Queue) -> NewJob {

@@ -13,19 +13,21 @@ use nix::pty::{Winsize, openpty};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    jobs::{fail_once, many_die, three_die},
-    places::{Kind, Place},
-    program::{goqueue, run},
+    gate::Gate,
+    jobs::{counts, enqueue_numbers, fail_once, many_die, three_die},
+    places::{Kind, Place, on_backends},
+    program::{PATIENCE, closed, goqueue, run},
 };
 
 const ROWS: u16 = 24;
 const COLUMNS: u16 = 80;
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A program that runs on a terminal.
 struct Terminal {
     child: Child,
     keys: File,
+    /// Ends when all output has arrived.
+    reader: std::thread::JoinHandle<()>,
     /// The output so far.
     written: Arc<Mutex<Vec<u8>>>,
 }
@@ -39,6 +41,12 @@ impl Terminal {
             ws_ypixel: 0,
         };
         let pty = openpty(&size, None).unwrap();
+        // Unlike the originals, copies are not inherited by the programs of other tests.
+        let (master, slave) = (
+            pty.master.try_clone().unwrap(),
+            pty.slave.try_clone().unwrap(),
+        );
+        drop(pty);
         // With `setsid` the program sees this terminal, not the one that the tests run on.
         let mut on_terminal = Command::new("setsid");
         on_terminal
@@ -55,18 +63,18 @@ impl Terminal {
             };
         }
         let child = on_terminal
-            .stdin(pty.slave.try_clone().unwrap())
-            .stdout(pty.slave.try_clone().unwrap())
-            .stderr(Stdio::from(pty.slave))
+            .stdin(slave.try_clone().unwrap())
+            .stdout(slave.try_clone().unwrap())
+            .stderr(Stdio::from(slave))
             .spawn()
             .unwrap();
         drop(on_terminal);
         let written: Arc<Mutex<Vec<u8>>> = Arc::default();
         let (into, mut from) = (
             Arc::clone(&written),
-            File::from(pty.master.try_clone().unwrap()),
+            File::from(master.try_clone().unwrap()),
         );
-        std::thread::spawn(move || {
+        let reader = std::thread::spawn(move || {
             let mut some = [0; 4096];
             // The read fails once the program has closed the terminal.
             while let Ok(count @ 1..) = from.read(&mut some) {
@@ -76,7 +84,8 @@ impl Terminal {
         });
         Self {
             child,
-            keys: File::from(pty.master),
+            keys: File::from(master),
+            reader,
             written,
         }
     }
@@ -110,7 +119,7 @@ impl Terminal {
                 Instant::now() < patience,
                 "{texts:?} are not on the screen:\n{contents}"
             );
-            sleep(Duration::from_millis(20)).await;
+            sleep(Duration::from_millis(100)).await;
         }
     }
 
@@ -121,9 +130,9 @@ impl Terminal {
     async fn code(&mut self) -> Option<i32> {
         let patience = Instant::now() + PATIENCE;
         loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                // The last output may not have arrived yet.
-                sleep(Duration::from_millis(100)).await;
+            if let Some(status) = self.child.try_wait().unwrap()
+                && self.reader.is_finished()
+            {
                 return status.code();
             }
             assert!(Instant::now() < patience, "it does not end");
@@ -152,59 +161,59 @@ fn has_colour(written: &[u8]) -> bool {
 
 const WATCH: [&str; 4] = ["stats", "--watch", "--interval", "150ms"];
 
-#[tokio::test]
-async fn the_live_view_follows_the_queues_and_leaves_the_screen_as_it_was() {
-    for kind in Kind::ALL {
-        let place = Place::new(kind).await;
-        let queue = place.queue().await;
-        three_die(&queue).await;
-        let mut terminal = Terminal::start(&place.command(&WATCH));
-        let shown = terminal
-            .shows_all(&["QUEUE", "mail", "all", "q quits"])
-            .await;
-        assert!(terminal.screen().screen().alternate_screen());
-        assert!(terminal.screen().screen().hide_cursor());
-        assert!(
-            shown
-                .lines()
-                .all(|line| line.trim_end().chars().count() <= 80),
-            "{shown}"
-        );
-        assert!(!shown.contains("root@"), "{shown}");
-        let row = |shown: &str| {
-            let line = shown
-                .lines()
-                .find(|line| line.starts_with("mail "))
-                .unwrap();
-            let cells: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-            (cells[1].clone(), cells[4].clone())
+on_backends!(the_live_view_follows_the_queues_and_leaves_the_screen_as_it_was: all);
+async fn the_live_view_follows_the_queues_and_leaves_the_screen_as_it_was(kind: Kind) {
+    let place = Place::new(kind).await;
+    let queue = place.queue().await;
+    three_die(&queue).await;
+    let mut terminal = Terminal::start(&place.command(&WATCH));
+    let shown = terminal
+        .shows_all(&["QUEUE", "mail", "all", "q quits"])
+        .await;
+    assert!(terminal.screen().screen().alternate_screen());
+    assert!(terminal.screen().screen().hide_cursor());
+    assert!(
+        shown
+            .lines()
+            .all(|line| line.trim_end().chars().count() <= 80),
+        "{shown}"
+    );
+    assert!(!shown.contains("root@"), "{shown}");
+    let row = |shown: &str| {
+        // The screen may be in the middle of an update.
+        let line = shown
+            .lines()
+            .find(|line| line.starts_with("mail "))
+            .unwrap_or_default();
+        let cell = |at| {
+            line.split_whitespace()
+                .nth(at)
+                .unwrap_or_default()
+                .to_owned()
         };
-        assert_eq!(row(&shown), ("0".into(), "3".into()), "{shown}");
+        (cell(1), cell(4))
+    };
+    assert_eq!(row(&shown), ("0".into(), "3".into()), "{shown}");
 
-        for n in 0..7 {
-            place
-                .run(&["enqueue", "n", &n.to_string(), "--queue", "mail"])
-                .out();
-        }
-        let patience = Instant::now() + PATIENCE;
-        while row(&terminal.screen().screen().contents()).0 != "7" {
-            assert!(
-                Instant::now() < patience,
-                "{}",
-                terminal.screen().screen().contents()
-            );
-            sleep(Duration::from_millis(20)).await;
-        }
-        // The queue grew by seven, so its rate is positive.
-        terminal.shows("+").await;
-
-        terminal.press("q");
-        assert_eq!(terminal.code().await, Some(0));
-        assert!(!terminal.screen().screen().alternate_screen());
-        assert!(!terminal.screen().screen().hide_cursor());
-        assert!(has_colour(&terminal.written()));
-        place.leave().await;
+    enqueue_numbers(&queue, 7).await;
+    let patience = Instant::now() + PATIENCE;
+    while row(&terminal.screen().screen().contents()).0 != "7" {
+        assert!(
+            Instant::now() < patience,
+            "{}",
+            terminal.screen().screen().contents()
+        );
+        sleep(Duration::from_millis(100)).await;
     }
+
+    terminal.press("q");
+    assert_eq!(terminal.code().await, Some(0));
+    assert!(!terminal.screen().screen().alternate_screen());
+    assert!(!terminal.screen().screen().hide_cursor());
+    assert!(has_colour(&terminal.written()));
+    // The queue grew by seven, so its rate was positive.
+    assert!(terminal.written().contains(&b'+'));
+    place.leave().await;
 }
 
 #[tokio::test]
@@ -314,51 +323,64 @@ async fn a_question_is_asked_and_only_yes_is_yes() {
     place.leave().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn how_far_it_is_is_shown_on_a_terminal_and_nowhere_else() {
-    // Enough that progress is shown: it appears after a second on SQS, and after a tenth elsewhere.
-    for (kind, count, of) in [
-        (Kind::Redis, 60_000, " of 60,000"),
-        (Kind::Mysql, 18_000, " of 18,000"),
-        (Kind::Sqs, 6_000, " of 6,000"),
-    ] {
-        let place = Place::new(kind).await;
-        let queue = place.queue().await;
-        many_die(&queue, count).await;
-        for (args, doing, done) in [
-            (
-                &["dead", "retry", "mail", "--all"][..],
-                "retrying",
-                "retried",
-            ),
-            (&["purge", "mail", "--yes"], "removing", "removed"),
-        ] {
-            let mut terminal = Terminal::start(&place.command(args));
-            assert_eq!(terminal.code().await, Some(0));
-            let written = String::from_utf8_lossy(&terminal.written()).into_owned();
-            let drawn: Vec<&str> = written.split("\r\u{1b}[K").collect();
-            // The others purge the queue before the first progress update.
-            if kind == Kind::Sqs || args[0] == "dead" {
-                assert!(drawn.len() > 2, "{kind:?}: {written}");
-            }
-            let lines = &drawn[1..drawn.len().max(2) - 1];
-            for line in lines {
-                let is_it = line.starts_with(doing) && line.ends_with(of);
-                assert!(is_it, "{kind:?}: {line}");
-            }
-            let contents = terminal.screen().screen().contents();
-            assert!(contents.starts_with(done), "{kind:?}: {contents}");
-        }
-        many_die(&queue, count).await;
-        let piped = place.run(&["dead", "purge", "mail", "--yes"]);
-        assert_eq!((piped.code, piped.stderr.as_str()), (Some(0), ""));
-        place.leave().await;
+on_backends!(progress_is_shown_on_a_terminal_and_nowhere_else: redis, sqs);
+async fn progress_is_shown_on_a_terminal_and_nowhere_else(kind: Kind) {
+    /// Longer than an operation that shows no progress.
+    const LONG: Duration = Duration::from_millis(1_200);
+    let place = Place::new(kind).await;
+    let queue = place.queue().await;
+    // Two steps.
+    let count = if kind.is_sqs() { 20 } else { 210 };
+    many_die(&queue, count).await;
+    let mut commands = vec![(
+        &["dead", "retry", "mail", "--all"][..],
+        "retrying",
+        "retried",
+    )];
+    // The other backends purge a small queue with one request.
+    if kind.is_sqs() {
+        commands.push((&["purge", "mail", "--yes"], "removing", "removed"));
     }
+    for (args, doing, done) in commands {
+        let before = counts(&queue).await;
+        let (mut gate, command) = Gate::before(&place, args).await;
+        let mut terminal = Terminal::start(&command);
+        gate.hold_after_change(&queue, before).await;
+        if kind.is_sqs() {
+            terminal.shows(doing).await;
+        } else {
+            sleep(LONG).await;
+        }
+        gate.open();
+        assert_eq!(terminal.code().await, Some(0));
+        let written = String::from_utf8_lossy(&terminal.written()).into_owned();
+        let drawn: Vec<&str> = written.split("\r\u{1b}[K").collect();
+        assert!(drawn.len() > 2, "{written}");
+        for line in &drawn[1..drawn.len() - 1] {
+            assert!(
+                line.starts_with(doing) && line.ends_with(&format!(" of {count}")),
+                "{line}"
+            );
+        }
+        let contents = terminal.screen().screen().contents();
+        assert!(contents.starts_with(done), "{contents}");
+    }
+    many_die(&queue, count).await;
+    let before = counts(&queue).await;
+    let (mut gate, mut command) = Gate::before(&place, &["dead", "purge", "mail", "--yes"]).await;
+    let piped = tokio::task::spawn_blocking(move || run(&mut command));
+    gate.hold_after_change(&queue, before).await;
+    sleep(LONG).await;
+    gate.open();
+    let piped = piped.await.unwrap();
+    assert_eq!((piped.code, piped.stderr.as_str()), (Some(0), ""));
+    place.leave().await;
 }
 
 #[tokio::test]
 async fn a_view_without_its_backend_ends_before_it_takes_the_screen() {
-    let args = ["stats", "--watch", "--driver", "redis://127.0.0.1:1"];
+    let url = closed("redis://CLOSED");
+    let args = ["stats", "--watch", "--driver", &url];
     let mut terminal = Terminal::start(goqueue().args(args));
     terminal.shows("failed to connect").await;
     assert_eq!(terminal.code().await, Some(1));

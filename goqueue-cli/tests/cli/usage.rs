@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use super::program::{file, goqueue, run};
+use super::program::{closed, file, goqueue, run};
 
 fn say(args: &[&str]) -> super::program::Answer {
     run(goqueue().args(args))
@@ -119,9 +119,9 @@ fn an_unknown_or_unreachable_backend_is_named() {
         said.contains("unknown driver `kafka`: expected one of memory://"),
         "{said}"
     );
-    let said = say(&["queues", "--driver", "redis://127.0.0.1:1"]).refused(1);
+    let said = say(&["queues", "--driver", &closed("redis://CLOSED")]).refused(1);
     assert!(
-        said.contains("driver `redis` failed to connect: 127.0.0.1:1"),
+        said.contains(&closed("driver `redis` failed to connect: CLOSED")),
         "{said}"
     );
     assert!(

@@ -5,7 +5,7 @@ use std::{path::Path, process::Command};
 use super::{
     golden::{id_in, steady},
     jobs::{three_die, work},
-    places::{Kind, Place},
+    places::{Kind, Place, on_backends},
     program::{Answer, goqueue, run},
 };
 
@@ -90,25 +90,23 @@ fn shell(place: &Place, line: &str) -> Answer {
     run(&mut command)
 }
 
-#[tokio::test]
-async fn the_walk_through_holds_word_for_word() {
-    for kind in [Kind::Redis, Kind::Mysql] {
-        let place = Place::new(kind).await;
-        let queue = place.queue().await;
-        let (mut ids, mut commands) = (Ids::default(), 0);
-        for step in steps(PAGE) {
-            match step {
-                Step::Workers { is_open: false } => three_die(&queue).await,
-                Step::Workers { is_open: true } => work(&queue, true).await,
-                Step::Command { line, answer } => {
-                    let out = shell(&place, &ids.in_place(&line)).out();
-                    ids.learn(&answer, &out);
-                    assert_eq!(steady(&out), steady(&answer), "{kind:?}: $ {line}");
-                    commands += 1;
-                }
+on_backends!(the_walk_through_holds_word_for_word: redis, mysql, postgres, sqlite);
+async fn the_walk_through_holds_word_for_word(kind: Kind) {
+    let place = Place::new(kind).await;
+    let queue = place.queue().await;
+    let (mut ids, mut commands) = (Ids::default(), 0);
+    for step in steps(PAGE) {
+        match step {
+            Step::Workers { is_open: false } => three_die(&queue).await,
+            Step::Workers { is_open: true } => work(&queue, true).await,
+            Step::Command { line, answer } => {
+                let out = shell(&place, &ids.in_place(&line)).out();
+                ids.learn(&answer, &out);
+                assert_eq!(steady(&out), steady(&answer), "{kind:?}: $ {line}");
+                commands += 1;
             }
         }
-        assert!(commands >= 10, "only {commands} commands were found");
-        place.leave().await;
     }
+    assert!(commands >= 10, "only {commands} commands were found");
+    place.leave().await;
 }

@@ -13,12 +13,12 @@ use nix::{
     unistd::Pid,
 };
 use serde_json::Value;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{
     jobs::three_die,
-    places::{Kind, Place},
-    program::{goqueue, run},
+    places::{Kind, Place, on_backends},
+    program::{PATIENCE, goqueue, run},
     schema::compare_fields,
 };
 
@@ -26,6 +26,13 @@ use super::{
 struct Web {
     process: Child,
     address: String,
+}
+
+impl Drop for Web {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
 }
 
 impl Web {
@@ -65,6 +72,19 @@ impl Web {
         serde_json::from_str(&body).unwrap()
     }
 
+    /// Reads a page until it is current: on a stalled machine, the dashboard gives up and reads again later.
+    async fn current(&self, link: &str) -> Value {
+        let until = Instant::now() + PATIENCE;
+        loop {
+            let page = self.json(link);
+            if page["error"].is_null() {
+                return page;
+            }
+            assert!(Instant::now() < until, "{page}");
+            sleep(Duration::from_millis(500)).await;
+        }
+    }
+
     /// Sends SIGINT, and checks that the command exits successfully.
     fn stop(mut self) {
         kill(
@@ -76,27 +96,25 @@ impl Web {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_dashboard_shows_what_the_command_prints() {
-    for kind in [Kind::Redis, Kind::Mysql, Kind::Sqs] {
-        let place = Place::new(kind).await;
-        three_die(&place.queue().await).await;
-        let web = Web::start(&place, &[]);
-        let printed = place.run(&["queues", "--json"]).json();
-        let shown = web.json("?");
-        for name in ["queue", "ready", "scheduled", "running", "dead"] {
-            let of = |value: &Value| value["queues"][0][name].clone();
-            assert_eq!(of(&shown), of(&printed), "{kind:?}: {name}");
-        }
-        let causes = web.json("?view=failures");
-        assert_eq!(causes["all"], 3, "{kind:?}: {causes}");
-        let (status, page) = web.ask("GET /?queue=mail&state=ready", "localhost", "", "");
-        assert_eq!(status, 200, "{kind:?}: {page}");
-        let cannot_list = page.contains("does not support listing jobs");
-        assert_eq!(cannot_list, kind == Kind::Sqs, "{page}");
-        web.stop();
-        place.leave().await;
+on_backends!(the_dashboard_shows_what_the_command_prints: redis, mysql, postgres, sqlite, sqs);
+async fn the_dashboard_shows_what_the_command_prints(kind: Kind) {
+    let place = Place::new(kind).await;
+    three_die(&place.queue().await).await;
+    let web = Web::start(&place, &[]);
+    let printed = place.run(&["queues", "--json"]).json();
+    let shown = web.current("?").await;
+    for name in ["queue", "ready", "scheduled", "running", "dead"] {
+        let of = |value: &Value| value["queues"][0][name].clone();
+        assert_eq!(of(&shown), of(&printed), "{kind:?}: {name}");
     }
+    let causes = web.current("?view=failures").await;
+    assert_eq!(causes["all"], 3, "{kind:?}: {causes}");
+    let (status, page) = web.ask("GET /?queue=mail&state=ready", "localhost", "", "");
+    assert_eq!(status, 200, "{kind:?}: {page}");
+    let cannot_list = page.contains("does not support listing jobs");
+    assert_eq!(cannot_list, kind == Kind::Sqs, "{page}");
+    web.stop();
+    place.leave().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,27 +141,25 @@ async fn the_dashboard_is_safe_by_default() {
     place.leave().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn running_workers_are_listed() {
-    for kind in [Kind::Redis, Kind::Mysql] {
-        let place = Place::new(kind).await;
-        let queue = place.queue().await;
-        let none = place.run(&["workers"]);
-        assert!(none.stderr.contains("no worker is running"), "{none:?}");
-        let worker = Worker::builder(&queue).build().unwrap();
-        let handle = worker.handle();
-        let running = tokio::spawn(worker.run());
-        while queue.workers().await.unwrap().is_empty() {
-            sleep(Duration::from_millis(100)).await;
-        }
-        let listed = place.run(&["workers", "--json"]).json();
-        compare_fields("goqueue workers --json", &listed);
-        assert_eq!(listed["workers"][0]["process"], std::process::id());
-        let table = place.run(&["workers"]).out();
-        assert!(table.contains("0 of "), "{table}");
-        handle.shutdown();
-        running.await.unwrap().unwrap();
-        assert!(queue.workers().await.unwrap().is_empty());
-        place.leave().await;
+on_backends!(running_workers_are_listed: redis, mysql, postgres, sqlite);
+async fn running_workers_are_listed(kind: Kind) {
+    let place = Place::new(kind).await;
+    let queue = place.queue().await;
+    let none = place.run(&["workers"]);
+    assert!(none.stderr.contains("no worker is running"), "{none:?}");
+    let worker = Worker::builder(&queue).build().unwrap();
+    let handle = worker.handle();
+    let running = tokio::spawn(worker.run());
+    while queue.workers().await.unwrap().is_empty() {
+        sleep(Duration::from_millis(100)).await;
     }
+    let listed = place.run(&["workers", "--json"]).json();
+    compare_fields("goqueue workers --json", &listed);
+    assert_eq!(listed["workers"][0]["process"], std::process::id());
+    let table = place.run(&["workers"]).out();
+    assert!(table.contains("0 of "), "{table}");
+    handle.shutdown();
+    running.await.unwrap().unwrap();
+    assert!(queue.workers().await.unwrap().is_empty());
+    place.leave().await;
 }
