@@ -41,11 +41,11 @@ mod tests {
     fn it_follows_a_service_that_is_ahead_or_behind() {
         const HOUR: i64 = 3_600_000;
         let clock = ServerClock::default();
-        assert!(clock.now().abs_diff(own()) < 1_000);
+        assert!([own(), clock.now(), own()].is_sorted());
         for off in [HOUR, -HOUR] {
             let theirs = own().saturating_add_signed(off);
             clock.was(theirs);
-            assert!((theirs..theirs + 1_000).contains(&clock.now()));
+            assert!([theirs, clock.now(), own().saturating_add_signed(off)].is_sorted());
         }
         clock.was(u64::MAX);
         assert!(clock.now() > 0, "an invalid time does no harm");

@@ -2,10 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::{
-    process::{Command, Output},
-    time::Duration,
-};
+use std::process::{Command, Output};
 
 use crate::support::*;
 use goqueue_core::{
@@ -14,7 +11,10 @@ use goqueue_core::{
 };
 use goqueue_sqs::SqsDriver;
 use serde::{Deserialize, Serialize};
-use tokio::{net::TcpListener, time::timeout};
+use tokio::{
+    net::TcpListener,
+    time::{Instant, timeout},
+};
 
 const CHILD: &str = "GOQUEUE_TEST_SQS_CHILD";
 const SECRETS: [&str; 3] = ["hunter2-secret", "hunter2-session", "hunter2-external"];
@@ -41,8 +41,11 @@ async fn a_service_that_does_not_respond_is_a_transient_error() {
     let config = Config::from_toml(text)
         .unwrap()
         .with_driver(with_keys(&endpoint).as_str());
-    let connect = async || timeout(Duration::from_secs(30), SqsDriver::connect(&config)).await;
+    let connect = async || timeout(PATIENCE, SqsDriver::connect(&config)).await;
     let timed_out = connect().await.unwrap().unwrap_err();
+    // The connection keeps other programs from getting the port.
+    let _client = std::net::TcpStream::connect(silent.local_addr().unwrap()).unwrap();
+    let _server = silent.accept().await.unwrap();
     drop(silent);
     let unreachable = connect().await.unwrap().unwrap_err();
     for error in [timed_out, unreachable] {
@@ -53,13 +56,16 @@ async fn a_service_that_does_not_respond_is_a_transient_error() {
 
 #[tokio::test]
 async fn wrong_credentials_and_endpoints_are_permanent_errors() {
+    if ran_isolated("connect::wrong_credentials_and_endpoints_are_permanent_errors") {
+        return;
+    }
     let invalid = r#"{"__type":"x#UnrecognizedClientException","message":"invalid token"}"#;
     for (status, body, part) in [
         ("403 Forbidden", invalid, "invalid token"),
         ("404 Not Found", "<html>hello</html>", "failed to connect"),
     ] {
         let (endpoint, _requests) = answering(status, body.into()).await;
-        let config = Config::default().with_driver(with_keys(&endpoint).as_str());
+        let config = config(&with_keys(&endpoint), "");
         let error = SqsDriver::connect(&config).await.unwrap_err();
         assert!(
             !error.is_transient() && error.to_string().contains(part),
@@ -86,7 +92,7 @@ impl Handler for Good {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_queue_is_named_and_others_are_served() {
     let url = MINISTACK.url(Kind::Standard);
-    let maker = Queue::new(connect(&url).await);
+    let maker = client(&url).await;
     maker.enqueue(Good).await.unwrap();
     let proxy = Proxy::before(&url).await;
     let driver = connect(
@@ -95,6 +101,7 @@ async fn a_missing_queue_is_named_and_others_are_served() {
             .replace("create_queues=true", "create_queues=false"),
     )
     .await;
+    let began = Instant::now();
     let outcomes = driver.push(vec![job("missing", "job")]).await.unwrap();
     let PushOutcome::Refused(error) = &outcomes[0] else {
         panic!("{outcomes:?}")
@@ -114,21 +121,28 @@ async fn a_missing_queue_is_named_and_others_are_served() {
         .queue("missing", 1)
         .build()
         .unwrap();
-    let running = worker.run_until(tokio::time::sleep(Duration::from_secs(4)));
-    assert_eq!(running.await.unwrap().finished, 1);
+    let handle = worker.handle();
+    tokio::spawn(worker.run());
+    for done in 1..=5 {
+        until(|| handle.stats().succeeded >= done).await;
+        maker.enqueue(Good).await.unwrap();
+    }
     let asked = proxy
         .calls()
         .get("GetQueueUrl")
         .copied()
         .unwrap_or_default();
     assert!(
-        asked <= 6,
+        asked as u64 <= 3 + began.elapsed().as_secs() / 10,
         "{asked} calls: lookups of a missing queue need a pause"
     );
 }
 
 #[tokio::test]
 async fn a_role_is_assumed_with_the_credentials_found() {
+    if ran_isolated("connect::a_role_is_assumed_with_the_credentials_found") {
+        return;
+    }
     let assumed = "<AssumeRoleResponse xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\">\
         <AssumeRoleResult><Credentials><AccessKeyId>ROLEKEY</AccessKeyId>\
         <SecretAccessKey>role-secret</SecretAccessKey><SessionToken>role-session</SessionToken>\
@@ -160,7 +174,7 @@ async fn a_role_is_assumed_with_the_credentials_found() {
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_and_region_come_from_the_environment_and_from_profiles() {
     if let Ok(url) = std::env::var(CHILD) {
-        match SqsDriver::connect(&Config::default().with_driver(url.as_str())).await {
+        match SqsDriver::connect(&config(&url, "")).await {
             Ok(driver) => println!("connected {driver:?}"),
             Err(error) => println!("refused {error}"),
         }

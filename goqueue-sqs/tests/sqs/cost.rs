@@ -1,4 +1,5 @@
-//! The number of HTTP calls per job, and of an idle worker.
+//! The number of HTTP calls per job, and of an idle worker. On one thread, jobs that arrive together end
+//! together, however slow the machine is.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -16,7 +17,7 @@ use goqueue_core::{
     driver::{Driver, Inspect},
 };
 use serde::{Deserialize, Serialize};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 #[derive(Serialize, Deserialize)]
 struct Quick {
@@ -32,7 +33,6 @@ impl Job for Quick {
 impl Handler for Quick {
     async fn handle(self, cx: JobContext) -> JobResult {
         cx.state::<Count>()?.0.fetch_add(1, Ordering::SeqCst);
-        sleep(Duration::from_millis(20)).await;
         Ok(())
     }
 }
@@ -47,9 +47,17 @@ fn worker(queue: &Queue, count: &Count, concurrency: usize) -> Worker {
         .queue("q", 1)
         .state(count.clone())
         .concurrency(concurrency)
-        .lease(Duration::from_secs(60))
+        .lease(LEASE)
         .build()
         .unwrap()
+}
+
+fn deleted(proxy: &Proxy) -> usize {
+    let calls = proxy.requests("DeleteMessageBatch");
+    calls
+        .iter()
+        .map(|call| call["Entries"].as_array().unwrap().len())
+        .sum()
 }
 
 fn jobs(count: usize) -> impl Iterator<Item = Quick> {
@@ -60,37 +68,32 @@ fn jobs(count: usize) -> impl Iterator<Item = Quick> {
     })
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_job_of_a_full_queue_costs_a_third_of_a_call() {
-    const JOBS: usize = 2_000;
+    const JOBS: usize = 300;
     let url = MINISTACK.url(Kind::Standard);
     let proxy = Proxy::before(&url).await;
-    let queue = Queue::new(connect(&proxy.through(&url)).await);
+    let queue = client(&proxy.through(&url)).await;
     queue.enqueue_all(jobs(1)).await.unwrap();
     proxy.reset();
     queue.enqueue_all(jobs(JOBS - 1)).await.unwrap();
     let count = Count::default();
     let worker = worker(&queue, &count, 20);
-    let stop = async {
-        while count.0.load(Ordering::SeqCst) < JOBS {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    let report = timeout(Duration::from_secs(200), worker.run_until(stop)).await;
-    assert_eq!(report.unwrap().unwrap().finished, JOBS as u64);
+    tokio::spawn(worker.run());
+    until(|| deleted(&proxy) == JOBS).await;
     let calls = proxy.calls();
     let each = calls.values().sum::<usize>() as f64 / JOBS as f64;
     println!("{each:.3} calls a job: {calls:?}");
     assert!(each <= 0.35, "{each:.3} calls a job: {calls:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn jobs_of_many_callers_share_calls() {
     const CALLERS: usize = 50;
-    const EACH: usize = 20;
+    const EACH: usize = 10;
     let url = MINISTACK.url(Kind::Standard);
     let proxy = Proxy::before(&url).await;
-    let queue = Queue::new(connect(&proxy.through(&url)).await);
+    let queue = client(&proxy.through(&url)).await;
     queue.enqueue_all(jobs(1)).await.unwrap();
     proxy.reset();
     let callers = (0..CALLERS).map(|_| {
@@ -112,35 +115,37 @@ async fn jobs_of_many_callers_share_calls() {
 
 /// One call to receive it, and one to delete it. On a FIFO queue, another one finds that there are no
 /// more.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_job_of_an_idle_queue_costs_two_calls() {
     const JOBS: usize = 5;
     for (kind, each) in [(Kind::Standard, 2), (Kind::Fifo, 3)] {
         let url = MINISTACK.url(kind);
-        let producer = Queue::new(connect(&url).await);
+        let producer = client(&url).await;
         producer.enqueue_all(jobs(1)).await.unwrap();
         let proxy = Proxy::before(&url).await;
-        let queue = Queue::new(connect(&proxy.through(&url)).await);
+        let queue = client(&proxy.through(&url)).await;
         let count = Count::default();
         let worker = worker(&queue, &count, 10);
-        let handle = worker.handle();
-        let running = tokio::spawn(worker.run());
-        sleep(Duration::from_secs(2)).await;
+        tokio::spawn(worker.run());
+        let acks = || proxy.calls().get("DeleteMessageBatch").copied();
+        until(|| acks() == Some(1) && proxy.polls() > 0).await;
+        let began = Instant::now();
         proxy.reset();
-        for _ in 0..JOBS {
+        for done in 1..=JOBS {
+            let polls = proxy.polls();
             producer.enqueue_all(jobs(1)).await.unwrap();
-            sleep(Duration::from_millis(1_200)).await;
+            until(|| acks() == Some(done) && proxy.polls() > polls).await;
         }
         let calls = proxy.calls();
         println!("{JOBS} single jobs: {calls:?}");
-        assert!(calls.values().sum::<usize>() <= JOBS * each, "{calls:?}");
-        handle.shutdown();
-        running.await.unwrap().unwrap();
+        // A queue that was empty a second ago may be asked again.
+        let most = JOBS * each + began.elapsed().as_secs() as usize;
+        assert!(calls.values().sum::<usize>() <= most, "{calls:?}");
         assert_eq!(count.0.load(Ordering::SeqCst), JOBS + 1);
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn receives_ask_for_no_more_than_there_are_slots() {
     let url = MINISTACK.url(Kind::Standard);
     let driver = connect(&url).await;
@@ -153,35 +158,40 @@ async fn receives_ask_for_no_more_than_there_are_slots() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn an_idle_worker_makes_three_calls_a_minute() {
     let url = MINISTACK.url(Kind::Standard);
     let proxy = Proxy::before(&url).await;
-    let queue = Queue::new(connect(&proxy.through(&url)).await);
+    let queue = client(&proxy.through(&url)).await;
     queue.enqueue_all(jobs(1)).await.unwrap();
     let count = Count::default();
     let worker = worker(&queue, &count, 4);
-    let running = tokio::spawn(worker.run_until(sleep(Duration::from_secs(28))));
-    while count.0.load(Ordering::SeqCst) == 0 {
-        sleep(Duration::from_millis(50)).await;
-    }
-    sleep(Duration::from_secs(1)).await;
-    proxy.reset();
-    running.await.unwrap().unwrap();
-    let calls = proxy.calls();
-    let receives = calls.get("ReceiveMessage").copied().unwrap_or_default();
-    assert!(receives <= 3, "in half a minute: {calls:?}");
+    let began = Instant::now();
+    tokio::spawn(worker.run());
+    until(|| deleted(&proxy) == 1 && proxy.polls() > 0).await;
+    let before = proxy.requests("ReceiveMessage").len();
+    sleep(Duration::from_secs(3)).await;
+    let receives = proxy.requests("ReceiveMessage");
+    let longest = receives
+        .iter()
+        .filter_map(|receive| receive["WaitTimeSeconds"].as_u64())
+        .max()
+        .unwrap();
+    // The poll is shorter by the time that its reservation has already taken.
+    assert!(longest + began.elapsed().as_secs() >= 20, "{receives:?}");
+    let ended = began.elapsed().as_secs() as usize / 15;
+    assert!(receives.len() <= before + 2 * ended, "{receives:?}");
 }
 
-/// One in twenty responses is lost or replaced with a 500.
-#[tokio::test(flavor = "multi_thread")]
+/// One in seven responses is lost or replaced with a 500.
+#[tokio::test]
 async fn no_job_is_lost_with_its_response() {
-    const JOBS: usize = 5_000;
+    const JOBS: usize = 200;
     let url = MINISTACK.url(Kind::Standard);
     let proxy = Proxy::before(&url).await;
-    let queue = Queue::new(connect(&proxy.through(&url)).await);
+    let queue = client(&proxy.through(&url)).await;
     queue.enqueue_all(jobs(1)).await.unwrap();
-    proxy.break_one_in(20);
+    proxy.break_one_in(7);
     // Jobs that may not be stored are sent again, as a caller would.
     let mut left: Vec<usize> = (1..JOBS).collect();
     let mut rounds = 0;

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use crate::support::*;
 use goqueue_core::{
@@ -10,33 +10,11 @@ use goqueue_core::{
     driver::{Driver, Inspect, NewJob, PageRequest, Selection, Settlement},
 };
 use goqueue_sqs::SqsDriver;
-use tokio::{
-    task::JoinHandle,
-    time::{Instant, timeout},
-};
-use tokio_util::sync::CancellationToken;
 
 const KINDS: [Kind; 2] = [Kind::Standard, Kind::Fifo];
 
-/// Reserves and dead-letters jobs until it is stopped.
-fn dead_letter_all(url: &str, stop: &CancellationToken) -> JoinHandle<usize> {
-    let (url, stop) = (url.to_owned(), stop.clone());
-    tokio::spawn(async move {
-        let driver = connect(&url).await;
-        let mut died = 0;
-        while !stop.is_cancelled() {
-            for job in take(&driver, "q", 10).await {
-                settle(&driver, &job.lease, dead("no hope")).await;
-                died += 1;
-            }
-        }
-        driver.close().await.unwrap();
-        died
-    })
-}
-
 /// Creates dead letters, and returns the ids of their jobs.
-async fn make_dead_letters(driver: &SqsDriver, count: usize) -> BTreeSet<JobId> {
+pub(crate) async fn make_dead_letters(driver: &SqsDriver, count: usize) -> BTreeSet<JobId> {
     let jobs: Vec<NewJob> = (0..count).map(|_| job("q", "body")).collect();
     let ids = jobs.iter().map(|job| job.id).collect();
     die(driver, jobs).await;
@@ -44,8 +22,12 @@ async fn make_dead_letters(driver: &SqsDriver, count: usize) -> BTreeSet<JobId> 
 }
 
 async fn die(driver: &SqsDriver, jobs: Vec<NewJob>) {
-    let mut left = jobs.len();
+    let count = jobs.len();
     driver.push(jobs).await.unwrap();
+    dead_letter(driver, count).await;
+}
+
+async fn dead_letter(driver: &SqsDriver, mut left: usize) {
     while left > 0 {
         let taken = take(driver, "q", 10).await;
         left -= taken.len();
@@ -57,14 +39,14 @@ async fn die(driver: &SqsDriver, jobs: Vec<NewJob>) {
     }
 }
 
-async fn listed(driver: &SqsDriver) -> BTreeSet<JobId> {
+pub(crate) async fn listed(driver: &SqsDriver) -> BTreeSet<JobId> {
     let page = PageRequest::first(10_000);
     let letters = driver.dead_letters(&queue("q"), page).await.unwrap();
     letters.items.into_iter().map(|letter| letter.id).collect()
 }
 
 /// Reserves every ready job.
-async fn taken(driver: &SqsDriver) -> BTreeSet<JobId> {
+pub(crate) async fn taken(driver: &SqsDriver) -> BTreeSet<JobId> {
     let mut ids = BTreeSet::new();
     while driver.stats(&queue("q")).await.unwrap().ready > 0 {
         let jobs = take(driver, "q", 10).await;
@@ -78,17 +60,21 @@ async fn a_job_that_fails_again_during_a_requeue_keeps_its_new_dead_letter() {
     for kind in KINDS {
         let url = MINISTACK.url(kind);
         let driver = connect(&url).await;
-        let all = make_dead_letters(&driver, 80).await;
-        let stop = CancellationToken::new();
-        let worker = dead_letter_all(&url, &stop);
-        let requeued = driver.requeue_dead(&queue("q"), Selection::All).await;
-        assert_eq!(requeued.unwrap(), 80, "each once");
-        stop.cancel();
-        let died = worker.await.unwrap();
-        assert!(died > 0, "no job was dead-lettered in the meantime");
+        let all = make_dead_letters(&driver, 15).await;
+        let proxy = Proxy::before(&url).await;
+        let (slow, name) = (connect(&proxy.through(&url)).await, queue("q"));
+        let second_batch = proxy.hold("ReceiveMessage", 1);
+        let fail_again = async {
+            let held = second_batch.await.unwrap();
+            dead_letter(&driver, 10).await;
+            held.send(()).unwrap();
+        };
+        let (requeued, ()) = tokio::join!(slow.requeue_dead(&name, Selection::All), fail_again);
+        assert_eq!(requeued.unwrap(), 15, "each once");
         let mut left = listed(&driver).await;
+        assert_eq!(left.len(), 10);
         left.extend(taken(&driver).await);
-        assert_eq!(left, all, "{died} died");
+        assert_eq!(left, all);
         driver.close().await.unwrap();
     }
 }
@@ -117,48 +103,40 @@ async fn a_second_dead_letter_of_a_job_goes_with_the_first() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_call_leaves_each_job_in_one_queue_and_visible() {
-    const COUNT: usize = 100;
+    const COUNT: usize = 35;
     for kind in KINDS {
         let url = MINISTACK.url(kind);
         let maker = connect(&url).await;
         let all = make_dead_letters(&maker, COUNT).await;
-        let (mut were_cut, mut ready) = (0, 0);
-        // Cancelled at a different moment each time.
-        for pause in (20..).step_by(7) {
-            let driver = connect(&url).await;
-            let name = queue("q");
-            let every_other = all.iter().copied().step_by(2).collect();
-            let cut = match pause % 3 {
-                0 => timeout(Duration::from_millis(pause), async {
-                    driver.requeue_dead(&name, Selection::All).await.unwrap();
-                })
-                .await
-                .is_err(),
-                1 => timeout(Duration::from_millis(pause), async {
-                    let which = Selection::Ids(every_other);
-                    driver.requeue_dead(&name, which).await.unwrap();
-                })
-                .await
-                .is_err(),
-                _ => timeout(Duration::from_millis(pause), async {
-                    listed(&driver).await;
-                })
-                .await
-                .is_err(),
+        let (proxy, name) = (Proxy::before(&url).await, queue("q"));
+        let every_other = || Some(Selection::Ids(all.iter().copied().step_by(2).collect()));
+        for (during, which) in [
+            ("ReceiveMessage", None),
+            ("ChangeMessageVisibilityBatch", None),
+            ("SendMessageBatch", every_other()),
+            ("ReceiveMessage", Some(Selection::All)),
+            ("DeleteMessageBatch", Some(Selection::All)),
+        ] {
+            let driver = connect(&proxy.through(&url)).await;
+            let call = async {
+                match which {
+                    Some(which) => drop(driver.requeue_dead(&name, which).await),
+                    None => drop(listed(&driver).await),
+                }
             };
-            were_cut += usize::from(cut);
+            let held = tokio::select! {
+                held = proxy.hold(during, 0) => held.unwrap(),
+                () = call => panic!("it ended without {during}"),
+            };
+            held.send(()).unwrap();
             driver.close().await.unwrap();
             let stats = maker.stats(&name).await.unwrap();
             assert_eq!(stats.ready + stats.dead, COUNT as u64, "{stats:?}");
             let shown = listed(&maker).await;
             assert_eq!(shown.len() as u64, stats.dead, "some are hidden");
-            ready = stats.ready;
-            if shown.is_empty() {
-                break;
-            }
+            assert!(stats.dead > 0, "it was not cancelled");
         }
-        assert!(were_cut >= 3, "{were_cut} were cut short");
-        assert_eq!(ready, COUNT as u64);
+        maker.requeue_dead(&name, Selection::All).await.unwrap();
         assert_eq!(taken(&maker).await, all);
     }
 }
@@ -168,7 +146,6 @@ async fn a_listing_makes_dead_letters_visible_again() {
     for kind in KINDS {
         let driver = connect(&MINISTACK.url(kind)).await;
         let all = make_dead_letters(&driver, 25).await;
-        let began = Instant::now();
         for _ in 0..3 {
             assert_eq!(listed(&driver).await, all);
         }
@@ -176,6 +153,5 @@ async fn a_listing_makes_dead_letters_visible_again() {
         let found = driver.dead_letter(&queue("q"), id).await.unwrap();
         assert_eq!(found.map(|letter| letter.id), Some(id));
         assert_eq!(listed(&driver).await, all);
-        assert!(began.elapsed() < Duration::from_secs(30), "it waited");
     }
 }

@@ -12,16 +12,16 @@ use goqueue_core::{
 };
 use tokio::net::TcpListener;
 
-const KINDS: [(Service, Kind); 4] = [
-    (MINISTACK, Kind::Standard),
-    (MINISTACK, Kind::Fifo),
-    (LOCALSTACK, Kind::Standard),
-    (LOCALSTACK, Kind::Fifo),
-];
+const KINDS: [Kind; 2] = [Kind::Standard, Kind::Fifo];
 const SERVED: &str = "worker.queues = { mail = 1 }";
 
 async fn diagnose(url: &str, text: &str) -> Vec<Finding> {
-    let config = Config::from_toml(text).unwrap().with_driver(url);
+    // A slow response would be a finding.
+    let patient = "worker.lease = '10m'\n[sqs]\nresponse_timeout = '5m'\nconnect_timeout = '60s'";
+    let patient = if text.contains("[sqs]") { "" } else { patient };
+    let config = Config::from_toml(&format!("{text}\n{patient}"))
+        .unwrap()
+        .with_driver(url);
     let findings = goqueue_sqs::diagnose(config).await;
     let shown = format!("{findings:?}");
     for secret in ["test-secret", "test-session", "hunter2"] {
@@ -51,7 +51,7 @@ fn strict(url: &str) -> String {
 async fn fill(url: &str, name: &str) {
     let driver = connect(url).await;
     driver.push(vec![job(name, "dies")]).await.unwrap();
-    let taken = next(&driver, name, LEASE).await;
+    let taken = next(&driver, name, PATIENCE).await;
     settle(&driver, &taken.lease, dead("for good")).await;
     driver.push(vec![job(name, "stays")]).await.unwrap();
 }
@@ -124,9 +124,9 @@ async fn apply_fix(url: &str, finding: &Finding) {
     }
 }
 
-#[tokio::test]
-async fn good_queues_have_no_problems_and_stay_unchanged() {
-    for (service, kind) in KINDS {
+on_services!(good_queues_have_no_problems_and_stay_unchanged);
+async fn good_queues_have_no_problems_and_stay_unchanged(service: Service) {
+    for kind in KINDS {
         let url = service.url(kind);
         fill(&url, "mail").await;
         let before = all_queues(&url).await;
@@ -144,15 +144,15 @@ async fn good_queues_have_no_problems_and_stay_unchanged() {
         }
         assert_eq!(before, all_queues(&url).await, "{}", service.name);
         let driver = connect(&url).await;
-        let job = next(&driver, "mail", LEASE).await;
+        let job = next(&driver, "mail", PATIENCE).await;
         assert_eq!((job.attempt, &job.body[..]), (1, &b"stays"[..]));
         assert_eq!(driver.stats(&queue("mail")).await.unwrap().dead, 1);
     }
 }
 
-#[tokio::test]
-async fn attributes_that_lose_jobs_are_found_and_their_commands_fix_them() {
-    for (service, kind) in KINDS {
+on_services!(attributes_that_lose_jobs_are_found_and_their_commands_fix_them);
+async fn attributes_that_lose_jobs_are_found_and_their_commands_fix_them(service: Service) {
+    for kind in KINDS {
         let create = service.url(kind);
         fill(&create, "mail").await;
         let url = strict(&create);
@@ -218,33 +218,31 @@ async fn attributes_that_lose_jobs_are_found_and_their_commands_fix_them() {
     }
 }
 
-#[tokio::test]
-async fn delays_and_narrow_deduplication_of_fifo_queues_are_found() {
-    for service in [MINISTACK, LOCALSTACK] {
-        let url = service.url(Kind::Fifo);
-        fill(&url, "mail").await;
-        let fast = [
-            (Attribute::DeduplicationScope, "messageGroup"),
-            (Attribute::FifoThroughputLimit, "perMessageGroupId"),
-        ];
-        set(&url, "mail", &fast).await;
-        set(&url, "mail", &[(Attribute::DelaySeconds, "7")]).await;
-        // Dead letters have no unique keys.
-        set(&url, "mail-dead", &fast).await;
-        let findings = diagnose(&url, "").await;
-        apply_fix(
-            &url,
-            about(&findings, "fifo", "only within a message group"),
-        )
-        .await;
-        apply_fix(&url, about(&findings, "fifo", "delays every job by 7s")).await;
-        are_good(&diagnose(&url, "").await);
-    }
+on_services!(delays_and_narrow_deduplication_of_fifo_queues_are_found);
+async fn delays_and_narrow_deduplication_of_fifo_queues_are_found(service: Service) {
+    let url = service.url(Kind::Fifo);
+    fill(&url, "mail").await;
+    let fast = [
+        (Attribute::DeduplicationScope, "messageGroup"),
+        (Attribute::FifoThroughputLimit, "perMessageGroupId"),
+    ];
+    set(&url, "mail", &fast).await;
+    set(&url, "mail", &[(Attribute::DelaySeconds, "7")]).await;
+    // Dead letters have no unique keys.
+    set(&url, "mail-dead", &fast).await;
+    let findings = diagnose(&url, "").await;
+    apply_fix(
+        &url,
+        about(&findings, "fifo", "only within a message group"),
+    )
+    .await;
+    apply_fix(&url, about(&findings, "fifo", "delays every job by 7s")).await;
+    are_good(&diagnose(&url, "").await);
 }
 
-#[tokio::test]
-async fn missing_queues_are_created_by_the_commands() {
-    for (service, kind) in KINDS {
+on_services!(missing_queues_are_created_by_the_commands);
+async fn missing_queues_are_created_by_the_commands(service: Service) {
+    for kind in KINDS {
         let url = service.url(kind);
         let later = diagnose(&url, "").await;
         are_good(&later);
@@ -343,16 +341,16 @@ async fn only_fix(url: &str, text: &str) -> String {
 
 #[tokio::test]
 async fn causes_of_failed_connections_are_distinguished() {
+    if ran_isolated("diagnose::causes_of_failed_connections_are_distinguished") {
+        return;
+    }
     let with_keys = |endpoint: &str| {
         format!(
             "sqs://us-east-1/shop-?endpoint={endpoint}&access_key_id=key\
              &secret_access_key=hunter2&session_token=hunter2-session"
         )
     };
-    assert_eq!(
-        only_fix(&with_keys("localhost"), "").await,
-        "correct the setting"
-    );
+    assert_eq!(only_fix(&with_keys("%20"), "").await, "correct the setting");
 
     // The port is open, but nothing responds.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();

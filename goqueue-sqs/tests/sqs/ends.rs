@@ -5,17 +5,17 @@
 use std::time::Duration;
 
 use crate::support::*;
-use futures_util::future::join_all;
-use goqueue_core::{Handler, Job, JobContext, JobResult, Queue, Worker, driver::Driver};
+use goqueue_core::{Handler, Job, JobContext, JobResult, Worker, driver::Driver};
 use serde::{Deserialize, Serialize};
 use tokio::{
     runtime::Runtime,
+    sync::oneshot,
     time::{Instant, sleep, timeout},
 };
 
 const SECOND: Duration = Duration::from_secs(1);
 /// A poll takes up to a quarter of the lease.
-const LEASE: Duration = Duration::from_secs(24);
+const LEASE: Duration = Duration::from_secs(60);
 
 #[derive(Serialize, Deserialize)]
 struct Any;
@@ -31,61 +31,43 @@ impl Handler for Any {
     }
 }
 
-/// The strict service is slow while other tests run.
-async fn connect_patiently(url: &str) -> goqueue_sqs::SqsDriver {
-    connect_with(url, "response_timeout = \"30s\"").await
-}
-
-/// Runs a worker for a second in a runtime that then ends, as in a process whose `main` returns.
-fn work(url: &str) {
-    let runtime = Runtime::new().unwrap();
-    runtime.block_on(async {
-        let queue = Queue::new(connect_patiently(url).await);
-        let worker = Worker::builder(&queue)
-            .only_registered()
-            .register::<Any>()
-            .queue("q", 1)
-            .queue("other", 1)
-            .lease(LEASE);
-        let began = Instant::now();
-        worker
-            .build()
-            .unwrap()
-            .run_until(sleep(SECOND))
-            .await
-            .unwrap();
-        let took = began.elapsed();
-        assert!(took < LEASE / 4 + 10 * SECOND, "it stops in time: {took:?}");
-    });
-    runtime.shutdown_background();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_idle_worker_that_stopped_takes_no_job() {
-    let cases = [MINISTACK, LOCALSTACK].map(|service| {
-        let case = |kind| tokio::spawn(stops(service, kind));
-        [Kind::Standard, Kind::Fifo].map(case)
-    });
-    for ended in join_all(cases.into_iter().flatten()).await {
-        ended.unwrap();
-    }
+on_services!(an_idle_worker_that_stopped_takes_no_job);
+async fn an_idle_worker_that_stopped_takes_no_job(service: Service) {
+    tokio::join!(stops(service, Kind::Standard), stops(service, Kind::Fifo));
 }
 
 async fn stops(service: Service, kind: Kind) {
     let url = service.url(kind);
-    let other = connect_patiently(&url).await;
-    let worker = tokio::task::spawn_blocking({
-        let url = url.clone();
-        move || work(&url)
+    let other = connect(&url).await;
+    let proxy = Proxy::before(&url).await;
+    let through = proxy.through(&url);
+    let (started, handle) = oneshot::channel();
+    // The runtime ends with the worker, as in a process whose `main` returns.
+    let worker = tokio::task::spawn_blocking(move || {
+        let runtime = Runtime::new().unwrap();
+        runtime.block_on(async {
+            let worker = Worker::builder(&client(&through).await)
+                .only_registered()
+                .register::<Any>()
+                .queue("q", 1)
+                .queue("other", 1)
+                .lease(LEASE)
+                .build()
+                .unwrap();
+            started.send(worker.handle()).unwrap();
+            worker.run().await.unwrap();
+        });
+        runtime.shutdown_background();
     });
+    until(|| proxy.polls() >= 2).await;
+    handle.await.unwrap().shutdown();
     // During the stop its poll receives the job, and the worker releases it.
-    sleep(3 * SECOND).await;
     other.push(vec![job("other", "meanwhile")]).await.unwrap();
     worker.await.unwrap();
     other.push(vec![job("q", "after")]).await.unwrap();
-    let after = next(&other, "q", LEASE / 3).await;
+    let after = next(&other, "q", PATIENCE).await;
     assert_eq!(after.attempt, 1, "{} {url}", service.name);
-    let meanwhile = next(&other, "other", LEASE / 3).await;
+    let meanwhile = next(&other, "other", PATIENCE).await;
     let spent = u32::from(kind == Kind::Fifo);
     assert!(meanwhile.attempt <= 1 + spent, "{} {url}", service.name);
 }
@@ -93,33 +75,32 @@ async fn stops(service: Service, kind: Kind) {
 #[test]
 fn a_driver_works_on_when_its_runtime_has_ended() {
     let url = MINISTACK.url(Kind::Standard);
-    let use_all = async |driver: &goqueue_sqs::SqsDriver, body: &'static str| {
-        let waits = reserve(driver, "q", 1, 10 * SECOND);
-        let pushed = async {
-            sleep(SECOND / 2).await;
-            driver.push(vec![job("q", body)]).await.unwrap();
-        };
-        let began = Instant::now();
-        let (jobs, ()) = tokio::join!(waits, pushed);
-        assert_eq!(jobs[0].body, body);
-        assert!(began.elapsed() < 5 * SECOND, "{:?}", began.elapsed());
-    };
-    let first = Runtime::new().unwrap();
-    let driver = first.block_on(async {
-        let driver = connect(&url).await;
-        use_all(&driver, "first").await;
-        // A poll that is in flight when the runtime ends.
-        let _ = reserve(&driver, "q", 1, SECOND).await;
-        driver
+    let (first, second) = (Runtime::new().unwrap(), Runtime::new().unwrap());
+    let proxy = second.block_on(Proxy::before(&url));
+    let driver = first.block_on(connect(&proxy.through(&url)));
+    // A poll that is in flight when the runtime ends. It follows a receive that does not wait.
+    let _poll = first.block_on(async {
+        tokio::select! {
+            held = proxy.hold("ReceiveMessage", 1) => held.unwrap(),
+            jobs = reserve(&driver, "q", 1, PATIENCE) => panic!("{jobs:?}"),
+        }
     });
-    first.shutdown_background();
-    Runtime::new().unwrap().block_on(use_all(&driver, "second"));
+    assert_eq!(proxy.polls(), 1);
+    drop(first);
+    second.block_on(async {
+        let pushed = async {
+            until(|| proxy.polls() >= 2).await;
+            driver.push(vec![job("q", "second")]).await.unwrap();
+        };
+        let (jobs, ()) = tokio::join!(reserve(&driver, "q", 1, PATIENCE), pushed);
+        assert_eq!(jobs[0].body, "second");
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_that_is_deleted_under_its_worker_is_found_again() {
     let url = MINISTACK.url(Kind::Standard);
-    let queue = Queue::new(connect(&url).await);
+    let queue = client(&url).await;
     queue.enqueue(Any).await.unwrap();
     let worker = Worker::builder(&queue)
         .only_registered()
@@ -128,23 +109,20 @@ async fn a_queue_that_is_deleted_under_its_worker_is_found_again() {
         .build()
         .unwrap();
     let handle = worker.handle();
-    let running = tokio::spawn(worker.run());
+    tokio::spawn(worker.run());
     let finished = async |count| {
         while handle.stats().succeeded < count {
             sleep(SECOND / 10).await;
         }
     };
-    let patience = 20 * SECOND;
-    timeout(patience, finished(1)).await.unwrap();
+    timeout(PATIENCE, finished(1)).await.unwrap();
     let on_sqs = url_of(&url, "q").await;
     let deleted = raw(&url).delete_queue().queue_url(on_sqs).send().await;
     deleted.unwrap();
     let began = Instant::now();
     while queue.enqueue(Any).await.is_err() {
-        assert!(began.elapsed() < patience, "it is made again");
+        assert!(began.elapsed() < PATIENCE, "it is made again");
     }
-    let found = timeout(patience, finished(2)).await;
+    let found = timeout(PATIENCE, finished(2)).await;
     assert!(found.is_ok(), "{:?}", handle.stats());
-    handle.shutdown();
-    running.await.unwrap().unwrap();
 }

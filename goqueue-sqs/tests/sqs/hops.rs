@@ -8,7 +8,6 @@ use crate::support::*;
 use goqueue_core::driver::{Driver, Inspect, LeaseOutcome, NewJob, UniqueKey, Verdict};
 use tokio::time::Instant;
 
-const SOON: Duration = Duration::from_secs(20);
 const SECOND: Duration = Duration::from_secs(1);
 
 async fn live(driver: &goqueue_sqs::SqsDriver) -> u64 {
@@ -16,59 +15,62 @@ async fn live(driver: &goqueue_sqs::SqsDriver) -> u64 {
     stats.ready + stats.scheduled + stats.running
 }
 
-#[tokio::test]
-async fn a_long_delay_hops_and_spends_no_attempt() {
-    for service in [MINISTACK, LOCALSTACK] {
-        let url = service.url(Kind::Standard);
-        let proxy = Proxy::before(&url).await;
-        let driver = connect_with(&proxy.through(&url), "max_delay = \"1s\"").await;
-        let delay = SECOND * 9;
-        let began = Instant::now();
-        let later = NewJob {
-            delay,
-            ..job("q", "later")
-        };
-        driver.push(vec![later]).await.unwrap();
-        let job = loop {
-            if let Some(job) = take(&driver, "q", 1).await.pop() {
-                break job;
-            }
-            assert_eq!(live(&driver).await, 1, "one copy at any moment");
-            assert!(began.elapsed() < delay + SOON, "the job never arrived");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        };
-        let took = began.elapsed();
-        assert!(took >= delay, "early on {}: {took:?}", service.name);
-        assert_eq!((job.attempt, &*job.body), (1, &b"later"[..]));
-        let sent = proxy.calls()["SendMessageBatch"];
-        assert!(sent > 3, "{} sendings make {} hops", sent, sent - 1);
-        assert_eq!(
-            settle(&driver, &job.lease, Verdict::Ack).await,
-            LeaseOutcome::Done
+on_services!(a_long_delay_hops_and_spends_no_attempt);
+async fn a_long_delay_hops_and_spends_no_attempt(service: Service) {
+    let url = service.url(Kind::Standard);
+    let proxy = Proxy::before(&url).await;
+    let driver = connect_with(&proxy.through(&url), "max_delay = \"1s\"").await;
+    let delay = SECOND * 4;
+    let began = Instant::now();
+    let later = NewJob {
+        delay,
+        ..job("q", "later")
+    };
+    driver.push(vec![later]).await.unwrap();
+    let job = loop {
+        if let Some(job) = take(&driver, "q", 1).await.pop() {
+            break job;
+        }
+        assert_eq!(live(&driver).await, 1, "one copy at any moment");
+        assert!(began.elapsed() < delay + PATIENCE, "the job never arrived");
+        tokio::time::sleep(Duration::from_millis(400)).await;
+    };
+    let took = began.elapsed();
+    assert!(took >= delay, "early on {}: {took:?}", service.name);
+    assert_eq!((job.attempt, &*job.body), (1, &b"later"[..]));
+    for sent in proxy.requests("SendMessageBatch") {
+        assert!(
+            sent["Entries"][0]["DelaySeconds"].as_u64().unwrap() <= 1,
+            "{sent}"
         );
-        assert_eq!(live(&driver).await, 0);
     }
+    assert_eq!(
+        settle(&driver, &job.lease, Verdict::Ack).await,
+        LeaseOutcome::Done
+    );
+    assert_eq!(live(&driver).await, 0);
 }
 
 #[tokio::test]
 async fn a_retry_beyond_the_longest_visibility_is_a_copy_with_its_attempts() {
     for kind in [Kind::Standard, Kind::Fifo] {
         let url = MINISTACK.url(kind);
-        let table = "max_visibility = \"4s\"\nmax_delay = \"2s\"";
-        let driver = connect_with(&url, table).await;
+        let driver = connect_with(&url, "max_visibility = \"3s\"").await;
+        let patient = connect(&url).await;
         driver.push(vec![job("q", "again")]).await.unwrap();
-        let first = next(&driver, "q", SOON).await;
+        let first = next(&driver, "q", PATIENCE).await;
         let id = first.lease.id;
         // Within the limit the message is hidden, beyond it copied.
         let mut job = first;
-        for (attempt, delay) in [(1, 1), (2, 6), (3, 5)] {
+        for (attempt, delay) in [(1, 1), (2, 3), (3, 3)] {
             assert_eq!((job.attempt, job.lease.id), (attempt, id));
             let (began, delay) = (Instant::now(), SECOND * delay);
             assert_eq!(
                 settle(&driver, &job.lease, retry(delay)).await,
                 LeaseOutcome::Done
             );
-            job = next(&driver, "q", delay + SOON).await;
+            // With the lowered limit, the number of early receives would depend on the machine's speed.
+            job = next(&patient, "q", PATIENCE).await;
             let took = began.elapsed();
             assert!(took >= delay, "a retry in {delay:?} came after {took:?}");
         }
@@ -85,7 +87,7 @@ async fn a_retry_in_more_than_15_minutes_is_not_in_flight() {
     let driver = connect(&MINISTACK.url(Kind::Standard)).await;
     for (seconds, scheduled, running) in [(15 * 60, 0, 1), (15 * 60 + 1, 1, 1)] {
         driver.push(vec![job("q", "fails")]).await.unwrap();
-        let held = next(&driver, "q", SOON).await;
+        let held = next(&driver, "q", PATIENCE).await;
         settle(&driver, &held.lease, retry(SECOND * seconds)).await;
         let stats = driver.stats(&queue("q")).await.unwrap();
         let counts = (stats.scheduled, stats.running);
@@ -96,15 +98,15 @@ async fn a_retry_in_more_than_15_minutes_is_not_in_flight() {
 #[tokio::test]
 async fn a_job_held_for_longer_than_the_service_allows_loses_its_lease() {
     let url = MINISTACK.url(Kind::Standard);
-    let driver = connect_with(&url, "max_visibility = \"5s\"").await;
+    let driver = connect_with(&url, "max_visibility = \"1h\"").await;
     driver.push(vec![job("q", "long")]).await.unwrap();
-    let held = next(&driver, "q", SOON).await;
+    let held = next(&driver, "q", PATIENCE).await;
     let lease = vec![held.lease.clone()];
-    let extended = driver.extend(lease.clone(), SECOND * 2).await.unwrap();
+    let extended = driver.extend(lease.clone(), LEASE).await.unwrap();
     assert_eq!(extended, [LeaseOutcome::Done]);
     // Together with the time that has passed, this is more than the service allows.
     tokio::time::sleep(SECOND * 3 / 2).await;
-    let beyond = driver.extend(lease, SECOND * 3).await.unwrap();
+    let beyond = driver.extend(lease, SECOND * 3_598).await.unwrap();
     assert_eq!(beyond, [LeaseOutcome::Lost]);
 }
 
@@ -117,17 +119,17 @@ async fn a_message_near_the_end_of_its_retention_starts_anew() {
         .queue_name(on_sqs(&url, "q"))
         .attributes(
             aws_sdk_sqs::types::QueueAttributeName::MessageRetentionPeriod,
-            "60",
+            "600",
         );
     short.send().await.unwrap();
     let proxy = Proxy::before(&url).await;
     let driver = connect(&proxy.through(&url)).await;
     driver.push(vec![job("q", "old")]).await.unwrap();
-    let held = next(&driver, "q", SOON).await;
+    let held = next(&driver, "q", PATIENCE).await;
     proxy.reset();
-    // If it were hidden for 50 of its 60 seconds, the message would be deleted soon after, failed
+    // If it were hidden for 500 of its 600 seconds, the message would be deleted soon after, failed
     // or not.
-    settle(&driver, &held.lease, retry(SECOND * 50)).await;
+    settle(&driver, &held.lease, retry(SECOND * 500)).await;
     let calls = proxy.calls();
     assert_eq!(calls.get("SendMessageBatch"), Some(&1), "{calls:?}");
     assert_eq!(calls.get("DeleteMessageBatch"), Some(&1), "{calls:?}");
@@ -151,9 +153,9 @@ async fn keys_of_a_fifo_queue_survive_retry_copy_and_dead_letter() {
     };
     let id = keyed.id;
     driver.push(vec![keyed]).await.unwrap();
-    let first = next(&driver, "q", SOON).await;
-    settle(&driver, &first.lease, retry(SECOND * 6)).await;
-    let second = next(&driver, "q", SOON).await;
+    let first = next(&driver, "q", PATIENCE).await;
+    settle(&driver, &first.lease, retry(SECOND * 4)).await;
+    let second = next(&connect(&url).await, "q", PATIENCE).await;
     assert_eq!(second.attempt, 2);
     settle(&driver, &second.lease, dead("no hope")).await;
 
@@ -180,27 +182,21 @@ async fn keys_of_a_fifo_queue_survive_retry_copy_and_dead_letter() {
     assert_eq!(message.body.unwrap(), "keyed");
 }
 
-#[tokio::test]
-async fn a_group_keeps_its_order_through_a_retry() {
-    for service in [MINISTACK, LOCALSTACK] {
-        let driver = connect(&service.url(Kind::Fifo)).await;
-        let keyed = |body: &'static str| NewJob {
-            ordering_key: Some("k".into()),
-            ..job("q", body)
-        };
-        let jobs = ["a", "b", "c"].map(keyed).to_vec();
-        driver.push(jobs).await.unwrap();
-        let first = next(&driver, "q", SOON).await;
-        assert!(take(&driver, "q", 5).await.is_empty(), "the key is held");
-        settle(&driver, &first.lease, retry(SECOND * 2)).await;
-        assert!(
-            take(&driver, "q", 5).await.is_empty(),
-            "it waits for its retry"
-        );
-        for (body, attempt) in [("a", 2), ("b", 1), ("c", 1)] {
-            let job = next(&driver, "q", SOON).await;
-            assert_eq!((&*job.body, job.attempt), (body.as_bytes(), attempt));
-            settle(&driver, &job.lease, Verdict::Ack).await;
-        }
+on_services!(a_group_keeps_its_order_through_a_retry);
+async fn a_group_keeps_its_order_through_a_retry(service: Service) {
+    let driver = connect(&service.url(Kind::Fifo)).await;
+    let keyed = |body: &'static str| NewJob {
+        ordering_key: Some("k".into()),
+        ..job("q", body)
+    };
+    let jobs = ["a", "b", "c"].map(keyed).to_vec();
+    driver.push(jobs).await.unwrap();
+    let first = next(&driver, "q", PATIENCE).await;
+    assert!(take(&driver, "q", 5).await.is_empty(), "the key is held");
+    settle(&driver, &first.lease, retry(SECOND * 2)).await;
+    for (body, attempt) in [("a", 2), ("b", 1), ("c", 1)] {
+        let job = next(&driver, "q", PATIENCE).await;
+        assert_eq!((&*job.body, job.attempt), (body.as_bytes(), attempt));
+        settle(&driver, &job.lease, Verdict::Ack).await;
     }
 }

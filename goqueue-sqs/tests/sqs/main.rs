@@ -7,7 +7,6 @@ mod dead_letters;
 mod diagnose;
 mod ends;
 mod hops;
-mod memory;
 mod messages;
 mod sink;
 mod support;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::support::*;
 use aws_sdk_sqs::types::{MessageAttributeValue, QueueAttributeName as Attribute};
 use goqueue_core::{
-    Error, Handler, Job, JobContext, JobResult, Queue, Worker,
+    Error, Handler, Job, JobContext, JobResult, Worker,
     dead_letter::DeadReason,
     driver::{
         ClaimRequest, Driver, Inspect, JobState, LeaseOutcome, PageRequest, PushOutcome,
@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 
 /// The largest message that SQS accepts.
 const MAX_MESSAGE: usize = 1 << 20;
-const SOON: Duration = Duration::from_secs(20);
 
 fn is_stored(outcome: &PushOutcome) -> bool {
     matches!(outcome, PushOutcome::Stored)
@@ -70,9 +69,9 @@ async fn only_throttled_jobs_of_a_batch_are_sent_again() {
     );
 }
 
-#[tokio::test]
-async fn limits_are_checked_before_anything_is_sent() {
-    let url = LOCALSTACK.url(Kind::Standard);
+on_services!(limits_are_checked_before_anything_is_sent);
+async fn limits_are_checked_before_anything_is_sent(service: Service) {
+    let url = service.url(Kind::Standard);
     let proxy = Proxy::before(&url).await;
     let driver = connect(&proxy.through(&url)).await;
     let limit = driver.capabilities().max_payload;
@@ -117,7 +116,7 @@ async fn a_queue_with_a_smaller_limit_is_respected() {
     }
     assert!(is_stored(&outcomes[2]), "{outcomes:?}");
 
-    let first = next(&driver, "small", SOON).await;
+    let first = next(&driver, "small", PATIENCE).await;
     // Too long to hide, so this is a copy.
     let copied = settle(&driver, &first.lease, retry(Duration::from_secs(3_600))).await;
     assert_eq!(copied, LeaseOutcome::Done);
@@ -125,7 +124,7 @@ async fn a_queue_with_a_smaller_limit_is_respected() {
         .push(vec![job("small", "x".repeat(1_480))])
         .await
         .unwrap();
-    let second = next(&driver, "small", SOON).await;
+    let second = next(&driver, "small", PATIENCE).await;
     settle(&driver, &second.lease, dead("no such user")).await;
     let first = PageRequest::first(1);
     let letters = driver.dead_letters(&queue("small"), first).await.unwrap();
@@ -135,32 +134,35 @@ async fn a_queue_with_a_smaller_limit_is_respected() {
     assert_eq!(known, expected, "all attributes fit");
 }
 
+on_services!(an_expired_receipt_settles_nothing);
 /// According to the documentation, a delete with an expired receipt handle succeeds and may do
 /// nothing. LocalStack behaves like that, ministack rejects it; the driver uses its own clock.
-#[tokio::test]
-async fn an_expired_receipt_settles_nothing() {
-    for service in [MINISTACK, LOCALSTACK] {
-        let url = service.url(Kind::Standard);
-        let (old, new) = (connect(&url).await, connect(&url).await);
-        old.push(vec![job("q", "job")]).await.unwrap();
-        let share = vec![QueueShare::new(queue("q"), 1)];
-        let short = ClaimRequest::new(share, Duration::from_secs(2));
-        let stale = old.claim(short).await.unwrap().remove(0).jobs.remove(0);
-        let held = next(&new, "q", SOON).await;
-        assert_eq!(held.attempt, 2);
-        for verdict in [Verdict::Ack, retry(Duration::ZERO), dead("too late")] {
-            assert_eq!(
-                settle(&old, &stale.lease, verdict).await,
-                LeaseOutcome::Lost
-            );
+async fn an_expired_receipt_settles_nothing(service: Service) {
+    let url = service.url(Kind::Standard);
+    let (old, new) = (connect(&url).await, connect(&url).await);
+    old.push(vec![job("q", "job")]).await.unwrap();
+    let share = vec![QueueShare::new(queue("q"), 1)];
+    // On a stalled machine, the lease may expire before the claim returns.
+    let stale = loop {
+        let short = ClaimRequest::new(share.clone(), Duration::from_secs(2));
+        if let Some(job) = old.claim(short).await.unwrap().remove(0).jobs.pop() {
+            break job;
         }
-        let stats = new.stats(&queue("q")).await.unwrap();
-        assert_eq!((stats.running, stats.dead), (1, 0), "{}", service.name);
+    };
+    let held = next(&new, "q", PATIENCE).await;
+    assert_eq!(held.attempt, stale.attempt + 1);
+    for verdict in [Verdict::Ack, retry(Duration::ZERO), dead("too late")] {
         assert_eq!(
-            settle(&new, &held.lease, Verdict::Ack).await,
-            LeaseOutcome::Done
+            settle(&old, &stale.lease, verdict).await,
+            LeaseOutcome::Lost
         );
     }
+    let stats = new.stats(&queue("q")).await.unwrap();
+    assert_eq!((stats.running, stats.dead), (1, 0), "{}", service.name);
+    assert_eq!(
+        settle(&new, &held.lease, Verdict::Ack).await,
+        LeaseOutcome::Done
+    );
 }
 
 #[derive(Serialize, Deserialize)]
@@ -183,7 +185,7 @@ async fn foreign_and_corrupt_messages_become_dead_letters_byte_for_byte() {
     for kind in [Kind::Standard, Kind::Fifo] {
         let url = MINISTACK.url(kind);
         let driver = connect(&url).await;
-        let jobs_queue = Queue::new(driver.clone());
+        let jobs_queue = client(&url).await;
         jobs_queue.enqueue(Good).await.unwrap();
         let client = raw(&url);
         let theirs = |n: usize| {
@@ -221,17 +223,7 @@ async fn foreign_and_corrupt_messages_become_dead_letters_byte_for_byte() {
             .queue("q", 1)
             .build()
             .unwrap();
-        let drained = async {
-            loop {
-                let stats = driver.stats(&queue("q")).await.unwrap();
-                if stats.ready + stats.scheduled + stats.running == 0 && stats.dead == 3 {
-                    return;
-                }
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        };
-        let report = tokio::time::timeout(SOON * 2, worker.run_until(drained)).await;
-        assert_eq!(report.unwrap().unwrap().finished, 4);
+        assert_eq!(worker.drain().await.unwrap().finished, 4);
         let letters = driver
             .dead_letters(&queue("q"), PageRequest::first(10))
             .await
@@ -265,7 +257,7 @@ async fn unsupported_calls_name_the_alternative() {
     let peek = driver.peek(&queue("q"), JobState::Ready, first).await;
     assert!(peek.unwrap_err().to_string().contains("`stats`"));
     let mut later = job("q", "later");
-    later.delay = Duration::from_secs(60);
+    later.delay = Duration::from_secs(900);
     driver.push(vec![later, job("q", "now")]).await.unwrap();
     let purge = driver.purge(&queue("q")).await.unwrap_err();
     assert!(purge.to_string().contains("`PurgeQueue`"), "{purge}");

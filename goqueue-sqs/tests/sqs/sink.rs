@@ -2,12 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::time::Duration;
-
 use crate::support::*;
 use goqueue_conformance::MemoryDriver;
 use goqueue_core::{
-    Config, Handler, Job, JobContext, JobError, JobResult, Queue, Worker,
+    Handler, Job, JobContext, JobError, JobResult, Queue, Worker,
     dead_letter::DeadReason,
     driver::{Driver, Inspect, PageRequest, Selection},
 };
@@ -34,7 +32,7 @@ impl Handler for Hopeless {
 async fn dead_jobs_of_another_driver_arrive_and_can_be_made_jobs_here() {
     for kind in [Kind::Standard, Kind::Fifo] {
         let url = MINISTACK.url(kind);
-        let config = Config::default().with_driver(url.as_str());
+        let config = config(&url, "");
         let sink = SqsDeadLetters::connect(&config).await.unwrap();
         let elsewhere = Queue::new(MemoryDriver::new());
         for number in 0..3 {
@@ -66,7 +64,7 @@ async fn dead_jobs_of_another_driver_arrive_and_can_be_made_jobs_here() {
         // Requeued, they are jobs of this service, with their ordering key if there is one.
         assert_eq!(driver.requeue_dead(&name, Selection::All).await.unwrap(), 3);
         assert_eq!(driver.stats(&name).await.unwrap().dead, 0);
-        let job = next(&driver, "elsewhere", Duration::from_secs(10)).await;
+        let job = next(&driver, "elsewhere", PATIENCE).await;
         assert_eq!(job.attempt, 1);
         // A standard queue has no order.
         assert!(job.lease.id == first.id || kind == Kind::Standard);

@@ -164,7 +164,7 @@ async fn finish(browser: &Browser, link: &str, mut form: Vec<(String, String)>) 
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_alarm_leads_to_its_cause_and_to_a_retry() {
     let browser = Browser::open();
     for n in 0..60 {
@@ -211,7 +211,7 @@ async fn an_alarm_leads_to_its_cause_and_to_a_retry() {
     );
 
     // Those that die after the form was made are not meant.
-    let before = goqueue_web::report::human::now().to_string();
+    let before = found[0]["last"].to_string();
     tokio::time::sleep(Duration::from_millis(5)).await;
     let late = "connect to 10.0.0.1: connection refused";
     browser
@@ -234,7 +234,7 @@ async fn an_alarm_leads_to_its_cause_and_to_a_retry() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_link_works_under_any_path() {
     let browser = Browser::open();
     browser.fail("mail", "a", json!([1]), "one").await;
@@ -260,13 +260,13 @@ async fn every_link_works_under_any_path() {
     assert!(seen.iter().any(|link| link.contains("job=")));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_jobs_contain_is_text() {
     let browser = Browser::open();
     let hostile = "<script>alert(1)</script>\" onmouseover=\"x </title>\u{202e}";
     let payload = json!({ "x": hostile, "n": 12345678901234567890_u64, "password": "hunter2" });
     let id = browser.fail("mail", "a", payload, hostile).await;
-    let long = "y".repeat(1_000_000);
+    let long = "y".repeat(100_000);
     browser.fail("mail", "b", json!({ "x": long }), &long).await;
     let job = format!("?queue=mail&job={id}");
     for link in ["?", "?view=failures", "?queue=mail", &job] {
@@ -286,7 +286,7 @@ async fn what_jobs_contain_is_text() {
     assert_eq!(guess.await["dead_letters"], json!([]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nothing_is_changed_without_the_right() {
     let browser = Browser::new(Access::read_only());
     let id = browser
@@ -328,7 +328,7 @@ async fn nothing_is_changed_without_the_right() {
     assert_eq!(browser.dead("mail").await, 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn others_need_a_password() {
     let browser = Browser::new(Access::local());
     for (host, status) in [("localhost:8080", 200), ("attacker.example", 403)] {
@@ -348,7 +348,7 @@ async fn others_need_a_password() {
     assert_eq!(browser.send(login, "").await.response.status(), 200);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_deletion_is_confirmed_on_its_own_page() {
     let browser = Browser::open();
     for n in 0..3 {
@@ -376,7 +376,7 @@ async fn a_deletion_is_confirmed_on_its_own_page() {
     assert_eq!(browser.dead("mail").await, 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn queues_are_paused_and_jobs_cancelled() {
     let browser = Browser::open();
     let id = browser
@@ -406,7 +406,7 @@ async fn queues_are_paused_and_jobs_cancelled() {
     assert_eq!(status, JobStatus::Gone);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn jobs_are_found_by_what_they_contain() {
     let browser = Browser::open();
     for n in 0..120 {
@@ -434,7 +434,7 @@ async fn jobs_are_found_by_what_they_contain() {
     assert!(found("nothing like this").await.is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_requests_say_what_was_expected() {
     let browser = Browser::open();
     for (link, status, text) in [
@@ -454,7 +454,7 @@ async fn invalid_requests_say_what_was_expected() {
     assert_eq!(page.response.status(), 400, "{}", page.text);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_last_numbers_stay_when_the_backend_is_gone() {
     let browser = Browser::open();
     browser

@@ -1,8 +1,4 @@
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpListener,
-    sync::mpsc,
-};
+use tokio::{io::AsyncWriteExt, net::TcpListener, sync::mpsc};
 
 /// Starts a server that sends the same response to every request, and returns the requests.
 pub async fn answering(
@@ -14,9 +10,10 @@ pub async fn answering(
     let (sender, requests) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let mut request = vec![0; 64 * 1024];
-            let read = stream.read(&mut request).await.unwrap_or_default();
-            let _ = sender.send(String::from_utf8_lossy(&request[..read]).into_owned());
+            let Ok(Some(request)) = super::proxy::read_message(&mut stream).await else {
+                continue;
+            };
+            let _ = sender.send(String::from_utf8_lossy(&request).into_owned());
             let length = body.len();
             let reply = format!(
                 "HTTP/1.1 {answer}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"

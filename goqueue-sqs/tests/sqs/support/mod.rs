@@ -42,7 +42,73 @@ pub const LOCALSTACK: Service = Service {
     variable: "GOQUEUE_TEST_SQS_STRICT_URL",
 };
 
-pub const LEASE: Duration = Duration::from_secs(30);
+/// A lease that does not expire during a test.
+pub const LEASE: Duration = Duration::from_secs(600);
+/// A test that waits this long for an event hangs.
+pub const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Declares a test per service for an `async fn(Service)`.
+macro_rules! on_services {
+    ($test:ident) => {
+        mod $test {
+            #[tokio::test]
+            async fn ministack() {
+                super::$test(crate::support::MINISTACK).await;
+            }
+
+            #[tokio::test]
+            async fn localstack() {
+                super::$test(crate::support::LOCALSTACK).await;
+            }
+        }
+    };
+}
+pub(crate) use on_services;
+
+/// Waits until a condition holds.
+pub async fn until(holds: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < PATIENCE, "the condition never held");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Runs a test again in a process that has no credentials of the machine, and does not ask for instance
+/// metadata. Returns `false` in that process.
+pub fn ran_isolated(test: &str) -> bool {
+    const MARK: &str = "GOQUEUE_TEST_SQS_ISOLATED";
+    if std::env::var_os(MARK).is_some() {
+        return false;
+    }
+    let mut command = std::process::Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", test]).env_clear().env(MARK, "1");
+    let output = command
+        .env("AWS_EC2_METADATA_DISABLED", "true")
+        .output()
+        .unwrap();
+    let output = String::from_utf8_lossy(&output.stdout);
+    assert!(output.contains("ok. 1 passed"), "{output}");
+    true
+}
+
+/// Returns a configuration with long timeouts, and additional settings in the table `[sqs]`.
+pub fn config(url: &str, table: &str) -> Config {
+    let mut text = format!(
+        "enqueue_timeout = '2m'\nworker.lease = '2m'\n[sqs]\nconnect_timeout = '60s'\n{table}\n"
+    );
+    if !table.contains("response_timeout") {
+        text += "response_timeout = '60s'";
+    }
+    Config::from_toml(&text).unwrap().with_driver(url)
+}
+
+/// Connects a queue with long timeouts.
+pub async fn client(url: &str) -> goqueue_core::Queue {
+    goqueue_core::Queue::connect(&config(url, ""))
+        .await
+        .unwrap()
+}
 
 pub fn queue(name: &str) -> QueueName {
     QueueName::new(name).unwrap()
@@ -85,7 +151,7 @@ pub async fn next(driver: &SqsDriver, queue_name: &str, patience: Duration) -> R
         if let Some(job) = take(driver, queue_name, 1).await.pop() {
             return job;
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        tokio::time::sleep(Duration::from_millis(300)).await;
     }
     panic!("no job of `{queue_name}` came within {patience:?}");
 }
@@ -116,9 +182,7 @@ pub async fn connect(url: &str) -> SqsDriver {
 
 /// Connects with additional settings in the table `[sqs]`.
 pub async fn connect_with(url: &str, table: &str) -> SqsDriver {
-    let text = format!("[sqs]\n{table}");
-    let config = Config::from_toml(&text).unwrap().with_driver(url);
-    SqsDriver::connect(&config).await.unwrap()
+    SqsDriver::connect(&config(url, table)).await.unwrap()
 }
 
 /// Creates an SDK client for the service of a URL, for calls outside of the driver.
@@ -136,6 +200,7 @@ pub fn raw(url: &str) -> aws_sdk_sqs::Client {
         .credentials_provider(aws_sdk_sqs::config::Credentials::new(
             "k", "s", None, None, "test",
         ))
+        .timeout_config(aws_config::timeout::TimeoutConfig::disabled())
         .endpoint_url(endpoint);
     aws_sdk_sqs::Client::from_conf(config.build())
 }

@@ -6,9 +6,11 @@ use std::{
     },
 };
 
+use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
+    sync::oneshot,
     task::JoinHandle,
 };
 
@@ -29,6 +31,20 @@ struct State {
     instead: Mutex<Option<Instead>>,
     /// Whether connections are closed without a response.
     is_cut: AtomicBool,
+    /// Whether connections that get a call stay open without a response, for ever.
+    is_silent: AtomicBool,
+    /// The action and the parameters of each call that has arrived.
+    requests: Mutex<Vec<(String, Value)>>,
+    hold: Mutex<Option<Hold>>,
+    rewrite: Mutex<Option<Box<Rewrite>>>,
+}
+
+type Rewrite = dyn FnMut(&str, &Value, &mut Value) + Send;
+
+struct Hold {
+    action: &'static str,
+    skip: usize,
+    arrived: oneshot::Sender<oneshot::Sender<()>>,
 }
 
 /// A response of the proxy to calls of one action.
@@ -74,7 +90,48 @@ impl Proxy {
         self.state.calls.lock().unwrap().clone()
     }
 
+    /// Returns the parameters of the calls of an action, also of those in progress.
+    pub fn requests(&self, action: &str) -> Vec<Value> {
+        let requests = self.state.requests.lock().unwrap();
+        let wanted = requests.iter().filter(|(name, _)| name == action);
+        wanted.map(|(_, request)| request.clone()).collect()
+    }
+
+    /// Returns the number of long polls that have started.
+    pub fn polls(&self) -> usize {
+        let receives = self.requests("ReceiveMessage");
+        receives
+            .iter()
+            .filter(|receive| receive["WaitTimeSeconds"] != 0)
+            .count()
+    }
+
+    /// Holds a call of an action, after `skip` others. Resolves on its arrival, to a sender that forwards it.
+    pub fn hold(
+        &self,
+        action: &'static str,
+        skip: usize,
+    ) -> oneshot::Receiver<oneshot::Sender<()>> {
+        let (arrived, held) = oneshot::channel();
+        *self.state.hold.lock().unwrap() = Some(Hold {
+            action,
+            skip,
+            arrived,
+        });
+        held
+    }
+
+    /// Changes responses, given the action and the parameters of their calls. One with `__type` is an error.
+    pub fn rewrite(&self, rewrite: impl FnMut(&str, &Value, &mut Value) + Send + 'static) {
+        *self.state.rewrite.lock().unwrap() = Some(Box::new(rewrite));
+    }
+
+    pub fn silence(&self, is_silent: bool) {
+        self.state.is_silent.store(is_silent, Ordering::SeqCst);
+    }
+
     pub fn reset(&self) {
+        self.state.requests.lock().unwrap().clear();
         self.state.calls.lock().unwrap().clear();
     }
 
@@ -99,7 +156,6 @@ impl Drop for Proxy {
 }
 
 async fn pass(mut client: TcpStream, target: &str, state: &State) -> std::io::Result<()> {
-    let mut server = TcpStream::connect(target).await?;
     loop {
         let Some(request) = read_message(&mut client).await? else {
             return Ok(());
@@ -107,16 +163,44 @@ async fn pass(mut client: TcpStream, target: &str, state: &State) -> std::io::Re
         if state.is_cut.load(Ordering::SeqCst) {
             return Ok(());
         }
-        let action = action(&request);
+        let (action, parameters) = (action(&request), body(&request));
+        let is_silent = state.is_silent.load(Ordering::SeqCst);
+        state
+            .requests
+            .lock()
+            .unwrap()
+            .push((action.clone(), parameters.clone()));
+        if is_silent {
+            return std::future::pending().await;
+        }
+        if let Some(released) = held(state, &action)
+            && released.await.is_err()
+        {
+            return Ok(());
+        }
         if let Some(instead) = own_answer(state, &action) {
             let (status, body) = (instead.status, instead.body);
             client.write_all(answer(status, &body).as_bytes()).await?;
             continue;
         }
+        // The service closes idle connections.
+        let mut server = TcpStream::connect(target).await?;
         server.write_all(&request).await?;
-        let Some(reply) = read_message(&mut server).await? else {
+        let Some(mut reply) = read_message(&mut server).await? else {
             return Ok(());
         };
+        if let Some(rewrite) = &mut *state.rewrite.lock().unwrap() {
+            let mut changed = body(&reply);
+            rewrite(&action, &parameters, &mut changed);
+            if changed != body(&reply) {
+                let status = if changed["__type"].is_null() {
+                    "200 OK"
+                } else {
+                    "400 Bad Request"
+                };
+                reply = answer(status, &changed.to_string()).into_bytes();
+            }
+        }
         *state.calls.lock().unwrap().entry(action).or_default() += 1;
         let one_in = state.break_one_in.load(Ordering::SeqCst);
         let nth = state.seen.fetch_add(1, Ordering::SeqCst);
@@ -132,6 +216,23 @@ async fn pass(mut client: TcpStream, target: &str, state: &State) -> std::io::Re
         }
         client.write_all(&reply).await?;
     }
+}
+
+fn held(state: &State, action: &str) -> Option<oneshot::Receiver<()>> {
+    let mut hold = state.hold.lock().unwrap();
+    let wanted = hold.as_mut().filter(|hold| hold.action == action)?;
+    if wanted.skip > 0 {
+        wanted.skip -= 1;
+        return None;
+    }
+    let (release, released) = oneshot::channel();
+    hold.take()?.arrived.send(release).ok()?;
+    Some(released)
+}
+
+fn body(message: &[u8]) -> Value {
+    let head = find(message, b"\r\n\r\n").unwrap();
+    serde_json::from_slice(&message[head..]).unwrap_or_default()
 }
 
 fn own_answer(state: &State, action: &str) -> Option<Instead> {
@@ -164,7 +265,7 @@ fn action(request: &[u8]) -> String {
 }
 
 /// Reads one HTTP/1.1 message, head and body; `None` at the end of the connection.
-async fn read_message(stream: &mut TcpStream) -> std::io::Result<Option<Vec<u8>>> {
+pub(super) async fn read_message(stream: &mut TcpStream) -> std::io::Result<Option<Vec<u8>>> {
     let mut message = Vec::new();
     let head = loop {
         if let Some(at) = find(&message, b"\r\n\r\n") {
