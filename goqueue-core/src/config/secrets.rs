@@ -33,15 +33,54 @@ pub fn redact(text: &str) -> Cow<'_, str> {
         return text.into();
     }
     // A password may contain `@`, `/` or a space: nothing before the last `@` is shown.
-    let (mut shown, rest) = match (text.find("://"), text.rfind('@')) {
-        (Some(scheme), Some(at)) if scheme < at => {
-            (format!("{}://***", &text[..scheme]), &text[at..])
+    let mut starts = text.match_indices("://").map(|(at, _)| at);
+    let start = starts.find(|at| !has_no_login(&text[..*at], &text[at + 3..]));
+    let mut ends = text.rmatch_indices('@').map(|(at, _)| at);
+    let end = ends.find(|at| !text[..*at].ends_with(LOGIN_SYNTAX));
+    match (start, end) {
+        (Some(start), Some(end)) if start < end => {
+            let mut rest = &text[end..];
+            // The `@` may be part of an option, and a password may follow it.
+            if text[start..end]
+                .split_once('?')
+                .is_some_and(|(_, query)| query.contains('='))
+            {
+                rest = rest.trim_start_matches(|c: char| !c.is_whitespace());
+            }
+            format!(
+                "{}://***{}",
+                redact_words(&text[..start]),
+                redact_words(rest)
+            )
+            .into()
         }
-        _ => (String::new(), text),
-    };
-    for word in rest.split_inclusive(char::is_whitespace) {
+        _ => redact_words(text).into(),
+    }
+}
+
+/// How messages describe the credentials of a URL, up to the `@`.
+const LOGIN_SYNTAX: &str = "[user[:password]";
+
+/// Returns whether a URL certainly has no credentials, given the text around its `://`.
+fn has_no_login(before: &str, after: &str) -> bool {
+    let authority = after.split(['/', '?']).next().unwrap_or_default();
+    let has_paths = ["http", "https", "sqlite"]
+        .iter()
+        .any(|scheme| before.ends_with(scheme));
+    let is_quoted_whole = after
+        .split_once('`')
+        .is_some_and(|(url, _)| !url.contains([':', '@']));
+    after.starts_with(LOGIN_SYNTAX)
+        || is_quoted_whole
+        || (has_paths && !authority.contains([':', '@']))
+}
+
+/// Hides query strings, and credentials without a scheme.
+fn redact_words(text: &str) -> String {
+    let mut shown = String::new();
+    for word in text.split_inclusive(char::is_whitespace) {
         let host = match (word.find(':'), word.rfind('@')) {
-            (Some(colon), Some(at)) if colon < at => {
+            (Some(colon), Some(at)) if colon < at && !word[colon..].starts_with("://") => {
                 let bare = word.trim_start_matches(['"', '\'', '`', '(']);
                 shown.push_str(&word[..word.len() - bare.len()]);
                 shown.push_str("***");
@@ -59,7 +98,7 @@ pub fn redact(text: &str) -> Cow<'_, str> {
             _ => shown.push_str(host),
         }
     }
-    shown.into()
+    shown
 }
 
 #[cfg(test)]
@@ -78,9 +117,37 @@ mod tests {
                 "string \"sqs://r/?***'\", x",
             ),
             ("redis://h/0 is fine, is it?", "redis://h/0 is fine, is it?"),
+            (
+                "got postgres://h/db?user=a@b&password=p here",
+                "got postgres://*** here",
+            ),
+            ("https://u:p/q@h/a@2x.png", "https://***@2x.png"),
+            (
+                "expected `redis://h`, got `x://u:p@h`",
+                "expected `redis://h`, got `x://***@h`",
+            ),
+            (
+                "`x://u:p@h`: expected `x://[user[:password]@]host`",
+                "`x://***@h`: expected `x://[user[:password]@]host`",
+            ),
+            (
+                "`x://[user[:password]@]host`, got `x://u:p@h`",
+                "`x://[user[:password]@]host`, got `x://***@h`",
+            ),
             ("mail me@example.org", "mail me@example.org"),
         ] {
             assert_eq!(redact(given), shown);
+        }
+    }
+
+    #[test]
+    fn an_at_sign_without_a_login_is_unchanged() {
+        for text in [
+            "expected `postgres://[user[:password]@]host[:port]/database`",
+            "https://cdn.example/a/logo@2x.png",
+            "sqlite:///srv/shop@2/jobs.db",
+        ] {
+            assert_eq!(redact(text), text);
         }
     }
 }
