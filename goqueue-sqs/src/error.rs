@@ -56,6 +56,7 @@ const REFUSED: &[&str] = &[
     "TransactionInProgressException",
     "OverLimit",
     "KmsThrottled",
+    "KMS.ThrottlingException",
     "QueueDeletedRecently",
     "AWS.SimpleQueueService.QueueDeletedRecently",
     // The next call fetches new credentials.
@@ -75,9 +76,39 @@ const NO_QUEUE: &[&str] = &[
     "AWS.SimpleQueueService.NonExistentQueue",
 ];
 
-const DENIED: &[&str] = &["AccessDenied", "AccessDeniedException", "KmsAccessDenied"];
+const DENIED: &[&str] = &[
+    "AccessDenied",
+    "AccessDeniedException",
+    "KmsAccessDenied",
+    "KMS.AccessDeniedException",
+];
 
-const INTERNAL: &[&str] = &["InternalError", "InternalFailure", "ServiceUnavailable"];
+const INTERNAL: &[&str] = &[
+    "InternalError",
+    "InternalFailure",
+    "ServiceUnavailable",
+    "RequestTimeout",
+    "RequestAborted",
+];
+
+/// How the SDK says that a source of credentials has failed. Not all of these errors have public types.
+const SOURCE_FAILED: &[&str] = &[
+    "an error occurred while loading credentials",
+    "credentials provider timed out",
+    "identity resolver timed out",
+];
+
+/// The causes of such a failure that a retry does not remove.
+const SOURCE_REFUSED: &[&str] = &[
+    "AccessDenied",
+    "InvalidClientTokenId",
+    "InvalidIdentityToken",
+    "IDPRejectedClaim",
+    "SignatureDoesNotMatch",
+    "ValidationError",
+    "No such file",
+    "Permission denied",
+];
 
 impl Fault {
     pub(crate) fn new(meaning: Meaning, operation: Operation, text: impl Into<String>) -> Self {
@@ -94,6 +125,8 @@ impl Fault {
         E: ProvideErrorMetadata + StdError + 'static,
     {
         let code = error.code();
+        let text = describe(error, code);
+        let says = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
         let meaning = match error {
             SdkError::ServiceError(answer) => {
                 let status = answer.raw().status().as_u16();
@@ -101,11 +134,15 @@ impl Fault {
                 meaning_of(code.unwrap_or_default(), message, status)
             }
             SdkError::ResponseError(answer) => match answer.raw().status().as_u16() {
+                408 | 429 => Meaning::Unknown,
                 // A proxy or another server that does not implement the protocol.
                 400..=499 => Meaning::Permanent,
                 _ => Meaning::Unknown,
             },
             SdkError::TimeoutError(_) => Meaning::Unknown,
+            SdkError::DispatchFailure(_) if says(SOURCE_FAILED) && !says(SOURCE_REFUSED) => {
+                Meaning::Unknown
+            }
             // Not a network error: missing credentials, or an invalid request.
             SdkError::DispatchFailure(failure)
                 if failure.is_user() || (failure.is_other() && failure.as_other().is_none()) =>
@@ -116,7 +153,7 @@ impl Fault {
             // The call was not sent because of an invalid setting.
             _ => Meaning::Permanent,
         };
-        Self::new(meaning, operation, describe(error, code))
+        Self::new(meaning, operation, text)
     }
 
     /// The fault of one entry in the response to a batch call.
@@ -155,7 +192,8 @@ fn meaning_of(code: &str, message: &str, status: u16) -> Meaning {
         Meaning::Denied
     } else if is_of(REFUSED) || status == 429 {
         Meaning::Refused
-    } else if status >= 500 || is_of(INTERNAL) {
+    } else if status >= 500 || status == 408 || status == 200 || is_of(INTERNAL) {
+        // An error with status 200 is a response that could not be parsed.
         Meaning::Unknown
     } else {
         Meaning::Permanent
