@@ -8,6 +8,7 @@
 //! | `goqueue.due` | Number | due time of a copy: milliseconds since the Unix epoch, by the service's clock |
 //! | `goqueue.encoding` | String | `base64` or `empty`, for a body that SQS does not accept |
 //! | `goqueue.group` | String | FIFO: the message group of a dead letter's job |
+//! | `goqueue.format` | Number | the oldest format whose readers may handle the message; 1 if absent |
 //!
 //! A dead letter also has `goqueue.reason`, `goqueue.attempts`, `goqueue.queue`, `goqueue.error`
 //! and `goqueue.died_at` (milliseconds since the Unix epoch). Foreign attributes are preserved if
@@ -25,8 +26,6 @@ use crate::{
     limits::{MAX_ATTRIBUTES, attribute_size, is_allowed},
 };
 
-/// The prefix of goqueue's attributes.
-pub(crate) const OWN: &str = "goqueue.";
 pub(crate) const ID: &str = "goqueue.id";
 pub(crate) const BASE: &str = "goqueue.base";
 pub(crate) const DUE_IN: &str = "goqueue.due_in";
@@ -38,6 +37,25 @@ pub(crate) const ATTEMPTS: &str = "goqueue.attempts";
 pub(crate) const QUEUE: &str = "goqueue.queue";
 pub(crate) const ERROR: &str = "goqueue.error";
 pub(crate) const DIED_AT: &str = "goqueue.died_at";
+pub(crate) const FORMAT: &str = "goqueue.format";
+
+/// The attributes that this release knows. Those of newer ones are preserved like foreign ones.
+/// `goqueue.dedup` is no longer written.
+pub(crate) const OWN: &[&str] = &[
+    ID,
+    BASE,
+    DUE_IN,
+    DUE,
+    ENCODING,
+    GROUP,
+    REASON,
+    ATTEMPTS,
+    QUEUE,
+    ERROR,
+    DIED_AT,
+    FORMAT,
+    "goqueue.dedup",
+];
 
 pub(crate) type Attribute = (String, MessageAttributeValue);
 

@@ -1,16 +1,17 @@
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use goqueue_core::{
-    JobId, Result,
+    Error, JobId, QueueName, Result,
     driver::{Claim, ClaimRequest, QueueShare, Reserved},
 };
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{
     connection::patient,
     driver::Inner,
-    error::{Fault, Operation},
+    error::{Fault, Meaning, Operation},
     limits::{MAX_BATCH, seconds},
     message::{Message, SYSTEM},
     names::Kind,
@@ -21,6 +22,12 @@ pub(crate) const CLAIM: Operation = "claim";
 
 /// How long an empty queue is skipped while other queues have jobs.
 const SKIPPED: Duration = Duration::from_secs(1);
+
+/// How long a queue is skipped after a permanent error, so that the others are served.
+const REFUSED: Duration = Duration::from_secs(10);
+
+/// When each queue last returned a permanent error.
+pub(crate) type Refusals = Mutex<HashMap<QueueName, Instant>>;
 
 /// One receive.
 #[derive(Clone, Copy, Debug)]
@@ -48,15 +55,38 @@ impl Inner {
         Claim::all(join_all(claims).await)
     }
 
-    /// Returns the queues. A missing one is `None`, so that the others are served; it is an error if
-    /// all are missing.
+    /// Returns the queues. One that is missing or was just refused is `None`, so that the others are
+    /// served; it is an error if all are missing.
     pub(crate) async fn served(&self, shares: &[QueueShare]) -> Result<Vec<Option<Arc<SqsQueue>>>> {
         let create = self.settings.table.create_queues;
         let mut queues = Vec::with_capacity(shares.len());
+        let is_refused = |share: &QueueShare| {
+            self.refusals
+                .lock()
+                .get(&share.queue)
+                .is_some_and(|at| at.elapsed() < REFUSED)
+        };
+        let has_others = !shares.iter().all(is_refused);
         for share in shares {
-            queues.push(self.find(&share.queue, Kind::Jobs, create, CLAIM).await?);
+            if has_others && is_refused(share) {
+                queues.push(None);
+                continue;
+            }
+            let found = self.find(&share.queue, Kind::Jobs, create, CLAIM).await;
+            if let Err(Error::Backend {
+                transient: false, ..
+            }) = found
+            {
+                self.refusals
+                    .lock()
+                    .insert(share.queue.clone(), Instant::now());
+            }
+            queues.push(found?);
         }
-        match shares.first() {
+        match shares
+            .iter()
+            .find(|share| !has_others || !is_refused(share))
+        {
             Some(first) if queues.iter().all(Option::is_none) => {
                 self.queue(&first.queue, Kind::Jobs, CLAIM).await?;
                 Ok(queues)
@@ -93,7 +123,14 @@ impl Inner {
             for received in join_all(receives).await {
                 match received {
                     Ok(received) => messages.extend(received),
-                    Err(fault) => failed = Some(fault),
+                    Err(fault) => {
+                        if matches!(fault.meaning, Meaning::Denied | Meaning::Permanent) {
+                            self.refusals
+                                .lock()
+                                .insert(queue.name.clone(), Instant::now());
+                        }
+                        failed = Some(fault);
+                    }
                 }
             }
             let received = messages.len() - before;
@@ -167,7 +204,7 @@ impl Inner {
         Ok(messages.into_iter().filter_map(read).collect())
     }
 
-    /// Returns the jobs that are due, and puts back those that are early.
+    /// Returns the jobs that are due, and puts back those that are early or too new.
     pub(crate) async fn accept(&self, mut messages: Vec<Arc<Message>>) -> Vec<Reserved> {
         messages.retain(|message| {
             let is_leased = message.is_leased();
@@ -180,7 +217,8 @@ impl Inner {
             is_leased
         });
         messages.sort_by_key(|message| message.sequence);
-        let is_early = |message: &Arc<Message>| !self.due_in(message).is_zero();
+        let is_early =
+            |message: &Arc<Message>| message.is_too_new() || !self.due_in(message).is_zero();
         let (early, due): (Vec<_>, Vec<_>) = messages.into_iter().partition(is_early);
         self.put_back(early).await;
         due.into_iter().map(Message::reserved).collect()

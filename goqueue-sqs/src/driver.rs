@@ -13,14 +13,18 @@ use goqueue_core::{
 use tokio_util::task::TaskTracker;
 
 use crate::{
+    claim::Refusals,
     clock::ServerClock,
     config::Settings,
     connection,
     dead_letters::SqsDeadLetters,
+    inspect::INSPECT,
     limits::{DEDUPLICATION, MAX_BATCH, MAX_MESSAGE, RESERVED},
     long_poll::Polls,
+    names::Kind,
     push::Recent,
-    queues::Queues,
+    queues::{Queues, RedrivePolicy},
+    scan::Scans,
 };
 
 pub(crate) const NAME: &str = "sqs";
@@ -84,6 +88,8 @@ pub(crate) struct Inner {
     /// awaited.
     pub(crate) tasks: TaskTracker,
     pub(crate) recent: Recent,
+    pub(crate) refusals: Refusals,
+    pub(crate) scans: Scans,
 }
 
 impl SqsDriver {
@@ -112,7 +118,19 @@ impl SqsDriver {
             polls: Polls::default(),
             tasks,
             recent: Recent::default(),
+            refusals: Refusals::default(),
+            scans: Scans::default(),
         })))
+    }
+
+    /// Returns the redrive policy that a queue had when this driver first used it. The driver never changes it.
+    ///
+    /// # Errors
+    /// If the service cannot be reached, or has no such queue.
+    pub async fn redrive_policy(&self, queue: &QueueName) -> Result<Option<RedrivePolicy>> {
+        let _pass = self.0.gate.enter()?;
+        let queue = self.0.queue(queue, Kind::Jobs, INSPECT).await?;
+        Ok(queue.redrive_policy.clone())
     }
 
     /// Returns a dead-letter sink on this account and region, for a worker on another driver.

@@ -25,7 +25,7 @@ pub(crate) const INSPECT: Operation = "inspect";
 pub(crate) struct Counts {
     pub(crate) visible: u64,
     delayed: u64,
-    hidden: u64,
+    pub(crate) hidden: u64,
 }
 
 #[async_trait]
@@ -111,7 +111,7 @@ impl Inspect for SqsDriver {
         };
         let mut listed = self
             .0
-            .sweep(dead, move |sweep| sweep.list(Some(id)))
+            .sweep(dead, Kind::DeadLetters, move |sweep| sweep.list(Some(id)))
             .await?;
         Ok(listed.remove(&id))
     }
@@ -122,8 +122,8 @@ impl Inspect for SqsDriver {
             return Ok(0);
         };
         let jobs = self.0.queue(queue, Kind::Jobs, INSPECT).await?;
-        let requeue = |sweep: Sweep| sweep.remove(which, Some(jobs), usize::MAX);
-        self.0.sweep(dead, requeue).await
+        let requeue = |sweep: Sweep| sweep.remove(which, Some(jobs));
+        self.0.sweep(dead, Kind::DeadLetters, requeue).await
     }
 
     async fn delete_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
@@ -132,7 +132,7 @@ impl Inspect for SqsDriver {
             return Ok(0);
         };
         self.0
-            .sweep(dead, |sweep| sweep.remove(which, None, usize::MAX))
+            .sweep(dead, Kind::DeadLetters, |sweep| sweep.remove(which, None))
             .await
     }
 
@@ -152,13 +152,8 @@ impl Inspect for SqsDriver {
                              service's `PurgeQueue` removes them, but also running jobs",
             });
         }
-        if counts.visible == 0 {
-            return Ok(0);
-        }
-        // No more than there were at the start: concurrent pushes must not keep it from ending.
-        let max = counts.visible as usize;
         self.0
-            .sweep(jobs, move |sweep| sweep.remove(Selection::All, None, max))
+            .sweep(jobs, Kind::Jobs, |sweep| sweep.remove(Selection::All, None))
             .await
     }
 }
@@ -192,7 +187,10 @@ impl SqsDriver {
                 next: None,
             });
         };
-        let listed = self.0.sweep(dead, |sweep| sweep.list(None)).await?;
+        let listed = self
+            .0
+            .sweep(dead, Kind::DeadLetters, |sweep| sweep.list(None))
+            .await?;
         let listed = listed.into_values();
         let mut items: Vec<_> = if is_newest_first {
             let is_next = |dead: &DeadLetterInfo| after.is_none_or(|after| dead.id < after);

@@ -6,13 +6,13 @@ use std::time::Duration;
 use aws_sdk_sqs::types::MessageAttributeValue;
 
 /// The most messages in one batch call or one receive.
-pub(crate) const MAX_BATCH: usize = 10;
+pub const MAX_BATCH: usize = 10;
 /// The most bytes of one message, and of all messages in one batch call: bodies and attributes.
-pub(crate) const MAX_MESSAGE: usize = 1024 * 1024;
+pub const MAX_MESSAGE: usize = 1024 * 1024;
 /// The most attributes of one message.
-pub(crate) const MAX_ATTRIBUTES: usize = 10;
+pub const MAX_ATTRIBUTES: usize = 10;
 /// The bytes reserved for the attributes of a dead letter.
-pub(crate) const RESERVED: usize = 8 * 1024;
+pub const RESERVED: usize = 8 * 1024;
 /// The longest `DelaySeconds`.
 pub(crate) const MAX_DELAY: Duration = Duration::from_secs(15 * 60);
 /// The longest time for which a message is hidden after its receive.

@@ -74,7 +74,7 @@ impl Message {
         let (mut own, mut foreign) = (HashMap::new(), Vec::new());
         for (name, value) in raw.message_attributes.unwrap_or_default() {
             match value.string_value() {
-                Some(text) if name.starts_with(OWN) => drop(own.insert(name, text.to_owned())),
+                Some(text) if OWN.contains(&&*name) => drop(own.insert(name, text.to_owned())),
                 _ => foreign.push((name, value)),
             }
         }

@@ -26,6 +26,17 @@ use crate::{
 /// How long a missing queue is not looked up again.
 const MISSING: Duration = Duration::from_secs(10);
 
+/// The redrive policy of a queue: SQS itself moves a message that was received too often, without a reason
+/// and bypassing goqueue's dead letters.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RedrivePolicy {
+    /// The number of receives after which SQS moves a message.
+    pub max_receive_count: u32,
+    /// The ARN of the queue that it is moved to.
+    pub target: String,
+}
+
 /// A queue on SQS.
 #[derive(Debug)]
 pub(crate) struct SqsQueue {
@@ -36,6 +47,9 @@ pub(crate) struct SqsQueue {
     pub(crate) url: String,
     pub(crate) max_message: usize,
     pub(crate) retention: Duration,
+    pub(crate) redrive_policy: Option<RedrivePolicy>,
+    /// When a message of a newer format was last reported.
+    pub(crate) warned: Mutex<Option<Instant>>,
     /// When a receive last found no further messages.
     pub(crate) empty_since: Mutex<Option<Instant>>,
     receives: AtomicUsize,
@@ -199,7 +213,8 @@ impl Inner {
         };
         let number = |name| attributes.get(&name)?.parse::<u64>().ok();
         let policy = attributes.get(&Attribute::RedrivePolicy);
-        if let Some((max_receive_count, target)) = policy.and_then(|text| redrive_policy(text)) {
+        let policy = policy.and_then(|text| redrive_policy(text));
+        if let Some((max_receive_count, target)) = &policy {
             tracing::warn!(
                 queue = on_sqs,
                 max_receive_count,
@@ -216,6 +231,11 @@ impl Inner {
             url,
             max_message: max_message.map_or(MAX_MESSAGE, |bytes| bytes as usize),
             retention: retention.map_or(*RETENTION.end(), Duration::from_secs),
+            redrive_policy: policy.map(|(count, target)| RedrivePolicy {
+                max_receive_count: count.try_into().unwrap_or(u32::MAX),
+                target,
+            }),
+            warned: Mutex::default(),
             empty_since: Mutex::default(),
             receives: AtomicUsize::new(1),
         })

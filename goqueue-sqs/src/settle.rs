@@ -28,6 +28,7 @@ const EXTEND: Operation = "extend";
 const LONGEST_HIDDEN_RETRY: Duration = MAX_DELAY;
 
 /// How a message is ended.
+#[derive(Clone)]
 pub(crate) enum End {
     Delete,
     /// Hide it for this long.
@@ -107,6 +108,22 @@ impl Inner {
         (!is_old).then(|| message.hideable(self.settings.table.max_visibility))
     }
 
+    /// Returns how long to hide a message of a FIFO queue that is due after `delay`. `None` if it has to be
+    /// copied now, which costs it its place among the jobs of its ordering key.
+    fn next_hop(&self, message: &Message, delay: Duration) -> Option<Duration> {
+        let age = Duration::from_millis(self.clock.now().saturating_sub(message.sent));
+        let (retention, most) = (
+            message.queue.retention,
+            message.hideable(self.settings.table.max_visibility),
+        );
+        // With the longest retention, this leaves a day to run the job.
+        if age.saturating_add(delay) <= retention / 14 * 13 {
+            return Some(delay.min(most));
+        }
+        let until_old = (retention / 4 * 3).saturating_sub(age);
+        (until_old >= Duration::from_secs(1)).then(|| until_old.min(most))
+    }
+
     /// Replaces a message with a copy that is due `delay` from now, and has had this many attempts.
     fn copy(&self, message: &Message, attempts: u32, delay: Duration) -> Result<End> {
         let is_fifo = self.settings.names.is_fifo;
@@ -141,8 +158,13 @@ impl Inner {
             // An early receive does not count as an attempt. For another one, only a copy gives it
             // back, but it would go behind the other jobs of its ordering key.
             let is_hidden = self.settings.names.is_fifo && (has_key || !delay.is_zero());
-            let end = match self.hideable(&message, delay) {
-                Some(most) if is_hidden => Ok(End::Hide(delay.min(most))),
+            let end = match self.next_hop(&message, delay) {
+                _ if message.is_too_new() => Ok(message.leave(self.settings.table.max_visibility)),
+                Some(hop) if is_hidden => Ok(End::Hide(hop)),
+                // All receives of this message were early.
+                _ if !delay.is_zero() => {
+                    self.copy(&message, message.number(BASE).unwrap_or(0), delay)
+                }
                 _ => self.copy(&message, message.attempt.saturating_sub(1), delay),
             };
             match end {

@@ -4,46 +4,40 @@
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
-    time::Duration,
 };
 
 use goqueue_core::{
     Error, JobId, Result,
     dead_letter::DeadReason,
     driver::{DeadLetterInfo, Selection},
+    retry::TransientBackoff,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     attributes::{ATTEMPTS, DIED_AT, ERROR, REASON, job_message},
-    claim::Receive,
     driver::{Inner, NAME},
-    error::Fault,
+    error::{Fault, Meaning},
     inspect::INSPECT,
     keys,
-    limits::MAX_BATCH,
     message::Message,
+    names::Kind,
     queues::SqsQueue,
+    scan::{Scan, Until},
     settle::End,
 };
 
-/// How long messages are hidden at most, after a crash.
-const HIDDEN: Duration = Duration::from_secs(60);
+/// The most attempts to move a throttled message.
+const TRIES: usize = 4;
 /// The most dead letters, and bytes of their bodies, of one listing. Later ones are found when the
 /// first ones are requeued or deleted.
 const MAX_LISTED: usize = 10_000;
 const MAX_BYTES: usize = 64 * 1024 * 1024;
 
-/// Receives the messages of a queue, ten at a time, each one once.
+/// One pass over the messages of a queue.
 pub(crate) struct Sweep {
     inner: Arc<Inner>,
-    queue: Arc<SqsQueue>,
-    /// The approximate number of messages at the start.
-    expected: usize,
-    seen: HashSet<String>,
-    /// The messages to make visible again.
-    hidden: Vec<Arc<Message>>,
-    cancelled: CancellationToken,
+    scan: Scan,
 }
 
 impl Inner {
@@ -55,17 +49,14 @@ impl Inner {
     >(
         self: &Arc<Self>,
         queue: Arc<SqsQueue>,
+        kind: Kind,
         run: impl FnOnce(Sweep) -> Fut,
     ) -> Result<T> {
         let cancelled = CancellationToken::new();
         let _cancel_on_drop: DropGuard = cancelled.clone().drop_guard();
         let sweep = Sweep {
             inner: Arc::clone(self),
-            expected: self.counts(&queue).await?.visible as usize,
-            queue,
-            seen: HashSet::new(),
-            hidden: Vec::new(),
-            cancelled,
+            scan: Scan::start(Arc::clone(self), queue, kind, cancelled).await?,
         };
         let done = self.tasks.spawn(run(sweep)).await;
         done.unwrap_or(Err(Error::Closed { driver: NAME }))
@@ -73,54 +64,13 @@ impl Inner {
 }
 
 impl Sweep {
-    /// Returns the next messages; none at the end.
-    async fn next(&mut self) -> Result<Vec<Arc<Message>>, Fault> {
-        let mut messages = self.receive(Duration::ZERO).await?;
-        // A receive that does not wait asks only some of the service's servers.
-        if messages.is_empty() && self.seen.len() < self.expected {
-            messages = self.receive(Duration::from_secs(1)).await?;
-        }
-        let seen = self.seen.len();
-        self.seen
-            .extend(messages.iter().map(|message| message.message_id.clone()));
-        // The first ones are visible again, so all have been received.
-        if self.seen.len() < seen + messages.len() {
-            self.hidden.append(&mut messages);
-        }
-        Ok(messages)
-    }
-
-    async fn receive(&self, wait: Duration) -> Result<Vec<Arc<Message>>, Fault> {
-        if self.cancelled.is_cancelled() {
-            return Ok(Vec::new());
-        }
-        let (max, lease) = (MAX_BATCH, HIDDEN);
-        self.inner
-            .receive(&self.queue, Receive { max, lease, wait })
-            .await
-    }
-
-    /// Makes the remaining messages visible. If that fails, they are visible a minute after their
-    /// receive.
-    async fn end(self) {
-        let hidden = self
-            .hidden
-            .into_iter()
-            .map(|message| (message, Duration::ZERO));
-        for result in self.inner.hide(hidden.collect(), INSPECT).await {
-            if let Err(fault) = result {
-                tracing::debug!(error = fault.text(), "failed to make a dead letter visible");
-            }
-        }
-    }
-
     /// Returns the dead letters by id, or only those received until `wanted` was found.
     pub(crate) async fn list(
         mut self,
         wanted: Option<JobId>,
     ) -> Result<BTreeMap<JobId, DeadLetterInfo>> {
         let listed = self.list_until(wanted).await;
-        self.end().await;
+        self.scan.end().await;
         listed
     }
 
@@ -130,37 +80,50 @@ impl Sweep {
     ) -> Result<BTreeMap<JobId, DeadLetterInfo>> {
         let (mut listed, mut bytes) = (BTreeMap::new(), 0);
         let is_found = |listed: &BTreeMap<_, _>| wanted.is_some_and(|id| listed.contains_key(&id));
-        while !is_found(&listed) && listed.len() < MAX_LISTED && bytes < MAX_BYTES {
-            let messages = self.next().await?;
+        let mut is_full = false;
+        while !is_found(&listed) && !is_full {
+            let messages = self.scan.next(Until::Counted).await?;
             if messages.is_empty() {
                 break;
             }
-            bytes += messages.iter().map(|one| one.body.len()).sum::<usize>();
-            listed.extend(messages.iter().map(|message| (message.id, info(message))));
-            self.hidden.extend(messages);
+            for message in messages {
+                bytes += message.body.len();
+                listed.insert(message.id, info(&message));
+                self.scan.keep(message);
+            }
+            is_full = listed.len() >= MAX_LISTED || bytes >= MAX_BYTES;
+        }
+        if !is_found(&listed) && (is_full || self.scan.missed > 0) {
+            let why = if is_full {
+                "one listing covers no more".into()
+            } else {
+                self.missed()
+            };
+            tracing::warn!("only {} dead letters were read: {why}", listed.len());
         }
         Ok(listed)
     }
 
+    fn missed(&self) -> String {
+        format!(
+            "about {} more could not be received, as while another process lists them; try again in a minute",
+            self.scan.missed
+        )
+    }
+
     /// Moves the selected messages to another queue as new jobs, or deletes them if there is none.
-    /// Stops after `max` jobs, and returns their number.
+    /// Returns the number of jobs. Fails if some stay.
     pub(crate) async fn remove(
         mut self,
         which: Selection,
         to: Option<Arc<SqsQueue>>,
-        max: usize,
     ) -> Result<u64> {
-        let removed = self.remove_until(which, to.as_ref(), max).await;
-        self.end().await;
+        let removed = self.remove_until(which, to.as_ref()).await;
+        self.scan.end().await;
         removed
     }
 
-    async fn remove_until(
-        &mut self,
-        which: Selection,
-        to: Option<&Arc<SqsQueue>>,
-        max: usize,
-    ) -> Result<u64> {
+    async fn remove_until(&mut self, which: Selection, to: Option<&Arc<SqsQueue>>) -> Result<u64> {
         let wanted: Option<HashSet<JobId>> = match which {
             Selection::All => None,
             Selection::Ids(ids) => Some(ids.into_iter().collect()),
@@ -168,8 +131,26 @@ impl Sweep {
         // Each job with the time of the latest message that was received by then.
         let mut done: HashMap<JobId, u64> = HashMap::new();
         let mut latest = 0;
-        while done.len() < max {
-            let messages = self.next().await?;
+        // The jobs that have left the queue, and why another one has not.
+        let (mut removed, mut failed) = (HashSet::new(), None);
+        let has_all = |removed: &HashSet<JobId>| {
+            wanted
+                .as_ref()
+                .is_some_and(|ids| ids.len() == removed.len())
+        };
+        loop {
+            let until = if has_all(&removed) {
+                Until::Counted
+            } else {
+                Until::Empty
+            };
+            let messages = match self.scan.next(until).await {
+                Ok(messages) => messages,
+                Err(fault) => {
+                    failed = Some(fault);
+                    break;
+                }
+            };
             if messages.is_empty() {
                 break;
             }
@@ -180,7 +161,10 @@ impl Sweep {
                 let end = match (to, done.get(&message.id)) {
                     _ if !is_wanted => None,
                     (None, _) => Some(End::Delete),
-                    (Some(queue), None) => Some(self.requeued(&message, queue)?),
+                    (Some(queue), None) => self
+                        .requeued(&message, queue)
+                        .map_err(|fault| failed = Some(fault))
+                        .ok(),
                     // A lost response can leave a second dead letter of a job, which goes with the
                     // first. A later one stays: the job was requeued and has failed again.
                     (_, Some(by_then)) => (message.sent <= *by_then).then_some(End::Delete),
@@ -190,20 +174,67 @@ impl Sweep {
                         done.entry(message.id).or_insert(latest);
                         ends.push((message, end));
                     }
-                    None => self.hidden.push(message),
+                    None => self.scan.keep(message),
                 }
             }
-            for result in self.inner.end(ends, INSPECT).await {
-                result?;
+            if let Err(fault) = self.end(ends, &mut removed).await {
+                failed = Some(fault);
+                break;
             }
         }
-        Ok(done.len() as u64)
+        let (meaning, why) = match failed {
+            Some(fault) => (fault.meaning, format!("not all: {}", fault.text())),
+            None if self.scan.missed > 0 && !has_all(&removed) => (Meaning::Refused, self.missed()),
+            None => return Ok(removed.len() as u64),
+        };
+        Err(Fault::new(
+            meaning,
+            INSPECT,
+            format!("{} done, but {why}", removed.len()),
+        )
+        .into())
+    }
+
+    /// Ends messages, and adds their jobs to `removed`. Those that fail are kept.
+    async fn end(
+        &mut self,
+        mut ends: Vec<(Arc<Message>, End)>,
+        removed: &mut HashSet<JobId>,
+    ) -> Result<(), Fault> {
+        let (mut backoff, mut outcome) = (TransientBackoff::new(), Ok(()));
+        for left in (0..TRIES).rev() {
+            let results = self.inner.end(ends.clone(), INSPECT).await;
+            for ((message, end), result) in std::mem::take(&mut ends).into_iter().zip(results) {
+                match result {
+                    Ok(()) => drop(removed.insert(message.id)),
+                    Err(fault) if fault.meaning == Meaning::Refused && left > 0 => {
+                        ends.push((message, end))
+                    }
+                    Err(fault) => {
+                        self.scan.keep(message);
+                        outcome = Err(fault);
+                    }
+                }
+            }
+            if ends.is_empty() {
+                break;
+            }
+            tokio::time::sleep(backoff.next_pause()).await;
+        }
+        outcome
     }
 
     /// Replaces a dead letter with its job, without any attempts.
-    fn requeued(&self, dead: &Message, queue: &Arc<SqsQueue>) -> Result<End> {
-        let limit = queue.max_message;
-        let mut job = job_message(dead.id, &dead.body, [], &dead.foreign, limit)?;
+    fn requeued(&self, dead: &Message, queue: &Arc<SqsQueue>) -> Result<End, Fault> {
+        let refused = |text: String| Fault::new(Meaning::Permanent, INSPECT, text);
+        if dead.is_too_new() {
+            let id = dead.id;
+            return Err(refused(format!(
+                "dead letter `{id}` was stored by a newer release; update goqueue"
+            )));
+        }
+        let job = job_message(dead.id, &dead.body, [], &dead.foreign, queue.max_message);
+        let mut job = job.map_err(|error| refused(error.to_string()))?;
         if self.inner.settings.names.is_fifo {
             job.message_group_id = dead.group.clone();
             job.message_deduplication_id = Some(keys::copy_of(dead.id, &dead.message_id));

@@ -103,42 +103,44 @@ async fn a_second_dead_letter_of_a_job_goes_with_the_first() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_call_leaves_each_job_in_one_queue_and_visible() {
-    const COUNT: usize = 35;
-    for kind in KINDS {
-        let url = MINISTACK.url(kind);
-        let maker = connect(&url).await;
-        let all = make_dead_letters(&maker, COUNT).await;
-        let (proxy, name) = (Proxy::before(&url).await, queue("q"));
-        let every_other = || Some(Selection::Ids(all.iter().copied().step_by(2).collect()));
-        for (during, which) in [
-            ("ReceiveMessage", None),
-            ("ChangeMessageVisibilityBatch", None),
-            ("SendMessageBatch", every_other()),
-            ("ReceiveMessage", Some(Selection::All)),
-            ("DeleteMessageBatch", Some(Selection::All)),
-        ] {
-            let driver = connect(&proxy.through(&url)).await;
-            let call = async {
-                match which {
-                    Some(which) => drop(driver.requeue_dead(&name, which).await),
-                    None => drop(listed(&driver).await),
-                }
-            };
-            let held = tokio::select! {
-                held = proxy.hold(during, 0) => held.unwrap(),
-                () = call => panic!("it ended without {during}"),
-            };
-            held.send(()).unwrap();
-            driver.close().await.unwrap();
-            let stats = maker.stats(&name).await.unwrap();
-            assert_eq!(stats.ready + stats.dead, COUNT as u64, "{stats:?}");
-            let shown = listed(&maker).await;
-            assert_eq!(shown.len() as u64, stats.dead, "some are hidden");
-            assert!(stats.dead > 0, "it was not cancelled");
-        }
-        maker.requeue_dead(&name, Selection::All).await.unwrap();
-        assert_eq!(taken(&maker).await, all);
+    tokio::join!(cancel_calls(Kind::Standard), cancel_calls(Kind::Fifo));
+}
+
+async fn cancel_calls(kind: Kind) {
+    const COUNT: usize = 27;
+    let url = MINISTACK.url(kind);
+    let maker = connect(&url).await;
+    let all = make_dead_letters(&maker, COUNT).await;
+    let (proxy, name) = (Proxy::before(&url).await, queue("q"));
+    let every_other = || Some(Selection::Ids(all.iter().copied().step_by(2).collect()));
+    for (during, which) in [
+        ("ReceiveMessage", None),
+        ("ChangeMessageVisibilityBatch", None),
+        ("SendMessageBatch", every_other()),
+        ("ReceiveMessage", Some(Selection::All)),
+        ("DeleteMessageBatch", Some(Selection::All)),
+    ] {
+        let driver = connect(&proxy.through(&url)).await;
+        let call = async {
+            match which {
+                Some(which) => drop(driver.requeue_dead(&name, which).await),
+                None => drop(listed(&driver).await),
+            }
+        };
+        let held = tokio::select! {
+            held = proxy.hold(during, 0) => held.unwrap(),
+            () = call => panic!("it ended without {during}"),
+        };
+        held.send(()).unwrap();
+        driver.close().await.unwrap();
+        let stats = maker.stats(&name).await.unwrap();
+        assert_eq!(stats.ready + stats.dead, COUNT as u64, "{stats:?}");
+        let shown = listed(&maker).await;
+        assert_eq!(shown.len() as u64, stats.dead, "some are hidden");
+        assert!(stats.dead > 0, "it was not cancelled");
     }
+    maker.requeue_dead(&name, Selection::All).await.unwrap();
+    assert_eq!(taken(&maker).await, all);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -200,3 +200,52 @@ async fn a_group_keeps_its_order_through_a_retry(service: Service) {
         settle(&driver, &job.lease, Verdict::Ack).await;
     }
 }
+
+#[tokio::test]
+async fn a_delay_of_days_on_a_fifo_queue_is_copied_only_before_it_would_expire() {
+    const DAY: u64 = 24 * 3600;
+    for (delay, age, is_copied) in [
+        (11, 0, false),
+        (12, 11, false),
+        (30, 0, false),
+        (30, 11, true),
+    ] {
+        let url = MINISTACK.url(Kind::Fifo);
+        let proxy = Proxy::before(&url).await;
+        let driver = connect(&proxy.through(&url)).await;
+        let keyed = |days| NewJob {
+            ordering_key: Some("k".into()),
+            delay: Duration::from_secs(days * DAY),
+            ..job("q", "keyed")
+        };
+        driver.push(vec![keyed(delay), keyed(0)]).await.unwrap();
+        proxy.reset();
+        proxy.rewrite(move |_, _, reply| {
+            if let Some(sent) = reply.pointer_mut("/Messages/0/Attributes/SentTimestamp") {
+                let at: u64 = sent.as_str().unwrap().parse().unwrap();
+                *sent = (at - age * DAY * 1_000).to_string().into();
+            }
+        });
+        let early = take(&driver, "q", 1).await;
+        let copies = proxy.requests("SendMessageBatch");
+        assert_eq!(
+            copies.len(),
+            usize::from(is_copied),
+            "{delay} days, after {age}"
+        );
+        if !is_copied {
+            assert!(
+                early.is_empty() && take(&driver, "q", 1).await.is_empty(),
+                "the order is kept"
+            );
+            let hides = proxy.requests("ChangeMessageVisibilityBatch");
+            assert_eq!(hides.len(), 1);
+            assert!(
+                hides[0]["Entries"][0]["VisibilityTimeout"]
+                    .as_u64()
+                    .unwrap()
+                    > 11 * 3600
+            );
+        }
+    }
+}

@@ -14,10 +14,8 @@ use goqueue_core::{
         QueueShare, Selection, Verdict,
     },
 };
+use goqueue_sqs::MAX_MESSAGE;
 use serde::{Deserialize, Serialize};
-
-/// The largest message that SQS accepts.
-const MAX_MESSAGE: usize = 1 << 20;
 
 fn is_stored(outcome: &PushOutcome) -> bool {
     matches!(outcome, PushOutcome::Stored)
@@ -264,4 +262,24 @@ async fn unsupported_calls_name_the_alternative() {
     let stats = driver.stats(&queue("q")).await.unwrap();
     let counts = (stats.ready, stats.scheduled);
     assert_eq!(counts, (1, 1), "nothing was removed");
+}
+
+#[tokio::test]
+async fn a_redrive_policy_is_reported() {
+    let url = MINISTACK.url(Kind::Standard);
+    let driver = connect(&url).await;
+    assert_eq!(driver.redrive_policy(&queue("target")).await.unwrap(), None);
+    let target = format!(
+        "arn:aws:sqs:us-east-1:000000000000:{}",
+        on_sqs(&url, "target")
+    );
+    let policy = serde_json::json!({ "deadLetterTargetArn": target, "maxReceiveCount": "5" });
+    let create = raw(&url).create_queue().queue_name(on_sqs(&url, "q"));
+    create
+        .attributes(Attribute::RedrivePolicy, policy.to_string())
+        .send()
+        .await
+        .unwrap();
+    let policy = driver.redrive_policy(&queue("q")).await.unwrap().unwrap();
+    assert_eq!((policy.max_receive_count, policy.target), (5, target));
 }
