@@ -1,11 +1,15 @@
 //! Hides passwords and tokens in what jobs contain. What remains is shown as it was stored.
 
-use std::{borrow::Cow, sync::LazyLock};
+mod names;
+mod text;
+
+use std::borrow::Cow;
 
 use goqueue_core::driver::{DeadLetterInfo, JobInfo};
 use regex_lite::Regex;
 use serde_json::value::RawValue;
 
+use self::names::is_secret;
 use crate::report::{
     self,
     json::{Content, DeadLetter, Job},
@@ -13,33 +17,12 @@ use crate::report::{
 
 /// What is shown instead of a secret.
 const HIDDEN: &str = "•••";
-/// The longest text in bytes that is searched for secrets, and shown.
+/// The longest text in bytes that is shown.
 const MAX_TEXT: usize = 16 * 1024;
-
-/// Names whose values are hidden contain one of these.
-const NAMES: &str = "pass[_-]?(?:word|wd|phrase)|secret|token|(?:api|access|private)[_-]?key|authorization|\
-                     credential|cookie|session";
-
-static NAME: LazyLock<Regex> = LazyLock::new(|| pattern(NAMES));
-/// Such a name with its value: `token=x`, `"password": "x y"`, also in escaped JSON.
-static NAMED: LazyLock<Regex> = LazyLock::new(|| {
-    pattern(&format!(
-        r#"([\w.-]*(?:{NAMES})[\w.-]*\\?["']?\s*[=:]\s*)(?:\\?"[^"]*"|'[^']*'|[^\s"',;&}}]+)"#
-    ))
-});
-/// A header with several words: `Authorization: Bearer x`.
-static HEADER: LazyLock<Regex> =
-    LazyLock::new(|| pattern(r#"((?:authorization|cookie)\s*[=:]\s*)[^\n"']+"#));
-/// The credentials of a URL.
-static LOGIN: LazyLock<Regex> = LazyLock::new(|| pattern(r#"(\w://)[^\s"]*@"#));
 
 #[expect(clippy::expect_used, reason = "the patterns are constants with a test")]
 fn pattern(text: &str) -> Regex {
     Regex::new(&format!("(?i){text}")).expect("the pattern is valid")
-}
-
-fn is_secret(name: &str) -> bool {
-    NAME.is_match(name)
 }
 
 /// Returns a live job as it may be shown.
@@ -60,12 +43,12 @@ pub(crate) fn redacted_dead_letter(info: &DeadLetterInfo) -> DeadLetter {
 
 /// Hides the secrets in a job's payload and headers.
 fn hide(mut content: Content) -> Content {
-    content.payload = content.payload.map(|payload| {
+    content.payload = content.payload.and_then(|payload| {
         let hidden = hide_json(payload.get());
-        RawValue::from_string(hidden).unwrap_or(payload)
+        RawValue::from_string(hidden).ok()
     });
     for (name, value) in &mut content.headers {
-        *value = match is_secret(name) {
+        *value = match is_secret(name, value) {
             true => HIDDEN.into(),
             false => hide_text(value).into_owned(),
         };
@@ -80,8 +63,8 @@ fn hide(mut content: Content) -> Content {
     content
 }
 
-/// Replaces the values of secret names at any depth of valid JSON. Leaves all other bytes unchanged, since
-/// parsing would change numbers and the order of names.
+/// Replaces the values of secret names at any depth of valid JSON, and secrets inside strings. Leaves all other
+/// bytes unchanged, since parsing would change numbers and the order of names.
 fn hide_json(json: &str) -> String {
     let bytes = json.as_bytes();
     let mut shown = String::with_capacity(json.len());
@@ -96,21 +79,27 @@ fn hide_json(json: &str) -> String {
             continue;
         }
         at = end_of_string(bytes, at);
-        shown.push_str(&json[start..at]);
-        let colon = after_spaces(bytes, at);
-        if bytes.get(colon) != Some(&b':') {
-            continue;
+        let raw = &json[start..at];
+        // A lone surrogate cannot be decoded.
+        let string: String = serde_json::from_str(raw).unwrap_or_else(|_| raw.into());
+        match text::hide(&string) {
+            hidden if hidden == string => shown.push_str(raw),
+            hidden => shown.push_str(&serde_json::Value::from(hidden).to_string()),
         }
-        let name: String = serde_json::from_str(&json[start..at]).unwrap_or_default();
-        if is_secret(&name) {
-            at = end_of_value(bytes, after_spaces(bytes, colon + 1));
-            shown.push_str(":\"");
-            shown.push_str(HIDDEN);
-            shown.push('"');
+        let colon = after_spaces(bytes, at);
+        let (separator, value) = if bytes.get(colon) == Some(&b':') {
+            (":", after_spaces(bytes, colon + 1))
+        } else if let Some(length) = text::pair(&json[..start], &string, &json[at..]) {
+            (&json[at..at + length], at + length)
+        } else {
+            continue;
+        };
+        if is_secret(&string, &json[value..]) {
+            at = end_of_value(bytes, value);
+            shown.extend([separator, "\"", HIDDEN, "\""]);
         }
     }
-    let login = format!("${{1}}{HIDDEN}@");
-    LOGIN.replace_all(&shown, login).into_owned()
+    shown
 }
 
 fn after_spaces(bytes: &[u8], at: usize) -> usize {
@@ -160,17 +149,13 @@ fn end_of_value(bytes: &[u8], mut at: usize) -> usize {
 
 /// Hides the credentials of URLs in a text, and values after a secret name. Cuts a very long text.
 pub(crate) fn hide_text(text: &str) -> Cow<'_, str> {
-    if text.len() > MAX_TEXT {
-        let start = &text[..text.floor_char_boundary(MAX_TEXT)];
-        return (hide_text(start).into_owned() + "…").into();
+    // Cutting first could separate a password from the `@` that marks it.
+    let mut shown = text::hide(text);
+    if shown.len() > MAX_TEXT {
+        shown.truncate(shown.floor_char_boundary(MAX_TEXT));
+        shown.push('…');
     }
-    if !text.contains(['@', '=', ':']) {
-        return text.into();
-    }
-    let text = LOGIN.replace_all(text, format!("${{1}}{HIDDEN}@"));
-    let text = HEADER.replace_all(&text, format!("${{1}}{HIDDEN}"));
-    let text = NAMED.replace_all(&text, format!("${{1}}{HIDDEN}"));
-    text.into_owned().into()
+    shown.into()
 }
 
 #[cfg(test)]
