@@ -19,13 +19,28 @@ pub enum Right {
 
 /// Decides what each request may do.
 #[derive(Clone)]
-pub struct Access(Arc<dyn Fn(&Parts) -> Right + Send + Sync>);
+pub struct Access {
+    check: Arc<dyn Fn(&Parts) -> Right + Send + Sync>,
+    /// The answer to requests that are denied.
+    pub(crate) denial: &'static str,
+    pub(crate) warning: Option<String>,
+}
 
 impl Access {
     /// Everybody who knows the password may see and change everything. The browser asks for it; any user
     /// name is valid, and is logged with each change. Use HTTPS outside of a private network.
+    ///
+    /// An empty password, as from a variable that is not set, lets no one in.
     pub fn password(password: impl Into<String>) -> Self {
         let password = password.into();
+        if password.is_empty() {
+            let denial = "access denied: the dashboard's password is empty; set one";
+            tracing::error!("{denial}");
+            return Self {
+                denial,
+                ..Self::by(|_| Right::Denied)
+            };
+        }
         Self::by(move |request| match has_password(request, &password) {
             true => Right::Change,
             false => Right::Login,
@@ -50,11 +65,22 @@ impl Access {
 
     /// Calls a function for each request, for example to check the session of your program.
     pub fn by(check: impl Fn(&Parts) -> Right + Send + Sync + 'static) -> Self {
-        Self(Arc::new(check))
+        Self {
+            check: Arc::new(check),
+            denial: "access denied",
+            warning: None,
+        }
+    }
+
+    /// Shows a warning about this access on every page.
+    #[must_use]
+    pub fn with_warning(mut self, warning: impl Into<String>) -> Self {
+        self.warning = Some(warning.into());
+        self
     }
 
     pub(crate) fn right_for(&self, request: &Parts) -> Right {
-        (self.0)(request)
+        (self.check)(request)
     }
 }
 
@@ -64,11 +90,13 @@ impl fmt::Debug for Access {
     }
 }
 
-/// Returns whether a request has this password in its `Authorization` header, with any user name.
+/// Returns whether a request has this password in its `Authorization` header, with any user name. No request
+/// has an empty password.
 #[must_use]
 pub fn has_password(request: &Parts, password: &str) -> bool {
     let given = login(&request.headers).map(|(_, given)| given);
-    given.is_some_and(|given| given.as_bytes().ct_eq(password.as_bytes()).into())
+    !password.is_empty()
+        && given.is_some_and(|given| given.as_bytes().ct_eq(password.as_bytes()).into())
 }
 
 /// Returns whether a request is for `localhost`, an IP address, or one of the `known` host names.

@@ -1,7 +1,7 @@
 //! The failures of all queues, grouped by their cause: the name of the job and its error.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, VecDeque},
     time::Duration,
 };
 
@@ -22,7 +22,7 @@ const MAX_READ: usize = 2_000;
 /// The largest page.
 const PAGE: usize = 200;
 /// The number of scheduled jobs of each queue that are checked for failures.
-const RETRIES: usize = 100;
+const RETRIES: usize = 2_000;
 /// No more pages are read after this time.
 const READ_TIME: Duration = Duration::from_secs(3);
 /// The length of a cause in characters.
@@ -37,6 +37,8 @@ pub(crate) struct Causes {
     pub(crate) read: u64,
     /// The number of dead letters.
     pub(crate) all: u64,
+    /// The queues whose scheduled jobs were not all checked for failures.
+    pub(crate) partly_checked: Vec<String>,
     /// Why these are not current.
     pub(crate) error: Option<String>,
 }
@@ -170,12 +172,23 @@ impl PageSize {
     }
 }
 
-/// A queue whose dead letters are being read.
+/// A queue whose dead letters or scheduled jobs are being read.
 struct Unread<'a> {
     name: &'a QueueName,
     after: Option<String>,
     read: usize,
     size: PageSize,
+}
+
+impl<'a> Unread<'a> {
+    fn new(name: &'a QueueName) -> Self {
+        Self {
+            name,
+            after: None,
+            read: 0,
+            size: PageSize::new(),
+        }
+    }
 }
 
 /// Reads the newest dead letters of these queues, each with the number that it has. Takes a page of each in turn,
@@ -186,12 +199,7 @@ pub(crate) async fn read(queue: &Queue, names: &[(QueueName, u64)], now: u64) ->
     let mut found: HashMap<CauseKey, Cause> = HashMap::new();
     let mut causes = Causes::default();
     let with_dead = names.iter().filter(|(_, dead)| *dead > 0);
-    let unread = with_dead.map(|(name, _)| Unread {
-        name,
-        after: None,
-        read: 0,
-        size: PageSize::new(),
-    });
+    let unread = with_dead.map(|(name, _)| Unread::new(name));
     let mut unread: Vec<_> = unread.collect();
     while !unread.is_empty() && started.elapsed() < READ_TIME {
         for one in &mut unread {
@@ -202,7 +210,10 @@ pub(crate) async fn read(queue: &Queue, names: &[(QueueName, u64)], now: u64) ->
             };
             let after = one.after.take();
             let page = PageRequest { limit, after };
-            let page = inspect.newest_dead_letters(one.name, page).await?;
+            let page = inspect.newest_dead_letters(one.name, page).await;
+            let Some(page) = causes.unless_refused(one.name, page)? else {
+                continue;
+            };
             one.size.adapt(page.items.iter().map(|one| one.body.len()));
             one.read += page.items.len();
             causes.read += page.items.len() as u64;
@@ -216,23 +227,7 @@ pub(crate) async fn read(queue: &Queue, names: &[(QueueName, u64)], now: u64) ->
         }
         unread.retain(|one| one.after.is_some() && one.read < MAX_READ);
     }
-    if can_page {
-        for (name, _) in names {
-            // Not all of them: retries are due before most other scheduled jobs.
-            let page = inspect.peek(name, JobState::Scheduled, PageRequest::first(RETRIES));
-            for job in page.await?.items {
-                let Some(error) = &job.last_error else {
-                    continue;
-                };
-                let cause = cause(&mut found, CauseKey::new(&job.body, error));
-                cause.all.retrying += 1;
-                cause.queues.entry(name.to_string()).or_default().retrying += 1;
-            }
-            if started.elapsed() > READ_TIME {
-                break;
-            }
-        }
-    }
+    read_retries(queue, names, &mut found, &mut causes).await?;
     let all: u64 = names.iter().map(|(_, dead)| dead).sum();
     // Jobs may have died since the queues were counted.
     causes.all = all.max(causes.read);
@@ -242,6 +237,51 @@ pub(crate) async fn read(queue: &Queue, names: &[(QueueName, u64)], now: u64) ->
         (size, cause.name.clone(), cause.error.clone())
     });
     Ok(causes)
+}
+
+/// Adds the scheduled jobs that have failed, a page of each queue in turn.
+async fn read_retries(
+    queue: &Queue,
+    names: &[(QueueName, u64)],
+    found: &mut HashMap<CauseKey, Cause>,
+    causes: &mut Causes,
+) -> Result<()> {
+    let (inspect, started) = (queue.inspect()?, Instant::now());
+    let mut unread: VecDeque<_> = names.iter().map(|(name, _)| Unread::new(name)).collect();
+    while let Some(mut one) = unread.pop_front() {
+        if !can_page(queue) || one.read >= RETRIES || started.elapsed() > READ_TIME {
+            causes.partly_checked.push(one.name.to_string());
+            continue;
+        }
+        let (limit, after) = (
+            one.size.within(PAGE.min(RETRIES - one.read)),
+            one.after.take(),
+        );
+        let page = inspect
+            .peek(one.name, JobState::Scheduled, PageRequest { limit, after })
+            .await;
+        let Some(page) = causes.unless_refused(one.name, page)? else {
+            continue;
+        };
+        for job in &page.items {
+            if let Some(error) = &job.last_error {
+                let cause = cause(found, CauseKey::new(&job.body, error));
+                cause.all.retrying += 1;
+                cause
+                    .queues
+                    .entry(one.name.to_string())
+                    .or_default()
+                    .retrying += 1;
+            }
+        }
+        one.size.adapt(page.items.iter().map(|job| job.body.len()));
+        one.read += page.items.len();
+        one.after = page.next;
+        if one.after.is_some() {
+            unread.push_back(one);
+        }
+    }
+    Ok(())
 }
 
 fn cause(found: &mut HashMap<CauseKey, Cause>, key: CauseKey) -> &mut Cause {
@@ -254,6 +294,17 @@ fn cause(found: &mut HashMap<CauseKey, Cause>, key: CauseKey) -> &mut Cause {
 }
 
 impl Causes {
+    /// Records a permanent error of one queue, which must not hide the failures of the others.
+    fn unless_refused<T>(&mut self, queue: &QueueName, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Err(error) if !error.is_transient() => {
+                self.error = Some(format!("queue `{queue}`: {error}"));
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+
     /// Returns the number of jobs that died in the last hour. There are more if not all dead letters were read.
     pub(crate) fn last_hour(&self) -> u64 {
         self.causes.iter().map(|cause| cause.all.last_hour).sum()

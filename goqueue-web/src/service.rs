@@ -115,7 +115,7 @@ where
             response.headers_mut().insert(header::WWW_AUTHENTICATE, ask);
             return response;
         }
-        Right::Denied => return failure(StatusCode::FORBIDDEN, "access denied"),
+        Right::Denied => return failure(StatusCode::FORBIDDEN, shared.access.denial),
         Right::Read | Right::Change => {}
     }
     let params = Params::parse(parts.uri.query().unwrap_or_default().as_bytes());

@@ -8,6 +8,7 @@ use crate::{
     causes::Cause,
     dashboard::{Reply, RequestContext},
     link::link,
+    report::can_page,
 };
 
 /// The largest number of causes on a page.
@@ -20,9 +21,16 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     }
     Ok(cx.page("Failures", "goqueue dead list QUEUE", &html! {
         @if let Some(error) = &causes.error {
-            p.notice { "The dead letters cannot be read: " (cell(error)) }
-        } @else if causes.causes.is_empty() {
-            p { "There are no dead letters, and no job waits for a retry." }
+            p.notice { "Not all failures can be read: " (cell(error)) }
+        } @else if causes.causes.is_empty() && causes.all == 0 {
+            p { "There are no dead letters" @if causes.partly_checked.is_empty() { ", and no job is scheduled for a retry" } "." }
+        }
+        @if !causes.partly_checked.is_empty() {
+            p.notice {
+                "More jobs may wait for a retry in " (cell(&causes.partly_checked.join(", "))) ": "
+                @if can_page(cx.queue()) { "only the scheduled jobs that are due first were checked." }
+                @else { "this backend cannot list them." }
+            }
         }
         @if causes.read < causes.all {
             p.faint { "The newest " (count(causes.read)) " of " (count(causes.all)) " dead letters:" }

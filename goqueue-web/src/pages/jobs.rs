@@ -175,7 +175,7 @@ pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<Li
             h2 { "Causes" } (failures::table(cx, &causes, Some(name.as_str())))
             h2 { "Newest jobs first" }
         }
-        @if found.items.is_empty() { p { (nothing("dead letters", &filter, found.read)) } }
+        @if found.items.is_empty() { p { (nothing("dead letters", &filter, &found)) } }
         @else {
             form method="post" {
                 // What Enter does in a checkbox.
@@ -272,7 +272,7 @@ pub(super) async fn live(
         JobState::Running => "Lease expires in",
     };
     let rows = html! {
-        @if found.items.is_empty() { p { (nothing(&format!("{state} jobs"), &filter, found.read)) } }
+        @if found.items.is_empty() { p { (nothing(&format!("{state} jobs"), &filter, &found)) } }
         @else { div.scroll { table {
             tr { th { "Job" } th.number { (due) } th.number { "Attempts" } th { "Last error" } th { "Payload" } }
             @for job in &found.items {
@@ -308,9 +308,13 @@ fn payload(content: &Content) -> Markup {
     html! { td.text { (cell(payload.unwrap_or_default())) } }
 }
 
-fn nothing(what: &str, filter: &Filter<'_>, read: usize) -> String {
+fn nothing<T>(what: &str, filter: &Filter<'_>, found: &Found<T>) -> String {
+    let read = count(found.read as u64);
     match filter.is_empty() {
         true => format!("No {what}."),
-        false => format!("Not found among {} {what}.", count(read as u64)),
+        false if found.next.is_some() => {
+            format!("Not found among {read} {what} so far. The search continues on the next page.")
+        }
+        false => format!("Not found among {read} {what}."),
     }
 }

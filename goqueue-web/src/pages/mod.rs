@@ -87,6 +87,7 @@ pub(crate) fn layout(
                         @else { (cx.queue().capabilities().driver) }
                     }
                 }
+                @if let Some(warning) = &cx.shared.access.warning { p.notice role="alert" { "Warning: " (warning) } }
                 p #notice .notice role="status" hidden[problem.is_none()] {
                     @if let Some(problem) = problem {
                         "Counts are out of date: " (problem)

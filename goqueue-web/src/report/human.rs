@@ -79,7 +79,7 @@ pub fn plain_lines(text: &str) -> String {
 }
 
 /// Whether the character changes the direction of the text around it.
-fn is_direction(c: char) -> bool {
+pub fn is_direction(c: char) -> bool {
     matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 

@@ -32,8 +32,26 @@ pub async fn counts(queue: &Queue, names: &[QueueName]) -> Result<Vec<QueueLine>
     Ok(lines)
 }
 
-/// Checks the configuration, and the backend if that is valid.
+/// Returns the configuration of the backend that `state.url` names.
+pub fn state_config(config: &Config) -> Option<Config> {
+    let url = config.state.clone().filter(|url| *url != config.driver)?;
+    Some(config.clone().with_driver(url))
+}
+
+/// Checks the backend of the jobs, and that of `state.url`.
 pub async fn findings(config: &Config) -> Vec<Finding> {
+    let mut findings = findings_of(config).await;
+    if let Some(state) = state_config(config) {
+        for mut finding in findings_of(&state).await {
+            finding.found = format!("`state.url`: {}", finding.found);
+            findings.push(finding);
+        }
+    }
+    findings
+}
+
+/// Checks the configuration, and the backend if that is valid.
+async fn findings_of(config: &Config) -> Vec<Finding> {
     let mut findings = Vec::new();
     match driver::check(config) {
         Ok(()) => findings.push(Finding::good("configuration", "all settings are valid")),

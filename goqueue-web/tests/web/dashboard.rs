@@ -5,6 +5,8 @@
     reason = "all of this is test code, the helpers as well"
 )]
 
+mod guards;
+
 use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
