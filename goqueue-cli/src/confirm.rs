@@ -14,6 +14,7 @@ pub(crate) fn confirm(what: &str, yes: bool) -> Result {
         return Err(Failure::usage(format!("{what}; nothing was changed"))
             .help("no terminal to ask for confirmation: pass `--yes` to confirm"));
     }
+    let what = crate::output::escaped(what);
     let mut screen = io::stderr();
     write!(screen, "{what}. Continue? [y/N] ")?;
     screen.flush()?;

@@ -52,6 +52,14 @@ impl Failure {
         self
     }
 
+    /// Marks a failure of the backend that `state.url` names.
+    pub(crate) fn of_state(mut self) -> Self {
+        if !self.message.is_empty() {
+            self.message.insert_str(0, "`state.url`: ");
+        }
+        self
+    }
+
     /// Adds an alternative if the backend does not support the operation. Changes no other failure.
     pub(crate) fn instead(self, help: &str) -> Self {
         if self.is_unsupported {

@@ -36,8 +36,28 @@ impl Web {
             .filter(|password| !password.is_empty())
     }
 
+    /// Returns a warning if there is no password, although there is a sign that one is needed.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let right = if self.read_only {
+            "see"
+        } else {
+            "see and change"
+        };
+        let why = match self.hosts.first() {
+            _ if Self::password().is_some() => return None,
+            Some(host) => {
+                format!("everyone who reaches {host} can {right} all jobs; set {PASSWORD}")
+            }
+            None => env::var_os(PASSWORD).map(|_| format!("{PASSWORD} is empty"))?,
+        };
+        Some(format!("this dashboard has no password: {why}"))
+    }
+
     /// Only this machine may use the dashboard without a password.
     pub(crate) fn check(&self) -> Result {
+        if let Err(env::VarError::NotUnicode(_)) = env::var(PASSWORD) {
+            return Err(Failure::usage(format!("{PASSWORD}: expected UTF-8")));
+        }
         if self.listen.ip().is_loopback() || Self::password().is_some() {
             return Ok(());
         }

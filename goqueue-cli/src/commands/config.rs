@@ -1,7 +1,7 @@
 use crate::{
     args::{Global, Output},
     backend,
-    failure::Result,
+    failure::{Failure, Result},
     output::{self, json, table::Table},
 };
 
@@ -9,6 +9,9 @@ use crate::{
 pub(super) fn check(global: &Global, output: Output) -> Result {
     let config = backend::config(global)?;
     goqueue::driver::check(&config)?;
+    if let Some(state) = goqueue::web::report::state_config(&config) {
+        goqueue::driver::check(&state).map_err(|error| Failure::from(error).of_state())?;
+    }
     let mut settings = config.settings();
     if global.driver.is_some() {
         for setting in settings

@@ -7,7 +7,10 @@ use crate::{
     backend::{Backend, Guess},
     confirm::confirm,
     failure::{Failure, Result},
-    output::{self, human::age},
+    output::{
+        self,
+        human::{age, plain},
+    },
 };
 
 pub(super) async fn pause(backend: &Backend, args: Pause) -> Result {
@@ -57,7 +60,7 @@ pub(super) async fn cancel(backend: &Backend, args: &Cancel) -> Result {
         let done = match backend.queue().job(queue, *id).cancel().await? {
             Cancelled::Cancelled => "cancelled".into(),
             Cancelled::Stopping => "stopping: it is running, or will not start".into(),
-            Cancelled::Ended(status) => format!("has already ended: {status}"),
+            Cancelled::Ended(status) => plain(&format!("has already ended: {status}")),
             Cancelled::Gone => {
                 missing += 1;
                 say!("note: job `{id}` not found: it has ended, or never existed");

@@ -26,7 +26,7 @@ pub(super) async fn run(global: &Global, output: Output) -> Result {
             findings: lines,
         })
     } else {
-        output::text(&report(&driver, &findings))
+        output::verbatim(&report(&plain(&driver), &findings))
     };
     if findings
         .iter()

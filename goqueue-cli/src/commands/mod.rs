@@ -20,7 +20,7 @@ use clap::CommandFactory;
 use crate::{
     args::{Cli, Command, ConfigCommand, Global, dead::Dead},
     backend::{self, Backend},
-    failure::Result,
+    failure::{Failure, Result},
     output,
 };
 
@@ -34,7 +34,7 @@ pub(crate) async fn run(cli: Cli) -> Result {
         Command::Completions { shell } => {
             let mut text = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "goqueue", &mut text);
-            output::text(&String::from_utf8_lossy(&text))
+            output::verbatim(&String::from_utf8_lossy(&text))
         }
         Command::Log(args) => log::run(global, args).await,
         command => {
@@ -81,18 +81,29 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
 
 async fn migrate(global: &Global) -> Result {
     let config = backend::config(global)?;
-    match goqueue::driver::migrate(&config).await {
-        Ok(done) if done.from == done.to => {
-            output::text(&format!("schema is up to date (version {})\n", done.to))
-        }
+    migrate_backend(&config, "").await?;
+    match goqueue::web::report::state_config(&config) {
+        Some(state) => migrate_backend(&state, "`state.url`: ")
+            .await
+            .map_err(Failure::of_state),
+        None => Ok(()),
+    }
+}
+
+async fn migrate_backend(config: &goqueue::Config, label: &str) -> Result {
+    match goqueue::driver::migrate(config).await {
+        Ok(done) if done.from == done.to => output::text(&format!(
+            "{label}schema is up to date (version {})\n",
+            done.to
+        )),
         Ok(done) => output::text(&format!(
-            "migrated the schema from version {} to {}\n",
+            "{label}migrated the schema from version {} to {}\n",
             done.from, done.to
         )),
         // Not an error: deployments run `goqueue migrate` whatever the backend is.
-        Err(goqueue::Error::Unsupported { driver, .. }) => {
-            output::text(&format!("driver `{driver}` has no tables to migrate\n"))
-        }
+        Err(goqueue::Error::Unsupported { driver, .. }) => output::text(&format!(
+            "{label}driver `{driver}` has no tables to migrate\n"
+        )),
         Err(error) => Err(error.into()),
     }
 }

@@ -24,7 +24,13 @@ pub(super) async fn run(backend: &Backend, args: Web) -> Result {
         }
     })?;
     let address = listener.local_addr()?;
-    let dashboard = Dashboard::new(backend.queue(), access(args));
+    let warning = args.warning();
+    let mut access = access(args);
+    if let Some(warning) = warning {
+        say!("warning: {warning}");
+        access = access.with_warning(warning);
+    }
+    let dashboard = Dashboard::new(backend.queue(), access);
     output::text(&format!("http://{address}/\n"))?;
     say!("note: Ctrl-C stops the dashboard");
     let server = axum::serve(listener, Router::new().fallback_service(dashboard));

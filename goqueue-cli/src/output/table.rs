@@ -67,7 +67,7 @@ impl Table {
     }
 
     pub(crate) fn print(&self) -> crate::failure::Result {
-        super::text(&self.lines(style::width().map(usize::from)))
+        super::verbatim(&self.lines(style::width().map(usize::from)))
     }
 
     /// Formats the table for a terminal of this width, or for a pipe.

@@ -147,7 +147,7 @@ async fn the_outcome_of_a_tracked_job_is_shown(kind: Kind) {
     place.run(&["cancel", "mail", &cancelled]).out();
     work(&queue, true).await;
     for (id, status) in [
-        (good, "succeeded"),
+        (good, "done"),
         (bad, "the order has no number"),
         (cancelled, "cancelled"),
     ] {

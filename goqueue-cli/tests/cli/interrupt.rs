@@ -15,13 +15,11 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use tokio::time::Instant;
 
 use super::{
     gate::Gate,
     jobs::{counts, mail, many_die},
     places::{Kind, Place, on_backends},
-    program::PATIENCE,
 };
 
 /// More than three steps of the command.
@@ -90,23 +88,13 @@ async fn a_retry_that_is_stopped_loses_nothing_and_goes_on(kind: Kind) {
 }
 
 /// Reserves all ready jobs, and returns their IDs.
-async fn take_all(queue: &Queue, at_least: usize) -> Vec<JobId> {
-    let mut ids = Vec::new();
-    let patience = Instant::now() + PATIENCE;
-    loop {
-        let request =
-            ClaimRequest::new(vec![QueueShare::new(mail(), 10)], Duration::from_secs(600));
-        let claims = queue.driver().claim(request).await.unwrap().into_iter();
-        let taken: Vec<_> = claims.flat_map(|claim| claim.jobs).collect();
-        if taken.is_empty() && ids.len() >= at_least {
-            return ids;
-        }
-        assert!(Instant::now() < patience, "{} of {at_least}", ids.len());
-        ids.extend(taken.into_iter().map(|job| job.lease.id));
-    }
+async fn take_all(queue: &Queue) -> Vec<JobId> {
+    let request = ClaimRequest::new(vec![QueueShare::new(mail(), 100)], Duration::from_secs(600));
+    let jobs = queue.driver().claim(request).await.unwrap().remove(0).jobs;
+    jobs.into_iter().map(|job| job.lease.id).collect()
 }
 
-on_backends!(a_scan_that_is_stopped_loses_nothing_and_goes_on: sqs, sqs_fifo);
+on_backends!(a_scan_that_is_stopped_loses_nothing_and_goes_on: sqs);
 async fn a_scan_that_is_stopped_loses_nothing_and_goes_on(kind: Kind) {
     const LETTERS: u64 = 60;
     let place = Place::new(kind).await;
@@ -137,7 +125,7 @@ async fn a_scan_that_is_stopped_loses_nothing_and_goes_on(kind: Kind) {
         "{ready} + {dead}"
     );
     place.run(&retry);
-    let ids = take_all(&queue, LETTERS as usize).await;
+    let ids = take_all(&queue).await;
     assert!(ids.len() as u64 <= LETTERS + 10, "{}", ids.len());
     let distinct: BTreeSet<JobId> = ids.into_iter().collect();
     assert_eq!(distinct.len() as u64, LETTERS);

@@ -9,6 +9,7 @@ mod away;
 mod control;
 mod dead;
 mod doctor;
+mod escapes;
 #[cfg(unix)]
 mod gate;
 mod golden;

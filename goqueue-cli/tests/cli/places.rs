@@ -98,6 +98,7 @@ impl Kind {
 pub(super) struct Place {
     pub(super) url: String,
     pub(super) config: PathBuf,
+    kind: Kind,
     /// The statement that removes the tables.
     removal: Option<String>,
 }
@@ -122,12 +123,24 @@ impl Place {
                 removal = Some(format!("DROP DATABASE {name}"));
             }
             Kind::Postgres => {
-                run_sql(&url, &format!("CREATE SCHEMA {name}")).await;
-                url.push(if url.contains('?') { '&' } else { '?' });
-                url += &format!("options=-csearch_path%3D{name}");
-                removal = Some(format!("DROP SCHEMA {name} CASCADE"));
+                // Much cheaper than a database.
+                let create = format!(
+                    "CREATE ROLE {name} LOGIN PASSWORD 'test'; CREATE SCHEMA AUTHORIZATION {name}; \
+                     ALTER ROLE {name} SET search_path = {name}"
+                );
+                run_sql(&url, &create).await;
+                let (_, rest) = url.split_once("://").unwrap();
+                url = format!(
+                    "postgres://{name}:test@{}",
+                    rest.rsplit('@').next().unwrap()
+                );
+                removal = Some(format!("DROP SCHEMA {name} CASCADE; DROP ROLE {name}"));
             }
-            Kind::Sqlite => url += folder.join("jobs.db").to_str().unwrap(),
+            Kind::Sqlite => {
+                let path = folder.join("jobs.db");
+                std::fs::write(&path, "").unwrap();
+                url += path.to_str().unwrap();
+            }
             Kind::Redis | Kind::RedisCluster => table = prefix,
             Kind::Sqs | Kind::SqsFifo | Kind::SqsWithState => {
                 let (region, options) = url.split_once("/?").unwrap();
@@ -148,6 +161,7 @@ impl Place {
         Self {
             url,
             config,
+            kind,
             removal,
         }
     }
@@ -180,7 +194,7 @@ impl Place {
     pub(super) async fn leave(self) {
         std::fs::remove_dir_all(self.config.parent().unwrap()).unwrap();
         if let Some(removal) = &self.removal {
-            self.sql(removal).await;
+            run_sql(&self.kind.url(), removal).await;
         }
     }
 }

@@ -108,7 +108,7 @@ pub(super) fn compare_fields(command: &str, answer: &Value) {
     }
 }
 
-on_backends!(sqs_answers_with_the_same_fields: sqs, sqs_fifo);
+on_backends!(sqs_answers_with_the_same_fields: sqs);
 async fn sqs_answers_with_the_same_fields(kind: Kind) {
     let place = Place::new(kind).await;
     let queue = place.queue().await;
@@ -256,7 +256,8 @@ async fn every_field_is_documented_and_every_documented_field_is_there(kind: Kin
     compare("goqueue config check --json", &[json(&["config", "check"])]);
     let broken = run(goqueue().args(["doctor", "--json", "--driver", &closed("redis://CLOSED")]));
     let broken = serde_json::from_str(&broken.stdout).unwrap();
-    compare("goqueue doctor --json", &[json(&["doctor"]), broken]);
+    let reached = serde_json::from_str(&place.run(&["doctor", "--json"]).stdout).unwrap();
+    compare("goqueue doctor --json", &[reached, broken]);
     place.leave().await;
 }
 

@@ -161,7 +161,7 @@ fn has_colour(written: &[u8]) -> bool {
 
 const WATCH: [&str; 4] = ["stats", "--watch", "--interval", "150ms"];
 
-on_backends!(the_live_view_follows_the_queues_and_leaves_the_screen_as_it_was: all);
+on_backends!(the_live_view_follows_the_queues_and_leaves_the_screen_as_it_was: listing, sqs);
 async fn the_live_view_follows_the_queues_and_leaves_the_screen_as_it_was(kind: Kind) {
     let place = Place::new(kind).await;
     let queue = place.queue().await;

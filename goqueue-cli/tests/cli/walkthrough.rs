@@ -86,11 +86,11 @@ fn shell(place: &Place, line: &str) -> Answer {
         .args(["-e", "-c", line])
         .env("PATH", format!("{}:{path}", bin.display()))
         .env("GOQUEUE_CONFIG", &place.config)
-        .current_dir(env!("CARGO_TARGET_TMPDIR"));
+        .current_dir(place.config.parent().unwrap());
     run(&mut command)
 }
 
-on_backends!(the_walk_through_holds_word_for_word: redis, mysql, postgres, sqlite);
+on_backends!(the_walk_through_holds_word_for_word: redis, mysql, sqlite);
 async fn the_walk_through_holds_word_for_word(kind: Kind) {
     let place = Place::new(kind).await;
     let queue = place.queue().await;

@@ -39,7 +39,11 @@ impl Web {
     fn start(place: &Place, args: &[&str]) -> Self {
         let args = [&["web", "--listen", "127.0.0.1:0"], args].concat();
         let mut command = place.command(&args);
-        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut process = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
         let mut line = String::new();
         let output = process.stdout.as_mut().unwrap();
         BufReader::new(output).read_line(&mut line).unwrap();
@@ -161,5 +165,20 @@ async fn running_workers_are_listed(kind: Kind) {
     handle.shutdown();
     running.await.unwrap().unwrap();
     assert!(queue.workers().await.unwrap().is_empty());
+    place.leave().await;
+}
+
+#[tokio::test]
+async fn a_host_name_without_a_password_is_a_warning() {
+    let place = Place::new(Kind::Redis).await;
+    for (args, warns) in [(&["--host", "jobs.example.org"][..], true), (&[], false)] {
+        let mut web = Web::start(&place, args);
+        let (_, page) = web.ask("GET /", "localhost", "", "");
+        let stderr = web.process.stderr.take().unwrap();
+        web.stop();
+        for text in [std::io::read_to_string(stderr).unwrap(), page] {
+            assert_eq!(text.contains("has no password"), warns, "{text}");
+        }
+    }
     place.leave().await;
 }

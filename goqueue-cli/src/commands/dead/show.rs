@@ -30,7 +30,7 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &Show) -> Result {
     if args.output.json {
         return output::json(&dead_letter(&letter));
     }
-    output::text(&page(&letter, now()))
+    output::verbatim(&page(&letter, now()))
 }
 
 /// Formats the dead letter as text; `now` is in milliseconds since the Unix epoch.
