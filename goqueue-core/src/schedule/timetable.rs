@@ -1,16 +1,18 @@
 //! The times of a schedule.
 
 use croner::{
-    Cron,
+    Cron, Direction, JobType,
     parser::{CronParser, FixedTimeRule},
 };
-use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
+use jiff::{Timestamp, ZonedDateTime, civil::DateTime, tz::TimeZone};
 
 use super::{CatchUp, Rule, Schedule, Slot};
 
 /// Times that are late by less than this do not count as missed: another worker takes over when the one that fires a
 /// schedule is lost. In milliseconds.
 const ON_TIME: u64 = 60_000;
+
+const DAY: u64 = 24 * 3_600_000;
 
 /// A parsed [`Schedule`].
 #[derive(Clone, Debug)]
@@ -71,6 +73,13 @@ impl Timetable {
     pub(crate) fn next(&self, after: u64) -> Option<u64> {
         match self {
             Self::Every(interval) => (after / interval + 1).checked_mul(*interval),
+            Self::Cron(cron, zone) if is_fixed(cron) => {
+                let from = zone.to_datetime(timestamp(after)?);
+                let times = cron.iter_after(from);
+                times
+                    .map_while(|local| first_instant(local, zone))
+                    .find(|at| *at > after)
+            }
             Self::Cron(cron, zone) => {
                 let next = cron.find_next_occurrence(&zoned(after, zone)?, false);
                 millis(&next.ok()?)
@@ -82,6 +91,18 @@ impl Timetable {
     fn last(&self, until: u64) -> Option<u64> {
         match self {
             Self::Every(interval) => Some(until / interval * interval),
+            Self::Cron(cron, zone) if is_fixed(cron) => {
+                // If the clock has just gone back, it has already shown later times.
+                let (now, before) = (timestamp(until)?, timestamp(until.saturating_sub(DAY))?);
+                let from = zone
+                    .to_offset(now)
+                    .max(zone.to_offset(before))
+                    .to_datetime(now);
+                let times = cron.iter_from(from, Direction::Backward);
+                times
+                    .map_while(|local| first_instant(local, zone))
+                    .find(|at| *at <= until)
+            }
             Self::Cron(cron, zone) => {
                 let last = cron.find_previous_occurrence(&zoned(until, zone)?, true);
                 millis(&last.ok()?)
@@ -94,7 +115,9 @@ impl Timetable {
     pub(crate) fn due(&self, last: u64, now: u64, jitter: u64, catch_up: CatchUp) -> Due {
         let mut slots = Vec::new();
         let mut until = now;
-        while let Some(slot) = self.last(until).filter(|slot| *slot > last)
+        while let Some(slot) = self
+            .last(until)
+            .filter(|slot| last < *slot && *slot <= until)
             && slots.len() < MAX_MISSED
         {
             slots.push(Slot(slot));
@@ -116,9 +139,28 @@ impl Timetable {
     }
 }
 
+/// Returns whether an expression has fixed times of day. These are searched without the zone, since croner loses one
+/// in a gap that ends on a day which the expression does not match.
+fn is_fixed(cron: &Cron) -> bool {
+    cron.determine_job_type() == JobType::FixedTime
+}
+
+/// Returns when the clock first shows this time, or jumps over it.
+fn first_instant(local: DateTime, zone: &TimeZone) -> Option<u64> {
+    let mut at = zone.to_ambiguous_timestamp(local).earlier().ok()?;
+    if zone.to_datetime(at) != local {
+        at = zone.following(at).next()?.timestamp();
+    }
+    u64::try_from(at.as_millisecond()).ok()
+}
+
+/// Rounds down to whole seconds. In a repeated hour, croner would return a time on the wrong side of a fraction.
+fn timestamp(at: u64) -> Option<Timestamp> {
+    Timestamp::from_second(i64::try_from(at / 1_000).ok()?).ok()
+}
+
 fn zoned(at: u64, zone: &TimeZone) -> Option<ZonedDateTime> {
-    let at = Timestamp::from_millisecond(i64::try_from(at).ok()?).ok()?;
-    Some(at.to_zoned_datetime(zone.clone()))
+    Some(timestamp(at)?.to_zoned_datetime(zone.clone()))
 }
 
 fn millis(at: &ZonedDateTime) -> Option<u64> {
