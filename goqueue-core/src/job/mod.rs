@@ -3,6 +3,7 @@
 mod envelope;
 mod error;
 mod id;
+mod json;
 mod names;
 mod options;
 
@@ -16,6 +17,7 @@ pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARE
 pub(crate) use envelope::{TRACKED, name_in};
 pub use error::{JobError, JobErrorKind, JobResult};
 pub use id::JobId;
+pub(crate) use json::to_json;
 pub use names::{DEFAULT_QUEUE, MAX_HEADER_NAME, MAX_JOB_NAME, MAX_KEY, MAX_QUEUE_NAME, QueueName};
 pub(crate) use names::{check_header, check_job_name, check_key};
 pub use options::JobOptions;

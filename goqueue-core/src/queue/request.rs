@@ -10,7 +10,7 @@ use crate::{
     error::{Error, Result},
     job::{
         Envelope, Headers, Job, JobId, JobOptions, QueueName, TRACKED, check_header,
-        check_job_name, check_key, check_whole_millis,
+        check_job_name, check_key, check_whole_millis, to_json,
     },
 };
 
@@ -25,7 +25,7 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) fn of<J: Job>(job: J) -> Self {
-        let (payload, options) = (serde_json::value::to_raw_value(&job), job.options());
+        let (payload, options) = (to_json(&job), job.options());
         drop(job);
         Self {
             name: J::NAME.into(),

@@ -9,7 +9,7 @@ use super::{Versioned, encode};
 use crate::{
     dead_letter::DeadReason,
     driver::{RecordKey, RecordWrite, WriteCondition},
-    job::{JobError, JobId},
+    job::{JobError, JobId, to_json},
 };
 
 /// The maximum size of an output as JSON, in bytes: 48 KiB.
@@ -146,7 +146,7 @@ impl Tracked {
     }
 
     pub(crate) fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
-        let output = serde_json::value::to_raw_value(output)
+        let output = to_json(output)
             .map_err(|error| JobError::permanent(format!("failed to serialize output: {error}")))?;
         let size = output.get().len();
         if size > MAX_OUTPUT {
