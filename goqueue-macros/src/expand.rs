@@ -97,7 +97,7 @@ fn job_name(input: &DeriveInput, attributes: &Attributes) -> Result<String> {
     Ok(name)
 }
 
-fn options(attributes: &Attributes, krate: &Path) -> Option<TokenStream> {
+fn options(attributes: &Attributes, krate: &Path) -> TokenStream {
     let Attributes {
         max_attempts,
         timeout,
@@ -107,7 +107,7 @@ fn options(attributes: &Attributes, krate: &Path) -> Option<TokenStream> {
         ordering_key,
         ..
     } = attributes;
-    let fields = [
+    let of_runs = [
         (
             "max_attempts",
             max_attempts
@@ -119,6 +119,8 @@ fn options(attributes: &Attributes, krate: &Path) -> Option<TokenStream> {
             timeout.as_ref().map(|setting| duration(setting.value)),
         ),
         ("retry", retry.policy(krate)),
+    ];
+    let keys = [
         (
             "unique_key",
             unique_key.as_ref().map(|setting| setting.value.evaluated()),
@@ -136,20 +138,26 @@ fn options(attributes: &Attributes, krate: &Path) -> Option<TokenStream> {
     ];
     // Hygienic, so that key expressions cannot access the variable.
     let options = Ident::new("options", Span::mixed_site());
-    let set: Vec<_> = fields
-        .into_iter()
-        .filter_map(|(field, value)| Some((Ident::new(field, Span::call_site()), value?)))
-        .map(|(field, value)| quote!(#options.#field = ::core::option::Option::Some(#value);))
-        .collect();
-    (!set.is_empty()).then(|| {
-        quote! {
-            fn options(&self) -> #krate::JobOptions {
-                let mut #options = <#krate::JobOptions as ::core::default::Default>::default();
-                #(#set)*
-                #options
-            }
+    let set = |(field, value): (&str, Option<TokenStream>)| {
+        let (field, value) = (Ident::new(field, Span::call_site()), value?);
+        Some(quote!(#options.#field = ::core::option::Option::Some(#value);))
+    };
+    let (of_runs, keys) = (of_runs.map(set), keys.map(set));
+    let default = quote!(<#krate::JobOptions as ::core::default::Default>::default());
+    quote! {
+        fn options(&self) -> #krate::JobOptions {
+            let mut #options = #default;
+            #(#of_runs)*
+            #(#keys)*
+            #options
         }
-    })
+
+        fn options_of_payload(_: &str) -> #krate::JobOptions {
+            let mut #options = #default;
+            #(#of_runs)*
+            #options
+        }
+    }
 }
 
 /// Adds the bounds of `Job` to a generic type, to be checked for each instance.

@@ -55,9 +55,18 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
         None
     }
 
-    /// Returns the options of this job. Keys may depend on the payload.
+    /// Returns the options of this job. Keys may depend on the payload. Workers also take attempts, timeout and retry
+    /// policy from here if the stored job has none.
     fn options(&self) -> JobOptions {
         JobOptions::default()
+    }
+
+    /// Returns the attempts, the timeout and the retry policy that this type has for a stored payload. The derive macro
+    /// knows them without deserializing it.
+    #[doc(hidden)]
+    fn options_of_payload(json: &str) -> JobOptions {
+        let job = serde_json::from_str::<Self>(json);
+        job.map(|job| job.options()).unwrap_or_default()
     }
 }
 

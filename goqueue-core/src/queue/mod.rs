@@ -127,7 +127,8 @@ impl Queue {
         Enqueue::typed(self.clone(), job)
     }
 
-    /// Enqueues a job by name, for callers that do not have its type.
+    /// Enqueues a job by name, for callers that do not have its type. The worker adds the attempts, the timeout and
+    /// the retry policy of the type. Its queue and its keys have to be set here.
     ///
     /// ```
     /// # use goqueue_core::{Error, Queue};

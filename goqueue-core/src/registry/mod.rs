@@ -1,13 +1,13 @@
 //! The job types of a worker.
 
-use std::{any::TypeId, collections::HashMap, fmt};
+use std::{any::TypeId, collections::HashMap, fmt, panic::catch_unwind};
 
 use futures_util::future::BoxFuture;
 
 use crate::{
     context::JobContext,
     error::{BoxError, Error, Result},
-    job::{Handler, JobError, check_job_name},
+    job::{Envelope, Handler, JobError, JobOptions, check_job_name},
     schedule::Declared,
 };
 
@@ -24,6 +24,7 @@ pub struct Registration {
     type_id: fn() -> TypeId,
     type_name: fn() -> &'static str,
     run: fn(JobContext) -> Answer,
+    options: fn(&str) -> JobOptions,
     schedule: fn() -> Option<Declared>,
 }
 
@@ -38,6 +39,7 @@ impl Registration {
             type_id: TypeId::of::<T>,
             type_name: std::any::type_name::<T>,
             run: decode_and_run::<T>,
+            options: T::options_of_payload,
             schedule: T::schedule,
         }
     }
@@ -123,6 +125,19 @@ impl Registry {
         let mut names: Vec<_> = self.0.keys().copied().collect();
         names.sort_unstable();
         names
+    }
+
+    /// Adds the options of its type that a job lacks, as it does if it was enqueued by name.
+    pub(crate) fn add_options(&self, job: &mut Envelope) {
+        let Some(registration) = self.0.get(job.name.as_str()) else {
+            return;
+        };
+        // If deserializing panics, it does so again in the run, which then fails.
+        let of_type =
+            catch_unwind(|| (registration.options)(job.payload.get())).unwrap_or_default();
+        job.max_attempts = job.max_attempts.or(of_type.max_attempts);
+        job.timeout = job.timeout.or(of_type.timeout);
+        job.retry = job.retry.or(of_type.retry);
     }
 
     /// Runs the handler for the job. Workers only call this for jobs that have one.

@@ -257,7 +257,7 @@ impl WorkerBuilder {
         check_schedules(&self.queue, &schedules)?;
 
         let (job_names, registry) = (registry.names(), Arc::new(registry));
-        let handlers = JobService::handlers(registry);
+        let handlers = JobService::handlers(Arc::clone(&registry));
         // Applied in reverse order, so that the first layer is the outermost.
         let service = self
             .layers
@@ -272,6 +272,7 @@ impl WorkerBuilder {
         let shared = Shared {
             queue: self.queue,
             service,
+            registry,
             job_names,
             state: Arc::new(self.state),
             sink: self.sink,

@@ -147,7 +147,11 @@ struct Plan {
 }
 
 impl Plan {
-    fn new(shared: &Shared, running: &Arc<RunningJob>, envelope: Envelope) -> Self {
+    fn new(shared: &Shared, running: &Arc<RunningJob>, mut envelope: Envelope) -> Self {
+        // This may run code of the program, which may be what has crashed the workers.
+        if running.lost() < shared.settings.max_lost_workers {
+            shared.registry.add_options(&mut envelope);
+        }
         let (retry, max_attempts) = shared
             .settings
             .retry_of(envelope.retry, envelope.max_attempts);

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     context::StateMap, dead_letter::DeadLetters, driver::Driver, middleware::JobService,
-    queue::Queue, schedule::Declared, telemetry::JobMetrics,
+    queue::Queue, registry::Registry, schedule::Declared, telemetry::JobMetrics,
 };
 
 /// A callback for the metrics of settled runs.
@@ -22,6 +22,7 @@ pub(super) struct Shared {
     pub(super) queue: Queue,
     pub(super) settings: Settings,
     pub(super) service: JobService,
+    pub(super) registry: Arc<Registry>,
     /// Sorted.
     pub(super) job_names: Vec<&'static str>,
     pub(super) state: Arc<StateMap>,
