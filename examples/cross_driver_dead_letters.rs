@@ -38,7 +38,7 @@ impl Handler for ImportRow {
 #[job(
     name = "dead-letter.review",
     queue = "dead-letters",
-    unique_key = "self.id"
+    unique_by = "self.id"
 )]
 struct Review {
     id: JobId,

@@ -63,7 +63,7 @@ async fn main() -> goqueue::Result<()> {
     queue
         .enqueue(WelcomeMail { user_id: 2 })
         .delay(Duration::from_secs(300))
-        .unique_key("welcome-2")
+        .unique_by(2)
         .await?;
     println!("Enqueued a mail for user 1, and one for user 2 that is due in five minutes.");
     println!("The worker waits for jobs until you press Ctrl-C.");

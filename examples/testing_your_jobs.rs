@@ -30,7 +30,7 @@ async fn sign_up(queue: &Queue, user: &str) -> goqueue::Result<()> {
 #[job(
     name = "mail.welcome",
     queue = "mail",
-    unique_key = "self.user",
+    unique_by = "self.user",
     max_attempts = 3,
     initial_delay = "1m"
 )]

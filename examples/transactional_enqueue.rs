@@ -56,7 +56,7 @@ async fn take(
         .await?;
     queue
         .enqueue_in(&mut tx, Ship { order })
-        .unique_key(format!("order-{order}"))
+        .unique_by(order)
         .await?;
     if order > stock {
         // Dropping the transaction rolls back both the row and the job.

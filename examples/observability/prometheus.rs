@@ -59,7 +59,7 @@ impl Handler for Resize {
 
 /// Unique: at most one is live at a time.
 #[derive(Debug, Serialize, Deserialize, Job)]
-#[job(name = "report.build", queue = "reports", unique_key = "\"daily\"")]
+#[job(name = "report.build", queue = "reports", unique_by = "\"daily\"")]
 struct BuildReport;
 
 impl Handler for BuildReport {

@@ -13,7 +13,7 @@ use syn::{
 use crate::{key::KeyExpression, retry::Retry, value::Value};
 
 /// All attributes, each with an example.
-const ALLOWED: [(&str, &str); 17] = [
+const ALLOWED: [(&str, &str); 18] = [
     ("name", r#"name = "mail.welcome""#),
     ("aliases", r#"aliases = ["mail.hello"]"#),
     ("queue", r#"queue = "mail""#),
@@ -24,6 +24,7 @@ const ALLOWED: [(&str, &str); 17] = [
     ("multiplier", "multiplier = 2.0"),
     ("max_delay", r#"max_delay = "10m""#),
     ("jitter", "jitter = 0.1"),
+    ("unique_by", r#"unique_by = "self.user_id""#),
     ("unique_key", r#"unique_key = "self.user_id""#),
     ("unique_for", r#"unique_for = "1h""#),
     ("ordering_key", r#"ordering_key = "self.account""#),
@@ -42,6 +43,7 @@ pub(crate) struct Attributes {
     pub(crate) max_attempts: Option<Setting<u32>>,
     pub(crate) timeout: Option<Setting<Duration>>,
     pub(crate) retry: Retry,
+    pub(crate) unique_by: Option<Setting<KeyExpression>>,
     pub(crate) unique_key: Option<Setting<KeyExpression>>,
     pub(crate) unique_for: Option<Setting<Duration>>,
     pub(crate) ordering_key: Option<Setting<KeyExpression>>,
@@ -102,6 +104,7 @@ impl Attributes {
             "multiplier" => put(&mut self.retry.multiplier, key, value.number(1.0, None)),
             "max_delay" => put(&mut self.retry.max_delay, key, value.duration()),
             "jitter" => put(&mut self.retry.jitter, key, value.number(0.0, Some(1.0))),
+            "unique_by" => put(&mut self.unique_by, key, KeyExpression::read(&value)),
             "unique_key" => put(&mut self.unique_key, key, KeyExpression::read(&value)),
             "unique_for" => put(&mut self.unique_for, key, value.positive_duration()),
             "ordering_key" => put(&mut self.ordering_key, key, KeyExpression::read(&value)),
@@ -119,10 +122,15 @@ impl Attributes {
             let problem = "`timezone` requires a schedule: add `cron = \"0 3 * * *\"`";
             return Err(Error::new(key.span(), problem));
         }
-        match (&self.unique_for, &self.unique_key) {
+        if let (Some(Setting { key, .. }), Some(_)) = (&self.unique_key, &self.unique_by) {
+            let problem = "expected either `unique_by` or `unique_key`, got both";
+            return Err(Error::new(key.span(), problem));
+        }
+        let unique = self.unique_by.as_ref().or(self.unique_key.as_ref());
+        match (&self.unique_for, unique) {
             (Some(Setting { key, .. }), None) => Err(Error::new(
                 key.span(),
-                "`unique_for` requires a unique key: add `unique_key = \"self.user_id\"`",
+                "`unique_for` requires a unique key: add `unique_by = \"self.user_id\"`",
             )),
             _ => Ok(()),
         }

@@ -39,7 +39,12 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
     let aliases = attributes.aliases.as_ref().map(
         |Setting { value, .. }| quote!(const ALIASES: &'static [&'static str] = &[#(#value),*];),
     );
-    let options = options(&attributes, &krate);
+    let options = options(&attributes, &name, &krate);
+    let shares_keys = attributes.unique_key.is_some().then(|| {
+        quote!(
+            const DERIVES_UNIQUE_KEY: bool = true;
+        )
+    });
     let ident = &input.ident;
     let generics = generics(input, &krate);
     let (impl_generics, type_generics, where_clause) = generics.split_for_impl();
@@ -57,6 +62,7 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
             const NAME: &'static str = #name;
             #aliases
             #queue
+            #shares_keys
             #schedule
             #options
         }
@@ -97,11 +103,12 @@ fn job_name(input: &DeriveInput, attributes: &Attributes) -> Result<String> {
     Ok(name)
 }
 
-fn options(attributes: &Attributes, krate: &Path) -> TokenStream {
+fn options(attributes: &Attributes, name: &str, krate: &Path) -> TokenStream {
     let Attributes {
         max_attempts,
         timeout,
         retry,
+        unique_by,
         unique_key,
         unique_for,
         ordering_key,
@@ -120,7 +127,12 @@ fn options(attributes: &Attributes, krate: &Path) -> TokenStream {
         ),
         ("retry", retry.policy(krate)),
     ];
+    let unique_by = unique_by.as_ref().map(|setting| {
+        let key = setting.value.evaluated();
+        quote!(#krate::__private::key_of_type(#name, &#key))
+    });
     let keys = [
+        ("unique_key", unique_by),
         (
             "unique_key",
             unique_key.as_ref().map(|setting| setting.value.evaluated()),

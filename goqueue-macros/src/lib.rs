@@ -26,7 +26,8 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `multiplier = 2.0` | the factor between consecutive delays, at least 1 | `2.0` |
 /// | `max_delay = "10m"` | the longest delay | `"6h"` |
 /// | `jitter = 0.1` | shortens each delay by up to this fraction, 0 to 1 | `0.0` |
-/// | `unique_key = "self.user_id"` | an expression: at most one live job per key | no key |
+/// | `unique_by = "self.user_id"` | an expression: at most one live job of this type per value and queue. Stored as the key `NAME#VALUE`, of up to 256 bytes | no key |
+/// | `unique_key = "self.path"` | instead of `unique_by`, a key that all job types of the queue share | no key |
 /// | `unique_for = "1h"` | the minimum time after enqueuing for which the key stays taken | until the job is done |
 /// | `ordering_key = "self.account"` | an expression: jobs with the same key run one at a time, in order | no key |
 /// | `cron = "0 3 * * *"` | runs the job at these times, with the type's `Default` value | no schedule |

@@ -6,6 +6,7 @@ mod id;
 mod json;
 mod names;
 mod options;
+mod unique;
 
 use std::future::Future;
 
@@ -22,6 +23,8 @@ pub use names::{DEFAULT_QUEUE, MAX_HEADER_NAME, MAX_JOB_NAME, MAX_KEY, MAX_QUEUE
 pub(crate) use names::{check_header, check_job_name, check_key};
 pub use options::JobOptions;
 pub(crate) use options::check_whole_millis;
+pub use unique::key_of_type;
+pub(crate) use unique::note_shared_key;
 
 /// A job type: a payload that serializes to JSON, with a stable name.
 ///
@@ -49,6 +52,10 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
 
     /// The default queue for jobs of this type.
     const QUEUE: &'static str = DEFAULT_QUEUE;
+
+    /// Whether the type is derived with the attribute `unique_key`.
+    #[doc(hidden)]
+    const DERIVES_UNIQUE_KEY: bool = false;
 
     /// Returns the schedule of this type, if it has one. Workers that run the type enqueue its jobs.
     fn schedule() -> Option<Declared> {

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     driver::{NewJob, PushOutcome},
     error::Result,
-    job::{DEFAULT_QUEUE, Job, JobId, JobOptions},
+    job::{DEFAULT_QUEUE, Job, JobId, JobOptions, key_of_type},
     retry::RetryPolicy,
 };
 
@@ -176,6 +176,11 @@ macro_rules! enqueue_in_setters {
             self.map(|enqueue| enqueue.at(time))
         }
 
+        /// Allows only one waiting or running job of this type with this value in the queue.
+        pub fn unique_by(self, value: impl ::std::fmt::Display) -> Self {
+            self.map(|enqueue| enqueue.unique_by(value))
+        }
+
         /// Sets the unique key. The job is not stored while another one of the queue with this key is waiting or running.
         pub fn unique_key(self, key: impl Into<String>) -> Self {
             self.map(|enqueue| enqueue.unique_key(key))
@@ -221,8 +226,15 @@ macro_rules! enqueue_in_setters {
 }
 
 impl Enqueue {
+    /// Allows only one waiting or running job of this type with this value in the queue. Sets the unique key to
+    /// `NAME#VALUE`, which may have up to 256 bytes.
+    pub fn unique_by(self, value: impl std::fmt::Display) -> Self {
+        let key = key_of_type(&self.draft.name, &value.to_string());
+        self.unique_key(key)
+    }
+
     /// Sets the unique key. The job is not stored while another one of the queue with this key is
-    /// waiting or running.
+    /// waiting or running, whatever its type. For a key per type, use [`unique_by`](Self::unique_by).
     pub fn unique_key(mut self, key: impl Into<String>) -> Self {
         self.over.options.unique_key = Some(key.into());
         self

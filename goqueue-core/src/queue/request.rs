@@ -10,7 +10,7 @@ use crate::{
     error::{Error, Result},
     job::{
         Envelope, Headers, Job, JobId, JobOptions, QueueName, TRACKED, check_header,
-        check_job_name, check_key, check_whole_millis, to_json,
+        check_job_name, check_key, check_whole_millis, note_shared_key, to_json,
     },
 };
 
@@ -27,6 +27,9 @@ impl Draft {
     pub(super) fn of<J: Job>(job: J) -> Self {
         let (payload, options) = (to_json(&job), job.options());
         drop(job);
+        if J::DERIVES_UNIQUE_KEY {
+            note_shared_key(J::QUEUE, J::NAME);
+        }
         Self {
             name: J::NAME.into(),
             queue: J::QUEUE,

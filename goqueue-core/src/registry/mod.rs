@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use crate::{
     context::JobContext,
     error::{BoxError, Error, Result},
-    job::{Envelope, Handler, JobError, JobOptions, check_job_name},
+    job::{Envelope, Handler, JobError, JobOptions, check_job_name, note_shared_key},
     schedule::Declared,
 };
 
@@ -20,6 +20,7 @@ pub struct Registration {
     name: &'static str,
     aliases: &'static [&'static str],
     queue: &'static str,
+    derives_unique_key: bool,
     // Functions, since neither can be called in a `const` yet.
     type_id: fn() -> TypeId,
     type_name: fn() -> &'static str,
@@ -36,6 +37,7 @@ impl Registration {
             name: T::NAME,
             aliases: T::ALIASES,
             queue: T::QUEUE,
+            derives_unique_key: T::DERIVES_UNIQUE_KEY,
             type_id: TypeId::of::<T>,
             type_name: std::any::type_name::<T>,
             run: decode_and_run::<T>,
@@ -87,6 +89,9 @@ impl Registry {
     /// Adds a job type under its name and its aliases. Adding the same type twice is fine, two types
     /// with the same name are an error.
     pub(crate) fn add(&mut self, new: Registration) -> Result<()> {
+        if new.derives_unique_key {
+            note_shared_key(new.queue, new.name);
+        }
         for &name in new.aliases.iter().chain([&new.name]) {
             check_job_name(name)?;
             let known = self.0.entry(name).or_insert(new);
