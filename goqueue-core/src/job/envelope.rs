@@ -199,6 +199,18 @@ fn version_in(bytes: &[u8]) -> Option<u32> {
         .map(|versioned| versioned.v)
 }
 
+/// Returns a requirement that this version does not understand, for bytes that it cannot decode.
+pub(crate) fn requirement_in(bytes: &[u8]) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Requiring {
+        requires: Vec<String>,
+    }
+    let Requiring { requires } = serde_json::from_slice(bytes).ok()?;
+    requires
+        .into_iter()
+        .find(|word| !UNDERSTOOD.contains(&word.as_str()))
+}
+
 /// Returns the name of the job if it can be read, for bytes that may not be an envelope.
 pub(crate) fn name_in(bytes: &[u8]) -> Option<Cow<'_, str>> {
     #[derive(Deserialize)]

@@ -1,4 +1,8 @@
-use std::{fmt, str::FromStr};
+use std::{
+    fmt,
+    str::FromStr,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -15,6 +19,13 @@ impl JobId {
     #[must_use]
     pub fn new() -> Self {
         Self(Uuid::now_v7())
+    }
+
+    /// Returns how long ago the id was created. Zero if it contains no time.
+    pub(crate) fn age(&self) -> Duration {
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        let created = self.0.get_timestamp().map(|time| time.to_unix());
+        now.saturating_sub(created.map_or(now, |(seconds, nanos)| Duration::new(seconds, nanos)))
     }
 
     /// Returns the id as a UUID.

@@ -15,7 +15,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{context::JobContext, schedule::Declared};
 
 pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARENT};
-pub(crate) use envelope::{TRACKED, name_in};
+pub(crate) use envelope::{TRACKED, name_in, requirement_in};
 pub use error::{JobError, JobErrorKind, JobResult};
 pub use id::JobId;
 pub(crate) use json::to_json;

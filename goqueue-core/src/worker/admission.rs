@@ -47,7 +47,7 @@ pub(super) async fn admit(
         return Admission::Later(Duration::ZERO);
     }
     if !shared.has_handler(context.name()) {
-        return without_handler(shared, context);
+        return without_handler(shared, running, context);
     }
     if let Some(error) = lost_too_often(shared, running, context) {
         return Admission::Never(Decision::dead(DeadReason::WorkerLost, error));
@@ -99,7 +99,7 @@ fn without_store(shared: &Shared, running: &RunningJob, error: &Error) -> Admiss
             "this worker cannot store outcomes, leaving tracked jobs to others"
         );
     }
-    Admission::Later(pause(seen.waited, spends_attempt(shared)))
+    Admission::Later(pause_of(shared, running, seen.waited))
 }
 
 /// Leaves a job to workers of a newer version, however long that takes. Returns for how long to release it.
@@ -114,14 +114,26 @@ pub(super) fn leave_to_newer(shared: &Shared, running: &RunningJob, requires: &s
             "job was enqueued by a newer version of goqueue, leaving it for a worker that understands it"
         );
     }
-    pause(seen.waited, spends_attempt(shared))
+    pause_of(shared, running, seen.waited)
+}
+
+/// Returns for how long to release a job that this worker has seen waiting for this long.
+fn pause_of(shared: &Shared, running: &RunningJob, waited: Duration) -> Duration {
+    if !spends_attempt(shared) {
+        return pause(waited, false);
+    }
+    // Workers forget and restart. The pauses have to double nevertheless, or the job uses up its deliveries.
+    let doubled = Duration::from_secs(2_u64.saturating_pow(running.attempt()) / 2);
+    let waited = waited.max(doubled.min(running.lease().id.age()));
+    let longest = shared.queue.capabilities().delay.max;
+    pause(waited, true).min(longest.unwrap_or(Duration::MAX))
 }
 
 fn spends_attempt(shared: &Shared) -> bool {
     !shared.queue.capabilities().release_without_attempt
 }
 
-fn without_handler(shared: &Shared, context: &JobContext) -> Admission {
+fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) -> Admission {
     let name = context.name();
     let age = SystemTime::now().duration_since(context.enqueued_at());
     let seen = shared.unknown.see(name, age.unwrap_or_default());
@@ -141,7 +153,7 @@ fn without_handler(shared: &Shared, context: &JobContext) -> Admission {
             "no handler for job, leaving it for another worker"
         );
     }
-    Admission::Later(pause(seen.waited, spends_attempt(shared)))
+    Admission::Later(pause_of(shared, running, seen.waited))
 }
 
 /// Returns an error if the job may have killed too many workers to run it again, on a backend that
@@ -155,7 +167,8 @@ fn lost_too_often(shared: &Shared, running: &RunningJob, context: &JobContext) -
     let spare = if can.release_without_attempt {
         0
     } else {
-        GIVEN_BACK
+        // One delivery for each time that the wait has doubled.
+        GIVEN_BACK.max(running.lease().id.age().as_secs().max(1).ilog2() + 3)
     };
     (attempt > most.saturating_add(spare)).then(|| {
         format!(

@@ -24,7 +24,10 @@ use crate::{
     context::JobContext,
     dead_letter::DeadReason,
     driver::Verdict,
-    job::{ENVELOPE_VERSION, Envelope, EnvelopeError, JobError, JobErrorKind, JobResult},
+    job::{
+        ENVELOPE_VERSION, Envelope, EnvelopeError, JobError, JobErrorKind, JobResult,
+        requirement_in,
+    },
     middleware::JobRequest,
     retry::RetryPolicy,
     state::Tracked,
@@ -80,10 +83,17 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
             let delay = leave_to_newer(&shared, &running, &requires);
             return release(&shared, running, delay).await;
         }
-        Err(error) => (
-            Decision::dead(DeadReason::Undecodable, error.to_string()),
-            None,
-        ),
+        Err(error) => {
+            // A newer feature may have changed the form of a field.
+            if let Some(word) = requirement_in(running.body()) {
+                let delay = leave_to_newer(&shared, &running, &word);
+                return release(&shared, running, delay).await;
+            }
+            (
+                Decision::dead(DeadReason::Undecodable, error.to_string()),
+                None,
+            )
+        }
     };
     let metrics = (!shared.on_complete.is_empty()).then(|| {
         metrics(
