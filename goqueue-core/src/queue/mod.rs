@@ -26,6 +26,7 @@ pub use payload::RawPayload;
 
 pub(crate) use enqueue::push;
 use hook::Hooks;
+pub(crate) use request::Prepared;
 
 /// A handle to a backend. Cheap to clone and to share.
 #[derive(Clone, Debug)]

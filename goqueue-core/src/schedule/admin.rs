@@ -2,11 +2,12 @@ use std::time::Duration;
 
 use super::{Schedule, record::Record, schedule_key};
 use crate::{
-    driver::{RecordWrite, WriteCondition, WriteOutcome},
+    driver::{self, RecordWrite, WriteCondition, WriteOutcome},
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::Queue,
-    state::{Versioned, now, read, read_all},
+    retry::TransientBackoff,
+    state::{Versioned, after_conflict, now, read_all},
     telemetry::unix_millis,
 };
 
@@ -73,8 +74,38 @@ enum Change {
     Delete,
 }
 
+impl Change {
+    fn write(self, name: &str, stored: &driver::Record, now: u64) -> Result<RecordWrite> {
+        let key = schedule_key(name);
+        if self == Self::Delete {
+            // Also if the record cannot be read.
+            let condition = WriteCondition::Version(stored.version);
+            return Ok(RecordWrite::new(key, condition, None));
+        }
+        let mut record = Versioned::<Record>::decode(&key, stored)?.value;
+        record.is_changed = true;
+        match self {
+            Self::Run => record.requested = Some(now),
+            Self::Pause => record.is_paused = true,
+            Self::Resume if record.is_paused => {
+                record.is_paused = false;
+                record.last = record.last.max(now);
+            }
+            Self::Resume | Self::Delete => {}
+        }
+        let invalid = |(given, allowed)| Error::InvalidSetting {
+            setting: "schedule",
+            given,
+            allowed,
+        };
+        let timetable = record.schedule.timetable().map_err(invalid)?;
+        Ok(record.write(name, &timetable, Some(stored), now))
+    }
+}
+
 impl Queue {
-    /// Returns all schedules that a worker has declared, sorted by name.
+    /// Returns all schedules that a worker has declared, sorted by name. Logs and leaves out those that this program
+    /// cannot read.
     ///
     /// # Errors
     /// [`Error::Unsupported`] if there is no store for them, or the error of the backend. The same applies to the other
@@ -82,11 +113,11 @@ impl Queue {
     pub async fn schedules(&self) -> Result<Vec<ScheduleInfo>> {
         let list = read_all(self.state("schedules")?, "schedule");
         let records = self.within_deadline("list schedules", list).await?;
-        let schedules = records.into_iter().map(|(name, record)| {
-            let record = Versioned::decode(&schedule_key(&name), &record)?;
-            Ok(ScheduleInfo::new(name, &record.value))
+        let schedules = records.into_iter().filter_map(|(name, record)| {
+            let record = Versioned::decode_or_warn(&schedule_key(&name), &record)?;
+            Some(ScheduleInfo::new(name, &record.value))
         });
-        schedules.collect()
+        Ok(schedules.collect())
     }
 
     /// Runs the job of a schedule now, in addition to its times. A worker that declares the schedule enqueues it within
@@ -128,42 +159,21 @@ impl Queue {
             // By the clock of the backend, like the times of the schedule.
             let key = vec![schedule_key(name)];
             let now = unix_millis(store.due(key, Duration::ZERO).await?.now);
+            let mut backoff = TransientBackoff::new();
             loop {
-                let Some(Versioned { version, mut value }) =
-                    read::<Record>(store, &schedule_key(name)).await?
-                else {
+                let found = store.read(vec![schedule_key(name)]).await?;
+                let Some(Some(stored)) = found.first() else {
                     return Err(Error::Invalid {
                         what: "schedule",
                         given: name.into(),
                         allowed: "a schedule that a worker has declared",
                     });
                 };
-                value.is_changed = true;
-                match change {
-                    Change::Run => value.requested = Some(now),
-                    Change::Pause => value.is_paused = true,
-                    Change::Resume => {
-                        value.is_paused = false;
-                        value.last = value.last.max(now);
-                    }
-                    Change::Delete => {}
-                }
-                let condition = WriteCondition::Version(version);
-                let write = match change {
-                    Change::Delete => RecordWrite::new(schedule_key(name), condition, None),
-                    _ => {
-                        let invalid = |(given, allowed)| Error::InvalidSetting {
-                            setting: "schedule",
-                            given,
-                            allowed,
-                        };
-                        let timetable = value.schedule.timetable().map_err(invalid)?;
-                        value.write(name, &timetable, condition, now)
-                    }
-                };
+                let write = change.write(name, stored, now)?;
                 if store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done) {
                     return Ok(());
                 }
+                after_conflict(&mut backoff).await;
             }
         };
         self.within_deadline("change a schedule", change).await

@@ -1,6 +1,8 @@
 //! Jobs that are enqueued at regular times.
 
 mod admin;
+mod declarations;
+mod hold;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -22,6 +24,8 @@ use crate::{
 };
 
 pub use admin::ScheduleInfo;
+pub(crate) use declarations::Declarations;
+pub(crate) use hold::Hold;
 pub(crate) use record::{HOLD, LastJob, Record, keep_until, schedule_key};
 pub(crate) use timetable::Due;
 
@@ -136,7 +140,8 @@ impl Schedule {
     /// Delays each time by up to this long, so that many schedules do not start at once. The delay only depends on
     /// the name and the time.
     pub fn jitter(mut self, longest: Duration) -> Self {
-        self.jitter = longest;
+        // As stored, so that the stored schedule equals the declared one.
+        self.jitter = Duration::from_millis(whole_millis(longest));
         self
     }
 }

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{CatchUp, Due, Schedule, Slot, timetable::Timetable};
 use crate::{
-    driver::{self, RecordKey, RecordWrite, WriteCondition},
+    driver::{self, RecordKey, RecordWrite},
     job::{JobId, QueueName},
     retry::{fraction, hash, whole_millis},
-    state::encode,
+    state::replace,
 };
 
 /// How long a worker that fires a schedule has for it, before another one may try.
@@ -79,7 +79,7 @@ impl Record {
             let due = former.due(&timetable, self.last, now).slots.pop();
             self.outstanding = self.outstanding.or(due.map(|slot| slot.0));
         }
-        self.last = now;
+        self.last = self.last.max(now);
         self.is_changed = true;
         self
     }
@@ -94,15 +94,15 @@ impl Record {
         Some(next.saturating_add(self.schedule.delay_of(name, next)))
     }
 
-    /// Returns the write of this record, which wakes a worker at the next time.
+    /// Returns the write of this record in place of `stored`, which wakes a worker at the next time.
     pub(crate) fn write(
         &self,
         name: &str,
         timetable: &Timetable,
-        condition: WriteCondition,
+        stored: Option<&driver::Record>,
         now: u64,
     ) -> RecordWrite {
-        let record: driver::Record = encode(self);
+        let (condition, record) = replace(stored, self);
         let next = self.due(name, timetable);
         RecordWrite {
             wakes_in: next.map(|next| Duration::from_millis(next.saturating_sub(now))),

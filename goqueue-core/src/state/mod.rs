@@ -2,6 +2,7 @@
 //! stored as records of a [`StateStore`], which is the backend itself, or another one (`state.url`).
 
 mod cancel;
+mod format;
 mod job_ref;
 mod outcome;
 mod pause;
@@ -12,15 +13,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    driver::{
-        PageRequest, Record, RecordKey, RecordWrite, StateStore, WriteCondition, WriteOutcome,
-    },
-    error::{Error, Result},
+    driver::{PageRequest, Record, RecordKey, RecordWrite, StateStore, WriteOutcome},
+    error::Result,
     queue::Queue,
+    retry::TransientBackoff,
 };
 
 pub use cancel::MAX_CANCELLED;
 pub(crate) use cancel::{Cancellations, cancellations_key};
+pub(crate) use format::{Versioned, encode, replace};
 pub use job_ref::{Cancelled, JobRef, JobStatus};
 pub(crate) use outcome::{JobRecord, Outcome, Tracked, outcome_key};
 pub use outcome::{MAX_OUTPUT, Progress};
@@ -28,31 +29,6 @@ pub(crate) use pause::pause_key;
 pub use pause::{Pause, PauseInfo};
 pub use workers::WorkerInfo;
 pub(crate) use workers::{REPORT_INTERVAL, reports, store_time, worker_key};
-
-/// A record as read, with the version that a change of it depends on.
-#[derive(Clone, Debug)]
-pub(crate) struct Versioned<T> {
-    pub(crate) version: u64,
-    pub(crate) value: T,
-}
-
-impl<T: DeserializeOwned> Versioned<T> {
-    pub(crate) fn decode(key: &RecordKey, record: &Record) -> Result<Self> {
-        let value = serde_json::from_slice(&record.value).map_err(|error| Error::Record {
-            record: format!("{} {}", key.kind, key.id),
-            source: error,
-        })?;
-        Ok(Self {
-            version: record.version,
-            value,
-        })
-    }
-}
-
-/// Encodes the value of a record. The types of records have nothing that cannot be encoded.
-pub(crate) fn encode<T: Serialize>(value: &T) -> Record {
-    Record::new(serde_json::to_vec(value).unwrap_or_default())
-}
 
 /// Reads one record.
 pub(crate) async fn read<T: DeserializeOwned>(
@@ -81,26 +57,32 @@ pub(crate) async fn read_all(
     }
 }
 
-/// Changes a record, starting over if it was changed in the meantime. `change` returns `None` to leave it.
+/// Changes a record, starting over after a pause if it was changed in the meantime.
+/// `change` returns `None` to leave it.
 pub(crate) async fn update<T: Serialize + DeserializeOwned + Default>(
     store: &dyn StateStore,
     key: RecordKey,
     mut change: impl FnMut(T) -> Result<Option<T>>,
 ) -> Result<()> {
+    let mut backoff = TransientBackoff::new();
     loop {
         let found = read::<T>(store, &key).await?;
-        let condition = found.as_ref().map_or(WriteCondition::Absent, |found| {
-            WriteCondition::Version(found.version)
-        });
-        let before = found.map(|found| found.value).unwrap_or_default();
-        let Some(after) = change(before)? else {
+        let (stored, before) = found.map(|found| (found.stored, found.value)).unzip();
+        let Some(after) = change(before.unwrap_or_default())? else {
             return Ok(());
         };
-        let write = RecordWrite::new(key.clone(), condition, Some(encode(&after)));
+        let (condition, record) = replace(stored.as_ref(), &after);
+        let write = RecordWrite::new(key.clone(), condition, Some(record));
         if store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done) {
             return Ok(());
         }
+        after_conflict(&mut backoff).await;
     }
+}
+
+/// Waits before another conditional write, from 10 ms up to a second, so that competing writers spread out.
+pub(crate) async fn after_conflict(backoff: &mut TransientBackoff) {
+    tokio::time::sleep(backoff.next_pause() / 5).await;
 }
 
 /// Returns milliseconds since the Unix epoch, by the clock of this process.

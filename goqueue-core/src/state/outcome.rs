@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::sync::Notify;
 
-use super::{Versioned, encode};
+use super::{Versioned, replace};
 use crate::{
     dead_letter::DeadReason,
-    driver::{RecordKey, RecordWrite, WriteCondition},
+    driver::{Record, RecordKey, RecordWrite},
     job::{JobError, JobId, to_json},
 };
 
@@ -83,8 +83,8 @@ pub(crate) struct Tracked {
 
 #[derive(Debug, Default)]
 struct Report {
-    /// The version of the stored record, as last known.
-    version: Option<u64>,
+    /// The stored record, as last known.
+    stored: Option<Record>,
     /// Whether an outcome is stored or being stored. Progress must not replace it.
     has_outcome: bool,
     /// Whether the job does not run because of the stored outcome.
@@ -106,19 +106,19 @@ impl Tracked {
 
     /// Continues from the record in the store. Returns its outcome.
     pub(crate) fn found(&self, record: Option<Versioned<JobRecord>>) -> Option<Outcome> {
-        let (version, outcome) = match record {
-            Some(record) => (Some(record.version), record.value.outcome),
+        let (stored, outcome) = match record {
+            Some(record) => (Some(record.stored), record.value.outcome),
             None => (None, None),
         };
         let mut report = self.report.lock();
-        report.version = version;
+        report.stored = stored;
         report.has_outcome = outcome.is_some();
         outcome
     }
 
     /// Notes that a write of the record took effect.
     pub(crate) fn stored(&self, write: &RecordWrite) {
-        self.report.lock().version = write.record.as_ref().map(|record| record.version);
+        self.report.lock().stored.clone_from(&write.record);
     }
 
     /// Returns the write that removes the outcome from before the job was requeued.
@@ -174,18 +174,18 @@ impl Tracked {
 
     fn write(&self, id: JobId, outcome: Option<Outcome>) -> RecordWrite {
         let report = self.report.lock();
-        let condition = report
-            .version
-            .map_or(WriteCondition::Absent, WriteCondition::Version);
         let has_ended = outcome.is_some();
-        let record = encode(&JobRecord {
-            output: report
-                .output
-                .clone()
-                .filter(|_| outcome == Some(Outcome::Done)),
-            outcome,
-            progress: report.progress.clone(),
-        });
+        let (condition, record) = replace(
+            report.stored.as_ref(),
+            &JobRecord {
+                output: report
+                    .output
+                    .clone()
+                    .filter(|_| outcome == Some(Outcome::Done)),
+                outcome,
+                progress: report.progress.clone(),
+            },
+        );
         let keep = if has_ended {
             Duration::ZERO
         } else {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{encode, now, read};
 use crate::{
     driver::{RecordKey, RecordWrite, WriteCondition},
-    error::Result,
+    error::{Error, Result},
     job::QueueName,
     queue::Queue,
 };
@@ -36,7 +36,7 @@ pub struct PauseInfo {
 /// A builder for pausing a queue. Awaiting it pauses the queue.
 ///
 /// # Errors
-/// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) if there is no store for the
+/// An invalid queue name, [`Error::Unsupported`] if there is no store for the
 /// pause, or the error of the backend.
 #[must_use = "the queue is paused when this is awaited"]
 #[derive(Debug)]
@@ -125,14 +125,22 @@ impl Queue {
         self.within_deadline("resume", write).await.map(drop)
     }
 
-    /// Returns the pause of a queue, or `None` if it is not paused.
+    /// Returns the pause of a queue, or `None` if it is not paused. If this program cannot read the details, the reason
+    /// says why.
     ///
     /// # Errors
     /// As for [`pause`](Queue::pause).
     pub async fn paused(&self, name: impl AsRef<str>) -> Result<Option<PauseInfo>> {
         let key = pause_key(&QueueName::new(name)?);
         let found = read(self.state("pause")?, &key);
-        let found = self.within_deadline("read a pause", found).await?;
-        Ok(found.map(|found| found.value))
+        match self.within_deadline("read a pause", found).await {
+            // Workers only check that the record exists.
+            Err(error @ Error::Record { .. }) => Ok(Some(PauseInfo {
+                since: now(),
+                reason: Some(error.to_string()),
+                ..PauseInfo::default()
+            })),
+            found => Ok(found?.map(|found| found.value)),
+        }
     }
 }

@@ -68,7 +68,7 @@ pub(crate) async fn reports(
 ) -> Result<Vec<(String, Versioned<WorkerInfo>)>> {
     let records = read_all(store, "worker").await?;
     let reports = records.into_iter().filter_map(|(id, record)| {
-        let report = Versioned::decode(&worker_key(&id), &record).ok()?;
+        let report = Versioned::decode_or_warn(&worker_key(&id), &record)?;
         Some((id, report))
     });
     Ok(reports.collect())

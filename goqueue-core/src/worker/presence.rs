@@ -88,7 +88,7 @@ async fn report(shared: &Shared, store: &dyn StateStore, id: &str, began: Instan
         let condition = match reports.iter().find(|(taken, _)| *taken == number) {
             None => WriteCondition::Absent,
             Some((_, other)) if other.value.id == info.id || other.value.is_lost(now) => {
-                WriteCondition::Version(other.version)
+                WriteCondition::Version(other.stored.version)
             }
             Some(_) => continue,
         };

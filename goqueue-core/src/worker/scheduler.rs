@@ -5,25 +5,28 @@
 
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
-use tokio::time::{Instant, timeout};
+use futures_util::{FutureExt, StreamExt, stream};
+use tokio::time::Instant;
 
 use super::{executor::panic_message, fetcher::Mode, shared::Shared};
 use crate::{
-    driver::{self, StateStore, WriteCondition, WriteOutcome},
-    error::Result,
+    driver::StateStore,
+    error::{Error, Result},
     job::{JobId, QueueName},
-    queue::{Enqueue, Enqueued, push},
+    queue::{Enqueued, Prepared, push},
     retry::TransientBackoff,
-    schedule::{Declared, Due, HOLD, LastJob, Overlap, Record, Slot, keep_until, schedule_key},
-    state::{JobStatus, Versioned, read},
+    schedule::{
+        Declarations, Declared, Due, HOLD, Hold, LastJob, Overlap, Record, Slot, keep_until,
+        schedule_key,
+    },
+    state::{JobStatus, Versioned},
     telemetry::unix_millis,
 };
 
 /// How often to ask at least, since schedules can be resumed or run by hand.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// How often to check that the schedules are still stored, since a backend can lose data.
-const REGISTER_AGAIN: Duration = Duration::from_secs(60);
+/// How many schedules are fired at the same time.
+const AT_ONCE: usize = 8;
 /// How late a schedule is if another worker had it before, in milliseconds. Less than [`HOLD`], since times are rounded.
 const TAKEOVER: u64 = HOLD.as_millis() as u64 - 1_000;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
@@ -36,9 +39,9 @@ pub(super) async fn run(shared: Arc<Shared>, mode: Mode) {
         return shared.stop.cancelled().await;
     }
     let mut backoff = TransientBackoff::new();
-    let mut registered = None;
+    let mut known = None;
     loop {
-        let pause = match pass(&shared, &mut registered).await {
+        let pause = match pass(&shared, &mut known).await {
             Ok(pause) => {
                 backoff.reset();
                 pause.clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
@@ -55,82 +58,46 @@ pub(super) async fn run(shared: Arc<Shared>, mode: Mode) {
     }
 }
 
-/// Fires all due schedules. Returns how long to wait for the next one. `registered` is when the schedules were last
-/// stored.
-pub(super) async fn pass(shared: &Shared, registered: &mut Option<Instant>) -> Result<Duration> {
+/// Fires all due schedules, and stores those that are new or have changed. Returns how long to wait for the next one.
+/// `known` is `None` at the start of the worker.
+pub(super) async fn pass(shared: &Shared, known: &mut Option<Declarations>) -> Result<Duration> {
     let store = shared.queue.state("schedules")?;
-    let keys = || shared.schedules.iter().map(|one| schedule_key(&one.name));
-    let mut asked = Instant::now();
-    let mut due = store.due(keys().collect(), HOLD).await?;
+    let known = known.get_or_insert_with(|| Declarations::new(&shared.schedules));
+    let schedules = known.readable(&shared.schedules);
+    let keys = schedules.iter().map(|one| schedule_key(&one.name));
+    let asked = Instant::now();
+    let due = store.due(keys.collect(), HOLD).await?;
     let now = unix_millis(due.now);
-    if registered.is_none_or(|at| at.elapsed() >= REGISTER_AGAIN) {
-        let is_start = registered.is_none();
-        let stored = store.read(keys().collect()).await?;
-        for (declared, stored) in shared.schedules.iter().zip(stored) {
-            // Only at the start: otherwise workers with different versions of a schedule would replace it in turns.
-            if is_start || stored.is_none() {
-                register(store, declared, now).await?;
-            }
-        }
-        *registered = Some(Instant::now());
-        if is_start && due.records.iter().all(Option::is_none) {
-            asked = Instant::now();
-            due = store.due(keys().collect(), HOLD).await?;
-        }
+    let mut fires = Vec::new();
+    for (declared, record) in schedules.into_iter().zip(due.records) {
+        let hold = record.map(|record| Hold::new(record, asked));
+        fires.extend(hold.map(|hold| try_to_fire(shared, store, declared, hold, now)));
     }
-    let mut next = due.next.unwrap_or(LONGEST_PAUSE);
-    for (declared, record) in shared.schedules.iter().zip(due.records) {
-        let Some(record) = record else { continue };
-        // Asks again for the next time of this schedule.
-        next = Duration::ZERO;
-        if asked.elapsed() > HOLD / 2 {
-            // Another worker may have the others soon.
-            break;
-        }
-        // The function that creates the job belongs to the program and may panic.
-        let fired = AssertUnwindSafe(fire(shared, store, declared, &record, now)).catch_unwind();
-        // After a failure, the schedule is returned again when the hold ends.
-        match fired.await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::warn!(schedule = declared.name, %error, "failed to run schedule; retrying");
-            }
-            Err(panic) => {
-                let panic = panic_message(&*panic);
-                tracing::error!(
-                    schedule = declared.name,
-                    panic,
-                    "schedule panicked; retrying"
-                );
-            }
-        }
+    let fired = stream::iter(fires).buffer_unordered(AT_ONCE).count().await;
+    if known.compare(store, &shared.schedules, now).await? || fired > 0 {
+        // Asks again for the next times.
+        return Ok(Duration::ZERO);
     }
-    Ok(next)
+    Ok(due.next.unwrap_or(LONGEST_PAUSE))
 }
 
-/// Stores a schedule that is new or has changed.
-async fn register(store: &dyn StateStore, declared: &Declared, now: u64) -> Result<()> {
-    let (name, new) = (&declared.name, &declared.schedule);
-    let Ok(timetable) = new.timetable() else {
-        return Ok(());
-    };
-    loop {
-        let (record, condition) = match read::<Record>(store, &schedule_key(name)).await? {
-            None => (Record::new(new.clone(), now), WriteCondition::Absent),
-            Some(Versioned { value, .. }) if value.schedule == *new => return Ok(()),
-            Some(Versioned { version, value }) => {
-                tracing::warn!(
-                    schedule = name, before = %value.schedule, now = %new,
-                    "schedule changed; workers with the former one follow the new one"
-                );
-                let record = value.changed_to(new.clone(), now);
-                (record, WriteCondition::Version(version))
-            }
-        };
-        let write = record.write(name, &timetable, condition, now);
-        // Another worker may be faster.
-        if store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done) {
-            return Ok(());
+/// Fires a schedule. After a failure, it is returned again when the hold ends.
+async fn try_to_fire(
+    shared: &Shared,
+    store: &dyn StateStore,
+    declared: &Declared,
+    hold: Hold,
+    now: u64,
+) {
+    let schedule = &declared.name;
+    // The function that creates the job belongs to the program and may panic.
+    let fired = AssertUnwindSafe(fire(shared, store, declared, hold, now)).catch_unwind();
+    match fired.await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::warn!(schedule, %error, "failed to run schedule; retrying"),
+        Err(panic) => {
+            let panic = panic_message(&*panic);
+            tracing::error!(schedule, panic, "schedule panicked; retrying");
         }
     }
 }
@@ -140,12 +107,11 @@ async fn fire(
     shared: &Shared,
     store: &dyn StateStore,
     declared: &Declared,
-    found: &driver::Record,
+    mut hold: Hold,
     now: u64,
 ) -> Result<()> {
     let name = &declared.name;
-    let Versioned { version, value } = Versioned::<Record>::decode(&schedule_key(name), found)?;
-    let mut record = value;
+    let mut record = Versioned::<Record>::decode(&schedule_key(name), &hold.stored)?.value;
     let Ok(timetable) = record.schedule.timetable() else {
         tracing::error!(schedule = name, rule = %record.schedule, "this worker does not understand the schedule");
         return Ok(());
@@ -187,44 +153,42 @@ async fn fire(
         if record.schedule.overlap_policy() == Overlap::Queue {
             job = job.ordering_key(format!("schedule {name}"));
         }
-        record.job = Some(enqueue(shared, name, job, slot, is_repeated).await?);
+        let job = job.prepare()?;
+        let (queue, mut id) = (job.job.queue.clone(), job.job.id);
+        if !is_repeated || !is_known(shared, &queue, id).await? {
+            if !hold.keep(store, name).await? {
+                return Ok(());
+            }
+            id = enqueue(shared, name, job).await?;
+        }
+        let slot = unix_millis(slot.time());
+        record.job = Some(LastJob { queue, id, slot });
     }
     record.last = record.last.max(now);
-    let write = record.write(name, &timetable, WriteCondition::Version(version), now);
+    let write = record.write(name, &timetable, Some(&hold.stored), now);
     // After a conflict, the schedule was changed, and is due again.
     store.write(vec![write]).await.map(drop)
 }
 
-/// Enqueues the job for one time, unless a worker that was lost has done it.
-async fn enqueue(
-    shared: &Shared,
-    schedule: &str,
-    job: Enqueue,
-    slot: Slot,
-    is_repeated: bool,
-) -> Result<LastJob> {
-    let job = job.prepare()?;
-    let (queue, mut id) = (job.job.queue.clone(), job.job.id);
-    if !is_repeated || !is_known(shared, &queue, id).await? {
-        let enqueued = push(shared.queue.clone(), Ok(job)).await?;
-        if let Enqueued::Duplicate(existing) = enqueued {
-            tracing::info!(
-                schedule, job = %existing,
-                "the job of the schedule was not enqueued, since another one has its unique key"
-            );
-        }
-        id = enqueued.id();
+/// Enqueues the job for one time. Returns its id, or that of the job that has its unique key.
+async fn enqueue(shared: &Shared, schedule: &str, job: Prepared) -> Result<JobId> {
+    let enqueued = push(shared.queue.clone(), Ok(job)).await?;
+    if let Enqueued::Duplicate(existing) = enqueued {
+        tracing::info!(
+            schedule, job = %existing,
+            "the job of the schedule was not enqueued, since another one has its unique key"
+        );
     }
-    let slot = unix_millis(slot.time());
-    Ok(LastJob { queue, id, slot })
+    Ok(enqueued.id())
 }
 
+/// Returns whether a worker that was lost has enqueued the job.
 async fn is_known(shared: &Shared, queue: &QueueName, id: JobId) -> Result<bool> {
-    // Some backends go through the whole queue, and another worker may have the schedule after the hold. A second copy of
-    // the job only runs if it starts before the first one has ended.
-    match timeout(HOLD / 4, shared.queue.job(queue.as_str(), id).status()).await {
-        Err(_) => Ok(false),
-        Ok(status) => Ok(!matches!(status?, JobStatus::Gone | JobStatus::Unknown)),
+    match shared.queue.job(queue.as_str(), id).status().await {
+        // Some backends go through the whole queue. A second copy of the job only runs if it starts before the first one
+        // has ended.
+        Err(Error::Timeout { .. }) => Ok(false),
+        status => Ok(!matches!(status?, JobStatus::Gone | JobStatus::Unknown)),
     }
 }
 

@@ -1,0 +1,151 @@
+//! Keeps each stored schedule equal to one that a living worker declares.
+//!
+//! A worker that starts stores its own rule. A running worker that finds another one stores a *dispute*, which any
+//! worker with the stored rule deletes. If a dispute stays, there is no such worker, and the rule is replaced. So
+//! workers write nothing while they agree, and do not replace each other's rules in turns during a deploy.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Declared, Record, schedule_key};
+use crate::{
+    driver::{self, RecordKey, RecordWrite, StateStore, WriteCondition, WriteOutcome},
+    error::Result,
+    state::{Versioned, encode},
+};
+
+/// How often a worker compares its schedules with the stored ones.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// How long workers with the stored rule have to delete a dispute.
+const UNANSWERED: Duration = Duration::from_secs(30);
+/// When a dispute expires, in case all workers have stopped.
+const KEEP_DISPUTE: Duration = Duration::from_secs(3600);
+
+fn dispute_key(name: &str) -> RecordKey {
+    RecordKey::new("dispute", name)
+}
+
+/// What a worker knows about the records of its schedules.
+#[derive(Debug)]
+pub(crate) struct Declarations {
+    compared: Option<Instant>,
+    /// In the order of the schedules.
+    each: Vec<Declaration>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Declaration {
+    /// Whether the worker's rule was the stored one at some time since its start.
+    was_stored: bool,
+    is_unreadable: bool,
+    /// The version of the open dispute, and since when this worker knows it.
+    dispute: Option<(u64, Instant)>,
+}
+
+impl Declarations {
+    pub(crate) fn new(schedules: &[Declared]) -> Self {
+        Self {
+            compared: None,
+            each: vec![Declaration::default(); schedules.len()],
+        }
+    }
+
+    /// Returns the schedules that this worker can fire. Asking for others would keep them from workers that can.
+    pub(crate) fn readable<'a>(&self, schedules: &'a [Declared]) -> Vec<&'a Declared> {
+        let all = schedules.iter().zip(&self.each);
+        all.filter_map(|(one, known)| (!known.is_unreadable).then_some(one))
+            .collect()
+    }
+
+    /// Compares the schedules if it is time to. Returns whether it wrote anything.
+    pub(crate) async fn compare(
+        &mut self,
+        store: &dyn StateStore,
+        schedules: &[Declared],
+        now: u64,
+    ) -> Result<bool> {
+        if self.compared.is_some_and(|at| at.elapsed() < INTERVAL) {
+            return Ok(false);
+        }
+        let keys = schedules
+            .iter()
+            .flat_map(|one| [schedule_key(&one.name), dispute_key(&one.name)]);
+        let records = store.read(keys.collect()).await?;
+        let (mut writes, mut writers) = (Vec::new(), Vec::new());
+        let all = self.each.iter_mut().zip(schedules);
+        for ((known, declared), [stored, dispute]) in all.zip(records.as_chunks().0) {
+            let dispute = dispute.as_ref().map(|dispute| dispute.version);
+            if let Some(write) = known.step(declared, stored.as_ref(), dispute, now) {
+                writes.push(write);
+                writers.push(known);
+            }
+        }
+        let has_writes = !writes.is_empty();
+        let outcomes = if has_writes {
+            store.write(writes).await?
+        } else {
+            Vec::new()
+        };
+        // After a conflict, the next pass compares again.
+        self.compared = (!outcomes.contains(&WriteOutcome::Conflict)).then(Instant::now);
+        for (known, outcome) in writers.into_iter().zip(outcomes) {
+            known.was_stored |= outcome == WriteOutcome::Done;
+        }
+        Ok(has_writes)
+    }
+}
+
+impl Declaration {
+    /// Returns what to write, given the stored schedule and the version of its dispute.
+    fn step(
+        &mut self,
+        declared: &Declared,
+        stored: Option<&driver::Record>,
+        dispute: Option<u64>,
+        now: u64,
+    ) -> Option<RecordWrite> {
+        let (name, own) = (&declared.name, &declared.schedule);
+        let write = |record: Record| Some(record.write(name, &own.timetable().ok()?, stored, now));
+        let found =
+            stored.map(|stored| Versioned::<Record>::decode_or_warn(&schedule_key(name), stored));
+        self.is_unreadable = matches!(found, Some(None));
+        let record = match found {
+            // New, or the backend has lost it.
+            None => return write(Record::new(own.clone(), now)),
+            Some(found) => found?.value,
+        };
+        if record.schedule == *own {
+            self.was_stored = true;
+            return dispute
+                .map(|_| RecordWrite::new(dispute_key(name), WriteCondition::Always, None));
+        }
+        if self.was_stored && !self.is_unanswered(dispute) {
+            // Such as a time zone that only newer programs know.
+            self.is_unreadable = record.schedule.timetable().is_err();
+            return dispute.is_none().then(|| self.open_dispute(declared));
+        }
+        tracing::warn!(
+            schedule = name, before = %record.schedule, now = %own,
+            "schedule changed; workers with the former one follow the new one"
+        );
+        write(record.changed_to(own.clone(), now))
+    }
+
+    fn is_unanswered(&mut self, dispute: Option<u64>) -> bool {
+        if self.dispute.map(|(version, _)| version) != dispute {
+            self.dispute = dispute.map(|version| (version, Instant::now()));
+        }
+        self.dispute
+            .is_some_and(|(_, since)| since.elapsed() >= UNANSWERED)
+    }
+
+    fn open_dispute(&mut self, declared: &Declared) -> RecordWrite {
+        let (key, record) = (dispute_key(&declared.name), encode(&declared.schedule));
+        self.dispute = Some((record.version, Instant::now()));
+        RecordWrite {
+            expires_in: Some(KEEP_DISPUTE),
+            ..RecordWrite::new(key, WriteCondition::Absent, Some(record))
+        }
+    }
+}

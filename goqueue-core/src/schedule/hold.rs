@@ -1,0 +1,39 @@
+//! The time in which one worker alone fires a due schedule.
+
+use tokio::time::Instant;
+
+use super::{HOLD, schedule_key};
+use crate::{
+    driver::{Record, RecordWrite, StateStore, WriteCondition, WriteOutcome},
+    error::Result,
+};
+
+/// A schedule that the store has returned as due, and returns to no other worker for a while.
+#[derive(Debug)]
+pub(crate) struct Hold {
+    pub(crate) stored: Record,
+    since: Instant,
+}
+
+impl Hold {
+    /// Creates the hold from a call that was started at `since`.
+    pub(crate) fn new(stored: Record, since: Instant) -> Self {
+        Self { stored, since }
+    }
+
+    /// Extends the hold if it may end soon, the longer the slower the backend is. Returns false if the record has
+    /// changed, as it does when another worker takes over.
+    pub(crate) async fn keep(&mut self, store: &dyn StateStore, name: &str) -> Result<bool> {
+        let used = self.since.elapsed();
+        if used <= HOLD / 2 {
+            return Ok(true);
+        }
+        let condition = WriteCondition::Version(self.stored.version);
+        *self = Self::new(Record::new(self.stored.value.clone()), Instant::now());
+        let write = RecordWrite {
+            wakes_in: Some((HOLD + used * 2).min(HOLD * 4)),
+            ..RecordWrite::new(schedule_key(name), condition, Some(self.stored.clone()))
+        };
+        Ok(store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done))
+    }
+}
