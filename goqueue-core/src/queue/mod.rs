@@ -4,6 +4,7 @@ mod bulk;
 mod enqueue;
 mod health;
 mod hook;
+mod inspect;
 mod payload;
 mod request;
 
@@ -16,6 +17,7 @@ use crate::{
     driver::{Capabilities, Driver, DriverUrl, Inspect, StateStore},
     error::{Error, Result},
     job::Job,
+    state::Cancelling,
 };
 
 pub use bulk::{BulkError, EnqueueAll};
@@ -39,6 +41,7 @@ struct Inner {
     state: Option<Arc<dyn Driver>>,
     config: Config,
     hooks: Hooks,
+    cancelling: Arc<Cancelling>,
 }
 
 impl Queue {
@@ -61,6 +64,7 @@ impl Queue {
             state,
             config: config.clone(),
             hooks: Hooks::default(),
+            cancelling: Arc::default(),
         })))
     }
 
@@ -85,6 +89,7 @@ impl Queue {
             state: None,
             config: Config::default(),
             hooks: Hooks::default(),
+            cancelling: Arc::default(),
         }))
     }
 
@@ -95,6 +100,7 @@ impl Queue {
         Self(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
+            cancelling: Arc::clone(&self.0.cancelling),
             config,
             hooks: self.0.hooks.clone(),
         }))
@@ -109,6 +115,7 @@ impl Queue {
         Self(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
+            cancelling: Arc::clone(&self.0.cancelling),
             config: self.0.config.clone(),
             hooks: self.0.hooks.with(hook),
         }))
@@ -181,6 +188,7 @@ impl Queue {
         Self(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: Some(driver),
+            cancelling: Arc::default(),
             config: self.0.config.clone(),
             hooks: self.0.hooks.clone(),
         }))
@@ -192,15 +200,14 @@ impl Queue {
         &self.0.config
     }
 
-    /// Returns the administrative calls.
+    /// Returns the administrative calls. Unlike those of the driver itself, they lift the cancellations of dead letters
+    /// that they requeue.
     ///
     /// # Errors
     /// [`Error::Unsupported`] if the backend has none.
     pub fn inspect(&self) -> Result<&dyn Inspect> {
-        self.0
-            .driver
-            .inspect()
-            .ok_or_else(|| self.unsupported("inspection"))
+        self.0.of_driver()?;
+        Ok(&*self.0)
     }
 
     /// Checks that the backend is reachable, with the enqueue timeout.
@@ -233,6 +240,10 @@ impl Queue {
             None => Ok(()),
         };
         self.0.driver.close().await.and(state)
+    }
+
+    pub(crate) fn cancelling(&self) -> &Cancelling {
+        &self.0.cancelling
     }
 
     fn hooks(&self) -> &Hooks {

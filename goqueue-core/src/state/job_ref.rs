@@ -127,20 +127,13 @@ impl JobRef {
     /// An invalid queue name, [`Error::Unsupported`] if there is no store to tell other workers, or the error of
     /// the backend.
     pub async fn cancel(&self) -> Result<Cancelled> {
-        let cancel = self.cancel_now();
-        self.queue.within_deadline("cancel", cancel).await
-    }
-
-    async fn cancel_now(&self) -> Result<Cancelled> {
         let name = QueueName::new(&self.name)?;
-        if self.queue.capabilities().inspect == InspectCapability::Full {
-            match self.queue.inspect()?.remove(&name, self.id).await? {
-                Removal::Removed(body) => {
-                    self.note_cancelled(&body).await?;
-                    return Ok(Cancelled::Cancelled);
-                }
+        let can_remove = self.queue.capabilities().inspect == InspectCapability::Full;
+        if can_remove {
+            match self.remove(&name).await? {
+                Removal::Removed(_) => return Ok(Cancelled::Cancelled),
                 Removal::Missing => {
-                    return Ok(match self.status_now().await? {
+                    return Ok(match self.status().await? {
                         JobStatus::Gone => Cancelled::Gone,
                         ended => Cancelled::Ended(ended),
                     });
@@ -151,11 +144,26 @@ impl JobRef {
             return Ok(Cancelled::Ended(ended));
         }
         cancel_running(&self.queue, &name, self.id).await?;
+        // The job may have failed before its worker could know. After an error, the list still keeps it from running.
+        if can_remove && matches!(self.remove(&name).await, Ok(Removal::Removed(_))) {
+            return Ok(Cancelled::Cancelled);
+        }
         Ok(Cancelled::Stopping)
     }
 
+    /// Cancels the job if it is waiting.
+    pub(super) async fn remove(&self, name: &QueueName) -> Result<Removal> {
+        let remove = self.queue.inspect()?.remove(name, self.id);
+        let removal = self.queue.within_deadline("cancel", remove).await?;
+        if let Removal::Removed(body) = &removal {
+            let note = self.note_cancelled(body);
+            self.queue.within_deadline("cancel", note).await?;
+        }
+        Ok(removal)
+    }
+
     /// Stores the outcome of a job that was removed, if it is tracked.
-    pub(super) async fn note_cancelled(&self, body: &[u8]) -> Result<()> {
+    async fn note_cancelled(&self, body: &[u8]) -> Result<()> {
         let envelope = Envelope::decode(body).ok();
         let Some(keep) = envelope.and_then(|envelope| envelope.tracked_for) else {
             return Ok(());
@@ -181,11 +189,6 @@ impl JobRef {
     /// # Errors
     /// An invalid queue name, or the error of the backend.
     pub async fn status(&self) -> Result<JobStatus> {
-        let status = self.status_now();
-        self.queue.within_deadline("read the status", status).await
-    }
-
-    async fn status_now(&self) -> Result<JobStatus> {
         let name = QueueName::new(&self.name)?;
         if self.queue.capabilities().inspect != InspectCapability::Full {
             return Ok(self.outcome().await?.unwrap_or(JobStatus::Unknown));
@@ -196,8 +199,7 @@ impl JobRef {
         {
             return Ok(ended);
         }
-        let inspect = self.queue.inspect()?;
-        if let Some(job) = inspect.job(&name, self.id).await? {
+        if let Some(job) = self.info().await? {
             return Ok(match job.state {
                 JobState::Running => JobStatus::Running(self.progress().await?),
                 JobState::Ready | JobState::Scheduled => JobStatus::Waiting,
@@ -207,7 +209,8 @@ impl JobRef {
         if let Some(ended) = self.outcome().await? {
             return Ok(ended);
         }
-        let dead = inspect.dead_letter(&name, self.id).await?;
+        let dead = self.queue.inspect()?.dead_letter(&name, self.id);
+        let dead = self.queue.within_deadline("read the status", dead).await?;
         Ok(dead.map_or(JobStatus::Gone, |dead| JobStatus::Dead {
             reason: dead.reason,
             error: dead.error,
@@ -218,7 +221,12 @@ impl JobRef {
         let Some(store) = self.queue.state_store() else {
             return Ok(None);
         };
-        let record = read::<JobRecord>(store, &outcome_key(self.id)).await?;
+        let key = outcome_key(self.id);
+        let record = read::<JobRecord>(store, &key);
+        let record = self
+            .queue
+            .within_deadline("read the status", record)
+            .await?;
         Ok(record.map(|record| record.value))
     }
 
@@ -268,16 +276,14 @@ impl JobRef {
     /// Returns the stored outcome, if any. Looks for the job itself only if it was a dead letter, which may have been
     /// requeued: some backends have to go through the whole queue.
     async fn outcome_so_far(&self) -> Result<JobStatus> {
-        let outcome = self.queue.within_deadline("read a result", self.outcome());
-        match outcome.await? {
+        match self.outcome().await? {
             Some(JobStatus::Dead { .. }) => self.status().await,
             outcome => Ok(outcome.unwrap_or(JobStatus::Unknown)),
         }
     }
 
     async fn output<T: DeserializeOwned>(&self) -> Result<T> {
-        let record = self.queue.within_deadline("read a result", self.record());
-        let output = record.await?.and_then(|record| record.output);
+        let output = self.record().await?.and_then(|record| record.output);
         let output = output.as_ref().map_or("null", |output| output.get());
         serde_json::from_str(output).map_err(|source| Error::Record {
             record: format!("output of job {}", self.id),

@@ -6,6 +6,7 @@ mod format;
 mod job_ref;
 mod outcome;
 mod pause;
+mod requeue;
 mod workers;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -20,13 +21,14 @@ use crate::{
 };
 
 pub use cancel::MAX_CANCELLED;
-pub(crate) use cancel::{Cancellations, cancellations_key};
+pub(crate) use cancel::{Cancellations, Cancelling, cancellations_key};
 pub(crate) use format::{Versioned, encode, replace};
 pub use job_ref::{Cancelled, JobRef, JobStatus};
 pub(crate) use outcome::{JobRecord, Outcome, Tracked, outcome_key};
 pub use outcome::{MAX_OUTPUT, Progress};
 pub(crate) use pause::pause_key;
 pub use pause::{Pause, PauseInfo};
+pub(crate) use requeue::{is_requeued, lift_cancellations};
 pub use workers::WorkerInfo;
 pub(crate) use workers::{REPORT_INTERVAL, reports, store_time, worker_key};
 

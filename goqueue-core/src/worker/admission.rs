@@ -3,8 +3,8 @@ use std::time::{Duration, SystemTime};
 use tokio::time::sleep;
 
 use super::{
-    recorder::final_decision, running::RunningJob, shared::Shared, unknown::pause,
-    verdict::Decision,
+    controls::confirm_cancelled, recorder::final_decision, running::RunningJob, shared::Shared,
+    unknown::pause, verdict::Decision,
 };
 use crate::{context::JobContext, dead_letter::DeadReason, error::Error, retry::TransientBackoff};
 
@@ -39,9 +39,15 @@ pub(super) async fn admit(
         let keep = keep.max(shared.settings.lease);
         running.track(keep, &shared.outcomes.reported);
     }
-    if shared.controls.is_cancelled(context) {
-        tracing::info!(job = %context.id(), name = context.name(), "job was cancelled; not running it");
-        return Admission::Never(Decision::cancelled());
+    if shared.controls.is_listed(context) {
+        // Boxed, so that the futures of all other jobs stay small.
+        let Some(is_cancelled) = Box::pin(confirm_cancelled(shared, running)).await else {
+            return Admission::Later(WITHOUT_STORE);
+        };
+        if is_cancelled {
+            tracing::info!(job = %context.id(), name = context.name(), "job was cancelled; not running it");
+            return Admission::Never(Decision::cancelled());
+        }
     }
     if shared.controls.is_paused(&running.lease().queue) {
         return Admission::Later(Duration::ZERO);

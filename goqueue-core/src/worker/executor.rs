@@ -12,6 +12,7 @@ use tower::Service;
 use super::{
     CANCEL_GRACE,
     admission::{Admission, WITHOUT_STORE, admit, leave_to_newer},
+    controls::read_again,
     dead_letter::{DeadLettered, dead_letter},
     runner::Ready,
     running::{RunningJob, StopReason},
@@ -183,7 +184,12 @@ impl Plan {
 
 async fn run_decoded(shared: &Shared, running: &RunningJob, plan: &Plan) -> Decision {
     let context = &plan.context;
-    match call(shared, context, running, plan.timeout).await {
+    let ending = call(shared, context, running, plan.timeout).await;
+    if matches!(ending, Ending::Answered(Err(_))) {
+        // A job that was cancelled since the last read is neither retried nor dead-lettered.
+        read_again(shared, running).await;
+    }
+    match ending {
         Ending::Cancelled => stopped(running, None),
         Ending::Answered(answer) => match running.stop_reason() {
             Some(StopReason::LeaseLost) => {

@@ -1,7 +1,7 @@
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
@@ -10,9 +10,19 @@ use super::{
     signal::second_signal, slots::Slots, stats::StatsCell, unknown::Unknown,
 };
 use crate::{
-    context::StateMap, dead_letter::DeadLetters, driver::Driver, middleware::JobService,
-    queue::Queue, registry::Registry, schedule::Declared, telemetry::JobMetrics,
+    context::StateMap,
+    dead_letter::DeadLetters,
+    driver::Driver,
+    error::{Error, Result},
+    middleware::JobService,
+    queue::Queue,
+    registry::Registry,
+    schedule::Declared,
+    telemetry::JobMetrics,
 };
+
+/// The time after which a call to the state store counts as hanging, unless `enqueue_timeout` is longer.
+const HANGING: Duration = Duration::from_secs(10);
 
 /// A callback for the metrics of settled runs.
 pub(super) type OnComplete = Box<dyn Fn(&JobMetrics) + Send + Sync>;
@@ -58,6 +68,23 @@ impl Shared {
 
     pub(super) fn has_handler(&self, name: &str) -> bool {
         self.job_names.binary_search(&name).is_ok()
+    }
+
+    /// Awaits a call that is repeated regularly. It may take much longer than its interval, or it would never succeed on
+    /// a slow backend.
+    pub(super) async fn unless_hanging<T>(
+        &self,
+        operation: &'static str,
+        call: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let after = self.queue.config().enqueue_timeout.max(HANGING);
+        let backend = self.queue.state_lender().unwrap_or(self.driver());
+        let driver = backend.capabilities().driver;
+        timeout(after, call).await.unwrap_or(Err(Error::Timeout {
+            driver,
+            operation,
+            after,
+        }))
     }
 
     /// Waits until the worker is aborted. A second signal aborts only while the worker is stopping.

@@ -1,0 +1,92 @@
+//! The administrative calls of a queue: those of its driver, and what requeueing changes in the state store.
+
+use async_trait::async_trait;
+
+use super::Inner;
+use crate::{
+    driver::{
+        DeadLetterInfo, Inspect, InspectCapability, JobInfo, JobState, Page, PageRequest,
+        QueueStats, Removal, Selection,
+    },
+    error::{Error, Result},
+    job::{JobId, QueueName},
+    state::lift_cancellations,
+};
+
+impl Inner {
+    pub(super) fn of_driver(&self) -> Result<&dyn Inspect> {
+        self.driver.inspect().ok_or_else(|| Error::Unsupported {
+            driver: self.driver.capabilities().driver,
+            capability: "inspection",
+        })
+    }
+}
+
+#[async_trait]
+#[warn(
+    clippy::missing_trait_methods,
+    reason = "a default would hide the driver's method"
+)]
+impl Inspect for Inner {
+    async fn requeue_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
+        let inspect = self.of_driver()?;
+        if let Some(store) = self.state.as_ref().unwrap_or(&self.driver).state() {
+            let can_look_up = self.driver.capabilities().inspect == InspectCapability::Full;
+            lift_cancellations(store, inspect, can_look_up, queue, &which).await?;
+        }
+        inspect.requeue_dead(queue, which).await
+    }
+
+    async fn queues(&self) -> Result<Vec<QueueName>> {
+        self.of_driver()?.queues().await
+    }
+
+    async fn stats(&self, queue: &QueueName) -> Result<QueueStats> {
+        self.of_driver()?.stats(queue).await
+    }
+
+    async fn peek(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        page: PageRequest,
+    ) -> Result<Page<JobInfo>> {
+        self.of_driver()?.peek(queue, state, page).await
+    }
+
+    async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
+        self.of_driver()?.job(queue, id).await
+    }
+
+    async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
+        self.of_driver()?.remove(queue, id).await
+    }
+
+    async fn dead_letters(
+        &self,
+        queue: &QueueName,
+        page: PageRequest,
+    ) -> Result<Page<DeadLetterInfo>> {
+        self.of_driver()?.dead_letters(queue, page).await
+    }
+
+    async fn newest_dead_letters(
+        &self,
+        queue: &QueueName,
+        page: PageRequest,
+    ) -> Result<Page<DeadLetterInfo>> {
+        self.of_driver()?.newest_dead_letters(queue, page).await
+    }
+
+    async fn dead_letter(&self, queue: &QueueName, id: JobId) -> Result<Option<DeadLetterInfo>> {
+        self.of_driver()?.dead_letter(queue, id).await
+    }
+
+    async fn delete_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
+        self.of_driver()?.delete_dead(queue, which).await
+    }
+
+    async fn purge(&self, queue: &QueueName) -> Result<u64> {
+        self.of_driver()?.purge(queue).await
+    }
+}
