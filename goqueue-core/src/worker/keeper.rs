@@ -1,9 +1,14 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::{
+    sync::oneshot,
+    task::JoinSet,
+    time::{Instant, sleep_until, timeout},
+};
 
 use super::{
+    pass_panic_on,
     running::{RunningJob, StopReason},
     shared::Shared,
 };
@@ -24,14 +29,27 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 /// Extends each lease before half of it has passed. Failed extensions are retried after a tenth of
 /// the lease, so several can fail before it expires.
-async fn keep(shared: &Shared) {
+async fn keep(shared: &Arc<Shared>) {
     let lease = shared.settings.lease;
     let mut pause = lease / 4;
+    let mut passes = JoinSet::new();
     loop {
         let due = Instant::now() + pause;
         sleep_until(due).await;
         warn_if_blocked(shared, due.elapsed());
-        let is_extended = extend_due(shared, lease).await;
+        while let Some(ended) = passes.try_join_next() {
+            ended.unwrap_or_else(pass_panic_on);
+        }
+        // A pass that is late may hang or be slow. So it continues beside the next one.
+        let (shared, (done, answer)) = (Arc::clone(shared), oneshot::channel());
+        passes.spawn(async move {
+            let _ = done.send(timeout(lease, extend_due(&shared, lease)).await == Ok(true));
+        });
+        let answer = timeout(lease / 4, answer).await;
+        if answer.is_err() {
+            tracing::warn!("timed out extending leases");
+        }
+        let is_extended = matches!(answer, Ok(Ok(true)));
         pause = if is_extended { lease / 4 } else { lease / 10 };
     }
 }
@@ -87,9 +105,8 @@ async fn extend(shared: &Shared, jobs: &[Arc<RunningJob>], lease: Duration) -> b
     let now = Instant::now();
     let leases: Vec<Lease> = jobs.iter().map(|job| job.lease().clone()).collect();
     let (count, answer) = (leases.len(), shared.driver().extend(leases, lease));
-    // A hanging call must not delay the detection of other lost leases.
-    match timeout(lease / 4, answer).await {
-        Ok(Ok(outcomes)) => {
+    match answer.await {
+        Ok(outcomes) => {
             debug_assert_eq!(outcomes.len(), count);
             for (job, outcome) in jobs.iter().zip(outcomes) {
                 match outcome {
@@ -99,12 +116,8 @@ async fn extend(shared: &Shared, jobs: &[Arc<RunningJob>], lease: Duration) -> b
             }
             true
         }
-        Ok(Err(error)) => {
+        Err(error) => {
             tracing::warn!(%error, leases = count, "failed to extend leases");
-            false
-        }
-        Err(_) => {
-            tracing::warn!(leases = count, "timed out extending leases");
             false
         }
     }

@@ -3,7 +3,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{Notify, mpsc},
     task::yield_now,
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until},
 };
 
 use super::{
@@ -114,10 +114,8 @@ async fn record_progress(shared: &Shared) {
         }
         Ok::<_, Error>(())
     };
-    match timeout(PROGRESS_INTERVAL, write).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "failed to store progress"),
-        Err(_) => tracing::debug!("timed out storing progress"),
+    if let Err(error) = shared.unless_hanging("store progress", write).await {
+        tracing::debug!(%error, "failed to store progress");
     }
 }
 
