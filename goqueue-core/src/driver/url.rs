@@ -134,6 +134,14 @@ impl fmt::Display for DriverUrl {
         };
         // A password may contain `@`, `/` or `?`: nothing before the last `@` is shown.
         let (secret, rest) = match rest.rsplit_once('@') {
+            // The `@` may be part of an option, and a password may follow it.
+            Some((before, _))
+                if before
+                    .split_once('?')
+                    .is_some_and(|(_, query)| query.contains('=')) =>
+            {
+                ("***", "")
+            }
             Some((_, rest)) => ("***@", rest),
             None => ("", rest),
         };
@@ -233,3 +241,14 @@ impl fmt::Debug for DriverEntry {
 }
 
 inventory::collect!(DriverEntry);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_after_an_at_sign_are_hidden() {
+        let url = DriverUrl::new("postgres://host/db?user=a@b&password=hunter2");
+        assert_eq!(url.to_string(), "postgres://***");
+    }
+}
