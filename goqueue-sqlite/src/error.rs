@@ -26,7 +26,12 @@ pub(crate) fn connecting(path: &Path, error: rusqlite::Error) -> Error {
     if is_locked(&error) {
         return during("connect", Arc::new(error));
     }
-    let problem = format!("`{}`: {error}; {}", path.display(), fix(path, &error));
+    let cause = match &error {
+        // Without the statement, which can be a whole migration.
+        rusqlite::Error::SqlInputError { msg, .. } => msg.clone(),
+        error => error.to_string(),
+    };
+    let problem = format!("`{}`: {cause}; {}", path.display(), fix(path, &error));
     failed("connect", is_transient(&error), problem.into())
 }
 

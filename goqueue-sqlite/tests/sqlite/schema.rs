@@ -90,7 +90,9 @@ async fn a_dump_of_some_tables_is_named_as_the_cause() {
     let (folder, _) = tables(2, "DROP TABLE goqueue_schema");
     let error = SqliteDriver::connect(&folder.config()).await.unwrap_err();
     assert!(
-        error.to_string().contains("tables are incomplete"),
+        error
+            .to_string()
+            .contains("already exists; the `goqueue_` tables are incomplete"),
         "{error}"
     );
 }
