@@ -63,6 +63,7 @@ impl SqliteConfig {
 inventory::submit! {
     DriverEntry::new(&[NAME], connect)
         .with_check(check)
+        .with_check_exists(check_exists)
         .with_diagnose(diagnose)
         .with_migrate(migrate_schema)
 }
@@ -72,6 +73,17 @@ pub(crate) fn check(config: &Config) -> Result<()> {
     SqliteConfig::of(config)?;
     path_of(&config.driver)?;
     Ok(())
+}
+
+fn check_exists(config: &Config) -> Result<()> {
+    let path = path_of(&config.driver)?;
+    // Connecting reports other errors.
+    if path.try_exists().unwrap_or(true) {
+        return Ok(());
+    }
+    let path = std::path::absolute(&path).unwrap_or(path);
+    let problem = format!("there is no database at `{}`", path.display());
+    Err(ConfigError::new("driver", problem).into())
 }
 
 fn connect(config: Config) -> ConnectFuture {

@@ -117,6 +117,17 @@ pub fn check(config: &Config) -> Result<()> {
     }
 }
 
+/// Checks that connecting would not create a new database, for tools that expect an existing one.
+///
+/// # Errors
+/// A configuration error that names the missing database, or an error if there is no such driver.
+pub fn check_exists(config: &Config) -> Result<()> {
+    match entry_of(config)?.check_exists {
+        Some(check) => check(config).map_err(|error| config.located(error)),
+        None => Ok(()),
+    }
+}
+
 /// Runs all checks of the driver on the configured backend. Makes no lasting changes.
 ///
 /// # Errors

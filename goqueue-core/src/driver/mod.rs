@@ -18,8 +18,8 @@ use std::{any::Any, fmt, time::Duration};
 use async_trait::async_trait;
 
 pub use administer::{
-    DiagnoseFuture, Finding, FindingStatus, MigrateFuture, SchemaChange, check, diagnose, migrate,
-    unsupported,
+    DiagnoseFuture, Finding, FindingStatus, MigrateFuture, SchemaChange, check, check_exists,
+    diagnose, migrate, unsupported,
 };
 pub use calls::{
     Claim, ClaimRequest, LeaseOutcome, Maintenance, NewJob, PushOutcome, QueueShare, Settlement,

@@ -175,6 +175,7 @@ pub struct DriverEntry {
     missing_feature: Option<&'static str>,
     connect: fn(Config) -> ConnectFuture,
     pub(super) check: Option<fn(&Config) -> Result<()>>,
+    pub(super) check_exists: Option<fn(&Config) -> Result<()>>,
     pub(super) diagnose: Option<fn(Config) -> DiagnoseFuture>,
     pub(super) migrate: Option<fn(Config) -> MigrateFuture>,
 }
@@ -192,6 +193,7 @@ impl DriverEntry {
             missing_feature: None,
             connect,
             check: None,
+            check_exists: None,
             diagnose: None,
             migrate: None,
         }
@@ -214,6 +216,13 @@ impl DriverEntry {
     #[must_use]
     pub const fn with_check(mut self, check: fn(&Config) -> Result<()>) -> Self {
         self.check = Some(check);
+        self
+    }
+
+    /// Adds a check for a database that connecting would create; see [`check_exists`](super::check_exists()).
+    #[must_use]
+    pub const fn with_check_exists(mut self, check: fn(&Config) -> Result<()>) -> Self {
+        self.check_exists = Some(check);
         self
     }
 

@@ -7,7 +7,7 @@ use std::{env, fs, time::Duration};
 use crate::support::{Folder, HANG, queue_on, waiting_for_locks};
 use goqueue_core::{
     Config, Error, Handler, Job, JobContext, JobResult, Queue, Worker,
-    driver::{Driver, FindingStatus, diagnose, migrate},
+    driver::{Driver, FindingStatus, check_exists, diagnose, migrate},
 };
 use goqueue_sqlite::{
     SqliteDriver,
@@ -245,4 +245,17 @@ async fn a_backup_waits_for_no_writer() {
         .execute("VACUUM INTO ?1", [copy.file().to_str()])
         .unwrap();
     assert_eq!(drain(&copy.queue().await).await, 1);
+}
+
+#[tokio::test]
+async fn a_missing_file_is_named_and_not_created() {
+    let folder = Folder::new();
+    let error = check_exists(&folder.config()).unwrap_err().to_string();
+    let expected = format!("no database at `{}`", folder.file().display());
+    assert!(
+        error.contains(&expected) && !folder.file().exists(),
+        "{error}"
+    );
+    folder.driver().await;
+    check_exists(&folder.config()).unwrap();
 }
