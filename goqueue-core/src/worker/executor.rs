@@ -54,7 +54,10 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
     }
     let started = Instant::now();
     let (mut decision, context) = match Envelope::decode(running.body()) {
-        Ok(envelope) => {
+        Ok(mut envelope) => {
+            if !is_suspect(&shared, &running) {
+                shared.registry.add_options(&mut envelope);
+            }
             let plan = Plan::new(&shared, &running, envelope);
             let decision = match admit(&shared, &running, &plan.context).await {
                 Admission::Run if is_suspect(&shared, &running) => {
@@ -62,7 +65,7 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
                     let run = Box::pin(run_alone(
                         &shared,
                         &running,
-                        run_decoded(&shared, &running, &plan),
+                        run_suspect(&shared, &running, &plan),
                     ));
                     match run.await {
                         Ok(Some(decision)) => decision,
@@ -158,11 +161,7 @@ struct Plan {
 }
 
 impl Plan {
-    fn new(shared: &Shared, running: &Arc<RunningJob>, mut envelope: Envelope) -> Self {
-        // This may run code of the program, which may be what has crashed the workers.
-        if running.lost() < shared.settings.max_lost_workers {
-            shared.registry.add_options(&mut envelope);
-        }
+    fn new(shared: &Shared, running: &Arc<RunningJob>, envelope: Envelope) -> Self {
         let (retry, max_attempts) = shared
             .settings
             .retry_of(envelope.retry, envelope.max_attempts);
@@ -180,6 +179,13 @@ impl Plan {
             timeout,
         }
     }
+}
+
+/// Adds the options of the type only now: that may deserialize the payload, which may be what crashes workers.
+async fn run_suspect(shared: &Shared, running: &Arc<RunningJob>, plan: &Plan) -> Decision {
+    let mut envelope = plan.context.envelope().clone();
+    shared.registry.add_options(&mut envelope);
+    run_decoded(shared, running, &Plan::new(shared, running, envelope)).await
 }
 
 async fn run_decoded(shared: &Shared, running: &RunningJob, plan: &Plan) -> Decision {
