@@ -235,6 +235,11 @@ macro_rules! for_each_case {
                 jobs_are_cancelled_by_name,
                 a_cancelled_job_stays_cancelled_if_it_is_retried,
             }
+            C18 c18_cancel_races {
+                a_job_that_fails_after_its_cancellation_is_cancelled,
+                a_requeued_dead_letter_is_no_longer_cancelled,
+                many_running_jobs_are_cancelled_at_once,
+            }
             C19 c19_one_outcome {
                 a_result_is_returned_to_everybody,
                 each_end_has_its_status,

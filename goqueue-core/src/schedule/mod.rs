@@ -1,6 +1,8 @@
 //! Jobs that are enqueued at regular times.
 
 mod admin;
+#[cfg(test)]
+mod clock_tests;
 mod declarations;
 mod hold;
 mod record;

@@ -1,18 +1,24 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
+mod by_name;
+mod deploys;
 mod envelope_golden;
 mod figures;
+mod formats;
 mod hooks;
 mod leases;
 mod life_cycle;
 mod middleware;
 mod outcome_model;
 mod parsers;
+mod payloads;
 mod presence;
 mod pushes;
 mod reaching;
+mod rig;
 mod schedules;
 mod settling;
 mod sinks;
+mod slow_backend;
 mod starting;
 mod suspects;

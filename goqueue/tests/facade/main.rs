@@ -9,3 +9,4 @@ mod scale;
 mod sinks;
 mod state_url;
 mod support;
+mod type_options;

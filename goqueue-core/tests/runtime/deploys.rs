@@ -1,0 +1,41 @@
+//! Schedules while workers start and stop.
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use crate::rig::{Rig, every, pass};
+
+async fn rule(rig: &Rig) -> String {
+    rig.queue.schedules().await.unwrap()[0].schedule.to_string()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rule_is_that_of_a_living_worker() {
+    let rig = Rig::new();
+    for _ in 0..2 {
+        rig.start(|w| every(20, "tick", w));
+        pass(3).await;
+    }
+    let restarted = rig.start(|w| every(3_600, "tick", w));
+    for _ in 0..100 {
+        pass(3).await;
+        assert_eq!(rule(&rig).await, "every 1h", "the rules do not alternate");
+    }
+    restarted.abort();
+    pass(60).await;
+    assert_eq!(rule(&rig).await, "every 20s");
+    let before = rig.runs("tick");
+    pass(101).await;
+    assert!(rig.runs("tick") >= before + 5);
+    assert_eq!(rig.repeated(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn resuming_a_schedule_that_is_not_paused_skips_no_time() {
+    let rig = Rig::new();
+    let worker = rig.start(|w| every(60, "tick", w));
+    pass(1).await;
+    worker.abort();
+    pass(90).await;
+    let due = rig.queue.schedules().await.unwrap()[0].next;
+    rig.queue.resume_schedule("tick").await.unwrap();
+    assert_eq!(rig.queue.schedules().await.unwrap()[0].next, due);
+}

@@ -1,0 +1,103 @@
+//! Workers on a memory backend whose calls can be delayed, for tests on a paused clock.
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use goqueue_conformance::wrap::{FaultControl, FaultyDriver, Op};
+use goqueue_core::{
+    Handler, Job, JobContext, JobResult, Queue, Schedule, Worker, WorkerBuilder, WorkerHandle,
+    schedule::Overlap,
+};
+use goqueue_memory::MemoryDriver;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+type Started = Arc<Mutex<Vec<String>>>;
+
+/// A job that notes its tag, reports progress, and works for some seconds.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Task(pub(crate) String, pub(crate) u64);
+
+impl Job for Task {
+    const NAME: &'static str = "task";
+}
+
+impl Handler for Task {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        cx.state::<Started>()?.lock().push(self.0);
+        cx.progress(1, 2, "working");
+        pass(self.1).await;
+        Ok(())
+    }
+}
+
+pub(crate) async fn pass(seconds: u64) {
+    tokio::time::sleep(Duration::from_secs(seconds)).await;
+}
+
+/// Adds a schedule whose jobs have its name and their time as their tag.
+pub(crate) fn every(seconds: u64, name: &str, worker: WorkerBuilder) -> WorkerBuilder {
+    let schedule = Schedule::every(Duration::from_secs(seconds)).overlap(Overlap::Allow);
+    let tag = name.to_owned();
+    worker.schedule(name, schedule, move |slot| {
+        let time = slot.time().duration_since(UNIX_EPOCH).unwrap();
+        Task(format!("{tag} {time:?}"), 0)
+    })
+}
+
+pub(crate) struct Rig {
+    pub(crate) queue: Queue,
+    pub(crate) faults: FaultControl,
+    started: Started,
+}
+
+impl Rig {
+    pub(crate) fn new() -> Self {
+        let driver = FaultyDriver::new(Arc::new(MemoryDriver::new()));
+        Self {
+            faults: driver.faults(),
+            queue: Queue::new(driver),
+            started: Started::default(),
+        }
+    }
+
+    /// Delays each push and each call of the state store.
+    pub(crate) fn slow(millis: u64) -> Self {
+        let rig = Self::new();
+        for op in [Op::Push, Op::State, Op::StateWrite] {
+            rig.faults.slow(op, Duration::from_millis(millis));
+        }
+        rig
+    }
+
+    pub(crate) fn start(&self, set: impl FnOnce(WorkerBuilder) -> WorkerBuilder) -> WorkerHandle {
+        let worker = Worker::builder(&self.queue)
+            .only_registered()
+            .register::<Task>();
+        let worker = set(worker.state(Arc::clone(&self.started)))
+            .build()
+            .unwrap();
+        let handle = worker.handle();
+        tokio::spawn(worker.run());
+        handle
+    }
+
+    /// Returns how many runs have the tag of an earlier one.
+    pub(crate) fn repeated(&self) -> usize {
+        let started = self.started.lock();
+        started.len() - BTreeSet::from_iter(&*started).len()
+    }
+
+    /// Returns how many runs have a tag that begins with this text.
+    pub(crate) fn runs(&self, tag: &str) -> usize {
+        self.started
+            .lock()
+            .iter()
+            .filter(|one| one.starts_with(tag))
+            .count()
+    }
+}
