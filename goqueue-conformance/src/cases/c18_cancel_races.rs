@@ -109,7 +109,7 @@ pub(crate) async fn a_requeued_dead_letter_is_no_longer_cancelled(h: &dyn Harnes
         queue
             .cancel_named(QUEUE, Probe::NAME)
             .await
-            .expect("the name is cancelled")
+            .expect("the name is cancelled");
     };
     cancel_all().await;
     let worker = b.worker(|w| w.lease(LONG));

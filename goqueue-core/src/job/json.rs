@@ -9,25 +9,23 @@ use serde_json::value::{RawValue, to_raw_value};
 /// Serializes a value as JSON. NaN and infinity are an error that names the field; serde_json alone writes `null`.
 pub(crate) fn to_json<T: Serialize>(value: &T) -> serde_json::Result<Box<RawValue>> {
     let json = to_raw_value(value)?;
-    // The path is only tracked after a failure, since that allocates.
     if json.get().contains("null")
-        && let Err(Found::Number(number)) = value.serialize(Finite)
-        && let Err(error) = serde_path_to_error::serialize(value, Finite)
+        && let Err(Found::Number(number, path)) = value.serialize(Finite(0))
     {
-        let path = error.path();
+        let path = if path.is_empty() { "." } else { &path };
         let problem = format!("expected a finite number at `{path}`, got {number}");
         return Err(serde_json::Error::custom(problem));
     }
     Ok(json)
 }
 
-/// A serializer that writes nothing, and fails at the first number that is not finite.
-struct Finite;
+/// A serializer that writes nothing, and fails at the first number that is not finite. Counts the elements of a list.
+struct Finite(usize);
 
 #[derive(Debug, thiserror::Error)]
 enum Found {
-    #[error("{0} is not finite")]
-    Number(f64),
+    #[error("{0} at `{1}` is not finite")]
+    Number(f64, String),
     #[error("the value can be serialized only once")]
     Other,
 }
@@ -50,13 +48,13 @@ macro_rules! accept {
     )*};
 }
 
-/// Implements methods that check their last argument.
-macro_rules! descend {
-    ($receiver:ty; $($method:ident($($argument:ty),*)),*) => {$(
-        fn $method<T: Serialize + ?Sized>(self: $receiver, $(_: $argument,)* value: &T) -> Checked {
-            value.serialize(Finite)
-        }
-    )*};
+/// Checks a part of a value. `step` returns its part of the path, and is only called after a failure.
+/// (`serde_path_to_error` loses the path inside a newtype variant.)
+fn check<T: Serialize + ?Sized>(value: &T, step: impl FnOnce() -> String) -> Checked {
+    value.serialize(Finite(0)).map_err(|found| match found {
+        Found::Number(number, path) => Found::Number(number, step() + &path),
+        Found::Other => Found::Other,
+    })
 }
 
 impl Serializer for Finite {
@@ -78,7 +76,7 @@ impl Serializer for Finite {
         if number.is_finite() {
             Ok(())
         } else {
-            Err(Found::Number(number))
+            Err(Found::Number(number, String::new()))
         }
     }
 
@@ -92,36 +90,91 @@ impl Serializer for Finite {
     }
 
     accept! {
-        Self = Self;
+        Self = Self(0);
         serialize_seq(Option<usize>), serialize_map(Option<usize>), serialize_tuple(usize),
         serialize_tuple_struct(Name, usize), serialize_tuple_variant(Name, u32, Name, usize),
         serialize_struct(Name, usize), serialize_struct_variant(Name, u32, Name, usize),
     }
 
-    descend! {
-        Self;
-        serialize_some(), serialize_newtype_struct(Name), serialize_newtype_variant(Name, u32, Name)
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Checked {
+        value.serialize(self)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: Name, value: &T) -> Checked {
+        value.serialize(self)
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        _: Name,
+        _: u32,
+        _: Name,
+        value: &T,
+    ) -> Checked {
+        value.serialize(self)
     }
 }
 
-macro_rules! compound {
-    ($($trait:ident { $($methods:tt)* })*) => {$(
+macro_rules! with_positions {
+    ($($trait:ident::$method:ident,)*) => {$(
         impl ser::$trait for Finite {
             type Ok = ();
             type Error = Found;
 
-            descend! { &mut Self; $($methods)* }
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Checked {
+                self.0 += 1;
+                check(value, || format!("[{}]", self.0 - 1))
+            }
+
             accept! { () = (); end(), }
         }
     )*};
 }
 
-compound! {
-    SerializeSeq { serialize_element() }
-    SerializeTuple { serialize_element() }
-    SerializeTupleStruct { serialize_field() }
-    SerializeTupleVariant { serialize_field() }
-    SerializeMap { serialize_key(), serialize_value() }
-    SerializeStruct { serialize_field(Name) }
-    SerializeStructVariant { serialize_field(Name) }
+with_positions! {
+    SerializeSeq::serialize_element, SerializeTuple::serialize_element,
+    SerializeTupleStruct::serialize_field, SerializeTupleVariant::serialize_field,
+}
+
+macro_rules! with_names {
+    ($($trait:ident),*) => {$(
+        impl ser::$trait for Finite {
+            type Ok = ();
+            type Error = Found;
+
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: Name, value: &T) -> Checked {
+                check(value, || format!(".{name}"))
+            }
+
+            accept! { () = (); end(), }
+        }
+    )*};
+}
+
+with_names!(SerializeStruct, SerializeStructVariant);
+
+impl ser::SerializeMap for Finite {
+    type Ok = ();
+    type Error = Found;
+
+    // serde_json itself refuses keys that are not finite.
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, _: &T) -> Checked {
+        Ok(())
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Checked {
+        check(value, || "[?]".into())
+    }
+
+    fn serialize_entry<K: Serialize + ?Sized, V: Serialize + ?Sized>(
+        &mut self,
+        key: &K,
+        value: &V,
+    ) -> Checked {
+        check(value, || {
+            format!("[{}]", serde_json::to_string(key).unwrap_or_default())
+        })
+    }
+
+    accept! { () = (); end(), }
 }

@@ -85,8 +85,8 @@ async fn a_number_that_is_not_finite_is_an_error_that_names_its_field() {
     let map = [("low".into(), Echo::Single(f32::NEG_INFINITY))].into();
     for (echo, expected) in [
         (Echo::Double(Some(f64::INFINITY)), "`.`, got inf"),
-        (Echo::List { items }, "`items[1]`, got NaN"),
-        (Echo::Map(map), "`low`, got -inf"),
+        (Echo::List { items }, "`.items[1]`, got NaN"),
+        (Echo::Map(map), "`[\"low\"]`, got -inf"),
     ] {
         assert!(rig.queue.enqueue_all([echo.clone()]).await.is_err());
         let error = rig.queue.enqueue(echo).await.unwrap_err();
