@@ -98,6 +98,10 @@ impl Driver for FaultyDriver {
         self.through(Op::Claim, self.inner.claim(request)).await
     }
 
+    async fn has_skipped_jobs(&self, queues: &[QueueName]) -> Result<bool> {
+        self.inner.has_skipped_jobs(queues).await
+    }
+
     async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>> {
         self.through(Op::Extend, self.inner.extend(leases, by))
             .await

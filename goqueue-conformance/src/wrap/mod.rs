@@ -123,6 +123,10 @@ impl<A: Around> Driver for Wrapped<A> {
         self.0.claim(request).await
     }
 
+    async fn has_skipped_jobs(&self, queues: &[QueueName]) -> Result<bool> {
+        self.0.inner().has_skipped_jobs(queues).await
+    }
+
     async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>> {
         self.0.extend(leases, by).await
     }

@@ -11,6 +11,8 @@ use crate::{
 
 /// The minimum pause between two claims of a waiting reservation.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
+/// The maximum pause between two claims of a job that is ready but locked.
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 /// How long claimed jobs may wait while further claims find none, because thousands of jobs are blocked
 /// by their ordering key.
 const LONGEST_SEARCH: Duration = Duration::from_millis(100);
@@ -60,7 +62,8 @@ impl dyn Driver {
     ///
     /// Each queue may first fill its share. Then the remaining room is filled with other ready jobs.
     /// If no job is ready, the call waits for the first one until `request.wait` has passed or
-    /// `request.cancel` is cancelled. The result may be empty.
+    /// `request.cancel` is cancelled. The result may be empty. If `request.wait` is zero, it is only
+    /// empty if no job is ready: the call then waits for jobs that are ready but locked.
     ///
     /// Do not drop the future: it is then unknown whether the call reserved jobs.
     ///
@@ -91,6 +94,10 @@ impl dyn Driver {
             let found = self
                 .claim_round(request, request.idle + began.elapsed(), left)
                 .await?;
+            if found.jobs.is_empty() && self.must_claim_again(request).await? {
+                sleep(began.elapsed().clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
+                continue;
+            }
             if !found.jobs.is_empty() || left.is_zero() || request.cancel.is_cancelled() {
                 return Ok(found.jobs);
             }
@@ -113,6 +120,17 @@ impl dyn Driver {
                 }
             }
         }
+    }
+
+    /// Returns whether an empty result would be wrong. A caller that does not wait, such as a drain,
+    /// takes it to mean that no job is ready.
+    async fn must_claim_again(&self, request: &ReserveRequest) -> Result<bool> {
+        let asks_for_nothing = request.max == 0 || request.queues.is_empty();
+        if !request.wait.is_zero() || asks_for_nothing || request.cancel.is_cancelled() {
+            return Ok(false);
+        }
+        let queues = request.queues.iter().map(|from| from.queue.clone());
+        self.has_skipped_jobs(&queues.collect::<Vec<_>>()).await
     }
 
     /// Claims jobs from all queues until there is no room or they are empty.

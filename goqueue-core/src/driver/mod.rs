@@ -92,6 +92,16 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
     /// If the backend cannot be reached and no job was claimed.
     async fn claim(&self, request: ClaimRequest) -> Result<Vec<Claim>>;
 
+    /// Returns whether one of the queues has a ready job that [`claim`](Driver::claim) has skipped,
+    /// for example because its row is locked. If so, a reservation that does not wait claims again
+    /// instead of returning nothing. The default is for drivers that never skip a job.
+    ///
+    /// # Errors
+    /// If the backend cannot be reached.
+    async fn has_skipped_jobs(&self, _queues: &[QueueName]) -> Result<bool> {
+        Ok(false)
+    }
+
     /// Extends each lease to `by` from now, by the backend's clock.
     ///
     /// # Errors
