@@ -1,0 +1,262 @@
+//! A driver's connections. sqlx's own pool pings the server after every use, which would add a round
+//! trip to every job.
+
+#[cfg(test)]
+mod tests;
+
+use std::{fmt, mem, time::Duration};
+
+use deadpool::{
+    Runtime,
+    managed::{self, Metrics, Object, PoolError, QueueMode, RecycleError, RecycleResult, Timeouts},
+};
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep, timeout},
+};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// Connections that were idle for longer than this are pinged before use.
+const TRUSTED_FOR: Duration = Duration::from_secs(1);
+/// The server also cleans up connections that are not closed in this time.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest time between two checks for expired connections.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Opens, checks and closes the connections of a [`Pool`].
+pub trait Connector: Send + Sync + 'static {
+    /// An open connection.
+    type Connection: Send;
+    /// Why there is no connection.
+    type Error: Send;
+
+    /// Opens a connection, within a time limit.
+    fn connect(&self) -> impl Future<Output = Result<Self::Connection, Self::Error>> + Send;
+
+    /// Returns whether the server responds.
+    fn ping(connection: &mut Self::Connection) -> impl Future<Output = bool> + Send;
+
+    /// Tells the server that the connection ends.
+    fn close(connection: Self::Connection) -> impl Future<Output = ()> + Send;
+}
+
+/// The limits of a [`Pool`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct PoolLimits {
+    /// The maximum number of connections.
+    pub max_connections: u32,
+    /// How long a ping may take.
+    pub ping_timeout: Duration,
+    /// How long an unused connection stays open. Not zero.
+    pub idle_timeout: Duration,
+    /// How long a connection is reused.
+    pub max_lifetime: Duration,
+}
+
+impl Default for PoolLimits {
+    fn default() -> Self {
+        Self {
+            max_connections: 10,
+            ping_timeout: Duration::from_secs(5),
+            idle_timeout: Duration::from_secs(60),
+            max_lifetime: Duration::from_secs(30 * 60),
+        }
+    }
+}
+
+/// Connections that are opened on demand.
+pub struct Pool<C: Connector> {
+    inner: managed::Pool<Manager<C>>,
+    _ends_checks: DropGuard,
+}
+
+struct Manager<C> {
+    connector: C,
+    limits: PoolLimits,
+    /// Shared by all connections since the last `discard_all`.
+    discarded: Mutex<CancellationToken>,
+}
+
+struct Entry<C: Connector> {
+    connection: C::Connection,
+    opened: Instant,
+    used: Instant,
+    discarded: CancellationToken,
+}
+
+impl<C> Manager<C> {
+    fn discard_all(&self) {
+        mem::take(&mut *self.discarded.lock()).cancel();
+    }
+}
+
+impl<C: Connector> managed::Manager for Manager<C> {
+    type Type = Entry<C>;
+    type Error = C::Error;
+
+    async fn create(&self) -> Result<Entry<C>, C::Error> {
+        let discarded = self.discarded.lock().clone();
+        // Boxed: connecting needs a large future, which would otherwise be part of every call.
+        let connection = Box::pin(self.connector.connect()).await?;
+        let now = Instant::now();
+        Ok(Entry {
+            connection,
+            opened: now,
+            used: now,
+            discarded,
+        })
+    }
+
+    async fn recycle(&self, entry: &mut Entry<C>, _: &Metrics) -> RecycleResult<C::Error> {
+        if entry.discarded.is_cancelled() {
+            return Err(RecycleError::message("discarded"));
+        }
+        if entry.used.elapsed() < TRUSTED_FOR {
+            return Ok(());
+        }
+        let ping = Box::pin(C::ping(&mut entry.connection));
+        if timeout(self.limits.ping_timeout, ping).await == Ok(true) {
+            return Ok(());
+        }
+        self.discard_all();
+        Err(RecycleError::message("lost"))
+    }
+}
+
+impl<C: Connector> Pool<C> {
+    /// Creates an empty pool, with a task that closes expired connections.
+    ///
+    /// # Panics
+    /// Outside of a Tokio runtime.
+    pub fn new(connector: C, limits: PoolLimits) -> Self {
+        let manager = Manager {
+            connector,
+            limits,
+            discarded: Mutex::default(),
+        };
+        let inner = managed::Pool::builder(manager)
+            .max_size(limits.max_connections as usize)
+            // Connections that are not needed stay unused, and expire.
+            .queue_mode(QueueMode::Lifo)
+            .runtime(Runtime::Tokio1)
+            .build()
+            .expect("the runtime is set");
+        let dropped = CancellationToken::new();
+        let checks = close_expired(inner.clone());
+        tokio::spawn(dropped.clone().run_until_cancelled_owned(checks));
+        Self {
+            inner,
+            _ends_checks: dropped.drop_guard(),
+        }
+    }
+
+    /// Returns a connection; `None` if all of them were in use for `wait`, or the pool is closed.
+    ///
+    /// # Errors
+    /// If a new connection cannot be opened.
+    pub async fn acquire(&self, wait: Duration) -> Result<Option<Pooled<C>>, C::Error> {
+        let mut timeouts = Timeouts::new();
+        timeouts.wait = Some(wait);
+        match self.inner.timeout_get(&timeouts).await {
+            Ok(entry) => Ok(Some(Pooled(Some(entry)))),
+            Err(PoolError::Backend(error)) => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Takes back a connection that has no pending response and no open transaction.
+    pub fn release(&self, mut connection: Pooled<C>) {
+        let Some(mut entry) = connection.0.take() else {
+            return;
+        };
+        entry.used = Instant::now();
+        if entry.used - entry.opened >= self.inner.manager().limits.max_lifetime
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(close(Object::take(entry)));
+        }
+    }
+
+    /// Reuses none of the present connections, after one was lost, or led to a silent or read-only
+    /// server. The others lead to the same server, and a new one may lead to a new primary.
+    pub fn discard_all(&self) {
+        self.inner.manager().discard_all();
+        drop(self.inner.retain(|_, _| false));
+    }
+
+    /// Closes the idle connections, and opens no further ones.
+    pub async fn close(&self) {
+        let idle = self.inner.retain(|_, _| false).removed;
+        self.inner.close();
+        join_all(idle.into_iter().map(close)).await;
+    }
+
+    /// Returns whether the pool was closed.
+    pub fn is_closed(&self) -> bool {
+        self.inner.is_closed()
+    }
+}
+
+async fn close_expired<C: Connector>(pool: managed::Pool<Manager<C>>) {
+    let limits = pool.manager().limits;
+    while !pool.is_closed() {
+        sleep(CHECK_INTERVAL.min(limits.idle_timeout / 2)).await;
+        let kept = pool.retain(|entry, _| {
+            entry.used.elapsed() < limits.idle_timeout
+                && entry.opened.elapsed() < limits.max_lifetime
+        });
+        join_all(kept.removed.into_iter().map(close)).await;
+    }
+}
+
+async fn close<C: Connector>(entry: Entry<C>) {
+    let _ = timeout(CLOSE_TIMEOUT, C::close(entry.connection)).await;
+}
+
+/// A connection in use. Unless it is passed to [`Pool::release`], it is not used again: its next
+/// response could belong to a call that was dropped.
+pub struct Pooled<C: Connector>(Option<Object<Manager<C>>>);
+
+impl<C: Connector> Pooled<C> {
+    fn entry(&mut self) -> &mut Entry<C> {
+        self.0
+            .as_mut()
+            .expect("only taken when the connection is given up")
+    }
+
+    /// Returns the connection itself.
+    pub fn connection(&mut self) -> &mut C::Connection {
+        &mut self.entry().connection
+    }
+
+    /// Gives the connection up once the server has finished its statements, so that it counts as in
+    /// use until then. Waits at most for `limit`, or until [`Pool::discard_all`].
+    pub async fn abandon(mut self, limit: Duration) {
+        let entry = self.entry();
+        // The server responds after all earlier statements.
+        let finished = timeout(limit, C::ping(&mut entry.connection));
+        entry.discarded.run_until_cancelled(finished).await;
+    }
+}
+
+impl<C: Connector> Drop for Pooled<C> {
+    fn drop(&mut self) {
+        drop(self.0.take().map(Object::take));
+    }
+}
+
+impl<C: Connector> fmt::Debug for Pool<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The connector contains the password.
+        f.debug_tuple("Pool").field(&self.inner.status()).finish()
+    }
+}
+
+impl<C: Connector> fmt::Debug for Pooled<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pooled").finish_non_exhaustive()
+    }
+}

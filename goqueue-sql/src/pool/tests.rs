@@ -1,0 +1,118 @@
+use std::{convert::Infallible, future::pending, sync::Arc};
+
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+struct Server {
+    opened: u32,
+    pings: u32,
+    closed: Vec<u32>,
+    is_silent: bool,
+}
+
+type Shared = Arc<Mutex<Server>>;
+
+impl Connector for Shared {
+    type Connection = (u32, Self);
+    type Error = Infallible;
+
+    async fn connect(&self) -> Result<Self::Connection, Infallible> {
+        let mut server = self.lock();
+        server.opened += 1;
+        Ok((server.opened, Arc::clone(self)))
+    }
+
+    async fn ping((_, server): &mut Self::Connection) -> bool {
+        server.lock().pings += 1;
+        let is_silent = server.lock().is_silent;
+        !is_silent || pending().await
+    }
+
+    async fn close((number, server): Self::Connection) {
+        server.lock().closed.push(number);
+    }
+}
+
+/// Returns a pool whose connections 1 to 3 are idle.
+async fn full() -> (Pool<Shared>, Shared) {
+    let server = Shared::default();
+    let limits = PoolLimits {
+        max_connections: 3,
+        ..PoolLimits::default()
+    };
+    let pool = Pool::new(Arc::clone(&server), limits);
+    for connection in [get(&pool).await, get(&pool).await, get(&pool).await] {
+        pool.release(connection);
+    }
+    (pool, server)
+}
+
+async fn get(pool: &Pool<Shared>) -> Pooled<Shared> {
+    pool.acquire(SECOND).await.unwrap().unwrap()
+}
+
+/// Uses a connection, and returns its number.
+async fn call(pool: &Pool<Shared>) -> u32 {
+    let mut pooled = get(pool).await;
+    let number = pooled.connection().0;
+    pool.release(pooled);
+    number
+}
+
+#[tokio::test(start_paused = true)]
+async fn unused_connections_are_closed_and_busy_ones_are_not_pinged() {
+    let (pool, server) = full().await;
+    for _ in 0..150 {
+        assert_eq!(call(&pool).await, 3);
+        sleep(SECOND / 2).await;
+    }
+    assert_eq!(server.lock().closed, [1, 2]);
+    assert_eq!(server.lock().pings, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_that_is_never_idle_is_closed_after_its_lifetime() {
+    let (pool, server) = full().await;
+    let busy = get(&pool).await;
+    sleep(PoolLimits::default().max_lifetime).await;
+    pool.release(busy);
+    assert_eq!(call(&pool).await, 4);
+    sleep(SECOND).await;
+    assert_eq!(server.lock().closed, [1, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_server_costs_one_ping() {
+    let (pool, server) = full().await;
+    let busy = get(&pool).await;
+    server.lock().is_silent = true;
+    sleep(TRUSTED_FOR).await;
+    assert_eq!(call(&pool).await, 4);
+    pool.release(busy);
+    assert_eq!(call(&pool).await, 4);
+    assert_eq!(server.lock().pings, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn abandoned_connections_are_in_use_until_all_are_discarded() {
+    let (pool, server) = full().await;
+    server.lock().is_silent = true;
+    for _ in 0..3 {
+        tokio::spawn(get(&pool).await.abandon(SECOND * 10));
+    }
+    assert!(pool.acquire(SECOND).await.unwrap().is_none());
+    pool.discard_all();
+    assert_eq!(call(&pool).await, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropped_connections_and_closed_pools_are_not_used_again() {
+    let (pool, server) = full().await;
+    drop(get(&pool).await);
+    assert_eq!(call(&pool).await, 2);
+    pool.close().await;
+    assert_eq!(server.lock().closed, [1, 2]);
+    assert!(pool.acquire(SECOND).await.unwrap().is_none());
+}

@@ -1,0 +1,165 @@
+//! Where the scan for ready jobs starts.
+
+use std::{collections::HashMap, time::Duration};
+
+use goqueue_core::QueueName;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// Passing fewer dead entries than this costs next to nothing.
+const MANY: usize = 1_000;
+
+/// Returns the time between scans from the front that each take `time`. They get a twentieth of all
+/// time, and up to a quarter if late jobs would otherwise wait long.
+fn interval(time: Duration) -> Duration {
+    (time * 20).min(Duration::from_millis(400)).max(time * 4)
+}
+
+/// The scan start of each queue. `P` is a position in the order of a queue.
+///
+/// Claimed jobs leave dead entries at the front of the index, which the server keeps while it is busy
+/// or an old transaction is open. So once a queue has had many jobs, a scan starts where the last one
+/// ended. Jobs may appear before that position: released ones, unblocked ones, and those of long
+/// transactions. Occasional scans from the front find them.
+#[derive(Debug)]
+pub struct ScanStarts<P>(Mutex<HashMap<QueueName, Start<P>>>);
+
+#[derive(Debug)]
+struct Start<P> {
+    at: Option<P>,
+    found: usize,
+    /// Changes when `at` may have gone back, which scans in progress must not undo.
+    version: u64,
+    last_from_front: Instant,
+    interval: Duration,
+}
+
+/// A scan in progress.
+#[derive(Clone, Copy, Debug)]
+pub struct Scan<P> {
+    start: Option<P>,
+    version: u64,
+    began: Instant,
+}
+
+impl<P: Copy> Scan<P> {
+    /// Returns where to start; `None` for the front.
+    pub fn start(&self) -> Option<P> {
+        self.start
+    }
+}
+
+impl<P> Default for ScanStarts<P> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<P: Copy> ScanStarts<P> {
+    /// Begins a scan.
+    pub fn begin(&self, queue: &QueueName) -> Scan<P> {
+        let began = Instant::now();
+        let mut starts = self.0.lock();
+        let known = starts.entry(queue.clone()).or_insert(Start {
+            at: None,
+            found: 0,
+            version: 0,
+            last_from_front: began,
+            interval: Duration::ZERO,
+        });
+        let is_recent = began < known.last_from_front + known.interval;
+        let start = known.at.filter(|_| known.found >= MANY && is_recent);
+        if start.is_none() {
+            known.last_from_front = began;
+        }
+        Scan {
+            start,
+            version: known.version,
+            began,
+        }
+    }
+
+    /// Records that a scan has found `found` jobs, and has left none before `end`.
+    pub fn end(&self, queue: &QueueName, scan: Scan<P>, end: P, found: usize) {
+        let mut starts = self.0.lock();
+        let Some(known) = starts.get_mut(queue) else {
+            return;
+        };
+        known.found = known.found.saturating_add(found);
+        if known.version != scan.version {
+            return;
+        }
+        known.at = Some(end);
+        if scan.start.is_none() {
+            known.version += 1;
+            known.interval = interval(scan.began.elapsed());
+        }
+    }
+
+    /// Makes the next scan of each queue start at the front, since a job may be there.
+    pub fn reset<'a>(&self, queues: impl IntoIterator<Item = &'a QueueName>) {
+        let mut starts = self.0.lock();
+        for queue in queues {
+            if let Some(known) = starts.get_mut(queue) {
+                known.at = None;
+                known.version += 1;
+            }
+        }
+    }
+
+    /// Makes scans start at the front until they have found many jobs again.
+    pub fn forget(&self, queue: &QueueName) {
+        if let Some(known) = self.0.lock().get_mut(queue) {
+            known.found = 0;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const TIME: Duration = Duration::from_millis(10);
+
+    fn queue() -> QueueName {
+        QueueName::new("q").unwrap()
+    }
+
+    /// Runs a scan, and returns where it started.
+    async fn scan(starts: &ScanStarts<u32>, end: u32, found: usize) -> Option<u32> {
+        let scan = starts.begin(&queue());
+        advance(TIME).await;
+        starts.end(&queue(), scan, end, found);
+        scan.start()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_many_jobs_one_scan_in_twenty_starts_at_the_front() {
+        let starts = ScanStarts::default();
+        assert_eq!(scan(&starts, 0, MANY - 1).await, None);
+        for n in 0..50 {
+            assert_eq!(scan(&starts, n + 1, 1).await, (n % 20 != 0).then_some(n));
+        }
+        starts.forget(&queue());
+        assert_eq!(scan(&starts, 51, 1).await, None);
+        assert_eq!(scan(&starts, 52, 1).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_scan_in_progress_does_not_pass_jobs_that_were_found_before_it() {
+        let starts = ScanStarts::default();
+        scan(&starts, 50, MANY).await;
+        let slow = starts.begin(&queue());
+        starts.reset([&queue()]);
+        starts.end(&queue(), slow, 60, 1);
+        assert_eq!(scan(&starts, 70, 1).await, None);
+
+        let slow = starts.begin(&queue());
+        advance(interval(TIME)).await;
+        assert_eq!(scan(&starts, 5, 1).await, None);
+        starts.end(&queue(), slow, 80, 1);
+        assert_eq!(scan(&starts, 6, 1).await, Some(5));
+    }
+}
