@@ -6,13 +6,15 @@ use tokio_util::sync::CancellationToken;
 use super::waiters::Waiting;
 use crate::{
     driver::{ClaimRequest, Driver, Lease, QueueShare, Reserved, Settlement, Verdict},
-    error::Result,
+    error::{Error, Result},
 };
 
 /// The minimum pause between two claims of a waiting reservation.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 /// The maximum pause between two claims of a job that is ready but locked.
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+/// How long to wait for such a job.
+const LONGEST_LOCK: Duration = Duration::from_secs(60);
 /// How long claimed jobs may wait while further claims find none, because thousands of jobs are blocked
 /// by their ordering key.
 const LONGEST_SEARCH: Duration = Duration::from_millis(100);
@@ -68,7 +70,7 @@ impl dyn Driver {
     /// Do not drop the future: it is then unknown whether the call reserved jobs.
     ///
     /// # Errors
-    /// If the backend cannot be reached.
+    /// If the backend cannot be reached, or if such jobs stay locked for a minute.
     pub async fn reserve(&self, request: ReserveRequest) -> Result<Vec<Reserved>> {
         let waiting = self.dispatcher().waiters.wait(&request);
         let found = self.claim_or_wait(&request, &waiting).await;
@@ -95,6 +97,13 @@ impl dyn Driver {
                 .claim_round(request, request.idle + began.elapsed(), left)
                 .await?;
             if found.jobs.is_empty() && self.must_claim_again(request).await? {
+                if began.elapsed() >= LONGEST_LOCK {
+                    return Err(Error::Timeout {
+                        driver: self.capabilities().driver,
+                        operation: "claim a locked job",
+                        after: LONGEST_LOCK,
+                    });
+                }
                 sleep(began.elapsed().clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
                 continue;
             }
