@@ -3,22 +3,32 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use goqueue_core::{
-    JobId, Result,
+    JobId, QueueName, Result,
     driver::{Claim, ClaimRequest, Lease, LeaseToken, QueueShare, Reserved},
 };
 use sqlx::postgres::PgRow;
+use tokio::time::sleep;
 
 use crate::{
     PostgresDriver,
     connections::column,
     push::{job_id, secs},
-    scan_start::Scan,
 };
 
 /// When to ask again if jobs are ready but locked by another worker.
 const RETRY: Duration = Duration::from_millis(10);
 /// A worker that has had no job for this long first asks when the next one is ready.
 const IDLE: Duration = Duration::from_millis(100);
+
+/// How long an INSERT may take until its jobs are only found by a scan from the front, in seconds.
+const SLACK: f64 = 0.1;
+/// How often to try to block a job while the one before it is being deleted. The pauses double from 1 ms.
+const KEY_TRIES: u32 = 7;
+/// The position before all jobs.
+pub(crate) const FRONT: f64 = f64::NEG_INFINITY;
+
+/// Positions are seconds since the Unix epoch, by the server's clock.
+type Scan = goqueue_sql::Scan<f64>;
 
 /// The contents of a lease token.
 #[derive(Clone, Copy, Debug)]
@@ -93,7 +103,10 @@ impl PostgresDriver {
     async fn next_due(&self, queues: &[QueueShare], scans: &[Scan]) -> Result<Vec<Duration>> {
         let find = || {
             let names: Vec<_> = queues.iter().map(|from| from.queue.as_str()).collect();
-            let starts: Vec<_> = scans.iter().map(|scan| scan.start).collect();
+            let starts: Vec<_> = scans
+                .iter()
+                .map(|scan| scan.start().unwrap_or(FRONT))
+                .collect();
             sqlx::query(sql!("next_due")).bind(names).bind(starts)
         };
         let rows = self.connections().rows("claim", find).await?;
@@ -104,8 +117,12 @@ impl PostgresDriver {
             .map(|((row, from), scan)| {
                 let next: Option<f64> = column(row, "next")?;
                 if next.is_none_or(|next| next > 0.0) {
-                    self.scan_starts()
-                        .end(&from.queue, *scan, column(row, "now")?);
+                    self.scan_starts().end(
+                        &from.queue,
+                        *scan,
+                        column::<f64>(row, "now")? - SLACK,
+                        0,
+                    );
                 }
                 let longest = self.settings().poll_interval;
                 let next = next.and_then(|next| Duration::try_from_secs_f64(next.max(0.0)).ok());
@@ -119,7 +136,7 @@ impl PostgresDriver {
         let claim = || {
             sqlx::query(sql!("claim"))
                 .bind(from.queue.as_str())
-                .bind(scan.start)
+                .bind(scan.start().unwrap_or(FRONT))
                 .bind(i64::try_from(from.share).unwrap_or(i64::MAX))
                 .bind(secs(lease))
                 .bind(token)
@@ -132,51 +149,87 @@ impl PostgresDriver {
                 ..Claim::default()
             });
         };
-        self.scan_starts()
-            .end(&from.queue, scan, column(last, "due")?);
+        self.scan_starts().end(
+            &from.queue,
+            scan,
+            column::<f64>(last, "due")? - SLACK,
+            rows.len(),
+        );
         self.remember([&from.queue]).await.ok();
-        let blocked = self.blocked(&rows, token).await?;
+        let (blocked, postponed) = self.blocked(&rows, token).await?;
         let jobs = rows.iter().map(|row| reserved(row, from, token));
         let jobs: Result<Vec<_>> = jobs.collect();
         let mut jobs = jobs?;
         jobs.retain(|(seq, _)| !blocked.contains(seq));
         Ok(Claim {
             jobs: jobs.into_iter().map(|(_, job)| job).collect(),
-            has_more: rows.len() == from.share,
+            has_more: rows.len() == from.share && postponed < rows.len(),
             next: Some(RETRY),
         })
     }
 
-    /// Returns which of the claimed jobs are blocked by another job with their ordering key.
-    async fn blocked(&self, rows: &[PgRow], token: i64) -> Result<HashSet<i64>> {
+    /// Returns which of the claimed jobs are blocked by another job with their ordering key, and how
+    /// many of those could not be marked as such.
+    async fn blocked(&self, rows: &[PgRow], token: i64) -> Result<(HashSet<i64>, usize)> {
         let mut asked = HashSet::new();
         for row in rows {
             if column(row, "is_ordered")? && !column::<bool>(row, "has_key")? {
                 asked.insert(column(row, "seq")?);
             }
         }
-        if asked.is_empty() {
-            return Ok(asked);
-        }
-        let seqs: Vec<i64> = asked.iter().copied().collect();
-        let take = || {
-            sqlx::query(sql!("take_keys"))
-                .bind(seqs.clone())
-                .bind(token)
-        };
-        match self.connections().rows("claim", take).await {
-            Ok(free) => {
-                for row in &free {
-                    asked.remove(&column(row, "seq")?);
+        let mut undecided: Vec<i64> = asked.iter().copied().collect();
+        for tries in 1..=KEY_TRIES {
+            if undecided.is_empty() {
+                break;
+            }
+            if tries > 1 {
+                sleep(Duration::from_millis(1 << (tries - 2))).await;
+            }
+            let take = || {
+                sqlx::query(sql!("take_keys"))
+                    .bind(undecided.clone())
+                    .bind(token)
+                    .bind(tries == KEY_TRIES)
+            };
+            let not_blocked = match self.connections().rows("claim", take).await {
+                Ok(not_blocked) => not_blocked,
+                Err(error) if asked.len() == rows.len() => return Err(error),
+                // The other jobs have to be delivered.
+                Err(error) => {
+                    tracing::warn!(
+                        %error, "failed to take ordering keys; their jobs run when their leases expire"
+                    );
+                    break;
+                }
+            };
+            undecided.clear();
+            for row in &not_blocked {
+                let seq = column(row, "seq")?;
+                if column(row, "has_key")? {
+                    asked.remove(&seq);
+                } else {
+                    undecided.push(seq);
                 }
             }
-            Err(error) if asked.len() == rows.len() => return Err(error),
-            // The other jobs have to be delivered.
-            Err(error) => tracing::warn!(
-                %error, "failed to take ordering keys; their jobs run when their leases expire"
-            ),
         }
-        Ok(asked)
+        Ok((asked, undecided.len()))
+    }
+
+    /// Returns whether a job is ready, even if it is locked or before the scan start.
+    pub(crate) async fn has_ready_jobs(&self, queues: &[QueueName]) -> Result<bool> {
+        let find = || {
+            let names: Vec<_> = queues.iter().map(QueueName::as_str).collect();
+            sqlx::query(sql!("next_due"))
+                .bind(names)
+                .bind(vec![FRONT; queues.len()])
+        };
+        for row in self.connections().rows("claim", find).await? {
+            if column::<Option<f64>>(&row, "next")?.is_some_and(|next| next <= 0.0) {
+                self.scan_starts().reset(queues);
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 

@@ -7,6 +7,7 @@ use goqueue_core::{
     config::{ConfigError, deserialize_duration},
     driver::{ConnectFuture, Driver, DriverEntry, DriverUrl},
 };
+use goqueue_sql::PoolLimits;
 use serde::{Deserialize, Deserializer};
 use sqlx::{
     ConnectOptions,
@@ -14,7 +15,7 @@ use sqlx::{
 };
 use url::Url;
 
-use crate::{PostgresDriver, diagnose::diagnose, driver::NAME, migrate::migrate_schema};
+use crate::{PostgresDriver, diagnose::diagnose, driver::NAME, migrate::migrate_schema, schema};
 
 const SCHEMES: &[&str] = &[NAME, "postgresql"];
 
@@ -23,12 +24,10 @@ const URL_FORM: &str = "`postgres://[user[:password]@]host[:port]/database`";
 /// Settings of the driver's sessions, whatever the defaults of the server. The size of the tables
 /// changes all the time: a plan that was made while they were empty would otherwise scan all of
 /// them later. Compiling a plan takes longer than running it.
-const SESSION: [(&str, &str); 4] = [
+const SESSION: [(&str, &str); 3] = [
     ("default_transaction_isolation", "read committed"),
     ("enable_seqscan", "off"),
     ("jit", "off"),
-    // Otherwise calls that wait for an open transaction would occupy all connections.
-    ("lock_timeout", "5s"),
 ];
 
 /// The `[postgres]` table of the configuration.
@@ -39,6 +38,9 @@ pub struct PostgresConfig {
     /// Whether to migrate the tables when connecting. Default: on. If off, connecting to outdated
     /// tables fails until [`migrate`](goqueue_core::driver::migrate) has run.
     pub auto_migrate: bool,
+    /// The schema of the tables: 1 to 63 ASCII letters, digits, `_` or `-`. Migrating creates it.
+    /// Default: the first schema of the user's `search_path` that has the tables, or else the first one.
+    pub schema: Option<String>,
     /// The maximum number of connections, besides one for notifications: 1 to 10,000. Default: 10.
     pub max_connections: u32,
     /// How often an idle worker polls: 10 ms to 1 minute. Default: 500 ms. Notifications wake it
@@ -50,9 +52,15 @@ pub struct PostgresConfig {
     #[serde(deserialize_with = "deserialize_duration")]
     pub acquire_timeout: Duration,
     /// How long a call waits for the server's response before it drops the connection: at least 100
-    /// ms. Default: 30 s.
+    /// ms. Default: 20 s.
     #[serde(deserialize_with = "deserialize_duration")]
     pub answer_timeout: Duration,
+    /// How long an unused connection stays open: at least 100 ms. Default: 1 minute.
+    #[serde(deserialize_with = "deserialize_duration")]
+    pub idle_timeout: Duration,
+    /// How long a connection is reused: at least 100 ms. Default: 30 minutes.
+    #[serde(deserialize_with = "deserialize_duration")]
+    pub max_lifetime: Duration,
     /// Whether the URL leads to a pooler in transaction mode, such as PgBouncer. Default: off.
     pub pooler: bool,
     /// The URL of the server itself, to listen for notifications if there is a pooler. Without it
@@ -70,10 +78,13 @@ impl Default for PostgresConfig {
     fn default() -> Self {
         Self {
             auto_migrate: true,
+            schema: None,
             max_connections: 10,
             poll_interval: Duration::from_millis(500),
             acquire_timeout: Duration::from_secs(5),
-            answer_timeout: Duration::from_secs(30),
+            answer_timeout: Duration::from_secs(20),
+            idle_timeout: PoolLimits::default().idle_timeout,
+            max_lifetime: PoolLimits::default().max_lifetime,
             pooler: false,
             listen_url: None,
         }
@@ -81,6 +92,21 @@ impl Default for PostgresConfig {
 }
 
 impl PostgresConfig {
+    /// Returns how long a statement waits for a lock, in milliseconds. Without a limit, calls that wait
+    /// for an open transaction would occupy all connections.
+    pub(crate) fn lock_timeout(&self) -> u128 {
+        self.acquire_timeout.as_millis().clamp(5_000, 3_600_000)
+    }
+
+    pub(crate) fn pool_limits(&self) -> PoolLimits {
+        let mut limits = PoolLimits::default();
+        limits.max_connections = self.max_connections;
+        limits.ping_timeout = self.acquire_timeout;
+        limits.idle_timeout = self.idle_timeout;
+        limits.max_lifetime = self.max_lifetime;
+        limits
+    }
+
     pub(crate) fn of(config: &Config) -> Result<Self> {
         let table: Self = config.driver_table(NAME)?;
         let refuse = |key: &str, given: String, allowed: &str| {
@@ -94,6 +120,16 @@ impl PostgresConfig {
                 "1 to 10000",
             );
         }
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
+        if let Some(schema) = &table.schema
+            && !((1..=63).contains(&schema.len()) && schema.chars().all(is_plain))
+        {
+            return refuse(
+                "schema",
+                format!("`{schema}`"),
+                "1 to 63 ASCII letters, digits, `_` or `-`",
+            );
+        }
         let poll = table.poll_interval;
         if !(Duration::from_millis(10)..=Duration::from_secs(60)).contains(&poll) {
             return refuse("poll_interval", format!("{poll:?}"), "10ms to 1m");
@@ -101,6 +137,8 @@ impl PostgresConfig {
         for (key, given) in [
             ("acquire_timeout", table.acquire_timeout),
             ("answer_timeout", table.answer_timeout),
+            ("idle_timeout", table.idle_timeout),
+            ("max_lifetime", table.max_lifetime),
         ] {
             if given < Duration::from_millis(100) {
                 return refuse(key, format!("{given:?}"), "at least 100ms");
@@ -120,7 +158,7 @@ inventory::submit! {
 /// Validates the URL and the `[postgres]` table without connecting.
 fn check(config: &Config) -> Result<()> {
     let settings = PostgresConfig::of(config)?;
-    connect_options(&config.driver, settings.pooler)?;
+    connect_options(&config.driver, &settings)?;
     listen_options(&config.driver, &settings)?;
     Ok(())
 }
@@ -147,14 +185,18 @@ pub(crate) fn listen_options(
 /// Parses the URL of the database.
 pub(crate) fn connect_options(
     url: &DriverUrl,
-    pooler: bool,
+    settings: &PostgresConfig,
 ) -> Result<PgConnectOptions, ConfigError> {
     let options = parse(url, "driver")?;
     // Poolers share sessions between clients, and refuse such settings.
-    Ok(if pooler {
+    Ok(if settings.pooler {
         options.extra_float_digits(None)
     } else {
-        options.options(SESSION)
+        let path = settings.schema.as_deref().map(schema::quoted);
+        options
+            .options(SESSION)
+            .options([("lock_timeout", settings.lock_timeout())])
+            .options(path.map(|path| ("search_path", path)))
     })
 }
 
@@ -197,8 +239,20 @@ fn parse(url: &DriverUrl, key: &str) -> Result<PgConnectOptions, ConfigError> {
         .map_err(|_| refuse(format!("invalid URL; expected {URL_FORM}")))?
         .application_name("goqueue")
         .disable_statement_logging();
+    let has_ca = query.iter().any(|(name, _)| name == "sslrootcert");
     for (name, value) in query {
         options = with_option(options, &name, &value).map_err(&refuse)?;
+    }
+    // sqlx ignores the CA file unless the mode asks to verify.
+    let must_verify = match options.get_ssl_mode() {
+        PgSslMode::Require => {
+            has_ca || std::env::var_os("PGSSLROOTCERT").is_some_and(|ca| !ca.is_empty())
+        }
+        PgSslMode::Allow | PgSslMode::Prefer => has_ca,
+        _ => false,
+    };
+    if must_verify {
+        options = options.ssl_mode(PgSslMode::VerifyCa);
     }
     Ok(options)
 }
@@ -242,12 +296,16 @@ mod tests {
     #[test]
     fn a_whole_url_is_read() {
         let url = "postgresql://user:p%40ss@db.example:5433/shop?sslmode=require";
-        let options = connect_options(&url.into(), false).unwrap();
+        let options = connect_options(&url.into(), &PostgresConfig::default()).unwrap();
         assert_eq!(options.get_host(), "db.example");
         assert_eq!(options.get_port(), 5433);
         assert_eq!(options.get_username(), "user");
         assert_eq!(options.get_database(), Some("shop"));
-        let socket = connect_options(&"postgres:///shop?host=/tmp".into(), false).unwrap();
+        let socket = connect_options(
+            &"postgres:///shop?host=/tmp".into(),
+            &PostgresConfig::default(),
+        )
+        .unwrap();
         assert_eq!(socket.get_socket(), Some(&"/tmp".into()));
     }
 
@@ -283,7 +341,9 @@ mod tests {
             ),
             ("mysql://user:hunter2@host/shop", "scheme `mysql`"),
         ] {
-            let problem = connect_options(&url.into(), false).unwrap_err().to_string();
+            let problem = connect_options(&url.into(), &PostgresConfig::default())
+                .unwrap_err()
+                .to_string();
             assert!(problem.contains(expected), "{url}: {problem}");
             assert!(!problem.contains("hunter2"), "{problem}");
         }
@@ -313,6 +373,7 @@ mod tests {
                 "listen_url = \"mysql://host/shop\"",
                 "`postgres.listen_url`: expected `postgres://",
             ),
+            ("schema = \"a b\"", "`postgres.schema`: expected 1 to 63"),
             ("prefix = \"shop\"", "unknown field `prefix`"),
         ] {
             let problem = check(toml).unwrap_err().to_string();

@@ -1,25 +1,17 @@
 //! The driver's own connections, and how statements run on them.
-//!
-//! sqlx's pool pings the server after every use, which here would cost as much as many of the
-//! statements.
 
 use std::time::Duration;
 
 use goqueue_core::{Error, Result, driver::Gate};
-use parking_lot::Mutex;
+use goqueue_sql::{Connector, Pool, Pooled};
 use sqlx::{
-    ConnectOptions, Connection, PgConnection, Postgres,
+    AssertSqlSafe, ConnectOptions, Connection, PgConnection, Postgres,
     postgres::{PgArguments, PgConnectOptions, PgRow},
 };
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, timeout},
-};
+use tokio::time::timeout;
 
-use crate::{config::PostgresConfig, driver::NAME, error::Fault};
+use crate::{config::PostgresConfig, driver::NAME, error::Fault, migrate, schema};
 
-/// Connections that were idle for longer than this are pinged before use.
-const TRUSTED_FOR: Duration = Duration::from_secs(2);
 /// How often a statement is repeated after a deadlock or another conflict with a concurrent one.
 const MAX_CONFLICTS: usize = 10;
 
@@ -33,24 +25,51 @@ pub(crate) fn rare(statement: &'static str) -> Query {
     sqlx::query(statement).persistent(false)
 }
 
+struct Dialer {
+    options: PgConnectOptions,
+    wait: Duration,
+}
+
+impl Connector for Dialer {
+    type Connection = PgConnection;
+    type Error = Fault;
+
+    async fn connect(&self) -> Result<PgConnection, Fault> {
+        dial(&self.options, self.wait).await
+    }
+
+    async fn ping(connection: &mut PgConnection) -> bool {
+        connection.ping().await.is_ok()
+    }
+
+    async fn close(connection: PgConnection) {
+        let _ = connection.close().await;
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Connections {
-    options: PgConnectOptions,
+    pool: Pool<Dialer>,
     settings: PostgresConfig,
-    idle: Mutex<Vec<(PgConnection, Instant)>>,
-    permits: Semaphore,
     gate: Gate,
 }
 
 impl Connections {
-    pub(crate) fn new(options: PgConnectOptions, settings: PostgresConfig) -> Self {
-        Self {
-            options,
-            idle: Mutex::default(),
-            permits: Semaphore::new(settings.max_connections as usize),
+    /// Opens the first connection, and checks or migrates the tables.
+    pub(crate) async fn open(options: PgConnectOptions, settings: PostgresConfig) -> Result<Self> {
+        let wait = settings.acquire_timeout;
+        let this = Self {
+            pool: Pool::new(Dialer { options, wait }, settings.pool_limits()),
             gate: Gate::new(NAME),
             settings,
-        }
+        };
+        let mut first = this
+            .acquire()
+            .await
+            .map_err(|fault| fault.during("connect"))?;
+        migrate::prepare(first.connection(), &this.settings).await?;
+        this.pool.release(first);
+        Ok(this)
     }
 
     /// Runs one statement in a transaction of its own, and returns its rows. `operation` is a verb
@@ -71,19 +90,20 @@ impl Connections {
     }
 
     async fn run(&self, query: Query) -> Result<Vec<PgRow>, Fault> {
-        let wait = self.settings.acquire_timeout;
-        let Ok(Ok(_permit)) = timeout(wait, self.permits.acquire()).await else {
-            let max = self.settings.max_connections;
-            return Err(Fault::PoolExhausted { max, wait });
-        };
-        let mut connection = self.open().await?;
+        let mut pooled = self.acquire().await?;
+        let connection = pooled.connection();
         let answer = timeout(self.settings.answer_timeout, async {
             if !self.settings.pooler {
-                return query.fetch_all(&mut connection).await;
+                return query.fetch_all(connection).await;
             }
             // The pooler may send each transaction to another server connection, which does not
             // know the statements that were prepared on this one.
-            let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
+            let path = schema::set_local(self.settings.schema.as_deref());
+            let wait = self.settings.lock_timeout();
+            // Poolers refuse the settings of a session.
+            let begin = AssertSqlSafe(format!(
+                "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = {wait}; {path}"
+            ));
             let mut tx = connection.begin_with(begin).await?;
             let rows = query.persistent(false).fetch_all(&mut *tx).await;
             match &rows {
@@ -93,44 +113,28 @@ impl Connections {
             }
             rows
         });
-        // On a timeout, the connection is dropped: its next answer would belong to this statement.
-        let answer = answer.await;
-        let answer = answer.map_err(|_| Fault::Silent(self.settings.answer_timeout))?;
-        let answer = answer.map_err(Fault::from);
+        let answer = match answer.await {
+            Ok(answer) => answer.map_err(Fault::from),
+            Err(_) => Err(Fault::Silent(self.settings.answer_timeout)),
+        };
         if answer.as_ref().err().is_none_or(Fault::keeps_connection) {
-            self.keep(connection);
+            self.pool.release(pooled);
+        } else {
+            self.pool.discard_all();
         }
         answer
     }
 
-    async fn open(&self) -> Result<PgConnection, Fault> {
-        while let Some((mut connection, since)) = { self.idle.lock().pop() } {
-            if since.elapsed() < TRUSTED_FOR {
-                return Ok(connection);
-            }
-            if let Ok(Ok(())) = timeout(TRUSTED_FOR, connection.ping()).await {
-                return Ok(connection);
-            }
-            // The others are most likely dead too.
-            self.idle.lock().clear();
-        }
-        // Boxed, since connecting needs a large future.
-        Box::pin(dial(&self.options, self.settings.acquire_timeout)).await
-    }
-
-    /// Adds a connection without an open transaction.
-    pub(crate) fn keep(&self, connection: PgConnection) {
-        self.idle.lock().push((connection, Instant::now()));
+    async fn acquire(&self) -> Result<Pooled<Dialer>, Fault> {
+        let (max, wait) = (self.settings.max_connections, self.settings.acquire_timeout);
+        let pooled = self.pool.acquire(wait).await?;
+        pooled.ok_or(Fault::PoolExhausted { max, wait })
     }
 
     /// Rejects new calls, waits for those in flight, and closes all connections.
     pub(crate) async fn close(&self) {
         self.gate.close().await;
-        let idle = std::mem::take(&mut *self.idle.lock());
-        for (connection, _) in idle {
-            // The server also cleans up connections that are not closed.
-            let _ = timeout(TRUSTED_FOR, connection.close()).await;
-        }
+        self.pool.close().await;
     }
 }
 
@@ -161,21 +165,32 @@ pub(crate) async fn dial(
 pub(crate) enum Runner<'a> {
     /// In a transaction of its own.
     Own(&'a Connections),
-    /// In the caller's transaction.
-    Given(&'a mut PgConnection),
+    /// In the caller's transaction, with the schema that its search path may lack.
+    Given(&'a mut PgConnection, Option<&'a str>),
 }
 
 impl Runner<'_> {
     pub(crate) async fn rows(
         &mut self,
         operation: &'static str,
-        query: impl Fn() -> Query,
+        statement: &'static str,
+        bind: impl Fn(Query) -> Query,
     ) -> Result<Vec<PgRow>> {
         match self {
-            Self::Own(connections) => connections.rows(operation, query).await,
-            Self::Given(connection) => {
+            Self::Own(connections) => {
+                connections
+                    .rows(operation, || bind(sqlx::query(statement)))
+                    .await
+            }
+            Self::Given(connection, schema) => {
+                let query = bind(match schema {
+                    Some(schema) => {
+                        sqlx::query(AssertSqlSafe(schema::qualified(statement, schema)))
+                    }
+                    None => sqlx::query(statement),
+                });
                 // Not prepared by name, since the connection may lead to a pooler.
-                let rows = query().persistent(false).fetch_all(&mut **connection).await;
+                let rows = query.persistent(false).fetch_all(&mut **connection).await;
                 rows.map_err(|error| Fault::from(error).during(operation))
             }
         }

@@ -6,14 +6,18 @@ use goqueue_core::{
     Config, Result,
     driver::{DiagnoseFuture, Finding},
 };
-use sqlx::{Connection, PgConnection, Row, postgres::PgRow};
+use sqlx::{
+    AssertSqlSafe, Connection, PgConnection, Row,
+    postgres::{PgRow, PgSslMode},
+};
 use tokio::time::{Instant, timeout};
 
 use crate::{
     config::{self, PostgresConfig},
     connections::dial,
     error::Fault,
-    migrate::{self, VERSION},
+    migrate::{self, NO_VERSION, VERSION},
+    schema::{self, Location},
 };
 
 /// Clock offsets up to this are not reported, in seconds.
@@ -36,9 +40,12 @@ pub(crate) fn diagnose(config: Config) -> DiagnoseFuture {
 
 async fn check(config: &Config, findings: &mut Vec<Finding>) -> Result<()> {
     let settings = PostgresConfig::of(config)?;
-    let options = config::connect_options(&config.driver, settings.pooler)?;
+    let options = config::connect_options(&config.driver, &settings)?;
     findings.push(lease(config, &settings));
     findings.push(notifications(&settings));
+    if matches!(options.get_ssl_mode(), PgSslMode::VerifyCa) {
+        findings.push(unverified_name());
+    }
     let connected = dial(&options, settings.acquire_timeout).await;
     let mut connection = connected.map_err(|fault| fault.during("connect"))?;
     let check = timeout(
@@ -70,14 +77,24 @@ async fn check_server(
     ));
 
     let before = unix_time();
-    let row = sqlx::raw_sql(sql!("diagnose"))
+    let query = schema::set_local(settings.schema.as_deref()) + sql!("diagnose");
+    let row = sqlx::raw_sql(AssertSqlSafe(query))
         .fetch_one(&mut *connection)
         .await?;
     findings.push(clock(before, row.try_get("now")?, unix_time()));
     findings.push(role(row.try_get("is_read_only")?));
     let missing: Option<String> = row.try_get("missing_rights")?;
+    let location = Location::read(connection, settings).await?;
+    if let Some((warning, fix)) = location.warning() {
+        findings.push(Finding::warning("search path", warning, fix));
+    }
     if missing.is_none() {
-        findings.push(tables(migrate::version(connection).await?));
+        findings.push(match migrate::version(connection, &location).await {
+            Err(Fault::Unusable(too_new)) => {
+                Finding::problem("tables", too_new, "upgrade this program")
+            }
+            version => tables(version?, &location),
+        });
     }
     findings.push(rights(missing));
     findings.push(persistence(
@@ -122,9 +139,10 @@ fn notifications(settings: &PostgresConfig) -> Finding {
     Finding::good(CHECK, "on")
 }
 
-fn tables(version: i32) -> Finding {
+fn tables(version: i32, location: &Location) -> Finding {
     let found = match version {
         VERSION.. => return Finding::good("tables", format!("schema {version}")),
+        0 if location.found.is_some() => NO_VERSION.to_owned(),
         0 => "none yet".to_owned(),
         _ => format!("schema {version}, expected {VERSION}"),
     };
@@ -231,4 +249,13 @@ fn connections(settings: &PostgresConfig, server: i32) -> Finding {
 fn unix_time() -> f64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.unwrap_or_default().as_secs_f64()
+}
+
+/// sqlx trusts the public authorities besides the one in the CA file.
+fn unverified_name() -> Finding {
+    Finding::warning(
+        "TLS",
+        "the server's name is not verified, so any certificate of a public authority is accepted",
+        "set `sslmode=verify-full` in the URL",
+    )
 }

@@ -9,17 +9,17 @@ use goqueue_core::{
         Reserved, Settlement, StateStore, UniqueCapability,
     },
 };
+use goqueue_sql::ScanStarts;
 use parking_lot::Mutex;
 use sqlx::postgres::PgConnectOptions;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     config::{self, PostgresConfig},
-    connections::{Connections, Runner, dial},
-    migrate, notifications,
+    connections::{Connections, Runner},
+    notifications,
     notifications::Changes,
     push,
-    scan_start::ScanStarts,
 };
 
 /// The driver's name, URL scheme and Cargo feature.
@@ -71,7 +71,7 @@ struct Inner {
     dispatcher: Arc<Dispatcher>,
     settings: PostgresConfig,
     retention: Duration,
-    scan_starts: ScanStarts,
+    scan_starts: ScanStarts<f64>,
     /// The queues that are stored in `goqueue_queues`.
     known_queues: Mutex<HashSet<QueueName>>,
     changes: Arc<Changes>,
@@ -90,15 +90,11 @@ impl PostgresDriver {
     /// error of the server, if the tables cannot be migrated, or if the server is not supported.
     pub async fn connect(config: &Config) -> Result<Self> {
         let settings = PostgresConfig::of(config)?;
-        let options = config::connect_options(&config.driver, settings.pooler)?;
-        let connected = dial(&options, settings.acquire_timeout).await;
-        let mut connection = connected.map_err(|fault| fault.during("connect"))?;
-        migrate::prepare(&mut connection, &settings).await?;
-        let connections = Arc::new(Connections::new(options, settings.clone()));
-        connections.keep(connection);
+        let options = config::connect_options(&config.driver, &settings)?;
+        let connections = Arc::new(Connections::open(options, settings.clone()).await?);
 
         let closed = CancellationToken::new();
-        let changes = Arc::new(Changes::default());
+        let changes = Arc::new(Changes::new(settings.schema.as_deref()));
         let driver = Self(Arc::new(Inner {
             connections: Arc::clone(&connections),
             dispatcher: Arc::default(),
@@ -125,7 +121,7 @@ impl PostgresDriver {
         &self.0.settings
     }
 
-    pub(crate) fn scan_starts(&self) -> &ScanStarts {
+    pub(crate) fn scan_starts(&self) -> &ScanStarts<f64> {
         &self.0.scan_starts
     }
 
@@ -142,7 +138,8 @@ impl PostgresDriver {
     /// Starts to listen for the notifications of other processes, if this has not happened yet.
     pub(crate) fn listen(&self) {
         if let Some(options) = self.0.listener.lock().take() {
-            let listen = notifications::listen(options, Arc::clone(&self.0.dispatcher));
+            let schema = self.settings().schema.clone();
+            let listen = notifications::listen(options, schema, Arc::clone(&self.0.dispatcher));
             tokio::spawn(self.0.closed.clone().run_until_cancelled_owned(listen));
         }
     }
@@ -198,6 +195,10 @@ impl Driver for PostgresDriver {
 
     async fn claim(&self, request: ClaimRequest) -> Result<Vec<Claim>> {
         self.claim_jobs(&request).await
+    }
+
+    async fn has_skipped_jobs(&self, queues: &[QueueName]) -> Result<bool> {
+        self.has_ready_jobs(queues).await
     }
 
     async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>> {

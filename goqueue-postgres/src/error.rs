@@ -63,10 +63,15 @@ impl Fault {
         match self {
             Self::ConnectTimeout { .. } | Self::PoolExhausted { .. } | Self::Silent(_) => true,
             Self::Unusable(_) => false,
+            // The database does not accept connections for now.
+            Self::Connect { .. } if self.code() == Some("55000") => true,
             Self::Sql(error) | Self::Connect { error, .. } => match error {
+                // An invalid certificate is `InvalidData`.
                 sqlx::Error::Io(error) => !matches!(
                     error.kind(),
-                    io::ErrorKind::InvalidInput | io::ErrorKind::PermissionDenied
+                    io::ErrorKind::InvalidInput
+                        | io::ErrorKind::InvalidData
+                        | io::ErrorKind::PermissionDenied
                 ),
                 // The connection broke in the middle of a message.
                 sqlx::Error::Protocol(_) => true,
@@ -105,17 +110,21 @@ fn code_of(error: &sqlx::Error) -> Option<&str> {
 /// or a replica.
 fn is_transient_code(code: &str) -> bool {
     let classes = ["08", "40", "53"];
+    // A duplicate key, a replica, two timeouts of transactions, an object in use, a lock timeout.
+    let conflicts = ["23505", "25006", "25P03", "25P04", "55006", "55P03"];
+    // A cancelled statement, an ended session, a failure of the system, a snapshot that is too old.
+    let interruptions = [
+        "57000", "57014", "57P01", "57P02", "57P03", "57P05", "58000", "58030", "72000",
+    ];
     classes.iter().any(|class| code.starts_with(class))
-        || matches!(
-            code,
-            "23505" | "25006" | "55P03" | "57014" | "57P01" | "57P02" | "57P03" | "57P05"
-        )
+        || conflicts.contains(&code)
+        || interruptions.contains(&code)
 }
 
 /// Returns what to do about an error, with a leading "; ".
 fn advice(error: &sqlx::Error) -> &'static str {
     if let sqlx::Error::Tls(_) = error {
-        return "; check `sslmode` in the URL: `disable` connects without TLS";
+        return "; check `sslmode` and `sslrootcert` in the URL: `disable` connects without TLS";
     }
     match code_of(error) {
         Some("28P01") => {
@@ -127,7 +136,9 @@ fn advice(error: &sqlx::Error) -> &'static str {
         }
         Some("3D000") => "; create it with `createdb`, or correct its name in the URL",
         Some("3F000") => "; create the schema, or correct the `search_path` of the user",
-        Some("42P01") => "; run `goqueue migrate`, and check the `search_path` of the user",
+        Some("42P01" | "42883") => {
+            "; run `goqueue migrate`, and check the `search_path` of the user"
+        }
         Some("42501") => {
             "; let the owner of the database run `GRANT USAGE, CREATE ON SCHEMA public TO …`, or \
              let another user run `goqueue migrate` and grant the rights on the tables"

@@ -30,8 +30,13 @@ impl Inspect for PostgresDriver {
         let rows = self
             .connections()
             .rows("list queues", || rare(sql!("queues")));
-        let name = |row: &PgRow| QueueName::new(column::<String>(row, "queue")?);
-        rows.await?.iter().map(name).collect()
+        let names: Result<Vec<String>> =
+            rows.await?.iter().map(|row| column(row, "queue")).collect();
+        // An invalid name was inserted by hand.
+        Ok(names?
+            .iter()
+            .filter_map(|name| QueueName::new(name).ok())
+            .collect())
     }
 
     async fn stats(&self, queue: &QueueName) -> Result<QueueStats> {
@@ -100,7 +105,7 @@ impl Inspect for PostgresDriver {
             return Ok(Removal::Running);
         };
         // The next job with its ordering key may be ready, at its former place in the queue.
-        self.scan_starts().reset(queue);
+        self.scan_starts().reset([queue]);
         self.wake([queue]);
         Ok(Removal::Removed(body.into()))
     }

@@ -30,7 +30,7 @@ mod maintain;
 mod migrate;
 mod notifications;
 mod push;
-mod scan_start;
+mod schema;
 mod settle;
 mod state;
 mod transaction;

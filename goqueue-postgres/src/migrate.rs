@@ -4,23 +4,32 @@ use goqueue_core::{
     Config, Result,
     driver::{MigrateFuture, SchemaChange},
 };
-use sqlx::{Connection, PgConnection, Row};
+use sqlx::{AssertSqlSafe, Connection, PgConnection, Row};
 use tokio::time::timeout;
 
 use crate::{
     config::{self, PostgresConfig},
     connections::dial,
     error::Fault,
+    schema::{self, Location},
 };
 
-const MIGRATIONS: [&str; 3] = [
+/// Each migration sets `version` in `goqueue_schema`. It raises `compatible_with` only if older programs
+/// cannot use the tables any more. From the third on, each must tolerate its own result: see
+/// `restore_version.sql`.
+const MIGRATIONS: [&str; 4] = [
     include_str!("../migrations/0001_jobs.sql"),
     include_str!("../migrations/0002_records.sql"),
     include_str!("../migrations/0003_unblock.sql"),
+    include_str!("../migrations/0004_functions.sql"),
 ];
 
 /// The schema version of this release.
 pub(crate) const VERSION: i32 = MIGRATIONS.len() as i32;
+
+/// Why existing tables have no version.
+pub(crate) const NO_VERSION: &str =
+    "the table `goqueue_schema` is empty, as after restoring a dump without data";
 
 /// The oldest supported server, as major version and as `server_version_num`.
 const OLDEST: (u32, i32) = (15, 150_000);
@@ -29,11 +38,11 @@ const OLDEST: (u32, i32) = (15, 150_000);
 pub(crate) fn migrate_schema(config: Config) -> MigrateFuture {
     Box::pin(async move {
         let settings = PostgresConfig::of(&config)?;
-        let options = config::connect_options(&config.driver, settings.pooler)?;
+        let options = config::connect_options(&config.driver, &settings)?;
         let change = async {
             let mut connection = dial(&options, settings.acquire_timeout).await?;
             check_server(&mut connection).await?;
-            let from = migrate(&mut connection).await?;
+            let from = migrate(&mut connection, &settings).await?;
             connection.close().await?;
             Ok(SchemaChange {
                 from: from.unsigned_abs(),
@@ -53,11 +62,21 @@ pub(crate) async fn prepare(
     let prepare = async {
         let check = timeout(wait, async {
             check_server(connection).await?;
-            version(connection).await
+            let location = Location::read(connection, settings).await?;
+            if let Some((warning, fix)) = location.warning() {
+                tracing::warn!("{warning}; {fix}");
+            }
+            let version = version(connection, &location).await?;
+            if version == 0 && location.found.is_some() && !settings.auto_migrate {
+                return Err(Fault::Unusable(format!(
+                    "{NO_VERSION}; run `goqueue migrate`"
+                )));
+            }
+            Ok(version)
         });
         let from = check.await.map_err(|_| Fault::Silent(wait))??;
         if from < VERSION && settings.auto_migrate {
-            migrate(connection).await?;
+            migrate(connection, settings).await?;
         } else if from < VERSION {
             return Err(Fault::Unusable(format!(
                 "the tables have schema {from}, and this program needs schema {VERSION}; run \
@@ -104,16 +123,17 @@ fn refusal(name: &str, number: i32, encoding: &str) -> Option<String> {
     })
 }
 
-/// Returns the schema version of the tables; 0 if there are none.
-pub(crate) async fn version(connection: &mut PgConnection) -> Result<i32, Fault> {
-    // `to_regclass` would not find a table that another program created while this one waited for the lock.
-    let exists = "SELECT EXISTS (SELECT FROM pg_class WHERE relname = 'goqueue_schema' \
-                  AND pg_table_is_visible(oid)) AS exists";
-    let exists = sqlx::raw_sql(exists).fetch_one(&mut *connection).await?;
-    if !exists.try_get::<bool, _>("exists")? {
+/// Returns the schema version of the tables; 0 if there are none, or if it is not recorded.
+pub(crate) async fn version(
+    connection: &mut PgConnection,
+    location: &Location,
+) -> Result<i32, Fault> {
+    let Some(found) = &location.found else {
         return Ok(0);
-    }
-    let version = "SELECT version, compatible_with FROM goqueue_schema";
+    };
+    let version = "SELECT coalesce(max(version), 0) AS version, \
+                   coalesce(max(compatible_with), 0) AS compatible_with FROM goqueue_schema";
+    let version = AssertSqlSafe(schema::qualified(version, found));
     let row = sqlx::raw_sql(version).fetch_one(connection).await?;
     let (version, oldest): (i32, i32) = (row.try_get("version")?, row.try_get("compatible_with")?);
     if oldest > VERSION {
@@ -126,7 +146,7 @@ pub(crate) async fn version(connection: &mut PgConnection) -> Result<i32, Fault>
 }
 
 /// Applies missing migrations, and returns the version before.
-async fn migrate(connection: &mut PgConnection) -> Result<i32, Fault> {
+async fn migrate(connection: &mut PgConnection, settings: &PostgresConfig) -> Result<i32, Fault> {
     // Otherwise the database's default could hide what another program created while this one waited
     // for the lock. Poolers do not accept the driver's session settings.
     let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
@@ -135,7 +155,26 @@ async fn migrate(connection: &mut PgConnection) -> Result<i32, Fault> {
     sqlx::raw_sql("SET LOCAL lock_timeout = 0; SELECT pg_advisory_xact_lock(7163384699739890)")
         .execute(&mut *tx)
         .await?;
-    let from = version(&mut tx).await?;
+    let location = Location::read(&mut tx, settings).await?;
+    if let (Some(name), None) = (&settings.schema, &location.first) {
+        let create = format!("CREATE SCHEMA IF NOT EXISTS {}", schema::quoted(name));
+        sqlx::raw_sql(AssertSqlSafe(create))
+            .execute(&mut *tx)
+            .await?;
+    }
+    if let Some(found) = &location.found {
+        // What a migration adds belongs beside the tables, which may not be in the first schema.
+        let beside = AssertSqlSafe(schema::set_local(Some(found)));
+        sqlx::raw_sql(beside).execute(&mut *tx).await?;
+    }
+    let mut from = version(&mut tx, &location).await?;
+    if from == 0 && location.found.is_some() {
+        tracing::warn!("{NO_VERSION}; restoring its row");
+        sqlx::raw_sql(sql!("restore_version"))
+            .execute(&mut *tx)
+            .await?;
+        from = version(&mut tx, &location).await?;
+    }
     for migration in MIGRATIONS.iter().skip(from.unsigned_abs() as usize) {
         sqlx::raw_sql(*migration).execute(&mut *tx).await?;
     }

@@ -25,16 +25,28 @@ const INTERVAL: Duration = Duration::from_millis(10);
 /// The longest text that the server accepts, in bytes.
 const MAX_TEXT: usize = 7_999;
 /// How often a silent connection is checked.
-const CHECK: Duration = Duration::from_secs(30);
+const CHECK: Duration = Duration::from_secs(10);
+/// Separates the queues from their schema. Programs that do not know it ignore an invalid queue name.
+const IN_SCHEMA: &str = " @";
 
 /// The queues that other processes have to be told about.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     queues: Mutex<BTreeSet<QueueName>>,
     added: Notify,
+    /// The end of each notification.
+    suffix: String,
 }
 
 impl Changes {
+    pub(crate) fn new(schema: Option<&str>) -> Self {
+        let suffix = schema.map(|schema| format!("{IN_SCHEMA}{schema}"));
+        Self {
+            suffix: suffix.unwrap_or_default(),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn add<'a>(&self, queues: impl IntoIterator<Item = &'a QueueName>) {
         let mut changed = self.queues.lock();
         for queue in queues {
@@ -63,7 +75,7 @@ impl Changes {
         }
         let names: Vec<_> = queues.iter().map(QueueName::as_str).collect();
         // An empty text stands for all queues.
-        let text = Some(names.join(" ")).filter(|text| text.len() <= MAX_TEXT);
+        let text = Some(names.join(" ") + &self.suffix).filter(|text| text.len() <= MAX_TEXT);
         let notify = || sqlx::query(sql!("notify")).bind(text.clone().unwrap_or_default());
         if let Err(error) = connections.rows("notify", notify).await {
             tracing::debug!(%error, "failed to notify other processes; they poll");
@@ -72,7 +84,11 @@ impl Changes {
 }
 
 /// Wakes the waiting workers of this process until the future is dropped. Reconnects after errors.
-pub(crate) async fn listen(options: PgConnectOptions, dispatcher: Arc<Dispatcher>) {
+pub(crate) async fn listen(
+    options: PgConnectOptions,
+    schema: Option<String>,
+    dispatcher: Arc<Dispatcher>,
+) {
     let mut backoff = TransientBackoff::new();
     loop {
         match subscribe(&options).await {
@@ -80,7 +96,7 @@ pub(crate) async fn listen(options: PgConnectOptions, dispatcher: Arc<Dispatcher
                 backoff = TransientBackoff::new();
                 // Notifications may have been lost before.
                 dispatcher.wake_all();
-                let error = forward(&mut listener, &dispatcher).await;
+                let error = forward(&mut listener, schema.as_deref(), &dispatcher).await;
                 tracing::debug!(%error, "connection for notifications lost; polling");
             }
             Err(error) => tracing::debug!(%error, "failed to listen for notifications; polling"),
@@ -98,15 +114,25 @@ async fn subscribe(options: &PgConnectOptions) -> Result<PgListener, sqlx::Error
         .connect_lazy_with(options.clone());
     let mut listener = PgListener::connect_with(&pool).await?;
     listener.eager_reconnect(false);
-    listener.listen(CHANNEL).await?;
+    let listening = timeout(CHECK, listener.listen(CHANNEL)).await;
+    listening.map_err(|_| sqlx::Error::PoolTimedOut)??;
     Ok(listener)
 }
 
 /// Forwards notifications until the connection fails.
-async fn forward(listener: &mut PgListener, dispatcher: &Dispatcher) -> sqlx::Error {
+async fn forward(
+    listener: &mut PgListener,
+    schema: Option<&str>,
+    dispatcher: &Dispatcher,
+) -> sqlx::Error {
     loop {
         match timeout(CHECK, listener.try_recv()).await {
             Ok(Ok(Some(notification))) => {
+                if let Some((_, theirs)) = notification.payload().split_once(IN_SCHEMA)
+                    && schema.is_some_and(|ours| ours != theirs)
+                {
+                    continue;
+                }
                 let names = notification.payload().split_whitespace();
                 let queues: Vec<_> = names.filter_map(|name| QueueName::new(name).ok()).collect();
                 if queues.is_empty() {

@@ -8,7 +8,7 @@ use sqlx::postgres::PgRow;
 
 use crate::{
     PostgresDriver,
-    claim::Delivery,
+    claim::{Delivery, FRONT},
     connections::{Query, Runner, column},
 };
 
@@ -29,7 +29,9 @@ pub(crate) fn job_id(row: &PgRow) -> Result<JobId> {
 pub(crate) async fn push(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
     if jobs.iter().all(|job| job.unique.is_none()) {
         let jobs: Vec<_> = jobs.iter().collect();
-        runner.rows("push", || insert(sql!("push"), &jobs)).await?;
+        runner
+            .rows("push", sql!("push"), |query| with_jobs(query, &jobs))
+            .await?;
         return Ok(jobs.iter().map(|_| PushOutcome::Stored).collect());
     }
     let mut outcomes: Vec<Option<PushOutcome>> = jobs.iter().map(|_| None).collect();
@@ -56,20 +58,25 @@ async fn push_or_find(
     runner: &mut Runner<'_>,
     jobs: Vec<&NewJob>,
 ) -> Result<Vec<Option<PushOutcome>>> {
-    let stored = push_unique(runner, &jobs).await?;
-    let is_stored = |job: &&&NewJob| stored.contains(&job.id);
-    let duplicates: Vec<_> = jobs.iter().filter(|job| !is_stored(job)).collect();
+    let mut stored = push_unique(runner, &jobs).await?;
+    // A job that appears twice in a batch is its own duplicate.
+    let is_stored = |job: &&NewJob| job.unique.is_none() || stored.remove(&job.id);
+    let is_stored: Vec<bool> = jobs.iter().map(is_stored).collect();
+    let each = jobs.iter().zip(&is_stored);
+    let duplicates: Vec<_> = each
+        .filter_map(|(job, is_stored)| (!is_stored).then_some(job))
+        .collect();
     // An error must not hide that the other jobs are stored.
     let found = match holders(runner, &duplicates).await {
         Ok(found) => found,
         Err(error) => refused(&duplicates, error),
     };
     let mut found = found.into_iter();
-    let outcome = |job: &&NewJob| match is_stored(&job) {
+    let outcome = |is_stored| match is_stored {
         true => Some(PushOutcome::Stored),
         false => found.next().flatten(),
     };
-    Ok(jobs.iter().map(outcome).collect())
+    Ok(is_stored.into_iter().map(outcome).collect())
 }
 
 fn refused<T>(jobs: &[T], error: Error) -> Vec<Option<PushOutcome>> {
@@ -80,13 +87,13 @@ fn refused<T>(jobs: &[T], error: Error) -> Vec<Option<PushOutcome>> {
 
 /// Stores jobs whose unique key is free, and returns their ids.
 async fn push_unique(runner: &mut Runner<'_>, jobs: &[&NewJob]) -> Result<HashSet<JobId>> {
-    let insert = || {
+    let insert = |query| {
         let unique = || jobs.iter().map(|job| job.unique.as_ref());
         let keys: Vec<_> = unique().map(|unique| Some(unique?.key.clone())).collect();
         let holds: Vec<_> = unique().map(|unique| Some(secs(unique?.hold))).collect();
-        insert(sql!("push_unique"), jobs).bind(keys).bind(holds)
+        with_jobs(query, jobs).bind(keys).bind(holds)
     };
-    let rows = runner.rows("push", insert).await?;
+    let rows = runner.rows("push", sql!("push_unique"), insert).await?;
     rows.iter().map(job_id).collect()
 }
 
@@ -95,27 +102,27 @@ async fn holders(runner: &mut Runner<'_>, jobs: &[&&NewJob]) -> Result<Vec<Optio
     if jobs.is_empty() {
         return Ok(Vec::new());
     }
-    let find = || {
+    let find = |query: Query| {
         let queues: Vec<_> = jobs.iter().map(|job| job.queue.as_str()).collect();
         let key = |job: &&&NewJob| Some(job.unique.as_ref()?.key.clone());
         let keys: Vec<_> = jobs.iter().map(key).collect();
-        sqlx::query(sql!("key_holders")).bind(queues).bind(keys)
+        query.bind(queues).bind(keys)
     };
     let holder = |row| match column::<Option<String>>(row, "id")? {
         Some(id) => Ok(Some(PushOutcome::Duplicate(id.parse()?))),
         None => Ok(None),
     };
-    let rows = runner.rows("push", find).await?;
+    let rows = runner.rows("push", sql!("key_holders"), find).await?;
     rows.iter().map(holder).collect()
 }
 
-fn insert(statement: &'static str, jobs: &[&NewJob]) -> Query {
+fn with_jobs(query: Query, jobs: &[&NewJob]) -> Query {
     let queues: Vec<_> = jobs.iter().map(|job| job.queue.as_str()).collect();
     let ids: Vec<_> = jobs.iter().map(|job| job.id.to_string()).collect();
     let delays: Vec<_> = jobs.iter().map(|job| secs(job.delay)).collect();
     let keys: Vec<_> = jobs.iter().map(|job| job.ordering_key.as_deref()).collect();
     let bodies: Vec<_> = jobs.iter().map(|job| &job.body[..]).collect();
-    sqlx::query(statement)
+    query
         .bind(queues)
         .bind(ids)
         .bind(delays)
@@ -140,7 +147,7 @@ impl PostgresDriver {
                 .bind(&job.body[..])
                 .bind(secs(lease))
                 .bind(token)
-                .bind(scan.start)
+                .bind(scan.start().unwrap_or(FRONT))
         };
         let rows = self.connections().rows("push", insert).await?;
         let leased = rows.iter().find_map(|row| {
@@ -149,7 +156,7 @@ impl PostgresDriver {
         });
         let Some(seq) = leased else {
             // This statement may have found a job before the start of the next search.
-            self.scan_starts().reset(&job.queue);
+            self.scan_starts().reset([&job.queue]);
             self.wake([&job.queue]);
             return Ok(None);
         };

@@ -62,7 +62,7 @@ impl PostgresDriver {
             let is_ordered = Delivery::of(lease).is_some_and(|one| one.is_ordered);
             if is_ordered || delay(verdict) == Some(Duration::ZERO) {
                 // A job may be ready at its former place in the queue.
-                self.scan_starts().reset(&lease.queue);
+                self.scan_starts().reset([&lease.queue]);
             }
             if is_ordered || delay(verdict).is_some() {
                 self.wake([&lease.queue]);

@@ -81,7 +81,7 @@ impl EnqueueInTransaction<'_> {
         };
         let job = self.enqueue.into_new_job()?;
         driver.remember([&job.queue]).await?;
-        let mut runner = Runner::Given(self.connection);
+        let mut runner = Runner::Given(self.connection, driver.settings().schema.as_deref());
         match push::push(&mut runner, slice::from_ref(&job)).await?.pop() {
             Some(PushOutcome::Duplicate(existing)) => Ok(Enqueued::Duplicate(existing)),
             Some(PushOutcome::Refused(error)) => Err(error),

@@ -10,8 +10,9 @@ WITH ready AS MATERIALIZED (
     SET visible_after = statement_timestamp() + make_interval(secs => $4),
         due_at = visible_after,
         token = $5,
-        attempt = attempt + 1,
-        lost = lost + (token IS NOT NULL)::integer
+        -- An overflow in one row would fail every claim of the queue.
+        attempt = least(attempt, 2147483646) + 1,
+        lost = least(lost, 2147483646) + (token IS NOT NULL)::integer
     -- Not a join: a plan that was made for an empty table would scan all jobs for it.
     WHERE seq = ANY (ARRAY(SELECT seq FROM ready))
     RETURNING *

@@ -5,7 +5,7 @@ SELECT extract(epoch FROM (
             AND visible_after < 'infinity'
         ORDER BY visible_after
         LIMIT 1
-    ) - statement_timestamp())::float8 AS next,
+    ))::float8 - extract(epoch FROM statement_timestamp())::float8 AS next,
     extract(epoch FROM statement_timestamp())::float8 AS now
 FROM unnest($1::text[], $2::float8[]) WITH ORDINALITY AS asked (queue, scan_start, place)
 ORDER BY place

@@ -15,12 +15,12 @@ WITH new AS MATERIALIZED (
     ), '-infinity') <= statement_timestamp()
     ORDER BY place
     ON CONFLICT (queue, unique_key) WHERE unique_key IS NOT NULL DO NOTHING
-    RETURNING id
-), held AS (
-    INSERT INTO goqueue_held_keys (queue, unique_key, id, held_until)
-    SELECT queue, unique_key, id, statement_timestamp() + make_interval(secs => hold)
-    FROM new JOIN stored USING (id)
-    WHERE hold > 0
-    ON CONFLICT (queue, unique_key) DO UPDATE SET id = excluded.id, held_until = excluded.held_until
+    RETURNING tableoid AS jobs, seq, queue, unique_key, id
+), duplicates AS MATERIALIZED (
+    SELECT goqueue_hold_keys(max(jobs), array_agg(seq), array_agg(queue), array_agg(unique_key),
+        array_agg(id), array_agg(hold)) AS seq
+    FROM stored
+    LEFT JOIN (SELECT id, max(hold) AS hold FROM new WHERE hold > 0 GROUP BY id) AS holds USING (id)
+    WHERE unique_key IS NOT NULL
 )
-SELECT id::text FROM stored
+SELECT id::text FROM stored WHERE seq <> ALL (ARRAY(SELECT seq FROM duplicates))

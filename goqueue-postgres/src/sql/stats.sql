@@ -4,7 +4,7 @@ SELECT
     count(*) FILTER (WHERE NOT is_ready AND token IS NULL) AS scheduled,
     count(*) FILTER (WHERE NOT is_ready AND token IS NOT NULL) AS running,
     (SELECT count(*) FROM goqueue_dead_letters WHERE queue = $1) AS dead,
-    extract(epoch FROM statement_timestamp() - min(since) FILTER (WHERE is_ready))::float8
+    extract(epoch FROM statement_timestamp() - min(since) FILTER (WHERE is_ready AND isfinite(since)))::float8
         AS oldest_ready
 FROM (
     SELECT token, CASE WHEN visible_after = 'infinity' THEN due_at ELSE visible_after END AS since,

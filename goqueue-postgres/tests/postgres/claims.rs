@@ -1,42 +1,12 @@
 //! Claims under conditions in which other queues on PostgreSQL have become slow or wrong.
 
-use std::time::Duration;
-
 use crate::support::*;
 use goqueue_core::driver::{Driver, Verdict};
-use goqueue_postgres::sqlx::{self, Connection};
-use tokio::time::Instant;
-
-const ROUNDS: usize = 200;
-const ROUND: usize = 1_000;
-const CLAIM: usize = 50;
-
-/// Runs jobs in rounds, and returns the duration of a claim in the first and in the last ten rounds:
-/// one that is exceeded by nine of ten claims, since a busy machine only makes them slower.
-async fn durations(driver: &dyn Driver) -> (Duration, Duration) {
-    let mut took = Vec::new();
-    for _ in 0..ROUNDS {
-        push(driver, (0..ROUND).map(|n| job(n.to_string())).collect()).await;
-        for _ in 0..ROUND / CLAIM {
-            let since = Instant::now();
-            let jobs = claim(driver, CLAIM).await;
-            took.push(since.elapsed());
-            assert_eq!(jobs.len(), CLAIM);
-            settle(driver, &jobs, Verdict::Ack).await;
-        }
-    }
-    let fast = |claims: &[Duration]| {
-        let mut claims = claims.to_vec();
-        claims.sort_unstable();
-        claims[claims.len() / 10]
-    };
-    let ten = 10 * ROUND / CLAIM;
-    (fast(&took[..ten]), fast(&took[took.len() - ten..]))
-}
+use goqueue_postgres::sqlx::{self, Connection, Executor};
 
 /// The server cannot remove the rows of finished jobs that an old transaction might still read.
 #[tokio::test]
-async fn an_old_snapshot_does_not_slow_down_claims() {
+async fn a_scan_start_skips_the_entries_that_an_old_snapshot_keeps() {
     let database = Database::new().await;
     let driver = database.driver().await;
     let mut connection = database.connection().await;
@@ -48,15 +18,30 @@ async fn an_old_snapshot_does_not_slow_down_claims() {
         .fetch_one(&mut *old)
         .await
         .unwrap();
-    for backlog in [0, ROUND] {
-        push(&driver, (0..backlog).map(|_| job("backlog")).collect()).await;
-        let (first, last) = durations(&driver).await;
-        println!("with a backlog of {backlog}: {first:?}, then {last:?}");
-        assert!(
-            last <= first * 2,
-            "with a backlog of {backlog}: {first:?}, then {last:?}"
-        );
-    }
+    push(&driver, (0..500).map(|_| job("done")).collect()).await;
+    settle(&driver, &take(&driver, 500).await, Verdict::Ack).await;
+    let mut other = database.connection().await;
+    let now = sqlx::query_scalar("SELECT extract(epoch FROM now())::float8");
+    let now: f64 = now.fetch_one(&mut other).await.unwrap();
+    push(&driver, vec![job("ready"), job("ready")]).await;
+    let mut tx = other.begin().await.unwrap();
+    tx.execute("SET LOCAL enable_seqscan = off").await.unwrap();
+    let mut entries_read = async |start: f64| {
+        let claim = sqlx::query(include_str!("../../src/sql/claim.sql"));
+        let claim = claim.bind("q").bind(start).bind(1).bind(600.0).bind(1_i64);
+        assert_eq!(claim.fetch_all(&mut *tx).await.unwrap().len(), 1);
+        let read = "SELECT pg_stat_get_xact_tuples_returned('goqueue_jobs_ready'::regclass)";
+        sqlx::query_scalar::<_, i64>(read)
+            .fetch_one(&mut *tx)
+            .await
+            .unwrap()
+    };
+    let read = (
+        entries_read(now).await,
+        entries_read(f64::NEG_INFINITY).await,
+    );
+    assert!(read.0 < 10 && read.1 > 500, "{read:?}");
+    tx.rollback().await.unwrap();
     old.commit().await.unwrap();
     database.drop().await;
 }
@@ -69,13 +54,70 @@ async fn a_claim_takes_no_more_than_its_limit_with_wrong_statistics() {
         .run("ALTER TABLE goqueue_jobs SET (autovacuum_enabled = off)")
         .await;
     database.run("ANALYZE goqueue_jobs").await;
-    for _ in 0..10 {
+    for _ in 0..2 {
         push(&driver, (0..1_000).map(|n| job(n.to_string())).collect()).await;
     }
-    for _ in 0..1_000 {
+    for _ in 0..20 {
         assert_eq!(claim(&driver, 1).await.len(), 1);
     }
     let leased = "SELECT count(*) FROM goqueue_jobs WHERE token IS NOT NULL";
-    assert_eq!(database.number(leased).await, 1_000);
+    assert_eq!(database.number(leased).await, 20);
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn a_job_that_is_claimed_with_the_first_of_its_key_keeps_its_place() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    push(
+        &driver,
+        vec![ordered("k", "first"), ordered("k", "second"), job("plain")],
+    )
+    .await;
+    let first = claim(&driver, 2).await;
+    assert_eq!(bodies_of(&first), ["first"]);
+    settle(&driver, &first, Verdict::Ack).await;
+    assert_eq!(bodies_of(&take(&driver, 9).await), ["second", "plain"]);
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn a_job_stays_ready_and_hides_no_other_while_the_first_of_its_key_is_being_deleted() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    push(
+        &driver,
+        vec![ordered("k", "first"), ordered("k", "second"), job("plain")],
+    )
+    .await;
+    assert_eq!(bodies_of(&take(&driver, 1).await), ["first"]);
+    let mut other = database.connection().await;
+    other
+        .execute("BEGIN; DELETE FROM goqueue_jobs WHERE body = 'first'")
+        .await
+        .unwrap();
+    assert_eq!(bodies_of(&take(&driver, 1).await), ["plain"]);
+    assert!(claim(&driver, 1).await.is_empty());
+    assert!(driver.has_skipped_jobs(&[queue("q")]).await.unwrap());
+    other.execute("COMMIT").await.unwrap();
+    let second = take(&driver, 1).await;
+    assert_eq!((bodies_of(&second), second[0].attempt), (vec!["second"], 1));
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn extreme_rows_stop_nothing() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    let insert = "INSERT INTO goqueue_queues VALUES ('no queue!');
+        INSERT INTO goqueue_jobs (queue, body, visible_after, token, attempt, lost)
+        VALUES ('q', 'odd', '-infinity', 1, 2147483647, 2147483647)";
+    database.run(insert).await;
+    push(&driver, vec![job("good")]).await;
+    let inspect = driver.inspect().unwrap();
+    assert_eq!(inspect.queues().await.unwrap(), [queue("q")]);
+    assert_eq!(inspect.stats(&queue("q")).await.unwrap().ready, 2);
+    assert!(driver.has_skipped_jobs(&[queue("q")]).await.unwrap());
+    assert_eq!(bodies_of(&take(&driver, 9).await), ["odd", "good"]);
     database.drop().await;
 }

@@ -4,10 +4,7 @@
 mod postgres {
     use crate::support::PostgresHarness;
 
-    goqueue_conformance::suite!(PostgresHarness::new(
-        "postgres",
-        "GOQUEUE_TEST_POSTGRES_URL"
-    ));
+    goqueue_conformance::suite!(PostgresHarness::new("postgres"));
 }
 
 mod pgbouncer {

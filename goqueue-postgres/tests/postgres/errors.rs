@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::time::Duration;
-
 use crate::support::{Database, Server};
 use goqueue_core::{
     Config,
@@ -32,7 +30,9 @@ async fn errors_say_what_to_do() {
     let database = Database::on(&server.url()).await;
     let with = |user: &str, name: &str, options: &str| {
         let url = database.url().replace("postgres@", &format!("{user}@"));
-        Config::default().with_driver(&*(url.replace(&database.name, name) + options))
+        database
+            .config()
+            .with_driver(&*(url.replace(&database.name, name) + options))
     };
     let name = &*database.name;
 
@@ -52,14 +52,14 @@ async fn errors_say_what_to_do() {
         &["permission denied for schema public", "GRANT USAGE, CREATE"],
     );
 
-    let config = database.config_with("[postgres]\nauto_migrate = false");
+    let config = database.config_with("auto_migrate = false");
     is_said(
         &refused(&config).await,
         &["schema 0", "run `goqueue migrate`"],
     );
     let change = driver::migrate(&config).await.unwrap();
-    assert_eq!((change.from, change.to), (0, 3));
-    assert_eq!(driver::migrate(&config).await.unwrap().from, 3);
+    assert_eq!((change.from, change.to), (0, 4));
+    assert_eq!(driver::migrate(&config).await.unwrap().from, 4);
     PostgresDriver::connect(&config).await.unwrap();
 
     database.run("UPDATE goqueue_schema SET version = 9").await;
@@ -72,13 +72,13 @@ async fn errors_say_what_to_do() {
         &["schema 9 of a newer goqueue", "upgrade this program"],
     );
 
-    std::fs::write(
-        server.data().join("pg_hba.conf"),
-        "host all all all scram-sha-256",
-    )
-    .unwrap();
-    database.run("SELECT pg_reload_conf()").await;
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    assert!(findings(&config).await.contains(&("tables", Problem)));
+    is_said(
+        &driver::migrate(&config).await.unwrap_err().to_string(),
+        &["upgrade this program"],
+    );
+
+    server.require_passwords("host").await;
     let password = refused(&with("app:hunter2", name, "")).await;
     is_said(
         &password,
@@ -95,7 +95,7 @@ async fn tables_of_an_older_version_are_migrated() {
     let first = include_str!("../../migrations/0001_jobs.sql");
     database.run(first).await;
     let change = driver::migrate(&database.config()).await.unwrap();
-    assert_eq!((change.from, change.to), (1, 3));
+    assert_eq!((change.from, change.to), (1, 4));
     database.drop().await;
 }
 
@@ -142,7 +142,7 @@ async fn the_diagnosis_finds_what_is_wrong() {
     database.driver().await;
     database.run("CREATE ROLE app LOGIN").await;
     let app = database.url().replace("postgres@", "app@");
-    let found = findings(&Config::default().with_driver(&*app)).await;
+    let found = findings(&database.config().with_driver(&*app)).await;
     assert!(found.contains(&("rights", Problem)), "{found:?}");
 
     drop(server);

@@ -2,9 +2,13 @@
 
 mod claims;
 mod conformance;
+mod connections;
 mod errors;
 mod migrations;
 mod notifications;
+mod schemas;
+mod skipped_jobs;
 mod support;
 mod tls;
 mod transactions;
+mod unique_keys;

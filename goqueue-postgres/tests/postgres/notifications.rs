@@ -1,75 +1,75 @@
 //! Workers are woken by other processes, also after their connection was cut.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use std::{sync::Arc, time::Duration};
 
 use crate::support::*;
-use goqueue_core::driver::{Driver, QueueShare, ReserveRequest, Verdict};
-use tokio::{
-    sync::mpsc::unbounded_channel,
-    time::{Instant, sleep},
+use async_trait::async_trait;
+use goqueue_conformance::wrap::{Around, Wrapped};
+use goqueue_core::{
+    Result,
+    driver::{Claim, ClaimRequest, Driver, QueueShare, ReserveRequest},
 };
+use goqueue_postgres::PostgresDriver;
+use tokio::{sync::Notify, time::timeout};
 
-/// How long a worker without notifications may take: the poll interval, and slack for a busy
-/// machine.
-const POLLED: Duration = Duration::from_millis(500 + 1_500);
-const NOTIFIED: Duration = Duration::from_millis(50);
+/// A driver that is only asked again when it is woken.
+#[derive(Debug)]
+struct NeverPolled {
+    inner: Arc<dyn Driver>,
+    claimed: Notify,
+}
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_cut_listener_recovers() {
-    let mut server = Server::start().await;
-    let database = Database::on(&server.url()).await;
-    let (producer, consumer) = (database.driver().await, database.driver().await);
-    let consumer: Arc<dyn Driver> = Arc::new(consumer);
-    let (started, mut starts) = unbounded_channel();
-    let worker = tokio::spawn(async move {
-        loop {
-            let share = QueueShare::new(queue("q"), 1);
-            let mut request = ReserveRequest::new(vec![share], 1, Duration::from_secs(30));
-            request.wait = Duration::from_secs(5);
-            let Ok(jobs) = consumer.reserve(request).await else {
-                continue;
-            };
-            for job in &jobs {
-                started.send((job.lease.id, Instant::now())).unwrap();
-            }
-            settle(&*consumer, &jobs, Verdict::Ack).await;
-        }
-    });
-    // Enqueues a job every 100 ms, and returns how long each takes to start.
-    let mut run = async |jobs: usize| {
-        let mut delays = Vec::new();
-        for _ in 0..jobs {
-            let job = job("work");
-            let id = job.id;
-            push(&producer, vec![job]).await;
-            let pushed = Instant::now();
-            let (started, at) = starts.recv().await.unwrap();
-            assert_eq!(started, id);
-            delays.push(at.saturating_duration_since(pushed));
-            sleep(Duration::from_millis(100)).await;
-        }
-        delays.sort_unstable();
-        delays
-    };
-    for _ in 0..10 {
-        let cut = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
-                   WHERE query LIKE 'LISTEN%'";
-        while database.run(cut).await.is_empty() {
-            sleep(Duration::from_millis(10)).await;
-        }
-        let cut = Instant::now();
-        while cut.elapsed() < Duration::from_secs(2) {
-            let delay = run(1).await[0];
-            assert!(delay <= POLLED, "{delay:?}");
-        }
-        let delays = run(5).await;
-        assert!(delays[2] <= NOTIFIED, "{delays:?}");
+#[async_trait]
+impl Around for NeverPolled {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.inner
     }
-    server.kill();
-    sleep(Duration::from_millis(500)).await;
-    server.resume().await;
-    sleep(Duration::from_secs(3)).await;
-    let delays = run(5).await;
-    assert!(delays[2] <= NOTIFIED, "{delays:?}");
-    worker.abort();
+
+    async fn claim(&self, request: ClaimRequest) -> Result<Vec<Claim>> {
+        let mut claims = self.inner.claim(request).await?;
+        claims[0].next = None;
+        self.claimed.notify_waiters();
+        Ok(claims)
+    }
+}
+
+#[tokio::test]
+async fn a_cut_listener_recovers() {
+    let database = Database::new().await;
+    let producer = database.driver().await;
+    let name = database.schema.as_ref().unwrap();
+    let config = database.config_with(&format!(
+        "listen_url = '{}?application_name={name}'",
+        database.url()
+    ));
+    let consumer = Wrapped(NeverPolled {
+        inner: Arc::new(PostgresDriver::connect(&config).await.unwrap()),
+        claimed: Notify::new(),
+    });
+    let cut = format!(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = '{name}'"
+    );
+    for n in 1..=9 {
+        let mut request = ReserveRequest::new(vec![QueueShare::new(queue("q"), 1)], 1, LEASE);
+        request.wait = Duration::from_secs(3_600);
+        let claimed = consumer.0.claimed.notified();
+        let (jobs, ()) = tokio::join!(
+            timeout(HANG, <dyn Driver>::reserve(&consumer, request)),
+            async {
+                claimed.await;
+                push(&producer, vec![job("work")]).await;
+            }
+        );
+        assert_eq!(jobs.unwrap().unwrap().len(), 1);
+        // Reconnecting wakes once, so the two jobs after that need notifications.
+        if n % 3 == 0 {
+            until("the listener is cut", async || {
+                !database.run(&cut).await.is_empty()
+            })
+            .await;
+        }
+    }
+    database.drop().await;
 }

@@ -4,7 +4,7 @@ use std::{fs::Permissions, os::unix::fs::PermissionsExt};
 
 use crate::support::{Database, Server};
 use goqueue_conformance::server::Certificates;
-use goqueue_core::Config;
+
 use goqueue_postgres::PostgresDriver;
 
 #[tokio::test]
@@ -20,13 +20,7 @@ async fn a_server_has_to_prove_who_it_is() {
     database
         .run("CREATE ROLE app LOGIN SUPERUSER PASSWORD 'hunter2'")
         .await;
-    std::fs::write(
-        server.data().join("pg_hba.conf"),
-        "hostssl all all all scram-sha-256",
-    )
-    .unwrap();
-    database.run("SELECT pg_reload_conf()").await;
-    tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+    server.require_passwords("hostssl").await;
 
     let connect = async |host: &str, mode: &str, certificates: &Certificates| {
         let url = database
@@ -36,21 +30,23 @@ async fn a_server_has_to_prove_who_it_is() {
             "{url}?sslmode={mode}&sslrootcert={}",
             certificates.ca().display()
         );
-        let connected = PostgresDriver::connect(&Config::default().with_driver(&*url)).await;
+        let connected = PostgresDriver::connect(&database.config().with_driver(&*url)).await;
         connected.map(drop).map_err(|error| {
             assert!(
                 !format!("{error} {error:?}").contains("hunter2"),
                 "{error:?}"
             );
+            assert!(!error.is_transient(), "{error}");
             error.to_string()
         })
     };
     connect("localhost", "verify-full", &right).await.unwrap();
     connect("127.0.0.1", "verify-ca", &right).await.unwrap();
-    let other_ca = connect("localhost", "verify-full", &wrong)
-        .await
-        .unwrap_err();
-    assert!(other_ca.contains("certificate"), "{other_ca}");
+    connect("127.0.0.1", "require", &right).await.unwrap();
+    for mode in ["allow", "prefer", "require", "verify-ca", "verify-full"] {
+        let other_ca = connect("localhost", mode, &wrong).await.unwrap_err();
+        assert!(other_ca.contains("certificate"), "{other_ca}");
+    }
     let other_name = connect("127.0.0.1", "verify-full", &right)
         .await
         .unwrap_err();

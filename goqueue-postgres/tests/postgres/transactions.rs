@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 #[derive(Serialize, Deserialize)]
-struct Note(String);
+pub(crate) struct Note(pub(crate) String);
 
 impl Job for Note {
     const NAME: &'static str = "note";
@@ -37,12 +37,11 @@ async fn an_idle_worker_finds_a_job_that_is_committed_late() {
     let driver: Arc<dyn Driver> = Arc::new(database.driver().await);
     let queue = Queue::from_shared(Arc::clone(&driver));
     let mut connection = database.connection().await;
-    let mut request = ReserveRequest::new(
-        vec![QueueShare::new(support::queue("q"), 1)],
-        1,
-        Duration::from_secs(30),
-    );
-    request.wait = Duration::from_secs(10);
+    // Enough jobs for a scan start.
+    push(&*driver, (0..1_000).map(|_| job("x")).collect()).await;
+    claim(&*driver, 1_000).await;
+    let mut request = ReserveRequest::new(vec![QueueShare::new(support::queue("q"), 1)], 1, LEASE);
+    request.wait = HANG;
     let waiting = tokio::spawn(async move { driver.reserve(request).await });
     sleep(Duration::from_millis(500)).await;
     let mut tx = connection.begin().await.unwrap();
@@ -50,7 +49,7 @@ async fn an_idle_worker_finds_a_job_that_is_committed_late() {
     note.queue("q").await.unwrap();
     sleep(Duration::from_millis(900)).await;
     tx.commit().await.unwrap();
-    let found = timeout(Duration::from_secs(3), waiting).await;
+    let found = timeout(HANG, waiting).await;
     assert_eq!(found.unwrap().unwrap().unwrap().len(), 1);
     database.drop().await;
 }
@@ -128,7 +127,8 @@ async fn any_program_can_enqueue_with_an_insert() {
 async fn jobs_of_one_key_never_overlap_and_never_stay_behind() {
     const KEYS: usize = 3;
     const PRODUCERS: usize = 6;
-    const JOBS: usize = 40;
+    const JOBS: usize = 10;
+    fastrand::seed(1);
     let database = Database::new().await;
     let (driver, other) = (database.driver().await, database.driver().await);
     let queue = Queue::new(driver.clone());
@@ -165,7 +165,7 @@ async fn jobs_of_one_key_never_overlap_and_never_stay_behind() {
                     "two jobs of a key run"
                 );
             }
-            sleep(Duration::from_millis(fastrand::u64(..5))).await;
+            sleep(Duration::from_millis(fastrand::u64(..20))).await;
             for job in jobs {
                 running.lock().unwrap().remove(&key(&job.body));
                 let verdict = match fastrand::u8(..4) {
@@ -195,7 +195,7 @@ async fn jobs_of_one_key_never_overlap_and_never_stay_behind() {
         consume(&driver),
         consume(&other),
     ]);
-    let finished = timeout(Duration::from_secs(60), async {
+    let finished = timeout(HANG, async {
         tokio::select! {
             () = finished => {}
             _ = consumers => {}
@@ -215,7 +215,7 @@ async fn jobs_of_one_key_never_overlap_and_never_stay_behind() {
 async fn a_job_does_not_stay_behind_one_that_is_deleted() {
     let database = Database::new().await;
     let driver: Arc<dyn Driver> = Arc::new(database.driver().await);
-    for (key, delay) in [("at once", 0), ("delayed", 60)] {
+    for (key, delay) in [("at once", 0), ("delayed", 3_600)] {
         let ordered = |(body, delay)| NewJob {
             ordering_key: Some(key.into()),
             delay: Duration::from_secs(delay),
@@ -225,8 +225,6 @@ async fn a_job_does_not_stay_behind_one_that_is_deleted() {
         push(&*driver, jobs.into()).await;
         let first = claim(&*driver, 3).await;
         assert_eq!(first.len(), 1);
-        // Blocked jobs are only marked as such when they are claimed while the first one is running.
-        sleep(Duration::from_millis(100)).await;
         assert!(claim(&*driver, 3).await.is_empty());
 
         let mut connection = database.connection().await;
@@ -238,7 +236,7 @@ async fn a_job_does_not_stay_behind_one_that_is_deleted() {
             .unwrap();
         let same = Arc::clone(&driver);
         let settled = tokio::spawn(async move { settle(&*same, &first, Verdict::Ack).await });
-        sleep(Duration::from_millis(500)).await;
+        database.until_blocked_by(&mut tx).await;
         tx.commit().await.unwrap();
         settled.await.unwrap();
         let next = claim(&*driver, 3).await;

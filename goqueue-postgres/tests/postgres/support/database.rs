@@ -7,6 +7,8 @@ use goqueue_postgres::{
     },
 };
 
+use super::{config_of, until};
+
 /// Returns the URL of a server that all tests share, without its database.
 pub fn server_url(variable: &str) -> String {
     let url = std::env::var(variable).unwrap_or_else(|_| {
@@ -22,22 +24,34 @@ pub fn address_of(url: &str) -> &str {
     address.split('/').next().unwrap()
 }
 
-/// A private database for one test.
+/// A private schema or database for one test.
 pub struct Database {
     server: String,
     pub name: String,
+    pub schema: Option<String>,
 }
 
 impl Database {
-    /// Creates a database on the shared server.
+    /// Creates a schema on the shared server, which is much cheaper than a database.
     pub async fn new() -> Self {
-        Self::on(&server_url("GOQUEUE_TEST_POSTGRES_URL")).await
+        let server = server_url("GOQUEUE_TEST_POSTGRES_URL");
+        let url = std::env::var("GOQUEUE_TEST_POSTGRES_URL").unwrap();
+        let schema = format!("test_{}", JobId::new().as_uuid().simple());
+        let create = format!("CREATE SCHEMA {schema}");
+        let database = Self {
+            name: url[server.len() + 1..].into(),
+            server,
+            schema: Some(schema),
+        };
+        database.run(&create).await;
+        database
     }
 
     /// Creates a database on any server.
     pub async fn on(server: &str) -> Self {
         let database = Self {
             server: server.into(),
+            schema: None,
             name: format!("goqueue_{}", JobId::new().as_uuid().simple()),
         };
         database
@@ -56,12 +70,19 @@ impl Database {
     }
 
     pub fn config(&self) -> Config {
-        Config::default().with_driver(&*self.url())
+        self.config_with("")
     }
 
-    /// Returns the configuration with additional settings in TOML.
+    /// Returns the configuration with additional lines in the table `[postgres]`.
     pub fn config_with(&self, toml: &str) -> Config {
-        Config::from_toml(&format!("driver = \"{}\"\n{toml}", self.url())).unwrap()
+        let schema = self
+            .schema
+            .as_ref()
+            .map(|name| format!("schema = '{name}'"));
+        config_of(
+            &self.url(),
+            &format!("[postgres]\n{}\n{toml}", schema.unwrap_or_default()),
+        )
     }
 
     pub async fn driver(&self) -> PostgresDriver {
@@ -79,6 +100,7 @@ impl Database {
         let options = url
             .parse::<PgConnectOptions>()
             .unwrap()
+            .options(self.schema.iter().map(|name| ("search_path", name)))
             .disable_statement_logging();
         options.connect().await.unwrap()
     }
@@ -104,7 +126,29 @@ impl Database {
         self.run(text).await[0].try_get_unchecked(0).unwrap()
     }
 
+    /// Waits until a statement waits for a lock of `holder`.
+    pub async fn until_blocked_by(&self, holder: &mut PgConnection) {
+        let blocked = "SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))";
+        until("a statement waits", async || {
+            !sqlx::raw_sql(blocked)
+                .fetch_all(&mut *holder)
+                .await
+                .unwrap()
+                .is_empty()
+        })
+        .await;
+    }
+
     pub async fn drop(&self) {
+        if let Some(schema) = &self.schema {
+            let mut connection = self.connection().await;
+            // Fails in a deadlock with a worker that is still running.
+            let drop = || sqlx::raw_sql(AssertSqlSafe(format!("DROP SCHEMA {schema} CASCADE")));
+            while let Err(error) = drop().execute(&mut connection).await {
+                assert!(error.to_string().contains("deadlock"), "{error}");
+            }
+            return;
+        }
         let drop = format!("DROP DATABASE {} WITH (FORCE)", self.name);
         self.run_in("postgres", &drop).await;
     }

@@ -2,23 +2,22 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use goqueue_conformance::{Faults, Harness, NoServer, Store, Timing, server::Proxy};
-use goqueue_core::{Config, driver::Driver};
+use goqueue_core::driver::Driver;
 use goqueue_postgres::PostgresDriver;
 use tokio::{
     runtime::{Builder, Runtime},
     sync::Mutex,
 };
 
-use super::{Database, Server, address_of, server_url};
+use super::{Database, Server, address_of, config_of, server_url};
 
 /// The start of the protocol's message `Execute`.
 const CALL: &[u8] = b"E\0\0\0\x09\0";
 
-/// The driver on a server that all cases share, with one database per case. Cases that restart the
+/// The driver on a server that all cases share, with one schema per case. Cases that restart the
 /// server get a private one.
 pub struct PostgresHarness {
     name: &'static str,
-    server: String,
     /// The URL of a pooler in front of the server.
     pooler: Option<String>,
     own: Mutex<Vec<Server>>,
@@ -26,11 +25,10 @@ pub struct PostgresHarness {
 }
 
 impl PostgresHarness {
-    /// Uses the server in an environment variable.
-    pub fn new(name: &'static str, variable: &str) -> Self {
+    /// Uses the shared server.
+    pub fn new(name: &'static str) -> Self {
         Self {
             name,
-            server: server_url(variable),
             pooler: None,
             own: Mutex::default(),
             databases: Mutex::default(),
@@ -41,19 +39,17 @@ impl PostgresHarness {
     pub fn through_pooler(name: &'static str, variable: &str) -> Self {
         Self {
             pooler: Some(server_url(variable)),
-            ..Self::new(name, "GOQUEUE_TEST_POSTGRES_URL")
+            ..Self::new(name)
         }
     }
 
-    async fn store_on(&self, server: &str, pooler: Option<&String>) -> Store {
-        let database = Database::on(server).await;
+    async fn store_on(&self, database: Database, pooler: Option<&String>) -> Store {
         let url = match pooler {
             Some(pooler) => database.url_through(address_of(pooler)),
             None => database.url(),
         };
-        let store = Store::new(url);
-        // Create the tables before a case measures time.
-        self.connect(&store).await;
+        let schema = database.schema.as_deref().unwrap_or("public");
+        let store = Store::new(format!("{url}#{schema}"));
         self.databases.lock().await.push(database);
         store
     }
@@ -78,23 +74,24 @@ impl Harness for PostgresHarness {
     }
 
     async fn store(&self) -> Store {
-        self.store_on(&self.server, self.pooler.as_ref()).await
+        self.store_on(Database::new().await, self.pooler.as_ref())
+            .await
     }
 
     async fn store_to_restart(&self) -> Store {
         let server = Server::start().await;
-        let store = self.store_on(&server.url(), None).await;
+        let store = self.store_on(Database::on(&server.url()).await, None).await;
         self.own.lock().await.push(server);
         store
     }
 
     async fn connect(&self, store: &Store) -> Arc<dyn Driver> {
         let pooler = self.pooler.is_some();
-        let toml = format!(
-            "driver = \"{}\"\n[postgres]\npooler = {pooler}",
-            store.as_str()
+        let (url, schema) = store.as_str().rsplit_once('#').unwrap();
+        let config = config_of(
+            url,
+            &format!("[postgres]\npooler = {pooler}\nschema = '{schema}'"),
         );
-        let config = Config::from_toml(&toml).unwrap();
         Arc::new(PostgresDriver::connect(&config).await.unwrap())
     }
 

@@ -15,15 +15,18 @@ mod server;
 use std::time::Duration;
 
 use goqueue_core::{
-    JobId, QueueName,
+    Config, JobId, QueueName,
     driver::{
-        ClaimRequest, Driver, NewJob, PushOutcome, QueueShare, Reserved, Settlement, Verdict,
+        ClaimRequest, Driver, NewJob, PushOutcome, QueueShare, ReserveRequest, Reserved,
+        Settlement, UniqueKey, Verdict,
     },
 };
 
 pub use database::{Database, address_of, server_url};
 pub use harness::PostgresHarness;
 pub use server::Server;
+
+pub const LEASE: Duration = Duration::from_secs(600);
 
 pub fn queue(name: &str) -> QueueName {
     QueueName::new(name).unwrap()
@@ -49,7 +52,7 @@ pub async fn push(driver: &dyn Driver, jobs: Vec<NewJob>) {
 /// Claims up to `max` jobs.
 pub async fn claim(driver: &dyn Driver, max: usize) -> Vec<Reserved> {
     let share = QueueShare::new(queue("q"), max);
-    let request = ClaimRequest::new(vec![share], Duration::from_secs(30));
+    let request = ClaimRequest::new(vec![share], LEASE);
     let mut claims = driver.claim(request).await.unwrap();
     claims.remove(0).jobs
 }
@@ -63,4 +66,61 @@ pub async fn settle(driver: &dyn Driver, jobs: &[Reserved], verdict: Verdict) {
         .settle(jobs.iter().map(settle).collect())
         .await
         .unwrap();
+}
+
+pub fn ordered(key: &str, body: &str) -> NewJob {
+    NewJob {
+        ordering_key: Some(key.into()),
+        ..job(body)
+    }
+}
+
+pub fn unique(key: &str, hold: Duration) -> NewJob {
+    let key = key.into();
+    NewJob {
+        unique: Some(UniqueKey { key, hold }),
+        ..job("unique")
+    }
+}
+
+/// Reserves up to `max` jobs, as a drain does.
+pub async fn take(driver: &dyn Driver, max: usize) -> Vec<Reserved> {
+    let request = ReserveRequest::new(vec![QueueShare::new(queue("q"), max)], max, LEASE);
+    driver.reserve(request).await.unwrap()
+}
+
+pub fn bodies_of(jobs: &[Reserved]) -> Vec<&str> {
+    jobs.iter()
+        .map(|job| str::from_utf8(&job.body).unwrap())
+        .collect()
+}
+
+/// How long a test waits for an event before it fails.
+pub const HANG: Duration = Duration::from_secs(120);
+
+/// Waits until a condition holds.
+pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let wait = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(HANG, wait).await.expect(what);
+}
+
+/// Returns a configuration with the settings in `toml`, whose other timeouts suit a slow machine.
+pub fn config_of(url: &str, toml: &str) -> Config {
+    let (before, after) = toml.split_once("[postgres]").unwrap_or((toml, ""));
+    let unless = |key, line| if toml.contains(key) { "" } else { line };
+    let lines = [
+        &*format!("driver = \"{url}\""),
+        unless("worker", "worker.lease = '10m'"),
+        before,
+        "[postgres]",
+        unless("acquire_timeout", "acquire_timeout = '3m'"),
+        unless("answer_timeout", "answer_timeout = '3m'"),
+        unless("idle_timeout", "idle_timeout = '20m'"),
+        after,
+    ];
+    Config::from_toml(&lines.join("\n")).unwrap()
 }

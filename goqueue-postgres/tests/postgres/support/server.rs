@@ -1,7 +1,20 @@
-use std::{path::PathBuf, process::Command, time::Duration};
+use std::{
+    fs,
+    hash::{DefaultHasher, Hash, Hasher},
+    path::{Path, PathBuf},
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use goqueue_conformance::server::PrivateServer;
-use goqueue_postgres::sqlx::{ConnectOptions, postgres::PgConnectOptions};
+use goqueue_postgres::sqlx::{ConnectOptions, Executor, postgres::PgConnectOptions};
+
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+
+use super::HANG;
 
 /// A private server. Killed and deleted on drop.
 pub struct Server {
@@ -20,9 +33,16 @@ impl Server {
             process: PrivateServer::new("pg"),
             args: args.iter().map(|arg| (*arg).to_owned()).collect(),
         };
+        from_template(program("postgres"), &server.data(), || server.create());
+        server.resume().await;
+        server
+    }
+
+    fn create(&self) {
         let create = program("initdb")
             .args([
                 "--no-sync",
+                "--wal-segsize=1",
                 "-U",
                 "postgres",
                 "-A",
@@ -32,7 +52,7 @@ impl Server {
                 "--no-locale",
                 "-D",
             ])
-            .arg(server.data())
+            .arg(self.data())
             .output()
             .unwrap();
         assert!(
@@ -40,8 +60,6 @@ impl Server {
             "{}",
             String::from_utf8_lossy(&create.stderr)
         );
-        server.resume().await;
-        server
     }
 
     pub fn data(&self) -> PathBuf {
@@ -66,7 +84,7 @@ impl Server {
                 "-c",
                 "unix_socket_directories=",
             ])
-            .args(["-c", "fsync=off"])
+            .args(["-c", "fsync=off", "-c", "shared_buffers=8MB"])
             .args(&self.args);
         self.process.launch(&mut command);
         let options: PgConnectOptions = format!("{}/postgres", self.url()).parse().unwrap();
@@ -74,12 +92,45 @@ impl Server {
             let options = options.clone();
             async move { options.connect().await.is_ok() }
         };
-        self.process.until(Duration::from_secs(60), serves).await;
+        self.process.until(HANG, serves).await;
     }
 
-    /// Kills the server, like a crash.
+    /// Stops the server without a checkpoint, like a crash. After SIGKILL its other processes would
+    /// live on for a while, and keep it from starting again.
     pub fn kill(&mut self) {
+        let file = self.data().join("postmaster.pid");
+        let text = fs::read_to_string(&file).unwrap_or_default();
+        if let Some(Ok(pid @ 1..)) = text.lines().next().map(str::parse)
+            && kill(Pid::from_raw(pid), Signal::SIGQUIT).is_ok()
+        {
+            let since = Instant::now();
+            while file.exists() && since.elapsed() < HANG {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        }
         self.process.kill();
+    }
+
+    /// Replaces `pg_hba.conf` by a rule that asks for passwords, and waits until it applies.
+    pub async fn require_passwords(&self, kind: &str) {
+        let options: PgConnectOptions = format!("{}/postgres", self.url()).parse().unwrap();
+        let mut connection = options.connect().await.unwrap();
+        fs::write(
+            self.data().join("pg_hba.conf"),
+            format!("{kind} all all all scram-sha-256"),
+        )
+        .unwrap();
+        connection.execute("SELECT pg_reload_conf()").await.unwrap();
+        super::until("the rule applies", async || {
+            options.connect().await.is_err()
+        })
+        .await;
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.kill();
     }
 }
 
@@ -87,4 +138,32 @@ fn program(name: &str) -> Command {
     let dir = std::env::var_os("GOQUEUE_TEST_POSTGRES_BIN").map(PathBuf::from);
     let dir = dir.expect("`cargo xtask test` sets GOQUEUE_TEST_POSTGRES_BIN");
     Command::new(dir.join(name))
+}
+
+/// Fills `data` with a copy of what `create` made there for the first test with this server program.
+/// Copying is much cheaper than creating.
+fn from_template(mut server: Command, data: &Path, create: impl FnOnce()) {
+    let version = server
+        .arg("--version")
+        .output()
+        .expect("the server is installed");
+    let mut name = DefaultHasher::new();
+    (server.get_program(), version.stdout).hash(&mut name);
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("server-{:x}", name.finish()));
+    fs::create_dir_all(&dir).unwrap();
+    let copy = |from: &Path, to: &Path| {
+        let copied = Command::new("cp").arg("-Rp").args([from, to]).status();
+        assert!(copied.unwrap().success());
+    };
+    let (template, partial) = (dir.join("data"), dir.join("partial"));
+    let lock = fs::File::create(dir.join("lock")).unwrap();
+    lock.lock().unwrap();
+    if template.exists() {
+        drop(lock);
+        return copy(&template, data);
+    }
+    create();
+    let _ = fs::remove_dir_all(&partial);
+    copy(data, &partial);
+    fs::rename(partial, template).unwrap();
 }
