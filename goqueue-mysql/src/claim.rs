@@ -8,14 +8,12 @@ use goqueue_core::{
     driver::{Claim, ClaimRequest, Lease, LeaseToken, NewJob, Reserved},
 };
 use sqlx::mysql::MySqlRow;
-use tokio::time::Instant;
 
 use crate::{
     clock,
     driver::Shared,
     error::Fault,
     ordering, row,
-    scan_starts::Position,
     session::{Answer, Session},
     sql::{BEGIN, COMMIT, Message, Name, list, sql},
 };
@@ -67,11 +65,18 @@ impl From<Delivery> for LeaseToken {
     }
 }
 
+/// A position in the order of a queue.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Position {
+    visible_after: i64,
+    seq: u64,
+}
+
 /// A scan of a queue for visible jobs.
 pub(crate) struct Scan<'a> {
     pub(crate) queue: &'a QueueName,
     pub(crate) limit: usize,
-    start: Option<Position>,
+    progress: goqueue_sql::Scan<Position>,
     /// The index of its result.
     answer: usize,
 }
@@ -99,6 +104,25 @@ impl Shared {
         claims
     }
 
+    /// Returns whether a job is ready, even if it is locked or before the scan start.
+    pub(crate) async fn has_ready_jobs(&self, queues: &[QueueName]) -> Result<bool, Fault> {
+        if queues.is_empty() {
+            return Ok(false);
+        }
+        let mut message = Message::new();
+        for queue in queues {
+            message.add(sql!("next_due", self.settings.prefix, queue = Name(queue)));
+        }
+        let answers = self.ask(|| message.clone()).await?;
+        for row in answers.iter().flat_map(|answer| &answer.rows) {
+            if row::get::<i64>(row, "due_in")? <= 0 {
+                self.scan_starts.reset(queues);
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     async fn claim_once(&self, request: &ClaimRequest) -> Result<Vec<Claim>, Fault> {
         let mut session = self.pool.session().await?;
         let mut message = Message::new();
@@ -107,12 +131,10 @@ impl Shared {
         for from in &request.queues {
             scans.push(self.put_scan(&mut message, &from.queue, from.share, ""));
         }
-        let since = Instant::now();
         let answers = session.open(mem::take(&mut message)).await?;
-        let time = since.elapsed();
         let mut found = Vec::with_capacity(scans.len());
         for scan in scans {
-            let mut jobs = self.read_scan(&scan, &answers, time)?;
+            let mut jobs = self.read_scan(&scan, &answers)?;
             if jobs.jobs.iter().any(|job| job.ordering_key.is_some()) {
                 jobs = ordering::choose(self, &mut session, &mut message, &scan, jobs).await?;
             }
@@ -143,7 +165,8 @@ impl Shared {
         limit: usize,
         except: &str,
     ) -> Scan<'a> {
-        let start = self.scan_starts.get(queue);
+        let progress = self.scan_starts.begin(queue);
+        let start = progress.start();
         let from = start.map_or_else(String::new, |Position { visible_after, seq }| {
             format!(
                 "AND ((visible_after = {visible_after} AND seq > {seq}) \
@@ -161,19 +184,13 @@ impl Shared {
         Scan {
             queue,
             limit,
-            start,
+            progress,
             answer,
         }
     }
 
-    /// Returns what a scan has found, and records where the next one starts. `time` is how long it
-    /// took.
-    pub(crate) fn read_scan(
-        &self,
-        scan: &Scan<'_>,
-        answers: &[Answer],
-        time: Duration,
-    ) -> Result<Found, Fault> {
+    /// Returns what a scan has found, and records where the next one starts.
+    pub(crate) fn read_scan(&self, scan: &Scan<'_>, answers: &[Answer]) -> Result<Found, Fault> {
         let rows = &answers[scan.answer].rows;
         match rows.last().filter(|_| rows.len() == scan.limit) {
             Some(last) => {
@@ -181,12 +198,10 @@ impl Shared {
                     visible_after: row::get(last, "visible_after")?,
                     seq: row::get(last, "seq")?,
                 };
-                match scan.start {
-                    Some(_) => self.scan_starts.advance(scan.queue, last),
-                    None => self.scan_starts.set(scan.queue, last, rows.len(), time),
-                }
+                self.scan_starts
+                    .end(scan.queue, scan.progress, last, rows.len());
             }
-            None => self.scan_starts.reset([scan.queue]),
+            None => self.scan_starts.forget(scan.queue),
         }
         let job = |row: &MySqlRow| {
             Ok(FoundJob {
@@ -196,7 +211,7 @@ impl Shared {
         };
         Ok(Found {
             jobs: rows.iter().map(job).collect::<Result<_, Fault>>()?,
-            has_more: rows.len() == scan.limit || scan.start.is_some(),
+            has_more: rows.len() == scan.limit || scan.progress.start().is_some(),
         })
     }
 

@@ -7,6 +7,7 @@ use goqueue_core::{
     config::{ConfigError, deserialize_duration},
     driver::{ConnectFuture, Driver, DriverEntry, DriverUrl},
 };
+use goqueue_sql::PoolLimits;
 use serde::Deserialize;
 use sqlx::{
     ConnectOptions,
@@ -44,10 +45,16 @@ pub struct MysqlConfig {
     /// How long a call waits for a free connection, and for a new one to open. Default: 5 s.
     #[serde(deserialize_with = "deserialize_duration")]
     pub acquire_timeout: Duration,
-    /// How long a call waits for the server's response before it drops the connection. Default: 30
+    /// How long a call waits for the server's response before it drops the connection. Default: 20
     /// s.
     #[serde(deserialize_with = "deserialize_duration")]
     pub answer_timeout: Duration,
+    /// How long an unused connection stays open: at least 100 ms. Default: 1 minute.
+    #[serde(deserialize_with = "deserialize_duration")]
+    pub idle_timeout: Duration,
+    /// How long a connection is reused: at least 100 ms. Default: 30 minutes.
+    #[serde(deserialize_with = "deserialize_duration")]
+    pub max_lifetime: Duration,
 }
 
 impl Default for MysqlConfig {
@@ -58,12 +65,23 @@ impl Default for MysqlConfig {
             max_connections: 10,
             poll_interval: Duration::from_millis(90),
             acquire_timeout: Duration::from_secs(5),
-            answer_timeout: Duration::from_secs(30),
+            answer_timeout: Duration::from_secs(20),
+            idle_timeout: PoolLimits::default().idle_timeout,
+            max_lifetime: PoolLimits::default().max_lifetime,
         }
     }
 }
 
 impl MysqlConfig {
+    pub(crate) fn pool_limits(&self) -> PoolLimits {
+        let mut limits = PoolLimits::default();
+        limits.max_connections = self.max_connections;
+        limits.ping_timeout = self.acquire_timeout;
+        limits.idle_timeout = self.idle_timeout;
+        limits.max_lifetime = self.max_lifetime;
+        limits
+    }
+
     pub(crate) fn of(config: &Config) -> Result<Self> {
         let table: Self = config.driver_table(NAME)?;
         table.check()?;
@@ -93,6 +111,8 @@ impl MysqlConfig {
         for (key, given) in [
             ("acquire_timeout", self.acquire_timeout),
             ("answer_timeout", self.answer_timeout),
+            ("idle_timeout", self.idle_timeout),
+            ("max_lifetime", self.max_lifetime),
         ] {
             if given < Duration::from_millis(100) {
                 return refuse(key, &format!("{given:?}"), "at least 100ms");
@@ -166,6 +186,15 @@ pub(crate) fn connect_options(url: &DriverUrl) -> Result<MySqlConnectOptions, Co
         .disable_statement_logging();
     for (key, value) in parsed.query_pairs() {
         options = with_option(options, &key, &value)?;
+    }
+    // sqlx ignores the CA file unless the mode asks to verify.
+    if parsed.query_pairs().any(|(key, _)| key == "ssl-ca")
+        && matches!(
+            options.get_ssl_mode(),
+            MySqlSslMode::Preferred | MySqlSslMode::Required
+        )
+    {
+        options = options.ssl_mode(MySqlSslMode::VerifyCa);
     }
     Ok(options)
 }

@@ -14,7 +14,10 @@ use goqueue_core::{
     Config,
     driver::{DiagnoseFuture, Finding},
 };
-use sqlx::{Connection, MySqlConnection, mysql::MySqlConnectOptions};
+use sqlx::{
+    Connection, MySqlConnection,
+    mysql::{MySqlConnectOptions, MySqlSslMode},
+};
 use tokio::time::{Instant, timeout};
 
 use crate::{
@@ -42,6 +45,9 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
                 let lease = lease(&config, &settings);
                 let mut findings = look(&settings, &options).await;
                 findings.push(lease);
+                if matches!(options.get_ssl_mode(), MySqlSslMode::VerifyCa) {
+                    findings.push(unverified_name());
+                }
                 findings
             }
             (Err(error), _) => vec![wrong_setting(&error.to_string())],
@@ -163,4 +169,13 @@ async fn number(connection: &mut MySqlConnection, text: &str) -> Result<u64, Fau
 fn unix_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+}
+
+/// sqlx trusts the public authorities besides the one in the CA file.
+fn unverified_name() -> Finding {
+    Finding::warning(
+        "TLS",
+        "the server's name is not verified, so any certificate of a public authority is accepted",
+        "set `ssl-mode=verify_identity` in the URL",
+    )
 }

@@ -16,17 +16,18 @@ use goqueue_core::{
     },
     retry::TransientBackoff,
 };
+use goqueue_sql::ScanStarts;
 use parking_lot::Mutex;
 use sqlx::{MySqlPool, mysql::MySqlConnectOptions};
 use tokio::time::{sleep, timeout};
 
 use crate::{
+    claim::Position,
     config::{self, MysqlConfig},
     error::Fault,
     key_permits::{KeyPermits, KeysHeld, RowKey},
     migrate::{self, Server},
     pool::{Pool, dial},
-    scan_starts::ScanStarts,
     session::Answer,
     sql::Message,
 };
@@ -103,7 +104,7 @@ impl MysqlDriver {
             capabilities: capabilities(server.max_packet),
             server,
             retention: config.dead_letter.retention,
-            pool: Pool::new(options, settings.max_connections, settings.acquire_timeout),
+            pool: Pool::new(options, &settings),
             settings,
             dispatcher: Dispatcher::new(),
             gate: Gate::new(NAME),
@@ -175,6 +176,10 @@ impl Driver for MysqlDriver {
         self.0.call("claim", self.0.claim(&request)).await
     }
 
+    async fn has_skipped_jobs(&self, queues: &[QueueName]) -> Result<bool> {
+        self.0.call("claim", self.0.has_ready_jobs(queues)).await
+    }
+
     async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>> {
         self.0.call("extend", self.0.extend(&leases, by)).await
     }
@@ -223,7 +228,7 @@ pub(crate) struct Shared {
     pub(crate) pool: Pool,
     pub(crate) dispatcher: Dispatcher,
     pub(crate) gate: Gate,
-    pub(crate) scan_starts: ScanStarts,
+    pub(crate) scan_starts: ScanStarts<Position>,
     key_permits: Arc<KeyPermits>,
     /// Queues that are in the table of queues.
     pub(crate) known_queues: Mutex<HashSet<QueueName>>,
@@ -273,15 +278,16 @@ impl Shared {
         .await
     }
 
-    /// Awaits the server's response with a timeout. After a timeout the connection is lost.
+    /// Awaits the server's response with a timeout. After a timeout all connections are replaced.
     pub(crate) async fn with_timeout<T>(
         &self,
         call: impl Future<Output = Result<T, Fault>>,
     ) -> Result<T, Fault> {
         let limit = self.settings.answer_timeout;
-        timeout(limit, call)
-            .await
-            .unwrap_or(Err(Fault::Silent(limit)))
+        timeout(limit, call).await.unwrap_or_else(|_| {
+            self.pool.discard_all();
+            Err(Fault::Silent(limit))
+        })
     }
 
     /// Acquires permits for rows that the program's own transactions may have locked.
@@ -289,8 +295,9 @@ impl Shared {
         &self,
         keys: BTreeSet<RowKey>,
     ) -> Result<Arc<KeysHeld>, Fault> {
-        self.with_timeout(async { Ok(self.key_permits.acquire(keys).await) })
-            .await
+        let limit = self.settings.answer_timeout;
+        let held = timeout(limit, self.key_permits.acquire(keys)).await;
+        held.map_err(|_| Fault::Silent(limit))
     }
 
     pub(crate) async fn ping(&self) -> Result<(), Fault> {

@@ -21,6 +21,8 @@ pub(crate) enum Fault {
     ConnectTimeout { to: String, waited: Duration },
     #[error("timed out after {0:?}")]
     Silent(Duration),
+    #[error("purged {0} jobs, but another transaction keeps further jobs locked; purge again")]
+    PartlyPurged(u64),
     #[error("{0}")]
     Unusable(String),
     #[error("invalid row, not written by goqueue: {0}")]
@@ -54,13 +56,33 @@ mod code {
     pub(super) const DISK_FULL: u16 = 1021;
     pub(super) const TABLE_FULL: u16 = 1114;
     pub(super) const DEBUG_SYNC_TIMEOUT: u16 = 4031;
+    pub(super) const OUT_OF_MEMORY: u16 = 1037;
+    pub(super) const NO_THREAD: u16 = 1135;
+    pub(super) const ABORTED: u16 = 1152;
+    pub(super) const FIRST_NETWORK_ERROR: u16 = 1158;
+    pub(super) const LAST_NETWORK_ERROR: u16 = 1161;
+    pub(super) const COMMIT_FAILED: u16 = 1180;
+    pub(super) const NEW_CONNECTION_ABORTED: u16 = 1184;
+    pub(super) const USER_LIMIT: u16 = 1226;
+    pub(super) const TABLE_CHANGED: u16 = 1412;
+    pub(super) const TOO_MANY_STATEMENTS: u16 = 1461;
+    pub(super) const PREPARE_AGAIN: u16 = 1615;
+    pub(super) const TOO_MANY_TRANSACTIONS: u16 = 1637;
+    pub(super) const ENGINE_READ_ONLY: u16 = 1874;
+    pub(super) const MAX_STATEMENT_TIME: u16 = 1969;
+    pub(super) const REPLICATION_HOOK_FAILED: u16 = 3100;
+    pub(super) const GROUP_CONFLICT: u16 = 3101;
+    pub(super) const SESSION_KILLED: u16 = 3169;
 }
 
 impl Fault {
     /// Returns whether the same call may succeed later without a fix.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
-            Self::PoolExhausted { .. } | Self::ConnectTimeout { .. } | Self::Silent(_) => true,
+            Self::PoolExhausted { .. }
+            | Self::ConnectTimeout { .. }
+            | Self::Silent(_)
+            | Self::PartlyPurged(_) => true,
             Self::Unusable(_) | Self::Corrupt(_) => false,
             Self::Refused(error) => error.is_transient(),
             Self::Sql(error) => match error {
@@ -97,6 +119,8 @@ impl Fault {
                 Some(
                     code::TOO_MANY_CONNECTIONS
                         | code::TOO_MANY_USER_CONNECTIONS
+                        | code::USER_LIMIT
+                        | code::NO_THREAD
                         | code::OUT_OF_RESOURCES
                         | code::SHUTDOWN
                 )
@@ -117,6 +141,8 @@ impl Fault {
             Some(
                 code::READ_ONLY
                     | code::READ_ONLY_MODE
+                    | code::READ_ONLY_TRANSACTION
+                    | code::ENGINE_READ_ONLY
                     | code::NODE_NOT_READY
                     | code::SERVER_OFFLINE
             )
@@ -204,6 +230,22 @@ fn is_transient_number(number: u16) -> bool {
             | code::DISK_FULL
             | code::TABLE_FULL
             | code::DEBUG_SYNC_TIMEOUT
+            | code::OUT_OF_MEMORY
+            | code::NO_THREAD
+            | code::ABORTED
+            | code::COMMIT_FAILED
+            | code::NEW_CONNECTION_ABORTED
+            | code::USER_LIMIT
+            | code::TABLE_CHANGED
+            | code::TOO_MANY_STATEMENTS
+            | code::PREPARE_AGAIN
+            | code::TOO_MANY_TRANSACTIONS
+            | code::ENGINE_READ_ONLY
+            | code::MAX_STATEMENT_TIME
+            | code::REPLICATION_HOOK_FAILED
+            | code::GROUP_CONFLICT
+            | code::SESSION_KILLED
+            | code::FIRST_NETWORK_ERROR..=code::LAST_NETWORK_ERROR
     )
 }
 
@@ -247,6 +289,23 @@ mod tests {
             (1836, true, false, false),
             (2006, true, false, false),
             (2013, true, false, false),
+            (1037, true, false, false),
+            (1135, true, false, true),
+            (1152, true, false, false),
+            (1158, true, false, false),
+            (1161, true, false, false),
+            (1180, true, false, false),
+            (1184, true, false, false),
+            (1226, true, false, true),
+            (1412, true, false, false),
+            (1461, true, false, false),
+            (1615, true, false, false),
+            (1637, true, false, false),
+            (1874, true, false, false),
+            (1969, true, false, false),
+            (3100, true, false, false),
+            (3101, true, false, false),
+            (3169, true, false, false),
             // Permanent until someone fixes the cause.
             (1045, false, false, false),
             (1049, false, false, false),

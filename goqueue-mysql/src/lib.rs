@@ -3,7 +3,7 @@
 //! Each job is a row. Delayed, retrying and running jobs are rows that are not visible yet, so one
 //! number per job, `visible_after`, holds its whole state. Workers reserve visible rows with
 //! `FOR UPDATE SKIP LOCKED` and never wait for each other. Supports MySQL 8.0 and later, and
-//! MariaDB 10.6 and later.
+//! MariaDB 10.11 and later.
 //!
 //! Programs use it through the facade crate `goqueue` with the feature `mysql` and a URL such as
 //! `mysql://user:password@host:3306/database`. [`EnqueueIn`] enqueues jobs in your own transaction;
@@ -35,7 +35,6 @@ mod plans;
 mod pool;
 mod push;
 mod row;
-mod scan_starts;
 mod session;
 mod settle;
 mod sql;

@@ -38,6 +38,7 @@ macro_rules! steps {
     };
 }
 
+/// There is no migration 9: some databases have recorded migration 8 under that number.
 const STEPS: &[Step] = steps! {
     1 "0001_jobs" understood_from 1
     2 "0002_queue_messages" understood_from 1
@@ -120,17 +121,7 @@ pub(crate) async fn prepare(
 ) -> Result<Server, Fault> {
     let server = check_server(connection).await?;
     let state = state(connection, &settings.prefix).await?;
-    if state.understood_from > OURS {
-        return Err(Error::from(ConfigError::new(
-            "mysql.prefix",
-            format!(
-                "the tables `{}_*` have version {}, which only programs for version {} or later \
-                 support; this one supports up to {OURS}: upgrade it",
-                settings.prefix, state.version, state.understood_from
-            ),
-        ))
-        .into());
-    }
+    refuse_newer(&state, &settings.prefix)?;
     if state.version < OURS {
         if !settings.auto_migrate {
             return Err(Error::from(ConfigError::new(
@@ -146,6 +137,21 @@ pub(crate) async fn prepare(
         bring_up(connection, &settings.prefix).await?;
     }
     Ok(server)
+}
+
+fn refuse_newer(state: &State, prefix: &str) -> Result<(), Fault> {
+    if state.understood_from > OURS {
+        return Err(Error::from(ConfigError::new(
+            "mysql.prefix",
+            format!(
+                "the tables `{}_*` have version {}, which only programs for version {} or later \
+                 support; this one supports up to {OURS}: upgrade it",
+                prefix, state.version, state.understood_from
+            ),
+        ))
+        .into());
+    }
+    Ok(())
 }
 
 async fn check_server(connection: &mut MySqlConnection) -> Result<Server, Fault> {
@@ -265,7 +271,9 @@ async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrate
          applied_at TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP) ENGINE=InnoDB"
     );
     ask(connection, &table).await?;
-    let from = state(connection, prefix).await?.version;
+    let state = state(connection, prefix).await?;
+    refuse_newer(&state, prefix)?;
+    let from = state.version;
     for step in STEPS.iter().filter(|step| step.version > from) {
         // Tables cannot be created in a transaction. An interrupted migration starts over, so each
         // of its statements must tolerate its own result.
@@ -346,9 +354,9 @@ mod tests {
     }
 
     #[test]
-    fn steps_are_numbered_without_gaps() {
-        for (at, step) in STEPS.iter().enumerate() {
-            assert_eq!(step.version as usize, at + 1);
+    fn steps_are_numbered_in_order_and_skip_nine() {
+        for (step, version) in STEPS.iter().zip((1..9).chain(10..)) {
+            assert_eq!(step.version, version);
             assert!((1..=step.version).contains(&step.understood_from));
         }
     }

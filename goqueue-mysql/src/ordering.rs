@@ -19,7 +19,6 @@ use std::{
 
 use goqueue_core::{QueueName, driver::NewJob};
 use sqlx::mysql::MySqlRow;
-use tokio::time::Instant;
 
 use crate::{
     claim::{Found, Scan},
@@ -116,9 +115,8 @@ pub(crate) async fn choose(
             seen => format!("AND seq NOT IN ({seen})"),
         };
         let next = shared.put_scan(message, queue, limit, &except);
-        let since = Instant::now();
         let answers = session.open(mem::take(message)).await?;
-        found = shared.read_scan(&next, &answers, since.elapsed())?;
+        found = shared.read_scan(&next, &answers)?;
     }
     if !left.is_empty() {
         // The next scan must not start after these jobs.

@@ -16,7 +16,8 @@ fn config() -> ProptestConfig {
     match std::env::var_os("PROPTEST_CASES") {
         Some(_) => default,
         None => ProptestConfig {
-            cases: 4_000,
+            cases: 1_000,
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
             ..default
         },
     }

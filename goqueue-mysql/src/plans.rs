@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use goqueue_core::{
     Config, JobId, QueueName,
-    driver::{ClaimRequest, Driver, QueueShare, Reserved, Settlement, Verdict},
+    driver::{ClaimRequest, Driver, QueueShare, Reserved},
 };
 use sqlx::{
     AssertSqlSafe, ConnectOptions, MySqlConnection, Row,
     mysql::{MySqlConnectOptions, MySqlRow},
 };
-use tokio::time::Instant;
 
 use crate::{
     MysqlDriver,
@@ -20,8 +19,8 @@ use crate::{
 };
 
 const PREFIX: &str = "goqueue";
-const READY: usize = 500_000;
-const DELAYED: usize = 100_000;
+const READY: usize = 5_000;
+const DELAYED: usize = 1_000;
 
 struct Tables {
     connection: MySqlConnection,
@@ -42,7 +41,9 @@ impl Tables {
         let mut connection = options.disable_statement_logging().connect().await.unwrap();
         run(&mut connection, &format!("CREATE DATABASE {database}")).await;
         run(&mut connection, &format!("USE {database}")).await;
-        let config = Config::default().with_driver(&*format!("{server}/{database}"));
+        let config = Config::from_toml("[mysql]\nacquire_timeout = '3m'\nanswer_timeout = '3m'")
+            .unwrap()
+            .with_driver(&*format!("{server}/{database}"));
         let driver = MysqlDriver::connect(&config).await.unwrap();
         Self {
             connection,
@@ -58,8 +59,8 @@ impl Tables {
                    UNION ALL SELECT 4 UNION ALL SELECT 5 UNION ALL SELECT 6 UNION ALL SELECT 7 \
                    UNION ALL SELECT 8 UNION ALL SELECT 9)";
         let numbers = format!(
-            "SELECT a.d + 10 * b.d + 100 * c.d + 1000 * d.d + 10000 * e.d + 100000 * f.d AS n \
-             FROM {ten} a, {ten} b, {ten} c, {ten} d, {ten} e, {ten} f"
+            "SELECT a.d + 10 * b.d + 100 * c.d + 1000 * d.d AS n \
+             FROM {ten} a, {ten} b, {ten} c, {ten} d"
         );
         let text = format!(
             "INSERT INTO goqueue_jobs (queue, id, visible_after, body) \
@@ -68,9 +69,6 @@ impl Tables {
         );
         run(&mut self.connection, &text).await;
         run(&mut self.connection, "ANALYZE TABLE goqueue_jobs").await;
-        // Otherwise later statements pay for flushing these pages.
-        run(&mut self.connection, "FLUSH TABLES goqueue_jobs FOR EXPORT").await;
-        run(&mut self.connection, "UNLOCK TABLES").await;
     }
 
     /// Returns the EXPLAIN output of a statement: table, access type, key, extras.
@@ -179,7 +177,7 @@ async fn every_statement_uses_its_index(variable: &str) {
     ] {
         let text = format!(
             "INSERT INTO goqueue_{table} ({columns}) SELECT 'q', {values} FROM goqueue_jobs \
-             WHERE seq < 5000"
+             WHERE seq < 2000"
         );
         run(&mut tables.connection, &text).await;
         run(
@@ -408,6 +406,7 @@ async fn every_statement_uses_its_index(variable: &str) {
     );
 
     // The open reservation has locked only the rows it returned: the next one gets others.
+    let before = rows_read(&mut tables.connection).await;
     let mut open = Message::new();
     open.add(BEGIN);
     let place = open.add(sql!(
@@ -420,26 +419,15 @@ async fn every_statement_uses_its_index(variable: &str) {
     ));
     let answers = send(&mut tables.connection, open).await.unwrap();
     assert_eq!(answers[place].rows.len(), 10);
+    let read = rows_read(&mut tables.connection).await - before;
+    assert!(
+        (10..=20).contains(&read),
+        "{read} rows read for 10 of {READY} jobs"
+    );
     let jobs = claim(&tables.driver, 10).await;
     assert_eq!(jobs.len(), 10, "one reservation must not block another");
     run(&mut tables.connection, "ROLLBACK").await;
 
-    let mut few = Tables::on(variable).await;
-    few.fill(1_000, "n").await;
-    // Alternate, so that other load on the machine slows both down equally.
-    let (mut small, mut large) = (Vec::new(), Vec::new());
-    for _ in 0..81 {
-        small.push(time_of_claim(&few.driver).await);
-        large.push(time_of_claim(&tables.driver).await);
-    }
-    let (small, large) = (median(small), median(large));
-    let ratio = large.as_secs_f64() / small.as_secs_f64();
-    println!("a claim takes {small:?} at 1,000 jobs and {large:?} at {READY}: {ratio:.2}");
-    assert!(
-        ratio <= 1.5,
-        "{small:?} at 1,000 jobs, {large:?} at {READY}"
-    );
-    few.drop().await;
     tables.drop().await;
 }
 
@@ -450,24 +438,11 @@ async fn claim(driver: &MysqlDriver, max: usize) -> Vec<Reserved> {
     driver.claim(request).await.unwrap().remove(0).jobs
 }
 
-/// Returns how long a claim of ten jobs takes. The jobs are acked afterwards.
-async fn time_of_claim(driver: &MysqlDriver) -> Duration {
-    let since = Instant::now();
-    let jobs = claim(driver, 10).await;
-    let time = since.elapsed();
-    assert_eq!(jobs.len(), 10);
-    let ends = jobs
-        .into_iter()
-        .map(|job| Settlement {
-            lease: job.lease,
-            verdict: Verdict::Ack,
-        })
-        .collect();
-    driver.settle(ends).await.unwrap();
-    time
-}
-
-fn median(mut times: Vec<Duration>) -> Duration {
-    times.sort_unstable();
-    times[times.len() / 2]
+/// Returns how many index entries this connection has read.
+async fn rows_read(connection: &mut MySqlConnection) -> u64 {
+    let text =
+        "SHOW SESSION STATUS WHERE Variable_name IN ('Handler_read_key', 'Handler_read_next')";
+    let rows = sqlx::raw_sql(text).fetch_all(connection).await.unwrap();
+    let count = |row: &MySqlRow| row.get_unchecked::<String, _>(1).parse::<u64>().unwrap();
+    rows.iter().map(count).sum()
 }

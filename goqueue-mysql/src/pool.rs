@@ -1,50 +1,70 @@
-//! The driver's connections. sqlx's own pool pings the server before and after every use, which here
-//! would cost more than the queries.
+//! The driver's connections.
 
-use std::{io, mem, sync::Arc, time::Duration};
+use std::{io, time::Duration};
 
 use goqueue_core::{Error, retry::TransientBackoff};
-use parking_lot::Mutex;
+use goqueue_sql::Connector;
 use sqlx::{ConnectOptions, Connection, MySqlConnection, mysql::MySqlConnectOptions};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::{driver::NAME, error::Fault, session::Session};
+use crate::{config::MysqlConfig, driver::NAME, error::Fault, session::Session};
 
-/// Connections that were idle for longer than this are pinged before use.
-const TRUSTED_FOR: Duration = Duration::from_millis(500);
-/// How long the ping may take.
-const PING_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) struct Dialer {
+    options: MySqlConnectOptions,
+    limit: Duration,
+    /// Statements that set the timeouts of a session.
+    timeouts: String,
+}
+
+impl Connector for Dialer {
+    type Connection = MySqlConnection;
+    type Error = Fault;
+
+    async fn connect(&self) -> Result<MySqlConnection, Fault> {
+        set_up(&self.options, self.limit, &self.timeouts).await
+    }
+
+    async fn ping(connection: &mut MySqlConnection) -> bool {
+        connection.ping().await.is_ok()
+    }
+
+    async fn close(connection: MySqlConnection) {
+        let _ = connection.close().await;
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Pool {
-    options: MySqlConnectOptions,
-    idle: Mutex<Vec<(MySqlConnection, Instant)>>,
-    permits: Arc<Semaphore>,
-    pub(crate) max: u32,
+    connections: goqueue_sql::Pool<Dialer>,
+    max: u32,
     acquire_timeout: Duration,
 }
 
 impl Pool {
-    pub(crate) fn new(options: MySqlConnectOptions, max: u32, acquire_timeout: Duration) -> Self {
-        Self {
+    pub(crate) fn new(options: MySqlConnectOptions, settings: &MysqlConfig) -> Self {
+        // The server would keep the locks of a frozen or unreachable process for eight hours.
+        let silence = settings
+            .idle_timeout
+            .saturating_add(settings.answer_timeout);
+        let silence = silence.as_secs().min(24 * 3_600) + 10;
+        let dialer = Dialer {
             options,
-            idle: Mutex::default(),
-            permits: Arc::new(Semaphore::new(max as usize)),
-            max,
-            acquire_timeout,
+            limit: settings.acquire_timeout,
+            timeouts: format!("{SHORT_WAITS}, wait_timeout = {silence}"),
+        };
+        Self {
+            connections: goqueue_sql::Pool::new(dialer, settings.pool_limits()),
+            max: settings.max_connections,
+            acquire_timeout: settings.acquire_timeout,
         }
     }
 
     /// Acquires a connection for exclusive use.
     pub(crate) async fn session(&self) -> Result<Session<'_>, Fault> {
-        let permit = Arc::clone(&self.permits).acquire_owned();
-        match timeout(self.acquire_timeout, permit).await {
-            Ok(Ok(permit)) => self.connect(permit).await,
-            Ok(Err(_)) => Err(Error::Closed { driver: NAME }.into()),
-            Err(_) => Err(Fault::PoolExhausted {
+        match self.connections.acquire(self.acquire_timeout).await? {
+            Some(connection) => Ok(Session::new(connection, &self.connections)),
+            None if self.connections.is_closed() => Err(Error::Closed { driver: NAME }.into()),
+            None => Err(Fault::PoolExhausted {
                 max: self.max,
                 waited: self.acquire_timeout,
             }),
@@ -71,40 +91,18 @@ impl Pool {
 
     /// Acquires a connection if one is available without waiting.
     pub(crate) async fn spare_session(&self) -> Option<Session<'_>> {
-        let permit = Arc::clone(&self.permits).try_acquire_owned().ok()?;
-        self.connect(permit).await.ok()
+        let connection = self.connections.acquire(Duration::ZERO).await.ok()??;
+        Some(Session::new(connection, &self.connections))
     }
 
-    async fn connect(&self, permit: OwnedSemaphorePermit) -> Result<Session<'_>, Fault> {
-        while let Some((mut connection, since)) = { self.idle.lock().pop() } {
-            let is_trusted = since.elapsed() < TRUSTED_FOR;
-            if is_trusted || matches!(timeout(PING_TIMEOUT, connection.ping()).await, Ok(Ok(()))) {
-                return Ok(Session::new(connection, self, permit));
-            }
-        }
-        // Boxed: connecting needs 20 KB, which would otherwise be part of every call's future.
-        let connecting = Box::pin(set_up(&self.options, self.acquire_timeout, SHORT_WAITS));
-        Ok(Session::new(connecting.await?, self, permit))
-    }
-
-    /// Takes back a connection without an open transaction.
-    pub(crate) fn take_back(&self, connection: MySqlConnection) {
-        self.idle.lock().push((connection, Instant::now()));
-    }
-
-    /// Drops the idle connections, so that the next calls connect again.
-    pub(crate) fn drop_idle(&self) {
-        self.idle.lock().clear();
+    /// Makes the next calls connect again.
+    pub(crate) fn discard_all(&self) {
+        self.connections.discard_all();
     }
 
     /// Closes the idle connections, once none is in use.
     pub(crate) async fn close(&self) {
-        self.permits.close();
-        let idle = mem::take(&mut *self.idle.lock());
-        for (connection, _) in idle {
-            // The server also cleans up connections that are not closed.
-            let _ = timeout(PING_TIMEOUT, connection.close()).await;
-        }
+        self.connections.close().await;
     }
 }
 
@@ -145,12 +143,18 @@ async fn set_up(
     })
 }
 
-/// Adds the address to a connection error, which sqlx leaves out.
+/// Adds the address to a connection error, which sqlx leaves out, or says what to do.
 fn named(error: sqlx::Error, options: &MySqlConnectOptions) -> sqlx::Error {
     match error {
         sqlx::Error::Io(error) => {
             let said = format!("{}: {error}", address(options));
             sqlx::Error::Io(io::Error::new(error.kind(), said))
+        }
+        // The `rsa` crate is left out. sqlx has no type for this error.
+        sqlx::Error::Configuration(cause) if cause.to_string().contains("RSA auth") => {
+            let advice = "the server needs TLS to check this user's password; remove \
+                          `ssl-mode=disabled` from the URL, and enable TLS on the server";
+            sqlx::Error::Configuration(advice.into())
         }
         error => error,
     }
@@ -169,7 +173,7 @@ mod tests {
 
     #[tokio::test]
     async fn connection_errors_contain_the_address() {
-        let limit = Duration::from_secs(5);
+        let limit = Duration::from_secs(60);
         let options = MySqlConnectOptions::new().host("127.0.0.1").port(1);
         let fault = dial(&options, limit).await.unwrap_err();
         assert!(fault.is_unconnected() && fault.is_transient(), "{fault}");

@@ -177,7 +177,7 @@ async fn store_all(
     let holders = unique::take(&mut message, prefix, jobs);
     let answers = send(connection, mem::take(&mut message)).await?;
     let holders = match holders {
-        Some(place) => unique::holders(&answers[place].rows)?,
+        Some(place) => unique::holders(&answers[place].rows, prefix, &mut message)?,
         None => Holders::new(),
     };
     let mut taken = HashSet::new();
@@ -210,7 +210,7 @@ fn outcome<'a>(
         return PushOutcome::Stored;
     };
     match holders.get(&(job.queue.clone(), key.clone().into_bytes())) {
-        Some(holder) if *holder != job.id => PushOutcome::Duplicate(*holder),
+        Some(holder) if !holder.is_new(job.id) => PushOutcome::Duplicate(holder.id),
         // A job that appears twice in a batch is its own duplicate.
         _ if !taken.insert((&job.queue, key)) => PushOutcome::Duplicate(job.id),
         _ => PushOutcome::Stored,

@@ -10,14 +10,15 @@ use std::{
 
 use futures_util::TryStreamExt;
 use goqueue_core::Error;
-use sqlx::{AssertSqlSafe, Connection, Either, MySqlConnection, mysql::MySqlRow};
-use tokio::{runtime::Handle, sync::OwnedSemaphorePermit, time::timeout};
+use goqueue_sql::{Pool, Pooled};
+use sqlx::{AssertSqlSafe, Either, MySqlConnection, mysql::MySqlRow};
+use tokio::runtime::Handle;
 
 use crate::{
     driver::NAME,
     error::{Fault, number_of},
     key_permits::KeysHeld,
-    pool::Pool,
+    pool::Dialer,
     sql::Message,
 };
 
@@ -101,24 +102,18 @@ async fn collect(
 /// A connection for one call. It is reused only if its last transaction ended cleanly.
 pub(crate) struct Session<'a> {
     /// `None` only while it is dropped.
-    connection: Option<MySqlConnection>,
-    pool: &'a Pool,
-    permit: Option<OwnedSemaphorePermit>,
+    connection: Option<Pooled<Dialer>>,
+    pool: &'a Pool<Dialer>,
     is_clean: bool,
     /// The keys that the call works on, held until the server has finished.
     keys: Option<Arc<KeysHeld>>,
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn new(
-        connection: MySqlConnection,
-        pool: &'a Pool,
-        permit: OwnedSemaphorePermit,
-    ) -> Self {
+    pub(crate) fn new(connection: Pooled<Dialer>, pool: &'a Pool<Dialer>) -> Self {
         Self {
             connection: Some(connection),
             pool,
-            permit: Some(permit),
             is_clean: true,
             keys: None,
         }
@@ -150,7 +145,10 @@ impl<'a> Session<'a> {
     pub(crate) fn connection(&mut self) -> Result<&mut MySqlConnection, Fault> {
         self.is_clean = false;
         let closed = Error::Closed { driver: NAME };
-        self.connection.as_mut().ok_or_else(|| closed.into())
+        self.connection
+            .as_mut()
+            .map(Pooled::connection)
+            .ok_or_else(|| closed.into())
     }
 
     /// Ends the use of the raw connection. Rolls back after an error.
@@ -166,11 +164,11 @@ impl<'a> Session<'a> {
 
     /// Rolls back if the connection can be used again.
     async fn failed(&mut self, fault: Fault) -> Fault {
-        if fault.is_read_only() {
-            // The idle connections most likely lead to the same server.
-            self.pool.drop_idle();
-        } else if fault.is_answer() {
+        if fault.is_answer() && !fault.is_read_only() {
             self.roll_back().await;
+        }
+        if !self.is_clean && matches!(fault, Fault::Sql(_)) {
+            self.pool.discard_all();
         }
         fault
     }
@@ -178,7 +176,9 @@ impl<'a> Session<'a> {
     /// Rolls back.
     pub(crate) async fn roll_back(&mut self) {
         if let Some(connection) = &mut self.connection {
-            let rolled_back = sqlx::raw_sql("ROLLBACK").execute(connection).await;
+            let rolled_back = sqlx::raw_sql("ROLLBACK")
+                .execute(connection.connection())
+                .await;
             self.is_clean = rolled_back.is_ok();
         }
     }
@@ -186,21 +186,19 @@ impl<'a> Session<'a> {
 
 impl Drop for Session<'_> {
     fn drop(&mut self) {
-        let held = (self.permit.take(), self.keys.take());
-        let Some(mut connection) = self.connection.take() else {
+        let held = self.keys.take();
+        let Some(connection) = self.connection.take() else {
             return;
         };
         if self.is_clean {
-            self.pool.take_back(connection);
+            self.pool.release(connection);
             return;
         }
         // The call was cancelled or failed. The server first finishes its statement, and only then
         // the permits are released.
         if let Ok(runtime) = Handle::try_current() {
             runtime.spawn(async move {
-                // The server responds after all earlier statements.
-                let _ = timeout(GIVEN_UP, connection.ping()).await;
-                drop(connection);
+                connection.abandon(GIVEN_UP).await;
                 drop(held);
             });
         }

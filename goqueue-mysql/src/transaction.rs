@@ -172,9 +172,13 @@ impl Shared {
         message.add(MARK);
         if let Some(found) = unique::take(&mut message, &self.settings.prefix, &[job]) {
             let answers = send_in_given(connection, mem::take(&mut message)).await?;
-            let holders = unique::holders(&answers[found].rows)?;
-            if let Some(holder) = holders.into_values().find(|holder| *holder != job.id) {
-                return Ok(PushOutcome::Duplicate(holder));
+            let holders =
+                unique::holders(&answers[found].rows, &self.settings.prefix, &mut message)?;
+            if let Some(holder) = holders.into_values().find(|holder| !holder.is_new(job.id)) {
+                if !message.is_empty() {
+                    send_in_given(connection, message).await?;
+                }
+                return Ok(PushOutcome::Duplicate(holder.id));
             }
         }
         // Hex literals double the size of a body, so one near the limit takes several statements.

@@ -13,7 +13,22 @@ use crate::{
 };
 
 /// The job that holds each key.
-pub(crate) type Holders = HashMap<(QueueName, Vec<u8>), JobId>;
+pub(crate) type Holders = HashMap<(QueueName, Vec<u8>), Holder>;
+
+/// The job that holds a key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Holder {
+    pub(crate) id: JobId,
+    /// Whether it has asked for a key that it had already.
+    is_repeated: bool,
+}
+
+impl Holder {
+    /// Returns whether this job has just taken the key.
+    pub(crate) fn is_new(self, job: JobId) -> bool {
+        self.id == job && !self.is_repeated
+    }
+}
 
 /// Adds statements to `message` that take the keys of `jobs`, in an open transaction. Returns the
 /// index of the result that lists the holders: a job that does not hold its own key is a duplicate.
@@ -28,6 +43,7 @@ pub(crate) fn take(message: &mut Message, prefix: &str, jobs: &[&NewJob]) -> Opt
         return None;
     }
     keyed.sort_by_key(|(job, unique)| (&job.queue, &unique.key));
+    keyed.dedup_by_key(|(job, unique)| (&job.queue, &unique.key));
     let rows = joined(&keyed, ",", |text, (job, unique)| {
         use std::fmt::Write;
         write!(
@@ -45,12 +61,26 @@ pub(crate) fn take(message: &mut Message, prefix: &str, jobs: &[&NewJob]) -> Opt
     Some(message.add(sql!("key_holders", prefix, keys = keys(jobs))))
 }
 
-pub(crate) fn holders(rows: &[MySqlRow]) -> Result<Holders, Fault> {
-    let holder = |row| {
-        let Key { queue, key, id } = Key::read(row)?;
-        Ok(((queue, key), id))
-    };
-    rows.iter().map(holder).collect()
+/// Reads the holders. May add a statement to `message`, which must be sent before the commit.
+pub(crate) fn holders(
+    rows: &[MySqlRow],
+    prefix: &str,
+    message: &mut Message,
+) -> Result<Holders, Fault> {
+    let (mut holders, mut marked) = (Holders::new(), Vec::new());
+    for row in rows {
+        let key = Key::read(row)?;
+        let is_repeated = row::get::<i64>(row, "marked")? != 0;
+        if is_repeated {
+            marked.push(key.clone());
+        }
+        let Key { queue, key, id } = key;
+        holders.insert((queue, key), Holder { id, is_repeated });
+    }
+    if !marked.is_empty() {
+        message.add(sql!("unmark_keys", prefix, keys = rows_of(&marked)));
+    }
+    Ok(holders)
 }
 
 fn keys(jobs: &[&NewJob]) -> String {

@@ -48,7 +48,7 @@ const OF_RECORDS: Tables = Tables {
     rights: "state permissions",
 };
 /// The schema version with this table.
-const RECORDS_SINCE: u32 = 9;
+const RECORDS_SINCE: u32 = 8;
 
 pub(super) async fn look(
     connection: &mut MySqlConnection,

@@ -7,7 +7,7 @@ use goqueue_core::{
     driver::{JobInfo, JobState, Page, PageRequest, QueueStats, Removal},
 };
 use sqlx::mysql::MySqlRow;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{CHUNK, MAX_PAGE, body};
 use crate::{
@@ -21,8 +21,6 @@ use crate::{
     unique::{self, Key},
 };
 
-/// How often a purge retries jobs that it had to skip.
-const MOST_PURGES: usize = 20;
 /// The pause before jobs that were skipped are tried again.
 const BETWEEN_TRIES: Duration = Duration::from_millis(10);
 
@@ -177,25 +175,42 @@ impl Shared {
         Ok((deleted.skipped == 0).then_some(Removal::Removed(body)))
     }
 
+    /// Repeats its pass until no job from before the call is left. A pass skips locked rows, and even
+    /// a claim that finds nothing may lock the first row after the ready ones.
     pub(super) async fn purge(&self, queue: &QueueName) -> Result<u64, Fault> {
-        let mut purged = 0;
-        for _ in 0..MOST_PURGES {
-            let (mut after, mut skipped) = (None, 0);
+        let prefix = &self.settings.prefix;
+        let last = self.seq(&sql!("last_job", prefix)).await?.unwrap_or(0);
+        let left = sql!("purge_left", prefix, queue = Name(queue), last = last);
+        let (mut purged, mut first_pass_ended) = (0, None);
+        loop {
+            let mut after = None;
             loop {
                 let some = self.transact(|| self.purge_some(queue, after)).await?;
                 purged += some.purged;
-                skipped += some.skipped;
                 after = some.last;
                 if some.is_last {
                     break;
                 }
             }
-            if skipped == 0 {
-                break;
+            if self.seq(&left).await?.is_none() {
+                return Ok(purged);
+            }
+            let waited = first_pass_ended.get_or_insert_with(Instant::now).elapsed();
+            if waited >= self.settings.answer_timeout {
+                return Err(Fault::PartlyPurged(purged));
             }
             sleep(BETWEEN_TRIES).await;
         }
-        Ok(purged)
+    }
+
+    /// Returns the row number that a query selects.
+    async fn seq(&self, query: &str) -> Result<Option<u64>, Fault> {
+        let answers = self.ask(|| Message::of(query)).await?;
+        answers[0]
+            .rows
+            .first()
+            .map(|row| row::get(row, "seq"))
+            .transpose()
     }
 
     async fn purge_some(
@@ -228,7 +243,6 @@ impl Shared {
         let deleted = self.delete_and_commit(session, queue, rows).await?;
         Ok(Purged {
             purged: deleted.count,
-            skipped: deleted.skipped,
             last,
             is_last: rows.len() < CHUNK,
         })
@@ -321,15 +335,13 @@ impl Shared {
 
 struct Purged {
     purged: u64,
-    /// Jobs whose ordering keys are locked by other transactions.
-    skipped: u64,
     last: Option<(i64, u64)>,
     is_last: bool,
 }
 
 struct Deleted {
     count: u64,
-    /// As in [`Purged`].
+    /// Jobs whose ordering keys are locked by other transactions.
     skipped: u64,
     /// Queues with jobs that were blocked by a deleted one.
     unblocked: BTreeSet<QueueName>,

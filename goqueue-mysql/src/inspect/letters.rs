@@ -255,9 +255,14 @@ impl Shared {
         ));
         let found = message.add(sql!("key_holders", self.settings.prefix, keys = where_keys));
         let answers = session.open(message).await?;
-        let holders = unique::holders(&answers[found].rows)?;
+        let mut message = Message::new();
+        let holders = unique::holders(&answers[found].rows, &self.settings.prefix, &mut message)?;
+        if !message.is_empty() {
+            session.open(message).await?;
+        }
         for (key, id) in keys {
-            if holders.get(&(queue.clone(), key.to_vec())) != Some(&id) {
+            let holder = holders.get(&(queue.clone(), key.to_vec()));
+            if !holder.is_some_and(|holder| holder.is_new(id)) {
                 kept_back.insert(id);
             }
         }

@@ -27,6 +27,8 @@ fn all_good(findings: &[Finding]) {
     assert!(
         findings
             .iter()
+            // A slow machine gets a warning.
+            .filter(|finding| !finding.found.starts_with("responded in"))
             .all(|finding| finding.status == FindingStatus::Good),
         "{findings:#?}"
     );
@@ -59,6 +61,7 @@ async fn a_server_that_is_well_has_nothing_to_mend_and_is_left_as_it_was() {
         of(&findings, "index plan").found,
         "jobs are reserved in the order of the index `ready`"
     );
+    assert_eq!(of(&findings, "state table").status, FindingStatus::Good);
     let unused = "not used: no topics or subscribers";
     assert_eq!(of(&findings, "log").found, unused);
     database.is_empty().await;
@@ -83,7 +86,9 @@ async fn a_user_without_rights_is_told_which_are_missing() {
     }
     let url = server.url();
     let host = url.rsplit_once('@').unwrap().1.split('/').next().unwrap();
-    let config = Config::default().with_driver(&*format!("mysql://{user}:hunter2@{host}/{name}"));
+    let config = database
+        .config()
+        .with_driver(&*format!("mysql://{user}:hunter2@{host}/{name}"));
 
     let findings = diagnose(&config).await;
     let permissions = of(&findings, "permissions");
@@ -291,7 +296,7 @@ async fn a_short_lease_is_a_finding() {
     let lease = of(&findings, "lease against timeout");
     assert_eq!(
         lease.found,
-        "`worker.lease` 20s, `mysql.answer_timeout` 30s"
+        "`worker.lease` 20s, `mysql.answer_timeout` 180s"
     );
     assert_eq!(lease.status, FindingStatus::Warning);
     database.drop().await;

@@ -5,14 +5,14 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::support::*;
+use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
-    Config, Job, Queue, Result,
-    driver::{Driver, LeaseOutcome, NewJob, PushOutcome, Reserved, Verdict},
+    Job, Queue, Result,
+    driver::{Claim, ClaimRequest, Driver, LeaseOutcome, NewJob, PushOutcome, Reserved, Verdict},
 };
-use goqueue_mysql::{EnqueueIn, MysqlDriver};
+use goqueue_mysql::{EnqueueIn, MysqlDriver, sqlx::Executor};
 use serde::{Deserialize, Serialize};
-use sqlx::Row;
-use tokio::{task::JoinHandle, time::sleep};
+use tokio::{sync::Notify, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 #[derive(Serialize, Deserialize)]
@@ -25,8 +25,7 @@ impl Job for First {
 
 /// Creates a driver whose waiting reservations rarely poll.
 async fn patient(url: &str) -> MysqlDriver {
-    let config = format!("driver = \"{url}\"\n[mysql]\npoll_interval = \"10s\"");
-    let config = Config::from_toml(&config).unwrap();
+    let config = config_of(url, "[mysql]\npoll_interval = '1h'");
     let driver = MysqlDriver::connect(&config).await.unwrap();
     // Adds the queue to the table of queues.
     push(&driver, vec![job("q", "before")]).await;
@@ -42,54 +41,50 @@ async fn push_one(driver: &MysqlDriver, job: NewJob) {
     assert!(matches!(outcome, PushOutcome::Stored), "{outcome:?}");
 }
 
-/// Starts a reservation that has already polled without finding a job.
+/// Reports the end of each claim.
+#[derive(Debug)]
+struct Watched(Arc<dyn Driver>, Arc<Notify>);
+
+#[async_trait::async_trait]
+impl Around for Watched {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    async fn claim(&self, request: ClaimRequest) -> Result<Vec<Claim>> {
+        let claims = self.0.claim(request).await;
+        self.1.notify_one();
+        claims
+    }
+}
+
+/// Starts a reservation that has already polled without finding a job. With a single thread, it waits
+/// by the time that the caller continues.
 async fn waits(
     driver: &MysqlDriver,
     max: usize,
 ) -> (JoinHandle<Result<Vec<Reserved>>>, CancellationToken) {
-    let (driver, mut request) = (driver.clone(), waiting("q", max, Duration::from_secs(20)));
-    // Like a worker that has been idle for long, it polls every ten seconds.
-    request.idle = Duration::from_secs(60);
+    let claimed = Arc::new(Notify::new());
+    let driver = Wrapped(Watched(Arc::new(driver.clone()), Arc::clone(&claimed)));
+    let mut request = waiting("q", max, HANG);
+    request.idle = Duration::from_secs(3_600);
     let cancel = request.cancel.clone();
-    let waits = tokio::spawn(async move { reserve(&driver, request).await });
-    sleep(Duration::from_secs(2)).await;
+    let waits = tokio::spawn(async move { <dyn Driver>::reserve(&driver, request).await });
+    claimed.notified().await;
     (waits, cancel)
 }
 
-/// Returns how often the server has run these kinds of statements.
-async fn statements(database: &Database) -> Vec<(String, i64)> {
-    let rows = database
-        .rows(
-            "SHOW GLOBAL STATUS WHERE Variable_name IN \
-             ('Com_insert', 'Com_update', 'Com_delete', 'Com_commit')",
-        )
-        .await;
-    let number = |row: &sqlx::mysql::MySqlRow, at| row.try_get_unchecked::<String, _>(at).unwrap();
-    rows.iter()
-        .map(|row| (number(row, 0), number(row, 1).parse().unwrap()))
-        .collect()
-}
-
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn it_is_stored_and_handed_over_by_one_statement() {
-    // A private server, since the counters are global.
-    let server = Server::start().await;
-    let database = Database::on(&server.url()).await;
+    let database = Database::new().await;
     let driver = patient(&database.url()).await;
     let (waits, _) = waits(&driver, 10).await;
-    let before = statements(&database).await;
+    let no_updates = "CREATE TRIGGER no_updates BEFORE UPDATE ON goqueue_jobs FOR EACH ROW SIGNAL SQLSTATE '45000'";
+    database.run(no_updates).await;
     push_one(&driver, job("q", "job")).await;
     let jobs = waits.await.unwrap().unwrap();
-    let after = statements(&database).await;
     assert_eq!(bodies_of(&jobs), ["job"]);
     assert_eq!(jobs[0].attempt, 1);
-    let grown: Vec<_> = before
-        .iter()
-        .zip(&after)
-        .map(|((name, before), (_, after))| (name.as_str(), after - before))
-        .filter(|(_, grown)| *grown > 0)
-        .collect();
-    assert_eq!(grown, [("Com_insert", 1)]);
     assert_eq!(counts(&driver).await, (0, 0, 1, 0));
     assert_eq!(
         end(&driver, &jobs[0], Verdict::Ack).await,
@@ -99,7 +94,7 @@ async fn it_is_stored_and_handed_over_by_one_statement() {
     database.drop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn it_does_not_overtake_what_a_transaction_has_stored() {
     let database = Database::new().await;
     let driver = patient(&database.url()).await;
@@ -116,24 +111,26 @@ async fn it_does_not_overtake_what_a_transaction_has_stored() {
     database.drop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn it_is_free_at_once_when_the_reservation_has_ended_meanwhile() {
     let database = Database::new().await;
-    let proxied = line_to(database.address()).await;
-    let driver = patient(&database.url_through(proxied.port())).await;
+    let driver = patient(&database.url()).await;
     let (waits, cancel) = waits(&driver, 1).await;
     // The reply to the push is late: the reservation has ended by then.
-    let late = Duration::from_secs(1);
-    proxied.slow_down(late);
+    let mut other = database.connect().await;
+    other
+        .execute("LOCK TABLES goqueue_jobs WRITE")
+        .await
+        .unwrap();
     let pushes = tokio::spawn({
         let driver = driver.clone();
         async move { push_one(&driver, job("q", "job")).await }
     });
-    sleep(late / 3).await;
+    database.until_running("INSERT").await;
     cancel.cancel();
     assert!(waits.await.unwrap().unwrap().is_empty());
+    other.execute("UNLOCK TABLES").await.unwrap();
     pushes.await.unwrap();
-    proxied.slow_down(Duration::ZERO);
     let job = take(&driver, 1).await.remove(0);
     assert_eq!(
         (

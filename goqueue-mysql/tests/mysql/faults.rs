@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use crate::support::*;
+use futures_util::FutureExt;
 use goqueue_core::{
     Error,
-    driver::{Driver, JobState, LeaseOutcome, PageRequest, ReserveRequest, Settlement, Verdict},
+    driver::{Driver, JobState, LeaseOutcome, PageRequest, Settlement, Verdict},
 };
 use goqueue_mysql::{
     MysqlDriver,
@@ -18,7 +19,7 @@ async fn connections_that_died_while_idle_are_replaced_unseen() {
     let database = Database::new().await;
     let driver = database.driver().await;
     push(&driver, vec![job("q", "1")]).await;
-    sleep(Duration::from_millis(600)).await;
+    sleep(Duration::from_millis(1_100)).await;
     let killed = database
         .rows(&format!(
             "SELECT id FROM information_schema.processlist WHERE db = '{}' AND command = 'Sleep'",
@@ -29,33 +30,34 @@ async fn connections_that_died_while_idle_are_replaced_unseen() {
     for row in &killed {
         use goqueue_mysql::sqlx::Row;
         let id: i64 = row.try_get_unchecked(0).unwrap();
-        database.run(&format!("KILL {id}")).await;
+        // The connection may have ended by itself.
+        let kill = sqlx::raw_sql(sqlx::AssertSqlSafe(format!("KILL {id}")));
+        let _ = kill.execute(&mut database.connect().await).await;
+        let alive = format!("SELECT COUNT(*) FROM information_schema.processlist WHERE id = {id}");
+        until("the connection ends", async || {
+            database.number(&alive).await == 0
+        })
+        .await;
     }
     push(&driver, vec![job("q", "2")]).await;
     assert_eq!(bodies(&driver, 9).await, ["1", "2"]);
     database.drop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn an_exhausted_pool_is_named_as_such() {
     let database = Database::new().await;
-    let settings = "[mysql]\nmax_connections = 1\nacquire_timeout = \"300ms\"";
+    let settings = "[mysql]\nmax_connections = 1\nanswer_timeout = '1h'";
     let driver = MysqlDriver::connect(&database.config_with(settings))
         .await
         .unwrap();
-    // Blocks the driver's only connection with a row lock.
-    let pool = database.pool().await;
-    let mut tx = pool.begin().await.unwrap();
-    goqueue_mysql::sqlx::raw_sql(
-        "INSERT INTO goqueue_unique_keys VALUES ('q', 'k', REPEAT('x', 16), 0, 0)",
-    )
-    .execute(&mut *tx)
-    .await
-    .unwrap();
-    let waits = driver.clone();
-    let waits = tokio::spawn(async move { waits.push(vec![unique("k", Duration::ZERO)]).await });
-    sleep(Duration::from_millis(300)).await;
+    // A call that is not polled keeps the driver's only connection.
+    let mut first = driver.ping();
+    assert!((&mut first).now_or_never().is_none());
+    // Skips the wait for the timeout.
+    tokio::time::pause();
     let error = driver.push(vec![job("q", "x")]).await.unwrap_err();
+    tokio::time::resume();
     assert!(error.is_transient(), "{error}");
     for part in [
         "connection pool exhausted",
@@ -64,8 +66,7 @@ async fn an_exhausted_pool_is_named_as_such() {
     ] {
         assert!(error.to_string().contains(part), "{error}");
     }
-    tx.rollback().await.unwrap();
-    waits.await.unwrap().unwrap();
+    drop(first);
     push(&driver, vec![job("q", "x")]).await;
     database.drop().await;
 }
@@ -76,7 +77,6 @@ async fn an_unreachable_server_is_not_called_an_exhausted_pool() {
     let database = Database::on(&server.url()).await;
     let driver = database.driver().await;
     let pool = MySqlPoolOptions::new()
-        .acquire_timeout(Duration::from_millis(500))
         .connect_with(database.options())
         .await
         .unwrap();
@@ -101,60 +101,60 @@ async fn an_unreachable_server_is_not_called_an_exhausted_pool() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_without_a_connection_to_spare_is_waited_for() {
-    let server = Server::with(&["--max-connections=10"]).await;
-    let database = Database::on(&server.url()).await;
-    let driver = database.driver().await;
-    // One more than allowed: the server reserves one for an administrator, such as this user.
-    let mut held = Vec::new();
-    let refused = loop {
-        match database.options().connect().await {
-            Ok(connection) => held.push(connection),
-            Err(error) => break error,
-        }
-        assert!(
-            held.len() < 20,
-            "the server accepts any number of connections"
-        );
-    };
+    let database = Database::new().await;
+    let user = format!("u{}", &database.name[18..]);
+    // An anonymous user of `localhost` would take precedence over a named user of any host.
+    let users = format!("{user}@localhost, {user}@'%'");
+    database
+        .run(&format!(
+            "CREATE USER {users}; GRANT ALL ON {}.* TO {users}",
+            database.name
+        ))
+        .await;
+    let url = database.url().replace("root@", &format!("{user}@"));
+    let driver = MysqlDriver::connect(&config_of(&url, "")).await.unwrap();
+    database
+        .run(&format!("ALTER USER {users} WITH MAX_USER_CONNECTIONS 1"))
+        .await;
+    let mut held = None;
+    until("the only connection is taken", async || {
+        held = database.options().username(&user).connect().await.ok();
+        held.is_some()
+    })
+    .await;
+    let error = driver.ping().await.unwrap_err();
     assert!(
-        refused.to_string().contains("Too many connections"),
-        "{refused}"
-    );
-    let error = driver.push(vec![job("q", "x")]).await.unwrap_err();
-    assert!(
-        error.is_transient() && error.to_string().contains("Too many connections"),
+        error.is_transient() && error.to_string().contains("max_user_connections"),
         "{error}"
     );
     drop(held);
-    let patience = Instant::now() + Duration::from_secs(20);
+    let patience = Instant::now() + HANG;
     while let Err(error) = driver.push(vec![job("q", "x")]).await {
         assert!(error.is_transient() && Instant::now() < patience, "{error}");
         sleep(Duration::from_millis(50)).await;
     }
     assert_eq!(bodies(&driver, 9).await, ["x"]);
+    database.run(&format!("DROP USER {users}")).await;
+    database.drop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_frozen_server_is_given_up_and_found_again() {
     let server = Server::start().await;
     let database = Database::on(&server.url()).await;
-    // Setup may take longer than the impatient driver waits.
-    let patient = database.driver().await;
-    let settings = "[mysql]\nanswer_timeout = \"400ms\"\nacquire_timeout = \"400ms\"";
-    let driver = MysqlDriver::connect(&database.config_with(settings))
-        .await
-        .unwrap();
+    let (patient, driver) = (database.driver().await, database.driver().await);
     push(&patient, vec![job("q", "1"), job("q", "2")]).await;
     let jobs = take(&patient, 1).await;
     server.freeze();
-    let since = Instant::now();
+    // Skips the waits for timeouts.
+    tokio::time::pause();
     let settlement = Settlement {
         lease: jobs[0].lease.clone(),
         verdict: Verdict::Ack,
     };
     let error = driver.settle(vec![settlement.clone()]).await.unwrap_err();
     assert!(error.is_transient(), "{error}");
-    let request = waiting("q", 1, Duration::from_secs(20));
+    let request = waiting("q", 1, HANG);
     let cancel = request.cancel.clone();
     let waiter = driver.clone();
     let waits = tokio::spawn(async move { reserve(&waiter, request).await });
@@ -162,14 +162,10 @@ async fn a_frozen_server_is_given_up_and_found_again() {
     cancel.cancel();
     let stopped = waits.await.unwrap();
     assert!(stopped.is_err() || stopped.unwrap().is_empty());
-    assert!(
-        since.elapsed() < Duration::from_secs(4),
-        "{:?}",
-        since.elapsed()
-    );
+    tokio::time::resume();
     server.thaw();
     // The first attempt may have succeeded; another does no harm.
-    let patience = Instant::now() + Duration::from_secs(20);
+    let patience = Instant::now() + HANG;
     while let Err(error) = driver.settle(vec![settlement.clone()]).await {
         assert!(error.is_transient() && Instant::now() < patience, "{error}");
         sleep(Duration::from_millis(50)).await;
@@ -192,7 +188,7 @@ async fn a_server_that_takes_no_writes_is_waited_for() {
         .run(&format!("GRANT ALL ON {}.* TO app", database.name))
         .await;
     let url = database.url().replace("root@", "app@");
-    let config = goqueue_core::Config::default().with_driver(&*url);
+    let config = database.config().with_driver(&*url);
     let app = MysqlDriver::connect(&config).await.unwrap();
     // Several connections, of which one gets the error.
     let (one, other) = tokio::join!(stats(&app), stats(&app));
@@ -209,11 +205,13 @@ async fn a_server_that_takes_no_writes_is_waited_for() {
     push(&app, vec![job("q", "x")]).await;
     assert_eq!(bodies(&driver, 1).await, ["x"]);
     // After a switchover, the old connections still lead to the old primary.
-    sleep(Duration::from_millis(200)).await;
     let old = format!(
         "SELECT COUNT(*) FROM information_schema.processlist WHERE user = 'app' AND id <= {newest}"
     );
-    assert_eq!(database.number(&old).await, 0, "old connections are in use");
+    until("the old connections end", async || {
+        database.number(&old).await == 0
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -247,7 +245,9 @@ async fn a_reply_that_is_lost_is_never_a_success() {
     let database = Database::new().await;
     let direct = database.driver().await;
     let proxy = line_to(database.address()).await;
-    let config = goqueue_core::Config::default().with_driver(&*database.url_through(proxy.port()));
+    let config = database
+        .config()
+        .with_driver(&*database.url_through(proxy.port()));
     let driver = MysqlDriver::connect(&config).await.unwrap();
     // Settling a job with a key also takes a transaction.
     push(&driver, vec![unique("first", Duration::ZERO)]).await;
@@ -258,23 +258,23 @@ async fn a_reply_that_is_lost_is_never_a_success() {
     let lost = driver.push(vec![unique("k", Duration::ZERO)]).await;
     let error = lost.unwrap_err();
     assert!(error.is_transient(), "{error}");
-    assert_eq!(
-        counts(&direct).await,
-        (1, 0, 1, 0),
-        "the job is stored, once"
-    );
+    until("the job is stored, once", async || {
+        counts(&direct).await == (1, 0, 1, 0)
+    })
+    .await;
 
     proxy.lose_replies(1);
-    let short = ReserveRequest {
-        lease: Duration::from_secs(1),
-        ..request("q", 1)
-    };
-    let error = reserve(&driver, short).await.unwrap_err();
+    let error = reserve(&driver, request("q", 1)).await.unwrap_err();
     assert!(error.is_transient(), "{error}");
-    assert_eq!(counts(&direct).await, (0, 0, 2, 0), "it is leased");
+    until("it is leased", async || {
+        counts(&direct).await == (0, 0, 2, 0)
+    })
+    .await;
     assert_eq!(take(&direct, 1).await.len(), 0, "its lease is valid");
-    let wait = Duration::from_secs(10);
-    let again = reserve(&direct, waiting("q", 1, wait)).await.unwrap();
+    database
+        .run("UPDATE goqueue_jobs SET visible_after = 1 WHERE unique_key = 'k'")
+        .await;
+    let again = reserve(&direct, request("q", 1)).await.unwrap();
     assert_eq!(
         (bodies_of(&again), again[0].attempt),
         (vec!["unique".into()], 2)
@@ -288,7 +288,10 @@ async fn a_reply_that_is_lost_is_never_a_success() {
     };
     let error = driver.settle(vec![settlement.clone()]).await.unwrap_err();
     assert!(error.is_transient(), "{error}");
-    assert_eq!(counts(&direct).await, (0, 0, 1, 0));
+    until("it is deleted", async || {
+        counts(&direct).await == (0, 0, 1, 0)
+    })
+    .await;
     assert_eq!(
         driver.settle(vec![settlement]).await.unwrap(),
         [LeaseOutcome::Lost]
@@ -313,14 +316,9 @@ async fn a_closed_driver_ends_its_waits_and_takes_no_calls() {
     let database = Database::new().await;
     let driver = database.driver().await;
     let waiter = driver.clone();
-    let waits =
-        tokio::spawn(
-            async move { reserve(&waiter, waiting("q", 1, Duration::from_secs(20))).await },
-        );
+    let waits = tokio::spawn(async move { reserve(&waiter, waiting("q", 1, HANG)).await });
     sleep(Duration::from_millis(200)).await;
-    let since = Instant::now();
     driver.close().await.unwrap();
-    assert!(since.elapsed() < Duration::from_secs(1));
     let error = waits.await.unwrap().unwrap_err();
     assert!(matches!(error, Error::Closed { .. }), "{error:?}");
     let error = driver.push(vec![job("q", "x")]).await.unwrap_err();

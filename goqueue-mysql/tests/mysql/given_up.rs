@@ -6,7 +6,6 @@ use std::{
     future::{Future, IntoFuture, poll_fn},
     pin::pin,
     task::Poll,
-    time::Duration,
 };
 
 use crate::support::*;
@@ -18,7 +17,7 @@ use goqueue_mysql::{
     sqlx::{self, MySqlPool},
 };
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 /// More polls than any call needs.
 const ALL: usize = 400;
@@ -92,7 +91,7 @@ async fn an_enqueueing_dropped_at_any_moment_is_whole_or_refuses_the_commit() {
         let key = format!("key-{times}");
         let job = queue.enqueue_in(&mut tx, ship()).unique_key(&key);
         let answer = polled(times, job.ordering_key("o").into_future()).await;
-        let commit = timeout(Duration::from_secs(5), tx.commit());
+        let commit = timeout(HANG, tx.commit());
         let committed = commit.await.expect("the commit finishes").is_ok();
         let orders = format!("SELECT COUNT(*) FROM orders WHERE id = {times}");
         assert_eq!(
@@ -135,7 +134,7 @@ async fn a_call_after_a_dropped_one_fails_or_finds_it_whole() {
         // Fails if it notices the dropped call.
         let _ = job.ordering_key("o").await;
         // A program that ignores the error must not store a part of a call.
-        let commit = timeout(Duration::from_secs(5), tx.commit());
+        let commit = timeout(HANG, tx.commit());
         let _ = commit.await.expect("the commit finishes");
         assert_eq!(orphans(&database).await, 0, "dropped after {times} polls");
         if answer.is_some() {
@@ -157,22 +156,18 @@ async fn an_enqueueing_given_up_while_it_waits_leaves_the_key_to_others() {
 
     let mut second = pool.begin().await.unwrap();
     let waits = queue.enqueue_in(&mut second, ship()).unique_key("k");
-    let waits = timeout(Duration::from_millis(300), waits.into_future());
-    assert!(waits.await.is_err());
+    tokio::select! {
+        done = waits.into_future() => panic!("the key is locked: {done:?}"),
+        () = database.until_running("ON DUPLICATE KEY") => {}
+    }
     first.rollback().await.unwrap();
     let _ = second.commit().await;
 
     // No key without a job and no lock is left.
-    let since = Instant::now();
     let mut third = pool.begin().await.unwrap();
     let stored = queue.enqueue_in(&mut third, ship()).unique_key("k").await;
     assert!(matches!(stored.unwrap(), Enqueued::Stored(_)));
     third.commit().await.unwrap();
-    assert!(
-        since.elapsed() < Duration::from_secs(2),
-        "{:?}",
-        since.elapsed()
-    );
     assert_eq!(counts(&database.driver().await).await, (1, 0, 0, 0));
     pool.close().await;
     database.drop().await;
@@ -195,7 +190,7 @@ async fn a_publishing_dropped_at_any_moment_is_whole_or_refuses_the_commit() {
             )
         });
         let answer = polled(times, log.publish_in(&mut tx, "orders", messages)).await;
-        let commit = timeout(Duration::from_secs(5), tx.commit());
+        let commit = timeout(HANG, tx.commit());
         let committed = commit.await.expect("the commit finishes").is_ok();
         let stored = database
             .number("SELECT COUNT(*) FROM goqueue_queue_messages")
@@ -237,7 +232,6 @@ async fn a_transaction_with_a_dropped_call_can_be_rolled_back_and_its_connection
             .unwrap();
         assert_eq!(one, 1);
     }
-    sleep(Duration::from_millis(100)).await;
     assert_eq!(
         database.number("SELECT COUNT(*) FROM goqueue_jobs").await,
         0

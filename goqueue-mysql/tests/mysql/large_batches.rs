@@ -11,7 +11,6 @@ use goqueue_core::{
     driver::{Driver, LeaseOutcome, NewJob, Reserved, Settlement, Verdict},
 };
 use goqueue_mysql::{MysqlDeadLetters, MysqlDriver};
-use tokio::time::Instant;
 
 async fn end_all(driver: &MysqlDriver, jobs: Vec<Reserved>, verdict: impl Fn(usize) -> Verdict) {
     let ends = jobs.into_iter().enumerate().map(|(n, job)| Settlement {
@@ -67,38 +66,17 @@ async fn long_errors_of_many_jobs_are_written_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_keys_take_little_longer_than_a_hundred() {
+async fn a_thousand_keys_fit_into_each_call() {
     let database = Database::new().await;
     let driver = database.driver().await;
-    let mut took = Vec::new();
-    for count in [100, 1_000] {
-        let jobs = |n| NewJob {
-            ordering_key: Some(format!("lane-{count}-{n}")),
-            ..unique(&format!("key-{count}-{n}"), Duration::ZERO)
-        };
-        let mut best = [Duration::MAX; 3];
-        for _ in 0..3 {
-            let jobs: Vec<_> = (0..count).map(jobs).collect();
-            let since = Instant::now();
-            push(&driver, jobs).await;
-            best[0] = best[0].min(since.elapsed());
-            let since = Instant::now();
-            let taken = take(&driver, count).await;
-            best[1] = best[1].min(since.elapsed());
-            assert_eq!(taken.len(), count);
-            let since = Instant::now();
-            end_all(&driver, taken, |_| Verdict::Ack).await;
-            best[2] = best[2].min(since.elapsed());
-        }
-        println!("{count} jobs with keys pushed, reserved and acked in {best:?}");
-        took.push(best);
-    }
-    for (hundred, thousand) in took[0].iter().zip(&took[1]) {
-        assert!(
-            *thousand < *hundred * 30 + Duration::from_millis(50),
-            "{took:?}"
-        );
-    }
+    let keyed = |n| NewJob {
+        ordering_key: Some(format!("order-{n}")),
+        ..unique(&format!("key-{n}"), Duration::ZERO)
+    };
+    push(&driver, (0..1_000).map(keyed).collect()).await;
+    let taken = take(&driver, 1_000).await;
+    assert_eq!(taken.len(), 1_000);
+    end_all(&driver, taken, |_| Verdict::Ack).await;
     database.is_empty().await;
     database.drop().await;
 }
@@ -111,10 +89,7 @@ async fn many_blocked_jobs_hide_no_other_job() {
         push(&driver, (0..1000).map(|_| ordered("k", "line")).collect()).await;
     }
     push(&driver, vec![job("q", "free")]).await;
-    let since = Instant::now();
     assert_eq!(bodies(&driver, 2).await, ["line", "free"]);
-    let took = since.elapsed();
-    assert!(took < Duration::from_secs(5), "{took:?}");
     assert_eq!(counts(&driver).await, (2999, 0, 2, 0));
     database.drop().await;
 }

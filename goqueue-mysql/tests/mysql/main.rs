@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
 mod conformance;
+mod connections;
 mod diagnose;
 mod direct_dispatch;
 mod faults;
@@ -19,7 +20,9 @@ mod records;
 mod rows;
 mod schema;
 mod sink;
+mod skipped_jobs;
 mod support;
 mod tls;
 mod transaction;
+mod unique_keys;
 mod wrapped;

@@ -1,14 +1,12 @@
 //! Migrates tables while other programs use them.
 
-use std::time::Duration;
-
 use crate::support::*;
 use goqueue_core::Error;
 use goqueue_mysql::{
     MysqlDriver, migrate,
     sqlx::{self, mysql::MySqlPoolOptions},
 };
-use tokio::{task::JoinSet, time::Instant};
+use tokio::task::JoinSet;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_number_of_programs_may_migrate_at_once() {
@@ -60,13 +58,8 @@ async fn a_migration_does_not_hold_up_those_who_work() {
         .unwrap();
     let config = database.config();
     let migration = tokio::spawn(async move { migrate(&config).await });
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(3) {
-        let asked = Instant::now();
-        push(&driver, vec![job("other", "meanwhile")]).await;
-        let took = asked.elapsed();
-        assert!(took < Duration::from_secs(2), "a push took {took:?}");
-    }
+    database.until_running("ALTER TABLE").await;
+    push(&driver, vec![job("other", "meanwhile")]).await;
     assert!(
         !migration.is_finished(),
         "the migration waits for the transaction"
@@ -76,10 +69,8 @@ async fn a_migration_does_not_hold_up_those_who_work() {
 
     let taken = take(&driver, 5).await;
     assert_eq!((bodies_of(&taken), taken[0].lost), (vec!["old".into()], 0));
-    // As if the migrations had not been recorded.
-    database
-        .run("DELETE FROM goqueue_migrations WHERE version >= 7")
-        .await;
+    // As after restoring a dump without data.
+    database.run("DELETE FROM goqueue_migrations").await;
     assert_eq!(migrate(&database.config()).await.unwrap().to, 8);
     database.drop().await;
 }
@@ -101,6 +92,10 @@ async fn a_newer_program_may_share_its_tables_until_it_says_otherwise() {
         .run("INSERT INTO goqueue_migrations (version, understood_from) VALUES (11, 11)")
         .await;
     let error = MysqlDriver::connect(&database.config()).await.unwrap_err();
+    assert_eq!(
+        migrate(&database.config()).await.unwrap_err().to_string(),
+        error.to_string()
+    );
     assert!(matches!(error, Error::Config(_)), "{error:?}");
     assert!(error.to_string().contains("version 11"), "{error}");
     assert!(

@@ -3,8 +3,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::time::Duration;
-
 use crate::support::*;
 use goqueue_core::{Enqueued, Job, Queue, driver::Driver};
 use goqueue_log::{Log, NewMessage};
@@ -124,7 +122,7 @@ async fn a_transaction_on_a_killed_connection_is_worth_another_try() {
     let killed = format!("KILL {}", id(&mut tx).await);
     shop.database.run(&killed).await;
     let job = shop.queue.enqueue_in(&mut tx, note()).unique_key("k");
-    let error = timeout(Duration::from_secs(5), async { job.await }).await;
+    let error = timeout(HANG, async { job.await }).await;
     let error = error.unwrap().unwrap_err();
     assert!(error.is_transient(), "{error}");
     assert!(tx.commit().await.is_err());

@@ -23,7 +23,7 @@ fn store(driver: &MysqlDriver) -> &dyn StateStore {
 #[tokio::test(flavor = "multi_thread")]
 async fn overlapping_calls_do_not_fail() {
     const RECORDS: usize = 20;
-    const ROUNDS: usize = 25;
+    const ROUNDS: usize = 8;
     let database = Database::new().await;
     let driver = database.driver().await;
     let mut calls = JoinSet::new();

@@ -1,7 +1,5 @@
 //! Rows that were inserted manually, and expired rows.
 
-use std::time::Duration;
-
 use crate::support::*;
 use goqueue_core::{
     Handler, Job, JobContext, JobResult, Queue, Worker,
@@ -9,7 +7,6 @@ use goqueue_core::{
 };
 use goqueue_mysql::MysqlDriver;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
 
 #[derive(Serialize, Deserialize)]
 struct Good {
@@ -80,15 +77,11 @@ async fn foreign_rows_block_nothing_and_die_with_their_bytes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_removes_old_letters_and_free_keys() {
     let database = Database::new().await;
-    let config = database.config_with("[dead_letter]\nretention = \"300ms\"");
+    let config = database.config_with("[dead_letter]\nretention = \"1h\"");
     let driver = MysqlDriver::connect(&config).await.unwrap();
     push(
         &driver,
-        vec![
-            job("q", "1"),
-            unique("k", Duration::from_millis(200)),
-            job("other", "2"),
-        ],
+        vec![job("q", "1"), unique("k", LEASE), job("other", "2")],
     )
     .await;
     let jobs = take(&driver, 9).await;
@@ -98,10 +91,15 @@ async fn retention_removes_old_letters_and_free_keys() {
     let other = reserve(&driver, request("other", 1)).await.unwrap();
     end(&driver, &other[0], dead()).await;
     assert_eq!(driver.maintain(&[queue("q")]).await.unwrap().purged, 0);
-    sleep(Duration::from_millis(350)).await;
+    database
+        .run("UPDATE goqueue_dead_letters SET died_at = died_at - 3600001")
+        .await;
+    database
+        .run("UPDATE goqueue_unique_keys SET taken_until = taken_until - 3600001")
+        .await;
     let done = driver.maintain(&[queue("q")]).await.unwrap();
     assert_eq!(done.purged, 2);
-    assert!(done.next > Duration::from_secs(5), "{done:?}");
+    assert!(done.next.as_secs() > 5, "{done:?}");
     // Only in the requested queues.
     assert_eq!(
         database
@@ -115,5 +113,15 @@ async fn retention_removes_old_letters_and_free_keys() {
             .await,
         0
     );
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn counters_at_their_limit_stop_nothing() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    push(&driver, vec![job("q", "odd")]).await;
+    database.run("UPDATE goqueue_jobs SET leased = 1, attempt = 4294967295, lost = attempt, token = attempt").await;
+    ack(&driver, &take(&driver, 1).await[0]).await;
     database.drop().await;
 }

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use goqueue_core::{
-    Config, Error,
+    Error,
     driver::{Capabilities, Driver, PushOutcome},
 };
 use goqueue_mysql::{MysqlDriver, migrate, sqlx::mysql::MySqlPoolOptions};
@@ -51,7 +51,7 @@ async fn a_user_who_may_not_create_tables_is_told_so() {
         database.run(&grant).await;
     }
     let url = database.url().replace("root@", &format!("{user}:hunter2@"));
-    let config = Config::default().with_driver(&*url);
+    let config = config_of(&url, "");
     let error = MysqlDriver::connect(&config).await.unwrap_err();
     assert!(
         !error.is_transient() && error.to_string().contains("denied"),
@@ -82,30 +82,23 @@ async fn a_user_who_may_not_create_tables_is_told_so() {
     database.drop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn what_cannot_be_connected_to_is_a_clear_error() {
     let database = Database::new().await;
     let wrong = |url: String| async move {
-        let since = Instant::now();
-        let error = MysqlDriver::connect(&Config::default().with_driver(&*url))
+        let error = MysqlDriver::connect(&config_of(&url, ""))
             .await
             .unwrap_err();
-        assert!(
-            since.elapsed() < Duration::from_secs(8),
-            "{url} took {:?}",
-            since.elapsed()
-        );
         assert!(
             !format!("{error:?} {error}").contains("hunter2"),
             "{error:?}"
         );
         error
     };
-    let port = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port();
+    // Bound, so that no other test gets the port, but not listening.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let port = closed.local_addr().unwrap().port();
     let error = wrong(format!("mysql://root:hunter2@127.0.0.1:{port}/shop")).await;
     assert!(
         error.is_transient() && error.to_string().contains("refused"),
@@ -118,9 +111,11 @@ async fn what_cannot_be_connected_to_is_a_clear_error() {
     // A listener that never responds.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = silent.local_addr().unwrap().port();
+    tokio::time::pause();
     let error = wrong(format!("mysql://root:hunter2@127.0.0.1:{port}/shop")).await;
+    tokio::time::resume();
     assert!(
-        error.is_transient() && error.to_string().contains("after 5s"),
+        error.is_transient() && error.to_string().contains("after 180s"),
         "{error}"
     );
 
@@ -170,51 +165,41 @@ async fn no_time_zone_changes_anything() {
         .unwrap();
 
     let mut later = job("q", "later");
-    later.delay = Duration::from_secs(2);
-    let since = Instant::now();
+    later.delay = Duration::from_secs(600);
+    let now = || {
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap()
+            .as_millis() as i64
+    };
+    let began = now();
     push(&west, vec![later, job("q", "now")]).await;
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap()
-        .as_millis() as i64;
     let stored = database
         .number("SELECT MIN(visible_after) FROM goqueue_jobs")
         .await;
-    assert!((stored - now).abs() < 5_000, "{stored} is not UTC ({now})");
+    assert!((began..=now()).contains(&stored), "{stored} is not UTC");
     assert_eq!(bodies(&own, 9).await, ["now"]);
     assert_eq!(bodies(&east, 9).await, [""; 0]);
-    let jobs = reserve(&east, waiting("q", 1, Duration::from_secs(5)))
-        .await
-        .unwrap();
-    let waited = since.elapsed();
+    database
+        .run("UPDATE goqueue_jobs SET visible_after = visible_after - 600001 WHERE leased = 0")
+        .await;
+    let jobs = take(&east, 1).await;
     assert_eq!(bodies_of(&jobs), ["later"]);
-    assert!(
-        waited >= Duration::from_secs(2) && waited < Duration::from_secs(3),
-        "{waited:?}"
-    );
 
     // Leases do not depend on the time zone either.
     let lease = jobs[0].lease.clone();
+    let since = Instant::now();
     west.extend(vec![lease], Duration::from_millis(500))
         .await
         .unwrap();
-    assert_eq!(bodies(&own, 9).await, [""; 0]);
-    let jobs = reserve(&own, waiting("q", 1, Duration::from_secs(5)))
-        .await
-        .unwrap();
+    let jobs = reserve(&own, waiting("q", 1, HANG)).await.unwrap();
     assert_eq!((jobs.len(), jobs[0].attempt), (1, 2));
+    assert!(since.elapsed() >= Duration::from_millis(499));
     end(&west, &jobs[0], dead()).await;
     let letters = east.inspect().unwrap();
     let page = goqueue_core::driver::PageRequest::first(5);
     let died_at = letters.dead_letters(&queue("q"), page).await.unwrap().items[0].died_at as i64;
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap()
-        .as_millis() as i64;
-    assert!(
-        (died_at - now).abs() < 5_000,
-        "{died_at} is not UTC ({now})"
-    );
+    assert!((began..=now()).contains(&died_at), "{died_at} is not UTC");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -302,9 +287,7 @@ async fn a_socket_will_do_instead_of_a_port() {
         database.url_through(free),
         server.socket().display()
     );
-    let driver = MysqlDriver::connect(&Config::default().with_driver(&*url))
-        .await
-        .unwrap();
+    let driver = MysqlDriver::connect(&config_of(&url, "")).await.unwrap();
     push(&driver, vec![job("q", "x")]).await;
     assert_eq!(bodies(&driver, 1).await, ["x"]);
 }

@@ -1,6 +1,6 @@
 //! MySQL as the dead-letter sink of another driver.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use crate::support::*;
 use async_trait::async_trait;
@@ -13,6 +13,7 @@ use goqueue_core::{
 };
 use goqueue_mysql::{MysqlDeadLetters, MysqlDriver};
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 
 #[derive(Serialize, Deserialize)]
 struct Bad {
@@ -30,14 +31,17 @@ impl Handler for Bad {
     }
 }
 
-/// Stores every letter twice, like a worker that dies between storing it and acking the job.
+/// Stores every letter twice, like a worker that dies between storing it and acking the job. Reports failures.
 #[derive(Clone)]
-struct Twice(MysqlDeadLetters);
+struct Twice(MysqlDeadLetters, Arc<Notify>);
 
 #[async_trait]
 impl DeadLetters for Twice {
     async fn store(&self, letter: DeadLetter) -> Result<(), BoxError> {
-        self.0.store(letter.clone()).await?;
+        self.0
+            .store(letter.clone())
+            .await
+            .inspect_err(|_| self.1.notify_one())?;
         self.0.store(letter).await
     }
 }
@@ -62,7 +66,7 @@ async fn letters_of_another_driver_are_kept_listed_and_sent_back() {
             .unwrap()
             .id(),
     ];
-    let sink = MysqlDeadLetters::connect(database.url(), other.config())
+    let sink = MysqlDeadLetters::connect(database.url(), &database.config())
         .await
         .unwrap();
     let worker = Worker::builder(&other)
@@ -114,12 +118,15 @@ async fn letters_of_another_driver_are_kept_listed_and_sent_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_letter_twice_is_kept_once_and_a_lost_server_is_an_error() {
-    let mut server = Server::start().await;
-    let database = Database::on(&server.url()).await;
+    let database = Database::new().await;
+    let line = line_to(database.address()).await;
     let other = Queue::new(MemoryDriver::new());
     other.enqueue(Bad { text: "x".into() }).await.unwrap();
-    let config = database.config();
-    let sink = Twice(MysqlDriver::connect(&config).await.unwrap().into());
+    let config = config_of(&database.url_through(line.port()), "");
+    let sink = Twice(
+        MysqlDriver::connect(&config).await.unwrap().into(),
+        Arc::default(),
+    );
     let worker = || {
         let builder = Worker::builder(&other).only_registered().register::<Bad>();
         builder
@@ -128,14 +135,15 @@ async fn the_same_letter_twice_is_kept_once_and_a_lost_server_is_an_error() {
             .build()
             .unwrap()
     };
-    server.kill();
+    line.cut();
     // The job is kept while its letter cannot be stored, and is released on shutdown.
-    let patience = tokio::time::sleep(Duration::from_millis(800));
+    let patience = Arc::clone(&sink.1).notified_owned();
     worker().run_until(patience).await.unwrap();
     let stats = other.inspect().unwrap().stats(&queue("q")).await.unwrap();
     assert_eq!((stats.ready, stats.running), (1, 0), "{stats:?}");
-    server.resume().await;
+    line.restore();
     worker().drain().await.unwrap();
     let rows = || database.number("SELECT COUNT(*) FROM goqueue_dead_letters");
     assert_eq!(rows().await, 1);
+    database.drop().await;
 }

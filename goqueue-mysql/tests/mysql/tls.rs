@@ -4,7 +4,7 @@
 
 use crate::support::*;
 use goqueue_conformance::server::Certificates;
-use goqueue_core::{Config, Error};
+use goqueue_core::Error;
 use goqueue_mysql::MysqlDriver;
 
 /// Starts a server with a certificate, and creates a user with the password `hunter2` who must use
@@ -32,7 +32,7 @@ fn url(database: &Database, login: &str, host: &str, options: &str) -> String {
 }
 
 async fn connect(url: &str) -> Result<MysqlDriver, Error> {
-    let connected = MysqlDriver::connect(&Config::default().with_driver(url)).await;
+    let connected = MysqlDriver::connect(&config_of(url, "")).await;
     if let Err(error) = &connected {
         let text = format!("{error} {error:?}");
         assert!(!text.contains("hunter2"), "{text}");
@@ -55,14 +55,30 @@ async fn a_server_has_to_prove_who_it_is() {
         let options = format!("ssl-mode={mode}&ssl-ca={}", ca.ca().display());
         url(&database, "safe:hunter2", host, &options)
     };
-    for (host, mode) in [("localhost", "verify_identity"), ("127.0.0.1", "verify_ca")] {
+    for (host, mode) in [
+        ("localhost", "verify_identity"),
+        ("127.0.0.1", "verify_ca"),
+        ("127.0.0.1", "required"),
+    ] {
         let driver = connect(&with(host, mode, &right)).await.unwrap();
         push(&driver, vec![job("q", mode)]).await;
         assert_eq!(bodies(&driver, 1).await, [mode]);
     }
-    for mode in ["verify_ca", "verify_identity"] {
+    for mode in ["preferred", "required", "verify_ca", "verify_identity"] {
         is_refused(&with("localhost", mode, &wrong), &["certificate"]).await;
     }
+    let only_ca = format!("ssl-ca={}", wrong.ca().display());
+    is_refused(
+        &url(&database, "safe:hunter2", "localhost", &only_ca),
+        &["certificate"],
+    )
+    .await;
+    let findings =
+        goqueue_mysql::diagnose(config_of(&with("localhost", "required", &right), "")).await;
+    assert!(
+        findings.iter().any(|one| one.check == "TLS"),
+        "{findings:?}"
+    );
     // Its certificate is for another name.
     let elsewhere = with("127.0.0.1", "verify_identity", &right);
     is_refused(&elsewhere, &["certificate", "not valid for"]).await;
@@ -73,6 +89,12 @@ async fn a_password_goes_over_tls_and_not_without() {
     let certificates = Certificates::for_localhost();
     let (_server, database) = secure(&certificates).await;
     let with = |login: &str, options: &str| url(&database, login, "127.0.0.1", options);
+    // MySQL has not cached the password yet, as after a restart.
+    let because = match Kind::of_this_binary() {
+        Kind::Mysql => "remove `ssl-mode=disabled`",
+        Kind::MariaDb => "Access denied",
+    };
+    is_refused(&with("safe:hunter2", "ssl-mode=disabled"), &[because]).await;
     // TLS is used by default if the server supports it.
     for options in ["", "ssl-mode=required"] {
         let driver = connect(&with("safe:hunter2", options)).await.unwrap();

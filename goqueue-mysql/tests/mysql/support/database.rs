@@ -7,7 +7,7 @@ use goqueue_mysql::{
     },
 };
 
-use super::Kind;
+use super::{Kind, config_of, until};
 
 /// Returns the URL of the server that all tests in this binary share.
 pub fn server_url() -> String {
@@ -58,12 +58,12 @@ impl Database {
     }
 
     pub fn config(&self) -> Config {
-        Config::default().with_driver(&*self.url())
+        self.config_with("")
     }
 
     /// Returns the configuration with additional settings in TOML.
     pub fn config_with(&self, toml: &str) -> Config {
-        Config::from_toml(&format!("driver = \"{}\"\n{toml}", self.url())).unwrap()
+        config_of(&self.url(), toml)
     }
 
     pub async fn driver(&self) -> MysqlDriver {
@@ -76,6 +76,19 @@ impl Database {
 
     pub async fn pool(&self) -> MySqlPool {
         MySqlPool::connect_with(self.options()).await.unwrap()
+    }
+
+    pub async fn connect(&self) -> MySqlConnection {
+        self.connection(&self.name).await
+    }
+
+    /// Waits until another connection runs a statement that contains `text`.
+    pub async fn until_running(&self, text: &str) {
+        let running = format!(
+            "SELECT COUNT(*) FROM information_schema.processlist \
+             WHERE db = DATABASE() AND id <> CONNECTION_ID() AND info LIKE '%{text}%'"
+        );
+        until(text, async || self.number(&running).await > 0).await;
     }
 
     async fn connection(&self, database: &str) -> MySqlConnection {

@@ -2,14 +2,14 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use goqueue_conformance::{Faults, Harness, NoServer, Store, Timing};
-use goqueue_core::{Config, driver::Driver};
+use goqueue_core::driver::Driver;
 use goqueue_mysql::MysqlDriver;
 use tokio::{
     runtime::{Builder, Runtime},
     sync::Mutex,
 };
 
-use super::{Database, Kind, Server, line_to, server_url};
+use super::{Database, Kind, Server, config_of, line_to, server_url};
 
 /// The driver on a server that all cases share, with one database per case. Cases that restart the
 /// server get a private one.
@@ -68,7 +68,7 @@ impl Harness for MysqlHarness {
     }
 
     async fn connect(&self, store: &Store) -> Arc<dyn Driver> {
-        let config = Config::default().with_driver(store.as_str());
+        let config = config_of(store.as_str(), "");
         Arc::new(MysqlDriver::connect(&config).await.unwrap())
     }
 

@@ -55,7 +55,13 @@ impl Kind {
     /// Returns arguments for a small server that starts quickly.
     pub fn args(self) -> &'static [&'static str] {
         match self {
-            Self::MariaDb => &[],
+            Self::MariaDb => &[
+                "--innodb-log-file-size=8M",
+                "--innodb-log-buffer-size=2M",
+                "--aria-pagecache-buffer-size=1M",
+                "--key-buffer-size=1M",
+                "--innodb-flush-log-at-trx-commit=2",
+            ],
             Self::Mysql => &[
                 "--mysqlx=OFF",
                 "--skip-log-bin",

@@ -34,7 +34,7 @@ pub use kind::Kind;
 pub use log_harness::MysqlLogHarness;
 pub use server::{Server, line_to};
 
-pub const LEASE: Duration = Duration::from_secs(30);
+pub const LEASE: Duration = Duration::from_secs(600);
 
 pub fn group(name: &str) -> GroupName {
     GroupName::new(name).unwrap()
@@ -149,4 +149,34 @@ pub async fn stats(driver: &MysqlDriver) -> QueueStats {
 pub async fn counts(driver: &MysqlDriver) -> (u64, u64, u64, u64) {
     let stats = stats(driver).await;
     (stats.ready, stats.scheduled, stats.running, stats.dead)
+}
+
+/// How long a test waits for an event before it fails.
+pub const HANG: Duration = Duration::from_secs(120);
+
+/// Waits until a condition holds.
+pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let wait = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(HANG, wait).await.expect(what);
+}
+
+/// Returns a configuration with the settings in `toml`, whose other timeouts suit a slow machine.
+pub fn config_of(url: &str, toml: &str) -> Config {
+    let (before, after) = toml.split_once("[mysql]").unwrap_or((toml, ""));
+    let unless = |key, line| if toml.contains(key) { "" } else { line };
+    let lines = [
+        &*format!("driver = \"{url}\""),
+        unless("worker", "worker.lease = '10m'"),
+        before,
+        "[mysql]",
+        unless("acquire_timeout", "acquire_timeout = '3m'"),
+        unless("answer_timeout", "answer_timeout = '3m'"),
+        unless("idle_timeout", "idle_timeout = '20m'"),
+        after,
+    ];
+    Config::from_toml(&lines.join("\n")).unwrap()
 }

@@ -1,4 +1,6 @@
 use std::{
+    fs,
+    hash::{DefaultHasher, Hash, Hasher},
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
@@ -9,7 +11,7 @@ use goqueue_mysql::sqlx::{ConnectOptions, Connection, mysql::MySqlConnectOptions
 
 use super::Kind;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(180);
 
 /// Creates a proxy to a server that can drop any transaction.
 pub async fn line_to(server: impl Into<String>) -> Proxy {
@@ -38,20 +40,15 @@ impl Server {
             kind,
             args,
         };
-        server.make_database();
+        from_template(Command::new(kind.program()), &server.data(), || {
+            server.make_database()
+        });
         server.resume().await;
         server
     }
 
     fn make_database(&self) {
-        let template = self.kind.program().with_file_name("data");
         let mut command = match self.kind {
-            // Copying an empty data directory is faster than creating one.
-            Kind::Mysql if template.is_dir() => {
-                let mut copy = Command::new("cp");
-                copy.arg("-r").arg(template).arg(self.data());
-                copy
-            }
             Kind::Mysql => {
                 let mut make = self.command(&self.kind.program());
                 make.arg("--initialize-insecure");
@@ -65,6 +62,7 @@ impl Server {
         };
         let hint = self.kind.hint();
         let made = command
+            .args(self.kind.args())
             .output()
             .unwrap_or_else(|error| panic!("{error}: {hint}"));
         let said = String::from_utf8_lossy(&made.stderr);
@@ -116,6 +114,7 @@ impl Server {
             .arg(format!("--socket={}", self.socket().display()))
             .arg(format!("--pid-file={}", pid.display()))
             .arg("--innodb-buffer-pool-size=64M")
+            .arg("--innodb-file-per-table=0")
             .args(self.kind.args())
             .args(&self.args);
         self.process.launch(&mut command);
@@ -143,4 +142,32 @@ async fn serves(options: MySqlConnectOptions) -> bool {
         Ok(connection) => connection.close().await.is_ok(),
         Err(_) => false,
     }
+}
+
+/// Fills `data` with a copy of what `create` made there for the first test with this server program.
+/// Copying is much cheaper than creating.
+fn from_template(mut server: Command, data: &Path, create: impl FnOnce()) {
+    let version = server
+        .arg("--version")
+        .output()
+        .expect("the server is installed");
+    let mut name = DefaultHasher::new();
+    (server.get_program(), version.stdout).hash(&mut name);
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("server-{:x}", name.finish()));
+    fs::create_dir_all(&dir).unwrap();
+    let copy = |from: &Path, to: &Path| {
+        let copied = Command::new("cp").arg("-Rp").args([from, to]).status();
+        assert!(copied.unwrap().success());
+    };
+    let (template, partial) = (dir.join("data"), dir.join("partial"));
+    let lock = fs::File::create(dir.join("lock")).unwrap();
+    lock.lock().unwrap();
+    if template.exists() {
+        drop(lock);
+        return copy(&template, data);
+    }
+    create();
+    let _ = fs::remove_dir_all(&partial);
+    copy(data, &partial);
+    fs::rename(partial, template).unwrap();
 }
