@@ -208,7 +208,7 @@ impl Sweep {
                 match result {
                     Ok(()) => drop(removed.insert(message.id)),
                     Err(fault) if fault.meaning == Meaning::Refused && left > 0 => {
-                        ends.push((message, end))
+                        ends.push((message, end));
                     }
                     Err(fault) => {
                         self.scan.keep(message);
