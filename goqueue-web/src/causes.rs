@@ -192,7 +192,7 @@ impl<'a> Unread<'a> {
 }
 
 /// Reads the newest dead letters of these queues, each with the number that it has. Takes a page of each in turn,
-/// so that none is left out when time is up.
+/// so that few are left out when time is up.
 pub(crate) async fn read(queue: &Queue, names: &[(QueueName, u64)], now: u64) -> Result<Causes> {
     let (inspect, started) = (queue.inspect()?, Instant::now());
     let can_page = can_page(queue);
@@ -203,6 +203,9 @@ pub(crate) async fn read(queue: &Queue, names: &[(QueueName, u64)], now: u64) ->
     let mut unread: Vec<_> = unread.collect();
     while !unread.is_empty() && started.elapsed() < READ_TIME {
         for one in &mut unread {
+            if started.elapsed() > READ_TIME {
+                break;
+            }
             let limit = if can_page {
                 one.size.within(PAGE.min(MAX_READ - one.read))
             } else {

@@ -29,7 +29,7 @@ const MIN_REST: Duration = Duration::from_millis(1_500);
 const REST: u32 = 20;
 /// The same while the backend is unavailable, so that its return is noticed.
 const REST_AFTER_ERROR: u32 = 4;
-/// A backend that takes longer counts as unavailable.
+/// A backend that takes longer for one queue counts as unavailable.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time between two points of a line.
 const STEP: Duration = Duration::from_secs(15);
@@ -114,14 +114,14 @@ impl Sampler {
 
     async fn read(&self, reading: &mut Reading, mut sample: Sample) -> Sample {
         let started = Instant::now();
-        let read = async {
-            let names = self.queue.inspect()?.queues().await?;
-            counts(&self.queue, &names).await
-        };
-        let result: Result<_, String> = match timeout(READ_TIMEOUT, read).await {
-            Ok(result) => result.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("no answer within {READ_TIMEOUT:?}")),
-        };
+        let result: Result<_, String> = async {
+            let mut lines = Vec::new();
+            for name in in_time(async { self.queue.inspect()?.queues().await }).await? {
+                lines.extend(in_time(counts(&self.queue, &[name])).await?);
+            }
+            Ok(lines)
+        }
+        .await;
         let ended = Instant::now();
         let rest = if result.is_ok() {
             REST
@@ -144,6 +144,13 @@ impl Sampler {
             Err(error) => sample.stats.error = Some(error),
         }
         sample
+    }
+}
+
+async fn in_time<T>(read: impl Future<Output = Result<T>>) -> Result<T, String> {
+    match timeout(READ_TIMEOUT, read).await {
+        Ok(result) => result.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("no answer within {READ_TIMEOUT:?}")),
     }
 }
 

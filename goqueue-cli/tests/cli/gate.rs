@@ -1,13 +1,13 @@
 //! A proxy that lets a test decide when each request of the command reaches its server.
 
-use std::process::Command;
+use std::{process::Command, time::Duration};
 
 use goqueue::Queue;
 use tokio::{
     io::{self, AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
     sync::{mpsc, oneshot},
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 use super::{jobs::counts, places::Place, program::PATIENCE};
@@ -57,6 +57,14 @@ impl Gate {
                 self.held = Some(request);
                 return;
             }
+            let _ = request.send(());
+        }
+    }
+
+    /// Forwards each request after a delay.
+    pub(super) async fn delay(mut self, by: Duration) {
+        while let Some(request) = self.requests.recv().await {
+            sleep(by).await;
             let _ = request.send(());
         }
     }

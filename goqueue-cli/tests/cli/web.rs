@@ -3,7 +3,7 @@
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::TcpStream,
-    process::{Child, Stdio},
+    process::{Child, Command, Stdio},
     time::Duration,
 };
 
@@ -16,6 +16,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::{
+    gate::Gate,
     jobs::three_die,
     places::{Kind, Place, on_backends},
     program::{PATIENCE, goqueue, run},
@@ -38,7 +39,10 @@ impl Drop for Web {
 impl Web {
     fn start(place: &Place, args: &[&str]) -> Self {
         let args = [&["web", "--listen", "127.0.0.1:0"], args].concat();
-        let mut command = place.command(&args);
+        Self::of(place.command(&args))
+    }
+
+    fn of(mut command: Command) -> Self {
         let mut process = command
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -72,6 +76,9 @@ impl Web {
     fn json(&self, link: &str) -> Value {
         let json = "Accept: application/json\r\n";
         let (status, body) = self.ask(&format!("GET /{link}"), &self.address, json, "");
+        if status == 504 {
+            return serde_json::json!({ "error": body });
+        }
         assert_eq!(status, 200, "{link}: {body}");
         serde_json::from_str(&body).unwrap()
     }
@@ -180,5 +187,25 @@ async fn a_host_name_without_a_password_is_a_warning() {
             assert_eq!(text.contains("has no password"), warns, "{text}");
         }
     }
+    place.leave().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_counts_of_a_slow_backend_are_late_and_not_missing() {
+    const QUEUES: usize = 30;
+    let place = Place::new(Kind::Redis).await;
+    let queue = place.queue().await;
+    for n in 0..QUEUES {
+        queue
+            .enqueue_raw("n", "1")
+            .queue(format!("q{n}"))
+            .await
+            .unwrap();
+    }
+    let (gate, command) = Gate::before(&place, &["web", "--listen", "127.0.0.1:0"]).await;
+    // Two requests per queue add up to more than the dashboard's time limit.
+    tokio::spawn(gate.delay(Duration::from_millis(200)));
+    let shown = Web::of(command).current("?").await;
+    assert_eq!(shown["queues"].as_array().unwrap().len(), QUEUES);
     place.leave().await;
 }
