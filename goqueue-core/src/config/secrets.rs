@@ -63,6 +63,16 @@ const LOGIN_SYNTAX: &str = "[user[:password]";
 
 /// Returns whether a URL certainly has no credentials, given the text around its `://`.
 fn has_no_login(before: &str, after: &str) -> bool {
+    if after.starts_with(LOGIN_SYNTAX) {
+        return true;
+    }
+    let word = after.split(char::is_whitespace).next().unwrap_or_default();
+    if word
+        .split_once(':')
+        .is_some_and(|(_, rest)| rest.contains('@'))
+    {
+        return false;
+    }
     let authority = after.split(['/', '?']).next().unwrap_or_default();
     let has_paths = ["http", "https", "sqlite"]
         .iter()
@@ -70,9 +80,7 @@ fn has_no_login(before: &str, after: &str) -> bool {
     let is_quoted_whole = after
         .split_once('`')
         .is_some_and(|(url, _)| !url.contains([':', '@']));
-    after.starts_with(LOGIN_SYNTAX)
-        || is_quoted_whole
-        || (has_paths && !authority.contains([':', '@']))
+    is_quoted_whole || (has_paths && !authority.contains([':', '@']))
 }
 
 /// Hides query strings, and credentials without a scheme.
@@ -134,6 +142,8 @@ mod tests {
                 "`x://[user[:password]@]host`, got `x://u:p@h`",
                 "`x://[user[:password]@]host`, got `x://***@h`",
             ),
+            ("x://u`v:p@h", "x://***@h"),
+            ("https://u/v:p@h", "https://***@h"),
             ("mail me@example.org", "mail me@example.org"),
         ] {
             assert_eq!(redact(given), shown);
