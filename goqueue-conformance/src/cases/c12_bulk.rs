@@ -27,17 +27,17 @@ use crate::{
 };
 
 pub(crate) async fn thousands_are_stored_in_order(h: &dyn Harness) {
-    const JOBS: usize = 3_000;
     let b = Bench::new(h).await;
+    let count = b.many(3_000);
     let (spy, queue) = watched(&b);
     let stored = queue
-        .enqueue_all((0..JOBS).map(|n| Probe::succeeding(format!("{n}"))))
+        .enqueue_all((0..count).map(|n| Probe::succeeding(format!("{n}"))))
         .await;
     let stored = stored.unwrap_or_else(|error| panic!("enqueue_all failed: {error}"));
     let ids: Vec<_> = stored.iter().map(Enqueued::id).collect();
     promise!(
-        ids.len() == JOBS && stored.iter().all(|answer| !answer.is_duplicate()),
-        "enqueue_all returns `Stored` for each of {JOBS} jobs";
+        ids.len() == count && stored.iter().all(|answer| !answer.is_duplicate()),
+        "enqueue_all returns `Stored` for each of {count} jobs";
         "{} outcomes, {} duplicates",
         ids.len(),
         stored.iter().filter(|answer| answer.is_duplicate()).count()
@@ -45,8 +45,8 @@ pub(crate) async fn thousands_are_stored_in_order(h: &dyn Harness) {
     keeps_to_the_limits(&spy, b.can().batch);
     let client = b.client();
     let mut got = Vec::new();
-    while got.len() < JOBS {
-        let jobs = client.take(100.min(JOBS - got.len())).await;
+    while got.len() < count {
+        let jobs = client.take(100.min(count - got.len())).await;
         got.extend(jobs.iter().map(|job| job.lease.id));
         let acks = jobs.into_iter().map(|job| Settlement {
             lease: job.lease,
@@ -285,9 +285,8 @@ pub(crate) async fn many_long_errors_are_settled_together(h: &dyn Harness) {
     const JOBS: usize = 140;
     let b = Bench::new(h).await;
     let client = b.client();
-    for n in 0..JOBS {
-        client.put(&format!("{n}")).await;
-    }
+    let stored = b.queue().enqueue_all(vec![Probe::succeeding("job"); JOBS]);
+    stored.await.expect("the jobs are stored");
     let failed = client.take(JOBS).await.into_iter().map(|job| Settlement {
         lease: job.lease,
         verdict: Verdict::Retry {

@@ -20,11 +20,11 @@ pub(crate) async fn weights_hold_for_many_slots(h: &dyn Harness) {
     served_by_weight(h, 20).await;
 }
 
-/// Checks that the first 300 runs from three full queues match the weights of the queues.
+/// Checks that the first runs from three full queues match the weights of the queues.
 async fn served_by_weight(h: &dyn Harness, concurrency: usize) {
-    const RUNS: usize = 300;
     let b = Bench::new(h).await;
-    fill(&b, &WEIGHTED.map(|(queue, _)| queue), RUNS).await;
+    let count = b.many(300).max(15 * concurrency);
+    fill(&b, &WEIGHTED.map(|(queue, _)| queue), count).await;
     let worker = b.worker(|mut w| {
         for (queue, weight) in WEIGHTED {
             w = w.queue(queue, weight);
@@ -32,17 +32,17 @@ async fn served_by_weight(h: &dyn Harness, concurrency: usize) {
         w.concurrency(concurrency)
     });
     b.records
-        .until("the first 300 jobs run", b.patience() * 4, |runs| {
-            runs.len() >= RUNS
+        .until("the first jobs run", b.patience() * 4, |runs| {
+            runs.len() >= count
         })
         .await;
-    let served = served(&b, RUNS);
+    let served = served(&b, count);
     for (queue, weight) in WEIGHTED {
-        let fair = RUNS * weight as usize / 10;
+        let fair = count * weight as usize / 10;
         let got = served.get(queue).copied().unwrap_or(0);
         promise!(
             got.abs_diff(fair) * 10 <= fair,
-            "queue `{queue}` with a weight of {weight} in 10 gets {fair} of {RUNS} runs, within 10 %";
+            "queue `{queue}` with a weight of {weight} in 10 gets {fair} of {count} runs, within 10 %";
             "{served:?}"
         );
     }

@@ -54,6 +54,15 @@ impl<'h> Bench<'h> {
         self.driver.capabilities()
     }
 
+    /// Returns the number of jobs for a case with many: a fifth where a call moves only a few.
+    pub(crate) fn many(&self, jobs: usize) -> usize {
+        if self.can().batch.full_call > 1 {
+            jobs / 5
+        } else {
+            jobs
+        }
+    }
+
     /// Returns the first client.
     pub(crate) fn client(&self) -> Client {
         self.client_of(Arc::clone(&self.driver))

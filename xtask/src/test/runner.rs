@@ -117,6 +117,12 @@ fn command(test: &Test, pass: &Pass, session: &Session<'_>) -> Command {
             .env("CARGO_MANIFEST_DIR", &test.dir)
             .env("CARGO_PKG_NAME", &test.package);
     }
+    if test.package == "goqueue-sqs" {
+        // The emulators need no root certificates, and reading them takes longer than most tests.
+        command
+            .env("SSL_CERT_FILE", "/dev/null")
+            .env_remove("SSL_CERT_DIR");
+    }
     for (alias, source) in pass.aliases {
         let source = format!("GOQUEUE_TEST_{source}");
         let started = session.environment.get(source.as_str()).cloned();

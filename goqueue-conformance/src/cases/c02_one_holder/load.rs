@@ -26,6 +26,7 @@ pub(crate) async fn no_job_is_leased_twice_under_load(h: &dyn Harness) {
 async fn exclusive(h: &dyn Harness, count: usize, claimers: usize) {
     let b = Bench::new(h).await;
     let (first, second) = (b.client(), b.another().await);
+    let count = b.many(count);
     let mut stored = BTreeSet::new();
     let limit = b.can().batch.jobs.min(100);
     while stored.len() < count {

@@ -75,11 +75,9 @@ pub(crate) async fn short_lived_workers_lose_nothing(h: &dyn Harness) {
     } else {
         1_000
     };
-    for n in 0..JOBS {
-        let job = Probe::working(format!("job {n}"), Duration::from_millis(2));
-        let enqueued = b.queue().enqueue(job).max_attempts(attempts).await;
-        promise!(enqueued.is_ok(), "the job is stored"; "{enqueued:?}");
-    }
+    let jobs = (0..JOBS).map(|n| Probe::working(format!("job {n}"), Duration::from_millis(2)));
+    let enqueued = b.queue().enqueue_all(jobs).max_attempts(attempts).await;
+    promise!(enqueued.is_ok(), "the jobs are stored"; "{enqueued:?}");
     let are_done = |runs: &[Run]| {
         let has_ended = |run: &&Run| run.end.is_some_and(|end| !end.is_dropped);
         runs.iter().filter(has_ended).count() >= JOBS
