@@ -23,6 +23,8 @@ use crate::{
 pub(super) const TOPIC: &str = "orders";
 /// Its dead-letter topic.
 pub(super) const LETTERS: &str = "orders_dlq";
+/// How often subscriptions poll, and conditions are checked.
+const POLL: Duration = Duration::from_millis(50);
 
 pub(super) struct Bench<'h> {
     pub(super) h: &'h dyn LogHarness,
@@ -92,25 +94,70 @@ impl<'h> Bench<'h> {
         self.timing().lease
     }
 
+    /// Returns whether the clock is paused. Only then may a case require that something is not late.
+    pub(super) fn is_virtual(&self) -> bool {
+        self.timing().is_virtual
+    }
+
+    /// Returns the duration of leases and visibility timeouts that must not expire by accident.
+    pub(super) fn long(&self) -> Duration {
+        if self.is_virtual() {
+            self.lease()
+        } else {
+            Duration::from_secs(3600)
+        }
+    }
+
+    /// Returns the duration of those that a case lets expire.
+    pub(super) fn short(&self) -> Duration {
+        self.lease() / 4
+    }
+
     /// Returns how long to wait for something that must happen.
     pub(super) fn patience(&self) -> Duration {
         let timing = self.timing();
-        timing.lease * 8 + timing.tolerance * 10
+        let patience = timing.lease * 8 + timing.tolerance * 10;
+        if self.is_virtual() {
+            patience
+        } else {
+            patience.max(Duration::from_secs(120))
+        }
+    }
+
+    /// Lets the lease of a manual subscriber expire, and all short visibility timeouts.
+    pub(super) async fn expire(&self, hand: &Hand) {
+        hand.acquire_for(self.short()).await;
+        self.elapse(self.short() + Duration::from_millis(50)).await;
+    }
+
+    /// Lets the visibility timeout of a delivery end soon.
+    pub(super) async fn shorten(&self, delivery: &Delivery) {
+        let shortened = delivery.extend(self.short()).await;
+        promise!(shortened.is_ok(), "an extension before the timeout succeeds"; "{shortened:?}");
+    }
+
+    /// Registers a group that never reads, so that no message of the topic is collected.
+    pub(super) async fn keep(&self, topic: &TopicName) {
+        let store = self.backend.offsets();
+        let registered = store
+            .register(topic, &group("idle"), Default::default())
+            .await;
+        registered.unwrap_or_else(|error| panic!("register failed: {error}"));
     }
 
     pub(super) async fn elapse(&self, time: Duration) {
         self.h.elapse(time).await;
     }
 
-    /// Creates a subscription config in the case's time scale, with a visibility timeout of one
-    /// lease.
+    /// Creates a subscription config in the case's time scale, with a long lease and visibility
+    /// timeout.
     pub(super) fn config(&self, subscriber: &str, group: &str) -> SubscriptionConfig {
         let lease = self.lease();
         let mut config = SubscriptionConfig::new(subscriber, group);
-        config.poll_interval = Duration::from_millis(20);
+        config.poll_interval = POLL;
         config.partition_discovery_interval = lease / 20;
-        config.visibility_timeout = lease;
-        config.lease_duration = lease;
+        config.visibility_timeout = self.long();
+        config.lease_duration = self.long();
         config.lease_renewal_interval = lease / 4;
         config.retry.initial_backoff = lease / 10;
         config.retry.max_backoff = lease;
@@ -155,6 +202,12 @@ impl<'h> Bench<'h> {
 
     /// Requires that nothing is delivered for a while.
     pub(super) async fn nothing(&self, from: &mut Subscription, time: Duration, why: &str) {
+        // On a real clock, no long timeout ends meanwhile, so a few polls show as much.
+        let time = if self.is_virtual() {
+            time
+        } else {
+            time.min(self.short())
+        };
         if let Ok(Some(delivery)) = timeout(time, from.next()).await {
             promise!(false, "nothing is delivered for {time:?}: {why}"; "{delivery:?}");
         }
@@ -185,7 +238,7 @@ impl<'h> Bench<'h> {
         let deadline = Instant::now() + patience;
         while !is_so().await {
             promise!(Instant::now() < deadline, "within {patience:?}, {what}"; "it did not happen");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            tokio::time::sleep(POLL).await;
         }
     }
 
@@ -225,7 +278,8 @@ impl<'h> Bench<'h> {
                 name: SubscriberName::new(name).expect("a name"),
                 instance: fresh(),
             },
-            lease: self.lease(),
+            lease: self.long(),
+            visibility: self.long(),
         };
         let store = self.backend.offsets();
         let registered = store
@@ -241,6 +295,21 @@ pub(super) async fn subscribe(log: &Log, config: SubscriptionConfig) -> Subscrip
     subscription.unwrap_or_else(|error| panic!("subscribe failed: {error}"))
 }
 
+/// Publishes to a partition that others may keep locked for longer than a call waits.
+pub(super) async fn publish_contended(log: &Log, messages: Vec<NewMessage>) -> Vec<Published> {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    loop {
+        let asked = Instant::now();
+        match log.publish(TOPIC, messages.clone()).await {
+            Ok(published) => return published,
+            Err(error) => {
+                let has_waited = error.is_transient() && asked.elapsed() > Duration::from_secs(1);
+                promise!(has_waited && asked < deadline, "publish succeeds"; "{error}");
+            }
+        }
+    }
+}
+
 /// Returns an unused number.
 fn fresh() -> u64 {
     use std::sync::atomic::{AtomicU64, Ordering};
@@ -254,6 +323,8 @@ pub(super) struct Hand {
     pub(super) at: GroupPartition,
     pub(super) subscriber: SubscriberId,
     lease: Duration,
+    /// How long fetched messages stay invisible.
+    pub(super) visibility: Duration,
 }
 
 /// A fetched message that is not settled.
@@ -272,12 +343,16 @@ impl InHand {
 impl Hand {
     /// Acquires the partition's lease; returns whether it succeeded.
     pub(super) async fn acquire(&self) -> bool {
+        self.acquire_for(self.lease).await
+    }
+
+    pub(super) async fn acquire_for(&self, duration: Duration) -> bool {
         let request = LeaseRequest {
             topic: self.at.topic.clone(),
             group: self.at.group.clone(),
             subscriber: self.subscriber.clone(),
             partitions: vec![self.at.partition.clone()],
-            duration: self.lease,
+            duration,
         };
         let acquired = self.backend.leases().acquire(&request).await;
         !acquired
@@ -294,7 +369,7 @@ impl Hand {
         released.unwrap_or_else(|error| panic!("release failed: {error}"));
     }
 
-    /// Fetches messages that stay invisible for a lease duration; `None` without the lease.
+    /// Fetches messages; `None` without the lease.
     pub(super) async fn fetch(&self, max: usize) -> Option<Vec<InHand>> {
         self.fetch_as(max, false).await
     }
@@ -304,7 +379,7 @@ impl Hand {
             at: self.at.clone(),
             subscriber: self.subscriber.clone(),
             max,
-            visibility: self.lease,
+            visibility: self.visibility,
             is_serial,
             receipt: Receipt(fresh()),
         };

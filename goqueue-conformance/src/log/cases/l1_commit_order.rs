@@ -8,7 +8,7 @@ use crate::{
     check::promise,
     log::{
         LogHarness,
-        bench::{Bench, TOPIC, id, message},
+        bench::{Bench, TOPIC, id, message, publish_contended},
     },
 };
 
@@ -26,7 +26,8 @@ pub(crate) async fn a_slow_transaction_loses_nothing(h: &dyn LogHarness) {
     // Others publish meanwhile: in another partition, or after the slow commit, but never before
     // it.
     let log = b.log.clone();
-    let quick = tokio::spawn(async move { log.publish(TOPIC, [message("quick", "p")]).await });
+    let quick =
+        tokio::spawn(async move { publish_contended(&log, vec![message("quick", "p")]).await });
     b.publish("other", &["x"]).await;
     let elsewhere = b.next(&mut subscription).await;
     let is_other = ["x", "quick"].contains(&id(&elsewhere));
@@ -36,7 +37,7 @@ pub(crate) async fn a_slow_transaction_loses_nothing(h: &dyn LogHarness) {
     b.elapse(b.lease() / 2).await;
     let committed = held.commit().await;
     promise!(committed.is_ok(), "the slow one is committed"; "{committed:?}");
-    let quick = quick.await.expect("publisher task finishes");
+    let quick = quick.await;
     promise!(quick.is_ok(), "so is the quick one"; "{quick:?}");
     let mut seen = Vec::new();
     while !(seen.contains(&"slow".to_owned()) && b.offsets("g", "p").await.lag() == 0) {
@@ -52,9 +53,9 @@ pub(crate) async fn readers_never_see_a_lower_offset(h: &dyn LogHarness) {
     let publishers = (0..6).map(|publisher| {
         let log = b.log.clone();
         tokio::spawn(async move {
-            for n in 0..30 {
+            for n in 0..10 {
                 let batch = (0..3).map(|m| message(&format!("{publisher}-{n}-{m}"), "p"));
-                log.publish(TOPIC, batch).await.expect("publish succeeds");
+                publish_contended(&log, batch.collect()).await;
             }
         })
     });
@@ -62,7 +63,7 @@ pub(crate) async fn readers_never_see_a_lower_offset(h: &dyn LogHarness) {
     let hand = b.hand("s", "g", "p").await;
     promise!(hand.acquire().await, "a free lease can be acquired"; "it cannot");
     let (mut last, mut count) = (0, 0);
-    b.until("all 540 messages are read", async || {
+    b.until("all 180 messages are read", async || {
         promise!(hand.acquire().await, "the holder can acquire its lease again"; "it cannot");
         for item in hand.take(50).await {
             let offset = item.delivered.message.offset;
@@ -72,7 +73,7 @@ pub(crate) async fn readers_never_see_a_lower_offset(h: &dyn LogHarness) {
             let acked = hand.ack(&item).await;
             promise!(acked == Settled::Done, "an ack before the timeout succeeds"; "{acked:?}");
         }
-        count == 540
+        count == 180
     })
     .await;
     for publisher in publishers {

@@ -4,12 +4,13 @@ use crate::{
     check::promise,
     log::{
         LogHarness,
-        bench::{Bench, id, letters},
+        bench::{Bench, id, letters, topic},
     },
 };
 
 pub(crate) async fn a_dead_letter_does_not_affect_other_groups(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
+    b.keep(&topic()).await;
     b.publish("p", &["a"]).await;
     let mut one = b.subscribe(b.config("s", "one")).await;
     let rejected = b.next(&mut one).await.reject("no").await;
@@ -22,6 +23,7 @@ pub(crate) async fn a_dead_letter_does_not_affect_other_groups(h: &dyn LogHarnes
 
 pub(crate) async fn two_groups_create_two_dead_letters(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
+    b.keep(&topic()).await;
     b.publish("p", &["a"]).await;
     for group in ["one", "two"] {
         let mut subscription = b.subscribe(b.config("s", group)).await;

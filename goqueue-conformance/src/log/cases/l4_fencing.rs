@@ -16,10 +16,11 @@ use crate::{
 /// Delivers a message to a subscriber whose lease and visibility expire, and then to another.
 async fn overtaken(b: &Bench<'_>) -> (Hand, InHand, Hand, InHand) {
     b.publish("p", &["a"]).await;
-    let (old, new) = (b.hand("old", "g", "p").await, b.hand("new", "g", "p").await);
+    let (mut old, new) = (b.hand("old", "g", "p").await, b.hand("new", "g", "p").await);
     promise!(old.acquire().await, "a free lease can be acquired"; "it cannot");
+    old.visibility = b.short();
     let first = old.take(1).await.remove(0);
-    b.elapse(b.lease() + Duration::from_millis(50)).await;
+    b.expire(&old).await;
     promise!(new.acquire().await, "an expired lease can be acquired"; "it cannot");
     let second = new.take(1).await.remove(0);
     promise!(second.delivered.attempt == 2, "it is attempt 2"; "{second:?}");
@@ -62,10 +63,9 @@ pub(crate) async fn an_ack_after_a_redelivery_is_refused(h: &dyn LogHarness) {
     promise!(again == Settled::Lost, "once"; "{again:?}");
     // The same through a subscription.
     b.publish("q", &["b"]).await;
-    let mut config = b.config("s", "g");
-    config.visibility_timeout = b.lease() / 4;
-    let mut subscription = b.subscribe(config).await;
+    let mut subscription = b.subscribe(b.config("s", "g")).await;
     let late = b.next(&mut subscription).await;
+    b.shorten(&late).await;
     let current = b.next(&mut subscription).await;
     let refused = late.ack().await;
     let is_lost = matches!(refused, Err(Error::LeaseLost { .. }));
@@ -86,7 +86,17 @@ pub(crate) async fn an_ack_after_a_lost_lease_is_valid_until_a_redelivery(h: &dy
     promise!(none.is_empty(), "in-flight messages are not delivered twice"; "{none:?}");
     let acked = old.ack(&taken[0]).await;
     promise!(acked == Settled::Done, "an ack succeeds if the message was not redelivered"; "{acked:?}");
-    b.elapse(b.lease() + Duration::from_millis(50)).await;
+    let second = OpenMessage {
+        partition: old.at.partition.clone(),
+        offset: 2,
+        receipt: taken[1].receipt,
+    };
+    let store = b.backend.deliveries();
+    let shortened = store
+        .extend(&old.at.topic, &old.at.group, &[second], b.short())
+        .await;
+    promise!(shortened.is_ok(), "its timeout can be changed"; "{shortened:?}");
+    b.expire(&new).await;
     let acked = old.ack(&taken[1]).await;
     promise!(acked == Settled::Done, "even after the visibility timeout"; "{acked:?}");
     let offsets = b.offsets("g", "p").await;
@@ -102,7 +112,7 @@ pub(crate) async fn a_fetch_needs_the_lease(h: &dyn LogHarness) {
     promise!(one.acquire().await, "a free lease can be acquired"; "it cannot");
     let foreign = other.fetch(1).await;
     promise!(foreign.is_none(), "the lease of a namesake does not count"; "{foreign:?}");
-    b.elapse(b.lease() + Duration::from_millis(50)).await;
+    b.expire(&one).await;
     let late = one.fetch(1).await;
     promise!(late.is_none(), "an expired lease does not count"; "{late:?}");
     promise!(one.acquire().await, "it can be acquired again"; "it cannot");
@@ -122,12 +132,12 @@ pub(crate) async fn an_extension_after_a_redelivery_is_refused(h: &dyn LogHarnes
     let store = b.backend.deliveries();
     let both = [item(&first), item(&second)];
     let extended = store
-        .extend(&old.at.topic, &old.at.group, &both, b.lease() * 5)
+        .extend(&old.at.topic, &old.at.group, &both, b.long() * 5)
         .await;
     let is_told = matches!(extended.as_deref(), Ok([Settled::Lost, Settled::Done]));
     promise!(is_told, "one is lost and one is not"; "{extended:?}");
     let open = store.open(&old.at, 10).await.unwrap_or_default();
     let is_kept = matches!(&open[..], [state] if state.attempt == 2
-        && state.invisible_for > b.lease() * 4);
+        && state.invisible_for > b.long() * 4);
     promise!(is_kept, "an extension changes only the timeout"; "{open:?}");
 }

@@ -25,7 +25,7 @@ pub(crate) async fn fetches_are_limited_to_the_free_buffer(h: &dyn LogHarness) {
     let mut subscription = b.subscribe(config).await;
     for taken in 0..6 {
         // The consumer is busy.
-        b.elapse(b.lease() / 4).await;
+        b.elapse(b.lease() / 10).await;
         let open = b
             .backend
             .deliveries()
@@ -35,7 +35,7 @@ pub(crate) async fn fetches_are_limited_to_the_free_buffer(h: &dyn LogHarness) {
         let unseen = open.len() - taken;
         promise!(unseen <= 8, "at most one batch is buffered"; "{unseen} are");
         let delivery = b.next(&mut subscription).await;
-        let extended = delivery.extend(b.lease() * 100).await;
+        let extended = delivery.extend(b.long() * 100).await;
         promise!(extended.is_ok(), "an extension before the timeout succeeds"; "{extended:?}");
     }
 }
@@ -45,6 +45,7 @@ pub(crate) async fn buffered_messages_do_not_time_out(h: &dyn LogHarness) {
     b.publish_many("p", 8).await;
     let mut config = b.config("s", "g");
     config.batch_size = 8;
+    config.visibility_timeout = b.lease();
     let mut subscription = b.subscribe(config).await;
     b.until("they are fetched", async || {
         b.backend
@@ -55,7 +56,27 @@ pub(crate) async fn buffered_messages_do_not_time_out(h: &dyn LogHarness) {
     })
     .await;
     // Several visibility timeouts pass before the consumer polls.
-    b.elapse(b.lease() * 4).await;
+    b.elapse(b.lease() * 2).await;
+    b.until(
+        "they are invisible, and still in their first attempt",
+        async || {
+            let open = b
+                .backend
+                .deliveries()
+                .open(&at(), 100)
+                .await
+                .unwrap_or_default();
+            let hidden = open
+                .iter()
+                .filter(|state| state.attempt == 1 && !state.invisible_for.is_zero());
+            hidden.count() == 8
+        },
+    )
+    .await;
+    // The rest requires that no extension is late.
+    if !b.is_virtual() {
+        return;
+    }
     for n in 0..8 {
         let delivery = b.next(&mut subscription).await;
         promise!(

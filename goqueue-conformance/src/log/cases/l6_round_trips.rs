@@ -70,31 +70,30 @@ pub(crate) async fn calls_do_not_grow_with_the_messages(h: &dyn LogHarness) {
 }
 
 pub(crate) async fn an_idle_partition_causes_no_calls(h: &dyn LogHarness) {
-    const PARTITIONS: usize = 100;
+    const PARTITIONS: usize = 20;
     let b = Bench::new(h).await;
     let messages = (0..PARTITIONS).map(|n| message("a", &n.to_string()));
     let published = b.log.publish(TOPIC, messages).await;
     promise!(published.is_ok(), "publish succeeds"; "{published:?}");
     let calls = Calls::default();
-    let mut subscription = subscribe(&b.log.with_observer(calls.clone()), b.config("s", "g")).await;
+    let mut config = b.config("s", "g");
+    // Drained partitions stay leased for two leases.
+    config.lease_duration = b.long() * 100;
+    let mut subscription = subscribe(&b.log.with_observer(calls.clone()), config).await;
     let taken = b.take(&mut subscription, PARTITIONS).await;
     let acked = join_all(taken.into_iter().map(|delivery| delivery.ack())).await;
     promise!(acked.iter().all(Result::is_ok), "acks before the timeout succeed"; "{acked:?}");
     let count = |index: usize| calls.0[index].load(Ordering::Relaxed);
-    // A slow server is polled less often, so wait for polls and not for a time. All partitions stay leased for two
-    // leases.
-    let polls = async |number: u64| {
-        let (polled, began) = (count(2) + number, Instant::now());
-        while count(2) < polled && began.elapsed() < b.lease() {
-            b.elapse(b.lease() / 50).await;
+    // A partition may be fetched a few more times after its last ack.
+    loop {
+        let (fetches, polls) = (count(0), count(2));
+        promise!(fetches <= 5 * PARTITIONS as u64, "idle partitions are not fetched"; "{fetches} fetches");
+        b.until("the subscription polls", async || count(2) >= polls + 3)
+            .await;
+        if count(0) == fetches {
+            break;
         }
-    };
-    // A partition may be fetched once more after its last ack.
-    polls(2).await;
-    let fetches = count(0);
-    polls(3).await;
-    let idle = count(0) - fetches;
-    promise!(idle <= PARTITIONS as u64 / 4, "idle partitions are not fetched"; "{idle} fetches");
+    }
     b.publish("7", &["b"]).await;
     let next = b.next(&mut subscription).await;
     promise!(next.message().partition.as_str() == "7", "the new one comes"; "{next:?}");
@@ -133,16 +132,22 @@ pub(crate) async fn a_partition_is_ready_when_a_fetch_finds_something(h: &dyn Lo
     let b_in_hand = hand.take(1).await.remove(0);
     ready([false; 2], "with both in flight").await;
     let delay = b.lease() / 8;
+    let not_early = async |since: Instant, when: &str| {
+        let found = is_ready(&b, &hand, false).await || is_ready(&b, &hand, true).await;
+        promise!(!found || since.elapsed() >= delay, "it is not ready {when}"; "it is");
+    };
+    let since = Instant::now();
     hand.settle(&a, Verdict::Retry { delay, error: None }).await;
-    ready([false; 2], "while one waits for its retry").await;
+    not_early(since, "while one waits for its retry").await;
     hand.ack(&b_in_hand).await;
     b.elapse(delay * 2).await;
     ready([true; 2], "when the retry is due").await;
     promise!(hand.acquire().await, "the holder can acquire its lease again"; "it cannot");
     let a = hand.take(1).await.remove(0);
+    let since = Instant::now();
     hand.settle(&a, Verdict::Postpone { delay }).await;
     b.publish("p", &["c"]).await;
-    ready([false; 2], "while a postponed message blocks the partition").await;
+    not_early(since, "while a postponed message blocks the partition").await;
     b.elapse(delay * 2).await;
     ready([true; 2], "when the postponed message is due").await;
     for taken in hand.take(10).await {

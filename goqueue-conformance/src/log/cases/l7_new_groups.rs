@@ -6,6 +6,7 @@ use goqueue_log::{
     StartFrom,
     store::{CollectRequest, Collected},
 };
+use tokio::time::Instant;
 
 use crate::{
     check::promise,
@@ -27,6 +28,7 @@ async fn collect(b: &Bench<'_>, retention: Option<Duration>) -> Collected {
 
 pub(crate) async fn a_new_group_starts_at_its_configured_position(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
+    b.keep(&topic()).await;
     b.publish("p", &["old"]).await;
     let mut config = b.config("s", "late");
     config.start_from = StartFrom::End;
@@ -46,12 +48,14 @@ pub(crate) async fn a_new_group_starts_at_its_configured_position(h: &dyn LogHar
     config.start_from = StartFrom::Beginning;
     let mut early = b.subscribe(config.clone()).await;
     let taken = b.take(&mut early, 3).await;
-    let mut seen: Vec<_> = taken.into_iter().map(|d| id(&d).to_owned()).collect();
+    let mut seen: Vec<_> = taken.iter().map(|d| id(d).to_owned()).collect();
     seen.sort();
     promise!(seen == ["first", "new", "old"], "from the beginning: all messages"; "{seen:?}");
     early.close().await;
     // A registered group continues where it was.
-    b.elapse(b.lease() + Duration::from_millis(50)).await;
+    for delivery in &taken {
+        b.shorten(delivery).await;
+    }
     config.start_from = StartFrom::End;
     let mut again = b.subscribe(config).await;
     let mut seen: Vec<_> = b
@@ -106,9 +110,17 @@ pub(crate) async fn an_abandoned_group_does_not_prevent_collection(h: &dyn LogHa
     }
     // It has one message in flight and never returns.
     let in_hand = gone.take(1).await;
-    b.elapse(Duration::from_secs(3)).await;
+    let retention = Duration::from_secs(2);
+    b.expire(&gone).await;
+    b.elapse(retention).await;
+    let since = Instant::now();
     b.publish("p", &["young"]).await;
-    let collected = collect(&b, Some(Duration::from_secs(2))).await;
+    let collected = collect(&b, Some(retention)).await;
+    if b.stored(&topic()).await.is_empty() {
+        let age = since.elapsed();
+        promise!(age >= retention, "a message is kept for {retention:?}"; "it was removed within {age:?}");
+        return;
+    }
     let is_told = collected.acked == 0
         && matches!(&collected.expired[..], [expired] if expired.messages == 4
             && expired.partition.as_str() == "p" && expired.groups == [group("gone")]);

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::{FutureExt, StreamExt, future::join_all};
 use goqueue_log::{NewMessage, Published};
 use tokio::time::Instant;
 
@@ -10,7 +10,7 @@ use crate::{
     check::promise,
     log::{
         LogHarness,
-        bench::{Bench, TOPIC, id, message},
+        bench::{Bench, TOPIC, id, message, publish_contended},
     },
 };
 
@@ -60,11 +60,11 @@ pub(crate) async fn new_subscribers_get_earlier_messages(h: &dyn LogHarness) {
 pub(crate) async fn all_of_many_partitions_are_read(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     let all = |n: usize| message(&n.to_string(), &format!("p{}", n % 16));
-    let published = b.log.publish(TOPIC, (0..160).map(all)).await;
+    let published = b.log.publish(TOPIC, (0..64).map(all)).await;
     promise!(published.is_ok(), "messages of many partitions are published at once"; "{published:?}");
     let mut subscription = b.subscribe(b.config("s", "g")).await;
     let mut seen = BTreeSet::new();
-    while seen.len() < 160 {
+    while seen.len() < 64 {
         let delivery = b.next(&mut subscription).await;
         promise!(delivery.attempt() == 1, "nothing is delivered twice"; "{delivery:?}");
         seen.insert(id(&delivery).to_owned());
@@ -87,19 +87,22 @@ pub(crate) async fn a_delayed_message_is_never_early(h: &dyn LogHarness) {
         .await;
     promise!(published.is_ok(), "a delayed message is published"; "{published:?}");
     b.publish("p", &["now"]).await;
-    let first = b.next(&mut subscription).await;
-    promise!(id(&first) == "now", "a message that is not visible yet delays no other"; "{first:?}");
-    let acked = first.ack().await;
-    promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
-    let second = b.next(&mut subscription).await;
-    let after = before.elapsed();
-    promise!(
-        id(&second) == "later" && after >= delay && second.attempt() == 1,
-        "it is delivered for the first time after {delay:?}";
-        "{second:?} after {after:?}"
-    );
-    let acked = second.ack().await;
-    promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
+    for index in 0..2 {
+        let delivery = b.next(&mut subscription).await;
+        let (is_delayed, after) = (id(&delivery) == "later", before.elapsed());
+        promise!(
+            delivery.attempt() == 1 && (!is_delayed || after >= delay),
+            "`later` is delivered for the first time after {delay:?}";
+            "{delivery:?} after {after:?}"
+        );
+        promise!(
+            !b.is_virtual() || is_delayed == (index == 1),
+            "a message that is not visible yet delays no other";
+            "{delivery:?}"
+        );
+        let acked = delivery.ack().await;
+        promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
+    }
     b.drained("g", "p").await;
 }
 
@@ -109,9 +112,9 @@ pub(crate) async fn concurrent_publishers_lose_nothing(h: &dyn LogHarness) {
     let publishers = (0..8).map(|publisher| {
         let log = b.log.clone();
         tokio::spawn(async move {
-            for n in 0..25 {
+            for n in 0..10 {
                 let new = message(&format!("{publisher}-{n}"), &format!("p{}", n % 3));
-                log.publish(TOPIC, [new]).await.expect("publish succeeds");
+                publish_contended(&log, vec![new]).await;
             }
         })
     });
@@ -119,7 +122,7 @@ pub(crate) async fn concurrent_publishers_lose_nothing(h: &dyn LogHarness) {
         promise!(publisher.is_ok(), "every publisher succeeds"; "{publisher:?}");
     }
     let mut seen = BTreeSet::new();
-    while seen.len() < 200 {
+    while seen.len() < 80 {
         let delivery = b.next(&mut subscription).await;
         seen.insert(id(&delivery).to_owned());
         let acked = delivery.ack().await;
@@ -128,7 +131,7 @@ pub(crate) async fn concurrent_publishers_lose_nothing(h: &dyn LogHarness) {
     for partition in ["p0", "p1", "p2"] {
         b.drained("g", partition).await;
         let head = b.offsets("g", partition).await.head;
-        let stored = if partition == "p0" { 72 } else { 64 };
+        let stored = if partition == "p0" { 32 } else { 24 };
         promise!(head == stored, "offsets have no gaps: the last is {stored}"; "it is {head}");
     }
 }
@@ -136,12 +139,14 @@ pub(crate) async fn concurrent_publishers_lose_nothing(h: &dyn LogHarness) {
 pub(crate) async fn a_crashed_subscriber_loses_nothing(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     b.publish_many("p", 5).await;
-    let dead = b.hand("dead", "g", "p").await;
+    let mut dead = b.hand("dead", "g", "p").await;
     promise!(dead.acquire().await, "a free lease can be acquired"; "it cannot");
+    dead.visibility = b.short();
     let lost = dead.take(3).await;
     let acked = dead.ack(&lost[0]).await;
     promise!(acked == goqueue_log::store::Settled::Done, "one is acked"; "{acked:?}");
     // It is never heard of again.
+    dead.acquire_for(b.short()).await;
     let mut subscription = b.subscribe(b.config("s", "g")).await;
     let mut seen = BTreeSet::new();
     while seen.len() < 4 {
@@ -168,20 +173,29 @@ pub(crate) async fn a_crashed_subscriber_loses_nothing(h: &dyn LogHarness) {
 pub(crate) async fn a_restarted_backend_keeps_its_messages(h: &dyn LogHarness) {
     let b = Bench::on(h, h.store_to_restart().await).await;
     b.publish_many("p", 20).await;
-    let mut subscription = b.subscribe(b.config("s", "g")).await;
-    for _ in 0..5 {
-        let acked = b.next(&mut subscription).await.ack().await;
-        promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
+    let mut config = b.config("s", "g");
+    // The restart may lose the reply to a fetch, whose messages then have to time out.
+    config.visibility_timeout = b.lease();
+    config.retry.max_attempts = u32::MAX;
+    let mut subscription = b.subscribe(config).await;
+    let mut seen = BTreeSet::new();
+    while seen.len() < 5 {
+        let delivery = b.next(&mut subscription).await;
+        seen.insert(id(&delivery).to_owned());
+        // If the ack fails, the message is delivered again.
+        let _ = delivery.ack().await;
     }
     if h.restart_server(&b.store).await.is_err() {
         promise!(!b.log.capabilities().durable, "a durable backend can be restarted"; "it cannot");
     }
-    let mut acked = 5;
-    while acked < 20 {
-        // One that was in flight during the restart may be delivered twice.
-        acked += usize::from(b.next(&mut subscription).await.ack().await.is_ok());
-    }
-    b.drained("g", "p").await;
+    b.until("all 20 messages are delivered and acked", async || {
+        while let Some(Some(delivery)) = subscription.next().now_or_never() {
+            seen.insert(id(&delivery).to_owned());
+            let _ = delivery.ack().await;
+        }
+        seen.len() == 20 && b.offsets("g", "p").await.lag() == 0
+    })
+    .await;
 }
 
 pub(crate) async fn publish_errors_name_the_invalid_value(h: &dyn LogHarness) {

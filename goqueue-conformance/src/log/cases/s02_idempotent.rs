@@ -7,7 +7,7 @@ use crate::{
     check::promise,
     log::{
         LogHarness,
-        bench::{Bench, TOPIC, id, message, topic},
+        bench::{Bench, id, message, publish_contended, topic},
     },
 };
 
@@ -82,12 +82,12 @@ pub(crate) async fn one_of_many_concurrent_duplicates_is_stored(h: &dyn LogHarne
     let b = Bench::new(h).await;
     let publishers = (0..8).map(|_| {
         let log = b.log.clone();
-        tokio::spawn(async move { log.publish(TOPIC, [message("a", "p")]).await })
+        tokio::spawn(async move { publish_contended(&log, vec![message("a", "p")]).await })
     });
     let mut stored = 0;
     for published in join_all(publishers).await {
         let published = published.expect("publisher task finishes");
-        let Ok([one]) = published.as_deref() else {
+        let [one] = &published[..] else {
             panic!("expected: an answer\nhappened: {published:?}")
         };
         promise!(one.offset() == 1, "all return the offset of the stored message"; "{one:?}");

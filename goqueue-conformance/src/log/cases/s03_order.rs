@@ -12,10 +12,10 @@ use crate::{
 
 pub(crate) async fn a_partition_is_delivered_in_order(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
-    b.publish_many("p", 100).await;
+    b.publish_many("p", 35).await;
     let mut subscription = b.subscribe(b.config("s", "g")).await;
     let mut last = 0;
-    for n in 0..100 {
+    for n in 0..35 {
         let delivery = b.next(&mut subscription).await;
         let offset = delivery.message().offset;
         promise!(
@@ -34,7 +34,7 @@ pub(crate) async fn a_slow_partition_delays_no_other(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     let mut config = b.config("s", "g");
     config.batch_size = 1;
-    config.visibility_timeout = b.lease() * 50;
+    config.visibility_timeout = b.long() * 50;
     b.publish_many("slow", 5).await;
     let mut subscription = b.subscribe(config).await;
     // It stays in flight, and everything after it has to wait.

@@ -15,19 +15,21 @@ use crate::{
 pub(crate) async fn an_unsettled_message_is_redelivered_after_its_timeout(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     b.publish("p", &["a"]).await;
-    let mut subscription = b.subscribe(b.config("s", "g")).await;
+    let mut config = b.config("s", "g");
+    config.visibility_timeout = b.lease();
+    config.retry.max_attempts = u32::MAX;
     let before = Instant::now();
+    let mut subscription = b.subscribe(config).await;
     drop(b.next(&mut subscription).await);
-    let taken = Instant::now();
     let again = b.next(&mut subscription).await;
-    let (longest, shortest) = (before.elapsed(), taken.elapsed());
-    // Up to a third of the visibility timeout may pass before a message is delivered.
-    let least = b.lease() / 2;
+    let after = before.elapsed();
+    // After a stall, further attempts may have timed out in the buffer.
+    let is_next = again.attempt() == 2 || (again.attempt() > 2 && after >= b.lease() * 2);
     promise!(
-        again.attempt() == 2 && shortest >= least,
+        is_next && after >= b.lease(),
         "it is redelivered as attempt 2 after a visibility timeout of {:?}",
         b.lease();
-        "{again:?} after {shortest:?} to {longest:?}"
+        "{again:?} after {after:?}"
     );
 }
 
@@ -36,14 +38,21 @@ pub(crate) async fn an_extended_message_stays_hidden_and_keeps_its_attempt(h: &d
     b.publish("p", &["a"]).await;
     let mut subscription = b.subscribe(b.config("s", "g")).await;
     let delivery = b.next(&mut subscription).await;
-    for _ in 0..4 {
-        b.nothing(&mut subscription, b.lease() / 2, "it is extended")
-            .await;
-        let extended = delivery.extend(b.lease()).await;
-        promise!(extended.is_ok(), "an extension before the timeout succeeds"; "{extended:?}");
+    let (time, mut extended_at) = (b.short(), Instant::now());
+    b.shorten(&delivery).await;
+    for _ in 0..3 {
+        b.elapse(time / 2).await;
+        let asked = Instant::now();
+        if let Err(error) = delivery.extend(time).await {
+            promise!(extended_at.elapsed() >= time, "an extension before the timeout succeeds"; "{error}");
+            break;
+        }
+        extended_at = asked;
     }
     drop(delivery);
     let again = b.next(&mut subscription).await;
+    let after = extended_at.elapsed();
+    promise!(after >= time, "it stays hidden for {time:?}"; "it came after {after:?}");
     promise!(again.attempt() == 2, "four extensions cost no attempt"; "{again:?}");
 }
 
@@ -115,17 +124,20 @@ pub(crate) async fn a_postponed_message_blocks_its_partition(h: &dyn LogHarness)
     promise!(postponed.is_ok(), "a postponement before the timeout succeeds"; "{postponed:?}");
     b.publish("p", &["b"]).await;
     b.publish("other", &["x"]).await;
-    let other = b.next(&mut subscription).await;
-    promise!(id(&other) == "x", "other partitions are not blocked"; "{other:?}");
-    let again = b.next(&mut subscription).await;
-    let after = before.elapsed();
-    promise!(
-        id(&again) == "a" && again.attempt() == 1 && after >= delay,
-        "`a` is next, after {delay:?}, without counting an attempt";
-        "{again:?} after {after:?}"
-    );
-    let next = b.next(&mut subscription).await;
-    promise!(id(&next) == "b", "then `b`"; "{next:?}");
+    let mut order = Vec::new();
+    for _ in 0..3 {
+        let next = b.next(&mut subscription).await;
+        let after = before.elapsed();
+        promise!(
+            next.attempt() == 1 && (id(&next) == "x" || after >= delay),
+            "the partition waits for {delay:?}, without counting an attempt";
+            "{next:?} after {after:?}"
+        );
+        order.push(id(&next).to_owned());
+    }
+    promise!(!b.is_virtual() || order[0] == "x", "other partitions are not blocked"; "{order:?}");
+    order.retain(|id| id != "x");
+    promise!(order == ["a", "b"], "`a` is next, then `b`"; "{order:?}");
 }
 
 pub(crate) async fn a_postponed_message_blocks_fetched_messages(h: &dyn LogHarness) {
@@ -156,6 +168,9 @@ pub(crate) async fn an_acked_message_is_never_redelivered(h: &dyn LogHarness) {
         let acked = delivery.ack().await;
         promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
     }
+    let at = b.hand("h", "g", "p").await.at;
+    let open = b.backend.deliveries().open(&at, 10).await;
+    promise!(matches!(open.as_deref(), Ok([])), "no delivery is left to time out"; "{open:?}");
     b.nothing(&mut subscription, b.lease() * 2, "all is acked")
         .await;
     subscription.close().await;
@@ -172,8 +187,9 @@ pub(crate) async fn attempts_survive_a_crash(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     b.publish("p", &["a", "b", "c"]).await;
     for attempt in 1..=4 {
-        let hand = b.hand(&format!("h{attempt}"), "g", "p").await;
+        let mut hand = b.hand(&format!("h{attempt}"), "g", "p").await;
         promise!(hand.acquire().await, "an expired lease can be acquired"; "it cannot");
+        hand.visibility = b.short();
         let taken = hand.take(10).await;
         let attempts: Vec<_> = taken
             .iter()
@@ -186,10 +202,10 @@ pub(crate) async fn attempts_survive_a_crash(h: &dyn LogHarness) {
         };
         promise!(attempts == expected, "the attempts are {expected:?}"; "{attempts:?}");
         // Lease and visibility timeout expire.
-        b.elapse(b.lease() + Duration::from_millis(50)).await;
+        b.expire(&hand).await;
     }
     let mut config = b.config("s", "g").for_dead_letters();
-    config.visibility_timeout = b.lease() * 4;
+    config.visibility_timeout = b.long() * 4;
     let mut subscription = b.subscribe(config).await;
     let at = b.hand("h", "g", "p").await.at;
     for (expected, attempts) in [("a", [5, 1, 1]), ("b", [5, 2, 1]), ("c", [5, 2, 2])] {

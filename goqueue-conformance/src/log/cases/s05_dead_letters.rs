@@ -95,12 +95,17 @@ pub(crate) async fn a_message_that_is_never_settled_becomes_a_dead_letter(h: &dy
     let b = Bench::new(h).await;
     let mut config = b.config("s", "g");
     config.retry.max_attempts = 2;
-    config.visibility_timeout = b.lease() / 4;
     b.publish("p", &["a"]).await;
     let mut subscription = b.subscribe(config).await;
     for attempt in 1..=2 {
         let delivery = b.next(&mut subscription).await;
         promise!(delivery.attempt() == attempt, "this is attempt {attempt}"; "{delivery:?}");
+        b.shorten(&delivery).await;
+    }
+    if !b.is_virtual() {
+        // The subscription fetches again when the program asks, or after its long timeout.
+        b.nothing(&mut subscription, b.short(), "no attempt is left")
+            .await;
     }
     let (_, facts) = letter(&b).await;
     promise!(
@@ -221,6 +226,7 @@ pub(crate) async fn a_message_can_be_dead_lettered_again(h: &dyn LogHarness) {
 
 pub(crate) async fn a_dead_letter_of_a_dead_letter_can_be_requeued(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
+    b.keep(&letters()).await;
     b.publish("p", &["a"]).await;
     let mut subscription = b.subscribe(b.config("s", "billing")).await;
     let rejected = b.next(&mut subscription).await.reject("no").await;

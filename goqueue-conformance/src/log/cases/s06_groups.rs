@@ -8,7 +8,7 @@ use crate::{
     check::promise,
     log::{
         LogHarness,
-        bench::{Bench, TOPIC, id, message},
+        bench::{Bench, TOPIC, id, message, topic},
     },
 };
 use futures_util::StreamExt;
@@ -65,6 +65,7 @@ pub(crate) async fn subscribers_of_a_group_share_the_messages(h: &dyn LogHarness
 
 pub(crate) async fn the_state_of_groups_is_independent(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
+    b.keep(&topic()).await;
     b.publish("p", &["a", "b"]).await;
     let mut one = b.subscribe(b.config("s", "one")).await;
     let rejected = b.next(&mut one).await.reject("no").await;

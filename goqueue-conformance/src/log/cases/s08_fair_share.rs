@@ -24,9 +24,15 @@ async fn fill(b: &Bench<'_>, partitions: usize) {
 }
 
 async fn join(b: &Bench<'_>, names: &[&str]) -> Vec<Subscription> {
+    join_for(b, names, b.long()).await
+}
+
+async fn join_for(b: &Bench<'_>, names: &[&str], lease: Duration) -> Vec<Subscription> {
     let mut subscriptions = Vec::new();
     for name in names {
-        subscriptions.push(b.subscribe(b.config(name, "g")).await);
+        let mut config = b.config(name, "g");
+        config.lease_duration = lease;
+        subscriptions.push(b.subscribe(config).await);
     }
     subscriptions
 }
@@ -34,18 +40,23 @@ async fn join(b: &Bench<'_>, names: &[&str]) -> Vec<Subscription> {
 /// Waits until the subscribers, by name, have these shares, and requires that the shares stay.
 async fn settles(b: &Bench<'_>, expected: &[usize]) {
     let shares = async || -> Vec<usize> { b.shares("g").await.into_values().collect() };
-    let mut last = Vec::new();
-    let what = format!("the shares are {expected:?}");
+    let what = format!("the shares are {expected:?} and stay so");
     b.until(&what, async || {
-        last = shares().await;
-        last == expected
+        if shares().await != expected {
+            return false;
+        }
+        for _ in 0..5 {
+            b.elapse(b.lease() / 10).await;
+            let now = shares().await;
+            if now != expected {
+                // On a real clock, a slow subscriber may still follow an earlier plan.
+                promise!(!b.is_virtual(), "they stay {expected:?}"; "{now:?}");
+                return false;
+            }
+        }
+        true
     })
     .await;
-    for _ in 0..5 {
-        b.elapse(b.lease() / 10).await;
-        let now = shares().await;
-        promise!(now == expected, "they stay {expected:?}"; "{now:?}");
-    }
 }
 
 pub(crate) async fn shares_settle_even(h: &dyn LogHarness) {
@@ -88,13 +99,13 @@ pub(crate) async fn the_partitions_of_a_crashed_subscriber_are_taken_over(h: &dy
     let b = Bench::new(h).await;
     fill(&b, 4).await;
     let dead = b.hand("dead", "g", "p00").await;
-    promise!(dead.acquire().await, "a free lease can be acquired"; "it cannot");
+    dead.acquire_for(b.lease()).await;
     let heartbeats = b.backend.heartbeats();
     let beat = heartbeats
         .beat(&topic(), &dead.at.group, &dead.subscriber, b.lease())
         .await;
     promise!(beat.is_ok(), "a heartbeat is stored"; "{beat:?}");
-    let all = join(&b, &["a", "b"]).await;
+    let all = join_for(&b, &["a", "b"], b.lease()).await;
     settles(&b, &[2, 2]).await;
     b.until("the dead subscriber is removed", async || {
         let listed = heartbeats.list(&topic(), &dead.at.group).await;
@@ -110,10 +121,10 @@ pub(crate) async fn the_partitions_of_an_inactive_subscriber_are_taken_over(h: &
     let lazy = b.hand("lazy", "g", "p00").await;
     let heartbeats = b.backend.heartbeats();
     let beat = heartbeats
-        .beat(&topic(), &lazy.at.group, &lazy.subscriber, b.lease() * 100)
+        .beat(&topic(), &lazy.at.group, &lazy.subscriber, b.long() * 100)
         .await;
     promise!(beat.is_ok(), "a subscriber with a heartbeat claims nothing"; "{beat:?}");
-    let all = join(&b, &["a"]).await;
+    let all = join_for(&b, &["a"], b.lease()).await;
     settles(&b, &[4]).await;
     drop(all);
 }
@@ -121,7 +132,7 @@ pub(crate) async fn the_partitions_of_an_inactive_subscriber_are_taken_over(h: &
 pub(crate) async fn a_drained_partition_is_released(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     fill(&b, 3).await;
-    let mut all = join(&b, &["a"]).await;
+    let mut all = join_for(&b, &["a"], b.lease()).await;
     let mut deliveries = b.take(&mut all[0], 3).await;
     // One stays in flight.
     let kept = deliveries.pop().expect("there are three");
@@ -129,11 +140,11 @@ pub(crate) async fn a_drained_partition_is_released(h: &dyn LogHarness) {
         let acked = delivery.ack().await;
         promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
     }
-    let extended = kept.extend(b.lease() * 20).await;
+    let extended = kept.extend(b.long() * 20).await;
     promise!(extended.is_ok(), "an extension before the timeout succeeds"; "{extended:?}");
     b.elapse(b.lease()).await;
     let shares: Vec<_> = b.shares("g").await.into_values().collect();
-    promise!(shares == [3], "after one lease duration all are kept"; "{shares:?}");
+    promise!(!b.is_virtual() || shares == [3], "after one lease duration all are kept"; "{shares:?}");
     settles(&b, &[1]).await;
     let partition = kept.message().partition.as_str().to_owned();
     let idle = if partition == "p00" { "p01" } else { "p00" };

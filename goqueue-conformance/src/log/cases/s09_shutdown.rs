@@ -42,7 +42,7 @@ pub(crate) async fn messages_that_were_not_delivered_are_released(h: &dyn LogHar
     let b = Bench::new(h).await;
     b.publish_many("p", 10).await;
     let mut config = b.config("s", "g");
-    config.visibility_timeout = b.lease() * 50;
+    config.visibility_timeout = b.long() * 50;
     let mut subscription = b.subscribe(config).await;
     let first = b.next(&mut subscription).await;
     let acked = first.ack().await;

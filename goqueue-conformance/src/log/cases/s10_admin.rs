@@ -238,10 +238,11 @@ pub(crate) async fn leases_can_be_listed_and_released(h: &dyn LogHarness) {
     promise!(is_told, "the holder is listed"; "{leases:?}");
     let stale = admin.stale_leases(Duration::ZERO).await.unwrap_or_default();
     promise!(stale.is_empty(), "no lease is stale"; "{stale:?}");
-    b.elapse(b.lease() + b.lease() / 2).await;
+    b.expire(&one).await;
+    b.elapse(b.lease() / 2).await;
     let stale = admin.stale_leases(b.lease() / 4).await.unwrap_or_default();
     promise!(stale.len() == 1, "an expired lease is stale"; "{stale:?}");
-    let stale = admin.stale_leases(b.lease() * 10).await.unwrap_or_default();
+    let stale = admin.stale_leases(b.long() * 10).await.unwrap_or_default();
     promise!(stale.is_empty(), "but not by a longer threshold"; "{stale:?}");
     promise!(other.acquire().await, "an expired lease can be acquired"; "it cannot");
     let released = admin.release_lease(&one.at).await;
