@@ -20,6 +20,8 @@ mod administer;
 mod backend;
 mod batch;
 mod collect;
+#[cfg(test)]
+mod costs;
 mod deliveries;
 mod fetch;
 mod heartbeats;

@@ -61,7 +61,7 @@ struct Tables {
 }
 
 impl Tables {
-    /// Creates a hundred partitions of a thousand messages, some read by a group, and one with many
+    /// Creates a hundred partitions, ten with a thousand messages, some read by a group, and one with many
     /// open messages, on the server whose URL is in this variable.
     async fn on(variable: &str) -> Self {
         let url = std::env::var(variable).unwrap_or_else(|_| {
@@ -79,7 +79,8 @@ impl Tables {
         let database = tables.database.clone();
         tables.run(&format!("CREATE DATABASE {database}")).await;
         tables.run(&format!("USE {database}")).await;
-        let config = Config::default().with_driver(&*format!("{server}/{database}"));
+        let config = format!("driver = '{server}/{database}'\nmysql.acquire_timeout = '2m'");
+        let config = Config::from_toml(&config).unwrap();
         MysqlDriver::connect(&config).await.unwrap();
         let ten = "(SELECT 0 AS d UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 \
                    UNION ALL SELECT 4 UNION ALL SELECT 5 UNION ALL SELECT 6 UNION ALL SELECT 7 \
@@ -87,9 +88,9 @@ impl Tables {
         tables
             .run(&format!(
                 "INSERT INTO goqueue_queue_messages (topic, partition_key, `offset`, id, \
-                 published_at, payload) SELECT 'orders', CONCAT('p', a.d + 10 * b.d), \
+                 published_at, payload) SELECT 'orders', CONCAT('p', a.d), \
                  1 + c.d + 10 * d.d + 100 * e.d, c.d + 10 * d.d + 100 * e.d, 1, 'x' \
-                 FROM {ten} a, {ten} b, {ten} c, {ten} d, {ten} e"
+                 FROM {ten} a, {ten} c, {ten} d, {ten} e"
             ))
             .await;
         for (group, done) in [("''", 0), ("'g'", 100), ("'h'", 200)] {

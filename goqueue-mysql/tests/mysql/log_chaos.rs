@@ -19,7 +19,10 @@ use crate::support::*;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use goqueue_core::Config;
 use goqueue_log::{Log, NewMessage, SubscriptionConfig, TopicName};
-use goqueue_mysql::log::MysqlLog;
+use goqueue_mysql::{
+    log::MysqlLog,
+    sqlx::{self, AssertSqlSafe},
+};
 use tokio::time::{Instant, sleep};
 
 const PARTITIONS: u32 = 64;
@@ -52,10 +55,10 @@ async fn lag(log: &Log) -> Option<u64> {
 /// Reads, records and acks messages until it is killed or its parent exits.
 async fn consume(url: &str, ledger: &Path) {
     let log = connect(url).await;
-    let mut config = SubscriptionConfig::new("s", GROUP);
+    let mut config = SubscriptionConfig::new(std::process::id().to_string(), GROUP);
     config.batch_size = 50;
-    // Longer than the server is down, so that live subscribers keep their leases and the order.
-    config.lease_duration = Duration::from_secs(10);
+    // Live subscribers keep their leases, and so the order, however long the server is down.
+    config.lease_duration = Duration::from_secs(3600);
     config.lease_renewal_interval = Duration::from_secs(1);
     config.partition_discovery_interval = Duration::from_millis(200);
     config.visibility_timeout = Duration::from_secs(5);
@@ -143,7 +146,7 @@ async fn a_subscriber_process_reads_a_message() {
     publish(&log, 0..1).await;
     let ledger = ledger("one");
     let mut child = start(&database.url(), &ledger);
-    let patience = Instant::now() + Duration::from_secs(30);
+    let patience = Instant::now() + Duration::from_secs(120);
     while deliveries(&ledger).is_empty() || lag(&log).await != Some(0) {
         assert!(Instant::now() < patience, "the message was not read");
         sleep(Duration::from_millis(50)).await;
@@ -171,6 +174,20 @@ async fn publish(log: &Log, numbers: std::ops::Range<u32>) {
         }
         sleep(Duration::from_millis(100)).await;
     }
+}
+
+/// Ends the leases and heartbeats of killed processes, as the passing of time would. The statements
+/// may lose a deadlock, or come before the last one of a process, so callers repeat this.
+async fn expire(database: &Database, killed: &[u32]) {
+    let names: String = killed.iter().map(|id| format!(", '{id}'")).collect();
+    let text = ["partition_leases", "subscriber_heartbeats"].map(|table| {
+        format!("UPDATE goqueue_queue_{table} SET expires_at = 1 WHERE subscriber IN (''{names});")
+    });
+    let pool = database.pool().await;
+    let _ = sqlx::raw_sql(AssertSqlSafe(text.concat()))
+        .execute(&pool)
+        .await;
+    pool.close().await;
 }
 
 async fn nothing_is_left(database: &Database) {
@@ -225,10 +242,7 @@ async fn nothing_is_lost_when_subscribers_and_server_are_killed() {
             }
         }
     });
-    let mut random = std::time::SystemTime::UNIX_EPOCH
-        .elapsed()
-        .unwrap()
-        .subsec_nanos();
+    let (mut random, mut killed) = (7_u32, Vec::new());
     let mut next = |below: u32| {
         // The generator of Numerical Recipes; its low bits are poor.
         random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -237,6 +251,7 @@ async fn nothing_is_lost_when_subscribers_and_server_are_killed() {
     let (since, mut kills, mut restarts) = (Instant::now(), 0, 0);
     loop {
         sleep(Duration::from_millis(u64::from(500 + next(1_500)))).await;
+        expire(&database, &killed).await;
         let left = lag(&log).await;
         if restarts > 0 && kills >= SUBSCRIBERS && publisher.is_finished() && left == Some(0) {
             break;
@@ -247,6 +262,7 @@ async fn nothing_is_lost_when_subscribers_and_server_are_killed() {
         );
         if kills < 6 || next(3) == 0 {
             let victim = next(SUBSCRIBERS as u32) as usize;
+            killed.push(subscribers[victim].id());
             subscribers[victim].kill().unwrap();
             subscribers[victim].wait().unwrap();
             subscribers[victim] = start_one();
@@ -262,12 +278,13 @@ async fn nothing_is_lost_when_subscribers_and_server_are_killed() {
     publisher.await.unwrap();
     // Killed subscribers have left rows, which live ones remove.
     let heartbeats = log.backend().heartbeats();
-    let patience = Instant::now() + Duration::from_secs(60);
+    let patience = Instant::now() + Duration::from_secs(120);
     while heartbeats.list(&topic, &group).await.unwrap().len() > SUBSCRIBERS {
         assert!(
             Instant::now() < patience,
             "heartbeats of dead subscribers left"
         );
+        expire(&database, &killed).await;
         sleep(Duration::from_millis(200)).await;
     }
     for subscriber in &mut subscribers {

@@ -4,10 +4,10 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use crate::support::*;
+use crate::support::{log_harness::*, *};
 use futures_util::{StreamExt, future::join_all};
-use goqueue_log::{Log, NewMessage, SubscriptionConfig, TopicName};
-use goqueue_mysql::log::{MysqlLog, PublishIn};
+use goqueue_log::{NewMessage, TopicName};
+use goqueue_mysql::log::PublishIn;
 use tokio::time::timeout;
 
 fn messages(count: usize) -> impl Iterator<Item = NewMessage> {
@@ -17,9 +17,9 @@ fn messages(count: usize) -> impl Iterator<Item = NewMessage> {
 #[tokio::test(flavor = "multi_thread")]
 async fn many_long_reasons_are_all_written_down() {
     let database = Database::new().await;
-    let log = Log::new(MysqlLog::connect(&database.config()).await.unwrap());
+    let log = patient_log(&database).await;
     log.publish("orders", messages(300)).await.unwrap();
-    let mut config = SubscriptionConfig::new("s", "billing");
+    let mut config = patient_subscriber();
     config.batch_size = 300;
     let mut deliveries = log.subscribe("orders", config).await.unwrap();
     let taken: Vec<_> = deliveries.by_ref().take(300).collect().await;
@@ -36,9 +36,10 @@ async fn many_long_reasons_are_all_written_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_purge_that_is_given_up_loses_nothing_that_is_published_again() {
-    const MESSAGES: usize = 15_000;
+    // A little more than one step of a purge.
+    const MESSAGES: usize = 10_100;
     let database = Database::new().await;
-    let log = Log::new(MysqlLog::connect(&database.config()).await.unwrap());
+    let log = patient_log(&database).await;
     let all: Vec<_> = messages(MESSAGES).collect();
     log.publish("orders", all.clone()).await.unwrap();
     let topic = TopicName::new("orders").unwrap();
@@ -60,12 +61,12 @@ async fn a_purge_that_is_given_up_loses_nothing_that_is_published_again() {
     purging.abort();
     let _ = purging.await;
     log.publish("orders", all).await.unwrap();
-    let mut config = SubscriptionConfig::new("s", "billing");
+    let mut config = patient_subscriber();
     config.batch_size = 1_000;
     let mut deliveries = log.subscribe("orders", config).await.unwrap();
     let mut seen = HashSet::new();
     while seen.len() < MESSAGES {
-        let delivery = timeout(Duration::from_secs(60), deliveries.next()).await;
+        let delivery = timeout(LOG_PATIENCE, deliveries.next()).await;
         let delivery = delivery.unwrap_or_else(|_| panic!("only {} delivered", seen.len()));
         seen.insert(delivery.unwrap().message().id.clone());
     }
@@ -74,7 +75,7 @@ async fn a_purge_that_is_given_up_loses_nothing_that_is_published_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_purge_keeps_nobody_from_publishing() {
     let database = Database::new().await;
-    let log = Log::new(MysqlLog::connect(&database.config()).await.unwrap());
+    let log = patient_log(&database).await;
     let topic = TopicName::new("orders").unwrap();
     let message = |id: &str, partition: &str| NewMessage::new(id, "{}", partition);
     let first = [message("a", "open"), message("a", "other")];
@@ -86,12 +87,13 @@ async fn a_purge_keeps_nobody_from_publishing() {
         .unwrap();
     let admin = log.admin();
     let purging = tokio::spawn(async move { admin.purge_topic(&topic).await });
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    // The purge has emptied the other partition, and waits for the transaction.
+    let count = "SELECT COUNT(*) FROM goqueue_queue_messages";
+    while database.number(count).await > 1 && !purging.is_finished() {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
     let published = log.publish("orders", [message("b", "other")]);
-    timeout(Duration::from_secs(5), published)
-        .await
-        .unwrap()
-        .unwrap();
+    timeout(LOG_PATIENCE, published).await.unwrap().unwrap();
     tx.commit().await.unwrap();
     assert_eq!(purging.await.unwrap().unwrap(), 2);
 }

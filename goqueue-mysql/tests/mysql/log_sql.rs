@@ -1,11 +1,11 @@
-//! Tests the log's use of the server: the number of statements and the commit order. Naive designs
+//! Tests the log's use of the server: transactions, time zones and the commit order. Naive designs
 //! run here too, and must fail.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::{sync::Arc, time::Duration};
 
-use crate::support::*;
+use crate::support::{log_harness::*, *};
 use goqueue_core::Config;
 use goqueue_log::{
     Log, LogBackend, NewMessage, PartitionKey, Published, StartFrom, SubscriberName, TopicName,
@@ -17,11 +17,11 @@ use goqueue_log::{
 use goqueue_mysql::{
     MysqlDriver,
     log::{MysqlLog, PublishIn},
-    sqlx::{self, AssertSqlSafe, Row},
+    sqlx::{self, AssertSqlSafe},
 };
 use tokio::time::{Instant, timeout};
 
-const LEASE: Duration = Duration::from_secs(60);
+const LEASE: Duration = Duration::from_secs(3600);
 
 fn topic() -> TopicName {
     TopicName::new("orders").unwrap()
@@ -105,10 +105,6 @@ impl Reader {
     }
 }
 
-async fn log(database: &Database) -> Log {
-    Log::new(MysqlLog::connect(&database.config()).await.unwrap())
-}
-
 fn offsets(taken: &[Delivered]) -> Vec<u64> {
     taken
         .iter()
@@ -141,12 +137,20 @@ async fn a_naive_auto_increment_loses_what_is_committed_late_and_the_log_does_no
     );
     assert_eq!(database.number("SELECT COUNT(*) FROM naive").await, 2);
 
-    let log = log(&database).await;
+    let log = patient_log(&database).await;
     let reader = Reader::new(&log, "p").await;
     let mut slow = pool.begin().await.unwrap();
     let published = log.publish_in(&mut slow, "orders", [message(1, "p")]).await;
     assert_eq!(published.unwrap(), [Published::Stored { offset: 1 }]);
-    let fast = log.publish("orders", [message(2, "p")]);
+    let fast = async {
+        loop {
+            match log.publish("orders", [message(2, "p")]).await {
+                // A call waits for a lock for a limited time.
+                Err(error) if error.is_transient() => {}
+                published => break published,
+            }
+        }
+    };
     tokio::pin!(fast);
     // For seconds, publishers to the partition wait, and readers do not skip the gap.
     assert!(timeout(Duration::from_secs(2), &mut fast).await.is_err());
@@ -155,7 +159,10 @@ async fn a_naive_auto_increment_loses_what_is_committed_late_and_the_log_does_no
     let other = log.publish("orders", [message(3, "q")]).await.unwrap();
     assert_eq!(other, [Published::Stored { offset: 1 }]);
     slow.commit().await.unwrap();
-    assert_eq!(fast.await.unwrap(), [Published::Stored { offset: 2 }]);
+    assert_eq!(
+        timeout(LOG_PATIENCE, fast).await.unwrap().unwrap(),
+        [Published::Stored { offset: 2 }]
+    );
     let (taken, receipt) = reader.fetch(10).await;
     assert_eq!(offsets(&taken), [1, 2]);
     reader.ack(&taken, receipt).await;
@@ -168,7 +175,7 @@ async fn a_transaction_publishes_with_its_own_rows_or_not_at_all() {
     database
         .run("CREATE TABLE bills (id INT PRIMARY KEY) ENGINE=InnoDB")
         .await;
-    let (log, pool) = (log(&database).await, database.pool().await);
+    let (log, pool) = (patient_log(&database).await, database.pool().await);
     let reader = Reader::new(&log, "p").await;
     let mut tx = pool.begin().await.unwrap();
     sqlx::query("INSERT INTO bills VALUES (1)")
@@ -226,62 +233,6 @@ async fn a_transaction_publishes_with_its_own_rows_or_not_at_all() {
     database.drop().await;
 }
 
-/// Returns how many statements the server has run in total, except those that query the counters.
-async fn questions(database: &Database) -> i64 {
-    let rows = database
-        .rows(
-            "SHOW GLOBAL STATUS WHERE Variable_name IN ('Com_select', 'Com_insert', \
-               'Com_insert_select', 'Com_update', 'Com_update_multi', 'Com_delete', \
-               'Com_delete_multi', 'Com_begin', 'Com_commit')",
-        )
-        .await;
-    rows.iter()
-        .map(|row| {
-            row.try_get_unchecked::<String, _>(1)
-                .unwrap()
-                .parse::<i64>()
-                .unwrap()
-        })
-        .sum()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_batch_takes_a_constant_number_of_statements() {
-    // A private server, since the counters are global.
-    let server = Server::start().await;
-    let database = Database::on(&server.url()).await;
-    let log = log(&database).await;
-    log.publish("orders", (0..1_212).map(|n| message(n, "p")))
-        .await
-        .unwrap();
-    let reader = Reader::new(&log, "p").await;
-    let (first, receipt) = reader.fetch(1).await;
-    reader.ack(&first, receipt).await;
-    let mut counts = Vec::new();
-    for size in [1, 10, 200, 1_000] {
-        let before = questions(&database).await;
-        let (taken, receipt) = reader.fetch(size).await;
-        assert_eq!(taken.len(), size);
-        reader.ack(&taken, receipt).await;
-        let after = questions(&database).await;
-        counts.push(after - before);
-    }
-    println!("statements to deliver and ack 1, 10, 200 and 1,000 messages: {counts:?}");
-    assert!(counts.iter().all(|count| *count == counts[0]), "{counts:?}");
-    // An idle poll is one round trip of plain reads.
-    let before = questions(&database).await;
-    assert_eq!(reader.fetch(10).await.0.len(), 0);
-    let idle = questions(&database).await - before;
-    println!("statements of an idle poll: {idle}");
-    assert!(idle <= 4, "{idle}");
-    let before = questions(&database).await;
-    let more = (0..500).map(|n| message(5_000 + n, &format!("p{}", n % 50)));
-    log.publish("orders", more).await.unwrap();
-    let published = questions(&database).await - before;
-    println!("statements to publish 500 messages to 50 partitions: {published}");
-    assert!(published <= 13, "{published}");
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn no_time_zone_changes_when_a_message_is_visible() {
     let database = Database::new().await;
@@ -302,30 +253,30 @@ async fn no_time_zone_changes_when_a_message_is_visible() {
             .unwrap();
         let log = Log::new(MysqlLog::with_pool(pool, &Config::default()).await.unwrap());
         let reader = Reader::new(&log, zone).await;
-        let delay = Duration::from_millis(1_500);
+        let delay = Duration::from_millis(500);
         let since = Instant::now();
         log.publish_after("orders", [message(1, zone)], delay)
             .await
             .unwrap();
         log.publish("orders", [message(2, zone)]).await.unwrap();
-        let (taken, receipt) = reader.fetch(10).await;
-        assert_eq!(
-            offsets(&taken),
-            [2],
-            "visible messages overtake invisible ones"
-        );
-        reader.ack(&taken, receipt).await;
-        let patience = since + Duration::from_secs(30);
-        loop {
+        let hidden = [message(3, zone)];
+        log.publish_after("orders", hidden, LEASE).await.unwrap();
+        log.publish("orders", [message(4, zone)]).await.unwrap();
+        let mut seen = Vec::new();
+        while seen.len() < 3 {
             let (taken, receipt) = reader.fetch(10).await;
-            if !taken.is_empty() {
-                assert!(since.elapsed() >= delay, "{:?}", since.elapsed());
-                assert_eq!((offsets(&taken), taken[0].attempt), (vec![1], 1));
-                reader.ack(&taken, receipt).await;
-                break;
-            }
-            assert!(Instant::now() < patience, "the message was not delivered");
+            seen.extend(offsets(&taken));
+            assert!(!seen.contains(&1) || since.elapsed() >= delay, "too early");
+            assert!(taken.iter().all(|delivered| delivered.attempt == 1));
+            reader.ack(&taken, receipt).await;
+            assert!(
+                since.elapsed() < LOG_PATIENCE,
+                "only {seen:?} were delivered"
+            );
+            tokio::time::sleep(Duration::from_millis(50)).await;
         }
+        seen.sort_unstable();
+        assert_eq!(seen, [1, 2, 4], "visible messages overtake invisible ones");
         log.close().await.unwrap();
     }
     database.drop().await;
@@ -335,7 +286,7 @@ async fn no_time_zone_changes_when_a_message_is_visible() {
 async fn a_log_outlives_its_server() {
     let mut server = Server::start().await;
     let database = Database::on(&server.url()).await;
-    let log = log(&database).await;
+    let log = Log::new(MysqlLog::connect(&database.config()).await.unwrap());
     log.publish("orders", (0..3).map(|n| message(n, "p")))
         .await
         .unwrap();

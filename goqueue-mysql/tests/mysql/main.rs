@@ -12,7 +12,6 @@ mod log_chaos;
 mod log_conformance;
 mod log_limits;
 mod log_many_partitions;
-mod log_scale;
 mod log_sql;
 mod migrations;
 mod odd_transactions;

@@ -6,7 +6,9 @@ use goqueue_conformance::{
     log::{Held, LogHarness},
 };
 use goqueue_core::{Config, Error, Result};
-use goqueue_log::{Log, LogBackend, NewMessage, Published, store::PublishRequest};
+use goqueue_log::{
+    Log, LogBackend, NewMessage, Published, SubscriptionConfig, store::PublishRequest,
+};
 use goqueue_mysql::{
     log::{MysqlLog, PublishIn},
     sqlx::{MySql, MySqlPool, Transaction},
@@ -17,6 +19,27 @@ use tokio::{
 };
 
 use super::{Database, Server, server_url};
+
+/// How long to wait for something that must happen.
+pub const LOG_PATIENCE: Duration = Duration::from_secs(120);
+
+fn patient(url: &str) -> Config {
+    let toml = format!("driver = '{url}'\n[mysql]\nacquire_timeout = '2m'\nanswer_timeout = '2m'");
+    Config::from_toml(&toml).unwrap()
+}
+
+/// Connects with timeouts that a slow machine does not reach.
+pub async fn patient_log(database: &Database) -> Log {
+    Log::new(MysqlLog::connect(&patient(&database.url())).await.unwrap())
+}
+
+/// Returns the settings of a subscriber of the group `billing` for which nothing expires.
+pub fn patient_subscriber() -> SubscriptionConfig {
+    let mut config = SubscriptionConfig::new("s", "billing");
+    config.lease_duration = Duration::from_secs(3600);
+    config.visibility_timeout = config.lease_duration;
+    config
+}
 
 /// The log on a server that all cases share, with one database per case. Cases that restart the
 /// server get a private one.
@@ -71,7 +94,7 @@ impl LogHarness for MysqlLogHarness {
     }
 
     async fn connect(&self, store: &Store) -> Arc<dyn LogBackend> {
-        let config = Config::default().with_driver(store.as_str());
+        let config = patient(store.as_str());
         Arc::new(MysqlLog::connect(&config).await.unwrap())
     }
 

@@ -11,7 +11,7 @@
 mod database;
 mod harness;
 mod kind;
-mod log_harness;
+pub mod log_harness;
 mod server;
 
 use std::time::Duration;

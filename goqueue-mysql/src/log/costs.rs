@@ -1,0 +1,182 @@
+//! Tests how many statements the log sends and how many rows the server reads for them.
+
+use std::{sync::Arc, time::Duration};
+
+use goqueue_core::{Config, JobId};
+use goqueue_log::{
+    GroupName, Log, LogBackend, NewMessage, PartitionKey, StartFrom, SubscriberName, TopicName,
+    store::{
+        Fetch, FetchRequest, GroupPartition, LeaseRequest, Receipt, Settled, Settlement,
+        SubscriberId, Verdict,
+    },
+};
+use sqlx::{AssertSqlSafe, Connection, MySqlConnection, Row};
+
+use super::MysqlLog;
+use crate::sql::Message as Text;
+
+const HOUR: Duration = Duration::from_secs(3600);
+const ROWS: &str = "LIKE 'Handler_read%'";
+const STATEMENTS: &str = "WHERE Variable_name IN ('Com_select', 'Com_insert', \
+    'Com_insert_select', 'Com_update', 'Com_update_multi', 'Com_delete', 'Com_delete_multi', \
+    'Com_begin', 'Com_commit')";
+
+/// A log with one connection, so that the counters of its session cover all of its work.
+struct Counted {
+    log: MysqlLog,
+    database: String,
+    at: GroupPartition,
+}
+
+impl Counted {
+    async fn new() -> Self {
+        let url = std::env::var("GOQUEUE_TEST_MYSQL_URL").expect("`cargo xtask test` sets the URL");
+        let database = format!("goqueue_log_costs_{}", JobId::new().as_uuid().simple());
+        let mut connection = MySqlConnection::connect(&url).await.unwrap();
+        let create = sqlx::raw_sql(AssertSqlSafe(format!("CREATE DATABASE {database}")));
+        create.execute(&mut connection).await.unwrap();
+        let mut url = url::Url::parse(&url).unwrap();
+        url.set_path(&database);
+        let toml =
+            format!("driver = '{url}'\n[mysql]\nmax_connections = 1\nacquire_timeout = '2m'");
+        let log = MysqlLog::connect(&Config::from_toml(&toml).unwrap())
+            .await
+            .unwrap();
+        let at = GroupPartition {
+            topic: TopicName::new("orders").unwrap(),
+            group: GroupName::new("g").unwrap(),
+            partition: PartitionKey::new("p0").unwrap(),
+        };
+        let registered = log
+            .offsets()
+            .register(&at.topic, &at.group, StartFrom::Beginning);
+        registered.await.unwrap();
+        Self { log, database, at }
+    }
+
+    async fn publish(&self, messages: usize, partitions: usize) {
+        let message = |n| {
+            NewMessage::new(
+                format!("{n}/{partitions}"),
+                "x",
+                format!("p{}", n % partitions),
+            )
+        };
+        let log = Log::from_shared(Arc::new(self.log.clone()));
+        log.publish("orders", (0..messages).map(message))
+            .await
+            .unwrap();
+    }
+
+    /// Returns by how much the sum of some counters grows during `work`.
+    async fn count(&self, counters: &str, work: impl Future<Output = ()>) -> i64 {
+        let text = format!("SHOW SESSION STATUS {counters}");
+        let read = async || -> i64 {
+            let answers = self.log.0.ask(Text::of(&text)).await.unwrap();
+            let values = answers[0]
+                .rows
+                .iter()
+                .map(|row| row.get_unchecked::<&str, _>(1));
+            values.map(|value| value.parse::<i64>().unwrap()).sum()
+        };
+        let before = read().await;
+        work.await;
+        read().await - before
+    }
+
+    async fn run(&self, text: &str) {
+        self.log.0.ask(Text::of(text)).await.unwrap();
+    }
+
+    /// Fetches and acks exactly `size` messages.
+    async fn deliver(&self, subscriber: &SubscriberId, size: usize) {
+        let (transactions, at) = (self.log.transactions(), &self.at);
+        let request = FetchRequest {
+            at: at.clone(),
+            subscriber: subscriber.clone(),
+            max: size.max(1),
+            visibility: HOUR,
+            is_serial: false,
+            receipt: Receipt(7),
+        };
+        let Fetch::Taken(taken) = transactions.fetch(&request).await.unwrap() else {
+            panic!("lease lost")
+        };
+        let acks = taken.iter().map(|delivered| Settlement {
+            partition: at.partition.clone(),
+            offset: delivered.message.offset,
+            receipt: request.receipt,
+            verdict: Verdict::Ack,
+        });
+        let acks: Vec<_> = acks.collect();
+        let settled = transactions.settle(&at.topic, &at.group, &acks).await;
+        assert_eq!(settled.unwrap(), vec![Settled::Done; size]);
+    }
+}
+
+#[tokio::test]
+async fn partitions_are_found_without_reading_messages() {
+    let counted = Counted::new().await;
+    counted.publish(3_000, 30).await;
+    let list = async {
+        let found = counted
+            .log
+            .offsets()
+            .partitions(&counted.at.topic, &counted.at.group);
+        let heads: Vec<_> = found
+            .await
+            .unwrap()
+            .iter()
+            .map(|found| found.head)
+            .collect();
+        assert_eq!(heads, [100; 30]);
+    };
+    // Reading the counters reads rows too.
+    let own = counted.count(ROWS, list).await - counted.count(ROWS, async {}).await;
+    assert!(own < 3 * 30, "{own}");
+
+    // What a design without rows for partitions would read.
+    let scan = counted.run(
+        "SELECT partition_key, MAX(`offset`) FROM goqueue_queue_messages \
+         IGNORE INDEX (PRIMARY, ids) WHERE topic = 'orders' GROUP BY partition_key",
+    );
+    let naive = counted.count(ROWS, scan).await;
+    assert!(naive > 3_000, "{naive}");
+    counted
+        .run(&format!("DROP DATABASE {}", counted.database))
+        .await;
+}
+
+#[tokio::test]
+async fn a_batch_takes_a_constant_number_of_statements() {
+    let counted = Counted::new().await;
+    counted.publish(1_212, 1).await;
+    let me = SubscriberId {
+        name: SubscriberName::new("s").unwrap(),
+        instance: 7,
+    };
+    let request = LeaseRequest {
+        topic: counted.at.topic.clone(),
+        group: counted.at.group.clone(),
+        subscriber: me.clone(),
+        partitions: vec![counted.at.partition.clone()],
+        duration: HOUR,
+    };
+    counted.log.leases().acquire(&request).await.unwrap();
+    counted.deliver(&me, 1).await;
+    let one = counted.count(STATEMENTS, counted.deliver(&me, 1)).await;
+    for size in [10, 200, 1_000] {
+        assert_eq!(
+            counted.count(STATEMENTS, counted.deliver(&me, size)).await,
+            one
+        );
+    }
+    // An idle poll is one round trip of plain reads.
+    let idle = counted.count(STATEMENTS, counted.deliver(&me, 0)).await;
+    assert!((1..=4).contains(&idle), "{idle}");
+    let published = counted.count(STATEMENTS, counted.publish(500, 50)).await;
+    assert!(published <= 13, "{published}");
+    counted
+        .run(&format!("DROP DATABASE {}", counted.database))
+        .await;
+}
