@@ -51,7 +51,7 @@ pub struct MessageDetails {
 pub enum Letters {
     /// All dead letters that the topic has at the start of the call.
     All,
-    /// Those with these ids; unknown ids are ignored.
+    /// Those with these ids, as for [`LogAdmin::message`]; unknown ids are ignored.
     Ids(Vec<MessageId>),
 }
 
@@ -103,10 +103,10 @@ impl LogAdmin {
     }
 
     /// Returns the messages of a topic with this id, at most one per partition, with their delivery
-    /// states.
+    /// states. The id of a dead letter may lack its offset (`id@group`). The search then reads the
+    /// topic, and fails if a partition has several such dead letters.
     pub async fn message(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<MessageDetails>> {
-        let call = self.0.inner.messages().find(topic, id);
-        let found = self.0.timed(StoreKind::Messages, "find", call).await?;
+        let found = self.find(topic, id).await?;
         let mut details = Vec::with_capacity(found.len());
         for message in found {
             let store = self.0.inner.deliveries();
@@ -147,8 +147,7 @@ impl LogAdmin {
             Letters::Ids(ids) => {
                 let mut moved = 0;
                 for id in ids {
-                    let call = self.0.inner.messages().find(letters, id);
-                    let found = self.0.timed(StoreKind::Messages, "find", call).await?;
+                    let found = self.find(letters, id).await?;
                     moved += self.requeue_these(letters, &found).await?;
                 }
                 Ok(moved)

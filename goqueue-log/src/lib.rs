@@ -17,6 +17,7 @@ mod metrics;
 mod names;
 mod observe;
 mod publisher;
+mod short_ids;
 pub mod store;
 mod subscription;
 pub mod telemetry;

@@ -67,6 +67,10 @@ pub struct MemoryDriver {
     is_closed: Arc<AtomicBool>,
 }
 
+// No code of the program runs while the store is locked.
+impl std::panic::UnwindSafe for MemoryDriver {}
+impl std::panic::RefUnwindSafe for MemoryDriver {}
+
 /// A store that several connections may share.
 pub(crate) struct Shared {
     /// The store, and when its clock was last moved.

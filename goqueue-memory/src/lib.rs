@@ -62,6 +62,7 @@ mod config;
 mod dead_letters;
 mod driver;
 mod inspect;
+mod log;
 mod queue;
 mod state;
 mod store;
@@ -72,5 +73,7 @@ mod tests;
 pub use config::{DEFAULT_CAPACITY, MAX_CAPACITY, MemoryConfig, check, connect};
 pub use dead_letters::MemoryDeadLetters;
 pub use driver::{MemoryDriver, MemoryDriverBuilder};
+#[allow(deprecated, reason = "exports former names")]
+pub use log::{MemoryLog, connect_log};
 #[doc(hidden)]
 pub use {queue::Queue, store::Store};

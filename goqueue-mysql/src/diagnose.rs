@@ -1,7 +1,6 @@
 //! Diagnoses problems with the server and its tables, and suggests fixes.
 
 mod checks;
-#[cfg(feature = "log")]
 mod log;
 mod tables;
 

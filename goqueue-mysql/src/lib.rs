@@ -8,7 +8,7 @@
 //! Programs use it through the facade crate `goqueue` with the feature `mysql` and a URL such as
 //! `mysql://user:password@host:3306/database`. [`EnqueueIn`] enqueues jobs in your own transaction;
 //! [`MysqlDriver::with_pool`] connects to the database of your pool; [`MysqlDeadLetters`] stores the dead letters of any
-//! driver. With the feature `log`, the module `log` stores the message log.
+//! driver. The module `log` stores the message log.
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
@@ -23,7 +23,6 @@ mod driver;
 mod error;
 mod inspect;
 mod key_permits;
-#[cfg(feature = "log")]
 pub mod log;
 mod maintain;
 mod migrate;

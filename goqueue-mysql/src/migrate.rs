@@ -80,7 +80,6 @@ pub struct Migrated {
 pub(crate) struct Server {
     pub(crate) max_packet: usize,
     /// Whether INSERT supports RETURNING.
-    #[cfg(feature = "log")]
     pub(crate) has_returning: bool,
 }
 
@@ -171,7 +170,6 @@ async fn check_server(connection: &mut MySqlConnection) -> Result<Server, Fault>
     let max_packet = usize::try_from(max_packet).unwrap_or(usize::MAX);
     Ok(Server {
         max_packet,
-        #[cfg(feature = "log")]
         has_returning: is_mariadb(&version),
     })
 }

@@ -69,10 +69,7 @@
 //! - [`middleware`]: layers around every job.
 //! - [`driver`]: the traits that a backend implements.
 #![cfg_attr(feature = "memory", doc = "- [`testing`]: tests of your jobs.")]
-#![cfg_attr(
-    feature = "log",
-    doc = "- [`log`]: the message log, with partitions and consumer groups."
-)]
+//! - [`log`]: the message log, with partitions and consumer groups.
 
 mod drivers;
 pub mod middleware;
@@ -90,7 +87,6 @@ pub use goqueue_core::{
 pub use goqueue_macros::Job;
 
 /// The message log: publish and subscribe with partitions and consumer groups.
-#[cfg(feature = "log")]
 #[doc(inline)]
 pub use goqueue_log as log;
 

@@ -33,10 +33,17 @@ pub trait Inspect: Send + Sync {
     ) -> Result<Page<JobInfo>>;
 
     /// Returns one live job. Supported with [`InspectCapability::Full`](super::InspectCapability::Full).
-    async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>>;
+    /// The default returns [`Error::Unsupported`].
+    async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
+        let _ = (queue, id);
+        Err(unsupported::<Self>("finding a job by its id"))
+    }
 
     /// Deletes one job and frees its keys, unless it is running. Supported like [`job`](Inspect::job).
-    async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal>;
+    async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
+        let _ = (queue, id);
+        Err(unsupported::<Self>("removing a job by its id"))
+    }
 
     /// Returns dead letters, oldest job first.
     async fn dead_letters(
@@ -45,12 +52,15 @@ pub trait Inspect: Send + Sync {
         page: PageRequest,
     ) -> Result<Page<DeadLetterInfo>>;
 
-    /// Returns dead letters, newest job first.
+    /// Returns dead letters, newest job first. The default returns [`Error::Unsupported`].
     async fn newest_dead_letters(
         &self,
         queue: &QueueName,
         page: PageRequest,
-    ) -> Result<Page<DeadLetterInfo>>;
+    ) -> Result<Page<DeadLetterInfo>> {
+        let _ = (queue, page);
+        Err(unsupported::<Self>("listing the newest dead letters"))
+    }
 
     /// Returns one dead letter.
     async fn dead_letter(&self, queue: &QueueName, id: JobId) -> Result<Option<DeadLetterInfo>>;
@@ -65,6 +75,11 @@ pub trait Inspect: Send + Sync {
     /// Deletes all jobs that are not running and frees their keys. Dead letters stay. Returns the
     /// number removed.
     async fn purge(&self, queue: &QueueName) -> Result<u64>;
+}
+
+fn unsupported<D: ?Sized>(capability: &'static str) -> Error {
+    let driver = std::any::type_name::<D>();
+    Error::Unsupported { driver, capability }
 }
 
 /// The state of a live job.

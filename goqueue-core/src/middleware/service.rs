@@ -22,6 +22,10 @@ type Call = BoxFuture<'static, Answer>;
 #[derive(Clone)]
 pub struct JobService(Inner);
 
+// A worker catches panics of layers and handlers, and keeps using the service.
+impl std::panic::UnwindSafe for JobService {}
+impl std::panic::RefUnwindSafe for JobService {}
+
 #[derive(Clone)]
 enum Inner {
     Handlers(Arc<Registry>),

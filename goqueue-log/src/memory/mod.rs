@@ -52,6 +52,10 @@ pub struct MemoryLog {
     closed: CancellationToken,
 }
 
+// No code of the program runs while the log is locked.
+impl std::panic::UnwindSafe for MemoryLog {}
+impl std::panic::RefUnwindSafe for MemoryLog {}
+
 impl MemoryLog {
     /// Creates an empty log.
     #[must_use]

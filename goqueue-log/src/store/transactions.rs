@@ -7,7 +7,7 @@ use crate::{
     message::{Message, Outgoing, Published},
     names::{GroupName, PartitionKey, TopicName},
 };
-use goqueue_core::error::Result;
+use goqueue_core::error::{Error, Result};
 
 /// Operations that must be atomic. Each call is one transaction with a constant number of
 /// statements, whatever the size of its batch.
@@ -49,12 +49,23 @@ pub trait LogTransactions: Send + Sync {
     /// Returns the partitions of a topic, by key, in which the group has unacked messages or one of
     /// its subscribers holds a lease, in the form of
     /// [`OffsetStore::partitions`](super::OffsetStore::partitions).
-    async fn active(&self, topic: &TopicName, group: &GroupName) -> Result<Vec<PartitionOffsets>>;
+    ///
+    /// The default returns [`Error::Unsupported`], and subscriptions then list all partitions.
+    async fn active(&self, topic: &TopicName, group: &GroupName) -> Result<Vec<PartitionOffsets>> {
+        let _ = (topic, group);
+        Err(unsupported::<Self>("listing active partitions"))
+    }
 
     /// Returns the partitions leased by a subscriber in which a [`fetch`](LogTransactions::fetch)
     /// would return or change something. Called constantly in place of a fetch per partition, so it
     /// must take no locks and cost next to nothing for fully acked partitions.
-    async fn ready(&self, request: &ReadyRequest) -> Result<Vec<PartitionKey>>;
+    ///
+    /// The default returns [`Error::Unsupported`], and subscriptions then fetch from all of their
+    /// partitions.
+    async fn ready(&self, request: &ReadyRequest) -> Result<Vec<PartitionKey>> {
+        let _ = request;
+        Err(unsupported::<Self>("listing ready partitions"))
+    }
 
     /// Settles deliveries of one group, each with its own verdict, and moves the watermarks.
     /// Returns one result per item, in order. An item takes effect only if the message is still
@@ -101,6 +112,11 @@ pub trait LogTransactions: Send + Sync {
     /// to head, and deletes the delivery state. In-flight deliveries are lost. Returns the new
     /// offset, or `None` if the partition or group does not exist.
     async fn reset(&self, at: &GroupPartition, to: u64) -> Result<Option<u64>>;
+}
+
+fn unsupported<B: ?Sized>(capability: &'static str) -> Error {
+    let driver = std::any::type_name::<B>();
+    Error::Unsupported { driver, capability }
 }
 
 /// Messages to append.

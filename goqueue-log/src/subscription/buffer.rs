@@ -170,6 +170,11 @@ impl Buffer {
         }
     }
 
+    /// Returns the partitions that are being read.
+    pub(super) fn partitions(&self) -> Vec<PartitionKey> {
+        self.queues().queues.keys().map(|id| id.0.clone()).collect()
+    }
+
     /// Returns whether no partition is being read.
     pub(super) fn has_no_queue(&self) -> bool {
         self.queues().queues.is_empty()

@@ -7,7 +7,10 @@ use tokio::time::{Instant, sleep};
 
 use super::shared::Shared;
 use crate::{observe::StoreKind, store::ReadyRequest};
-use goqueue_core::{error::Result, retry::TransientBackoff};
+use goqueue_core::{
+    error::{Error, Result},
+    retry::TransientBackoff,
+};
 
 /// The pause after a poll is at least this many times its duration, so that many partitions or a
 /// busy server are polled less often.
@@ -33,7 +36,12 @@ pub(super) async fn wake_workers(shared: Arc<Shared>) {
         }
         let asked = Instant::now();
         let backend = &shared.backend;
-        let call = backend.inner.transactions().ready(&request);
+        let call = async {
+            match backend.inner.transactions().ready(&request).await {
+                Err(Error::Unsupported { .. }) => Ok(shared.buffer.partitions()),
+                ready => ready,
+            }
+        };
         match backend.timed(StoreKind::Transactions, "ready", call).await {
             Ok(partitions) => {
                 backoff.reset();

@@ -111,7 +111,14 @@ impl Supervisor {
         if !roster.contains(&shared.me) {
             self.beat().await?;
         }
-        let call = backend.inner.transactions().active(topic, group);
+        let call = async {
+            match backend.inner.transactions().active(topic, group).await {
+                Err(Error::Unsupported { .. }) => {
+                    backend.inner.offsets().partitions(topic, group).await
+                }
+                active => active,
+            }
+        };
         let partitions = backend
             .timed(StoreKind::Transactions, "active", call)
             .await?;

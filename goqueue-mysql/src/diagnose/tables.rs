@@ -4,7 +4,6 @@ use goqueue_core::driver::Finding;
 use sqlx::{AssertSqlSafe, MySqlConnection, Row, mysql::MySqlRow};
 
 use super::RIGHTS;
-#[cfg(feature = "log")]
 use super::log;
 use crate::{
     config::MysqlConfig,
@@ -69,7 +68,6 @@ pub(super) async fn look(
         findings.push(engine(connection, settings, &OF_RECORDS).await?);
         findings.push(rights(connection, settings, &OF_RECORDS).await?);
     }
-    #[cfg(feature = "log")]
     if state.version >= log::SINCE {
         findings.extend(log::look(connection, settings).await?);
     }

@@ -1,7 +1,8 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
 mod driver_swap;
-#[cfg(feature = "log")]
+#[cfg(feature = "memory")]
+mod former_names;
 mod log;
 mod refusals;
 mod retry_trace;

@@ -12,7 +12,7 @@ const RULES: &[Rule] = &[
     ("goqueue-core", &[]),
     ("goqueue-log", &["goqueue-core"]),
     ("goqueue-macros", &[]),
-    ("goqueue-memory", &["goqueue-core"]),
+    ("goqueue-memory", &["goqueue-core", "goqueue-log"]),
     ("goqueue-redis", &["goqueue-core"]),
     ("goqueue-sql", &["goqueue-core"]),
     (
@@ -22,7 +22,7 @@ const RULES: &[Rule] = &[
     ("goqueue-postgres", &["goqueue-core", "goqueue-sql"]),
     ("goqueue-sqlite", &["goqueue-core"]),
     ("goqueue-sqs", &["goqueue-core"]),
-    ("goqueue-middleware", &["goqueue-core"]),
+    ("goqueue-middleware", &["goqueue-core", "goqueue-log"]),
     ("goqueue-web", &["goqueue-core"]),
     (
         "goqueue-conformance",
@@ -56,7 +56,6 @@ const RULES: &[Rule] = &[
 
 /// The crates that must be optional dependencies, except in the conformance suite.
 const OPTIONAL: &[&str] = &[
-    "goqueue-log",
     "goqueue-memory",
     "goqueue-redis",
     "goqueue-mysql",
