@@ -21,13 +21,15 @@ impl Hold {
         Self { stored, since }
     }
 
-    /// Extends the hold if it may end soon, the longer the slower the backend is. Returns false if the record has
-    /// changed, as it does when another worker takes over.
+    /// Renews the hold if it may end soon. Returns whether this worker still has it.
     pub(crate) async fn keep(&mut self, store: &dyn StateStore, name: &str) -> Result<bool> {
+        Ok(self.since.elapsed() <= HOLD / 2 || self.renew(store, name).await?)
+    }
+
+    /// Extends the hold, the longer the slower the backend is. Returns false if the record has changed, as it does when
+    /// another worker renews it.
+    pub(crate) async fn renew(&mut self, store: &dyn StateStore, name: &str) -> Result<bool> {
         let used = self.since.elapsed();
-        if used <= HOLD / 2 {
-            return Ok(true);
-        }
         let condition = WriteCondition::Version(self.stored.version);
         *self = Self::new(Record::new(self.stored.value.clone()), Instant::now());
         let write = RecordWrite {

@@ -116,11 +116,15 @@ async fn fire(
         tracing::error!(schedule = name, rule = %record.schedule, "this worker does not understand the schedule");
         return Ok(());
     };
+    let is_takeover = record
+        .due(name, &timetable)
+        .is_none_or(|due| due + TAKEOVER <= now);
+    // The other worker may only be slow. It stops when it cannot renew its hold.
+    if is_takeover && !hold.renew(store, name).await? {
+        return Ok(());
+    }
     // Only then, a worker may have enqueued the job already. Looking for it can take long in a large queue.
-    let is_repeated = std::mem::take(&mut record.is_changed)
-        || record
-            .due(name, &timetable)
-            .is_none_or(|due| due + TAKEOVER <= now);
+    let is_repeated = std::mem::take(&mut record.is_changed) || is_takeover;
     let outstanding = record.outstanding.take().map(Slot::at);
     let mut due = Due::default();
     if !record.is_paused {

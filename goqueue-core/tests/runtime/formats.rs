@@ -36,7 +36,7 @@ async fn read(rig: &Rig, kind: &'static str, id: &str) -> Value {
 async fn an_unreadable_schedule_is_left_alone() {
     let newer = json!({ "v": 2, "schedule": { "every": 5_000 }, "last": 0 });
     for (odd, why) in [(newer, "newer version"), (json!("damaged"), "invalid type")] {
-        let rig = Rig::new();
+        let rig = Rig::new().at_full_hour().await;
         write(&rig, "schedule", "odd", &odd).await;
         rig.start(|w| every(5, "good", every(5, "odd", w)));
         pass(33).await;

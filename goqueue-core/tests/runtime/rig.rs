@@ -74,6 +74,20 @@ impl Rig {
         rig
     }
 
+    /// Waits until just after a full hour of the backend's clock, which starts at the real time. Schedules are then due
+    /// at the same moments in each run.
+    pub(crate) async fn at_full_hour(self) -> Self {
+        let due = self
+            .queue
+            .state_store()
+            .unwrap()
+            .due(Vec::new(), Duration::ZERO);
+        let now = due.await.unwrap().now.duration_since(UNIX_EPOCH).unwrap();
+        let hour = Duration::from_secs((now.as_secs() / 3600 + 1) * 3600);
+        tokio::time::sleep(hour + Duration::from_millis(250) - now).await;
+        self
+    }
+
     pub(crate) fn start(&self, set: impl FnOnce(WorkerBuilder) -> WorkerBuilder) -> WorkerHandle {
         let worker = Worker::builder(&self.queue)
             .only_registered()

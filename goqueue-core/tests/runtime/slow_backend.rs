@@ -66,7 +66,7 @@ async fn leases_are_extended() {
 #[tokio::test(start_paused = true)]
 async fn each_schedule_fires_once_per_time() {
     for millis in [1_100, 6_000] {
-        let rig = Rig::slow(millis);
+        let rig = Rig::slow(millis).at_full_hour().await;
         let names: Vec<_> = ('a'..='l').map(String::from).collect();
         for _ in 0..2 {
             rig.start(|w| names.iter().fold(w, |w, name| every(120, name, w)));
