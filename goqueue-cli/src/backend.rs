@@ -1,6 +1,10 @@
 //! The configuration and the connection to the backend.
 
-use goqueue::{Config, Queue, QueueName, driver::Inspect, web::report::can_page};
+use goqueue::{
+    Config, Queue, QueueName,
+    driver::{self, Inspect},
+    web::report::{can_page, state_config},
+};
 
 use crate::{
     args::Global,
@@ -17,6 +21,29 @@ pub(crate) fn config(global: &Global) -> Result<Config> {
         Some(url) => config.with_driver(url.clone()),
         None => config,
     })
+}
+
+/// Checks that connecting creates no database, as it would in the wrong directory. Only prints a note if the command
+/// may create one, or if it is that of `state.url`.
+pub(crate) fn check_exists(global: &Global, may_create: bool) -> Result {
+    let config = config(global)?;
+    let state = state_config(&config).map(|state| (state, true));
+    for (config, may_create) in [(config, may_create)].into_iter().chain(state) {
+        // Connecting reports invalid settings.
+        let (Ok(()), Err(missing)) = (driver::check(&config), driver::check_exists(&config)) else {
+            continue;
+        };
+        if !may_create {
+            let help =
+                "check the directory and the URL, or create the database with `goqueue migrate`";
+            return Err(Failure::from(missing).help(help));
+        }
+        say!(
+            "note: there is no database at `{}`; creating it",
+            config.driver
+        );
+    }
+    Ok(())
 }
 
 /// A backend that outlives this process.
