@@ -1,5 +1,5 @@
 -- Both functions use the schema of the table that they are called for, whatever the user and its search path.
--- Their SET clause restores the caller's path.
+-- They restore the caller's path: this one by its SET clause.
 CREATE OR REPLACE FUNCTION goqueue_unblock() RETURNS trigger
 LANGUAGE plpgsql SET search_path = '' AS $$
 DECLARE
@@ -31,35 +31,42 @@ $$;
 CREATE OR REPLACE FUNCTION goqueue_hold_keys(
     jobs oid, seqs bigint[], queues text[], keys text[], ids uuid[], holds float8[]
 ) RETURNS SETOF bigint
-LANGUAGE plpgsql STRICT SET search_path = '' SET enable_seqscan = off AS $$
+LANGUAGE plpgsql STRICT SET enable_seqscan = off AS $$
 DECLARE
-    job record;
+    callers_path text;
     is_free boolean;
     sees_commits boolean := current_setting('transaction_isolation') = 'read committed';
 BEGIN
-    PERFORM set_config('search_path', relnamespace::regnamespace::text, true) FROM pg_class WHERE oid = jobs;
-    FOR job IN SELECT * FROM unnest(seqs, queues, keys, ids, holds) AS stored (seq, queue, key, id, hold) LOOP
-        IF job.hold IS NULL AND sees_commits THEN
+    -- Only if needed, since it is expensive.
+    IF to_regclass('goqueue_jobs')::oid IS DISTINCT FROM jobs THEN
+        callers_path := current_setting('search_path');
+        PERFORM set_config('search_path', relnamespace::regnamespace::text, true) FROM pg_class WHERE oid = jobs;
+    END IF;
+    FOR n IN 1..cardinality(seqs) LOOP
+        IF holds[n] IS NULL AND sees_commits THEN
             is_free := NOT EXISTS (
                 SELECT FROM goqueue_held_keys
-                WHERE queue = job.queue AND unique_key = job.key AND held_until > statement_timestamp()
+                WHERE queue = queues[n] AND unique_key = keys[n] AND held_until > statement_timestamp()
             );
         ELSE
             -- Raises a serialization failure for a hold that the transaction cannot see.
             INSERT INTO goqueue_held_keys AS held (queue, unique_key, id, held_until)
-            VALUES (job.queue, job.key, job.id, statement_timestamp() + make_interval(secs => coalesce(job.hold, 0)))
+            VALUES (queues[n], keys[n], ids[n], statement_timestamp() + make_interval(secs => coalesce(holds[n], 0)))
             ON CONFLICT (queue, unique_key) DO UPDATE SET id = excluded.id, held_until = excluded.held_until
             WHERE held.held_until <= statement_timestamp();
             is_free := FOUND;
-            IF is_free AND job.hold IS NULL THEN
-                DELETE FROM goqueue_held_keys WHERE queue = job.queue AND unique_key = job.key;
+            IF is_free AND holds[n] IS NULL THEN
+                DELETE FROM goqueue_held_keys WHERE queue = queues[n] AND unique_key = keys[n];
             END IF;
         END IF;
         IF NOT is_free THEN
-            DELETE FROM goqueue_jobs WHERE seq = job.seq;
-            RETURN NEXT job.seq;
+            DELETE FROM goqueue_jobs WHERE seq = seqs[n];
+            RETURN NEXT seqs[n];
         END IF;
     END LOOP;
+    IF callers_path IS NOT NULL THEN
+        PERFORM set_config('search_path', callers_path, true);
+    END IF;
 END
 $$;
 
