@@ -126,7 +126,7 @@ async fn it_is_free_at_once_when_the_reservation_has_ended_meanwhile() {
         let driver = driver.clone();
         async move { push_one(&driver, job("q", "job")).await }
     });
-    database.until_running("INSERT").await;
+    database.until_running("metadata lock").await;
     cancel.cancel();
     assert!(waits.await.unwrap().unwrap().is_empty());
     other.execute("UNLOCK TABLES").await.unwrap();

@@ -82,11 +82,11 @@ impl Database {
         self.connection(&self.name).await
     }
 
-    /// Waits until another connection runs a statement that contains `text`.
+    /// Waits until another connection runs a statement whose text or state contains `text`.
     pub async fn until_running(&self, text: &str) {
         let running = format!(
             "SELECT COUNT(*) FROM information_schema.processlist \
-             WHERE db = DATABASE() AND id <> CONNECTION_ID() AND info LIKE '%{text}%'"
+             WHERE db = DATABASE() AND id <> CONNECTION_ID() AND CONCAT_WS(' ', info, state) LIKE '%{text}%'"
         );
         until(text, async || self.number(&running).await > 0).await;
     }
