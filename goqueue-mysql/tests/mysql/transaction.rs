@@ -365,7 +365,7 @@ async fn what_cannot_be_enqueued_is_refused_and_the_transaction_goes_on() {
         .queue("no queue")
         .await;
     assert!(matches!(refused, Err(Error::Invalid { .. })), "{refused:?}");
-    let (delay, since) = (Duration::from_millis(500), std::time::Instant::now());
+    let (delay, since) = (Duration::from_millis(500), tokio::time::Instant::now());
     queue
         .enqueue_in(&mut tx, Ship { order: 2 })
         .delay(delay)

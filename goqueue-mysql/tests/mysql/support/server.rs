@@ -41,7 +41,7 @@ impl Server {
             args,
         };
         from_template(Command::new(kind.program()), &server.data(), || {
-            server.make_database()
+            server.make_database();
         });
         server.resume().await;
         server

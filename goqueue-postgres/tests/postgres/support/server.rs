@@ -97,6 +97,7 @@ impl Server {
 
     /// Stops the server without a checkpoint, like a crash. After SIGKILL its other processes would
     /// live on for a while, and keep it from starting again.
+    #[allow(clippy::disallowed_methods, reason = "it also runs on drop")]
     pub fn kill(&mut self) {
         let file = self.data().join("postmaster.pid");
         let text = fs::read_to_string(&file).unwrap_or_default();
