@@ -114,17 +114,16 @@ impl Call {
 }
 
 async fn commands_end(kind: Kind, address: &str) {
-    // Most commands connect in the same way, so one driver runs all of them.
-    let commands: &[&[&str]] = match kind {
-        Kind::Redis => &COMMANDS,
-        Kind::Mysql => &[&["queues"], &["doctor"], &["migrate"], &["log", "topics"]],
-        Kind::Postgres => &[&["queues"], &["doctor"], &["migrate"]],
-        _ => &[&["queues"], &["doctor"]],
+    let more: &[&[&str]] = match kind {
+        Kind::Mysql => &[&["migrate"], &["log", "topics"]],
+        Kind::Postgres => &[&["migrate"]],
+        _ => &[],
     };
     let config = file("away.toml", &timeouts("1s"));
     let (driver, url) = url(kind, address);
-    let calls: Vec<_> = commands
+    let calls: Vec<_> = COMMANDS
         .iter()
+        .chain(more)
         .map(|args| Call::begin(driver, &url, &config, args))
         .collect();
     for call in calls {

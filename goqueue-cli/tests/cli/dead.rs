@@ -46,7 +46,7 @@ async fn letters_are_listed_and_shown_alike_on_every_backend(kind: Kind) {
     place.leave().await;
 }
 
-on_backends!(some_are_chosen_by_name_error_and_reason: listing, sqs);
+on_backends!(some_are_chosen_by_name_error_and_reason: all);
 async fn some_are_chosen_by_name_error_and_reason(kind: Kind) {
     let place = Place::new(kind).await;
     three_die(&place.queue().await).await;
@@ -188,7 +188,7 @@ async fn nothing_is_removed_without_a_yes(kind: Kind) {
     place.leave().await;
 }
 
-on_backends!(letters_that_are_named_twice_or_not_there_are_counted_as_what_they_are: listing, sqs);
+on_backends!(letters_that_are_named_twice_or_not_there_are_counted_as_what_they_are: all);
 async fn letters_that_are_named_twice_or_not_there_are_counted_as_what_they_are(kind: Kind) {
     let place = Place::new(kind).await;
     let queue = place.queue().await;

@@ -94,7 +94,7 @@ async fn take_all(queue: &Queue) -> Vec<JobId> {
     jobs.into_iter().map(|job| job.lease.id).collect()
 }
 
-on_backends!(a_scan_that_is_stopped_loses_nothing_and_goes_on: sqs);
+on_backends!(a_scan_that_is_stopped_loses_nothing_and_goes_on: sqs, sqs_fifo);
 async fn a_scan_that_is_stopped_loses_nothing_and_goes_on(kind: Kind) {
     const LETTERS: u64 = 60;
     let place = Place::new(kind).await;

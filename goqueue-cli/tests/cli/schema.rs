@@ -108,7 +108,7 @@ pub(super) fn compare_fields(command: &str, answer: &Value) {
     }
 }
 
-on_backends!(sqs_answers_with_the_same_fields: sqs);
+on_backends!(sqs_answers_with_the_same_fields: sqs, sqs_fifo);
 async fn sqs_answers_with_the_same_fields(kind: Kind) {
     let place = Place::new(kind).await;
     let queue = place.queue().await;

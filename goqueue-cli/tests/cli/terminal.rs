@@ -161,7 +161,7 @@ fn has_colour(written: &[u8]) -> bool {
 
 const WATCH: [&str; 4] = ["stats", "--watch", "--interval", "150ms"];
 
-on_backends!(the_live_view_follows_the_queues_and_leaves_the_screen_as_it_was: listing, sqs);
+on_backends!(the_live_view_follows_the_queues_and_leaves_the_screen_as_it_was: all);
 async fn the_live_view_follows_the_queues_and_leaves_the_screen_as_it_was(kind: Kind) {
     let place = Place::new(kind).await;
     let queue = place.queue().await;
@@ -323,7 +323,7 @@ async fn a_question_is_asked_and_only_yes_is_yes() {
     place.leave().await;
 }
 
-on_backends!(progress_is_shown_on_a_terminal_and_nowhere_else: redis, sqs);
+on_backends!(progress_is_shown_on_a_terminal_and_nowhere_else: redis, mysql, sqs);
 async fn progress_is_shown_on_a_terminal_and_nowhere_else(kind: Kind) {
     /// Longer than an operation that shows no progress.
     const LONG: Duration = Duration::from_millis(1_200);
