@@ -43,20 +43,20 @@ pub(crate) async fn a_job_longer_than_its_lease_runs_once(h: &dyn Harness) {
 }
 
 pub(crate) async fn many_long_jobs_keep_their_leases(h: &dyn Harness) {
-    const JOBS: usize = 50;
     let b = Bench::new(h).await;
+    let count = b.many(50);
     let work = b.timing.renewable() * 2;
-    for n in 0..JOBS {
+    for n in 0..count {
         b.enqueue(Probe::working(format!("long {n}"), work)).await;
     }
-    let first = b.worker(|w| w.lease(b.timing.renewable()).concurrency(JOBS));
+    let first = b.worker(|w| w.lease(b.timing.renewable()).concurrency(count));
     let second = b.worker_on(h.connect(&b.store).await, |w| {
-        w.lease(b.timing.renewable()).concurrency(JOBS)
+        w.lease(b.timing.renewable()).concurrency(count)
     });
-    b.records.ended(JOBS, work + b.patience()).await;
+    b.records.ended(count, work + b.patience()).await;
     b.client().is_over(0).await;
     let runs = b.records.runs().len();
-    promise!(runs == JOBS, "each of {JOBS} jobs runs once"; "{runs} runs:{}", b.records.summary());
+    promise!(runs == count, "each of {count} jobs runs once"; "{runs} runs:{}", b.records.summary());
     first.stop(b.patience()).await;
     second.stop(b.patience()).await;
 }

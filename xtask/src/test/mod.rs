@@ -30,7 +30,7 @@ pub(crate) struct Options {
     /// Run each test this many times. Every run has to pass
     #[arg(long, value_name = "N")]
     repeat: Option<NonZeroUsize>,
-    /// Run this many tests at once [default: 32]
+    /// Run this many tests at once [default: 12 to 64, depending on the load]
     #[arg(short, long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
     /// Run only the tests whose name contains one of these texts

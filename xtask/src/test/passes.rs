@@ -13,7 +13,18 @@ pub(super) struct Pass {
 }
 
 /// An integration test with one of these words in its name belongs to the pass `extras`.
-const EXTRAS: [&str; 5] = ["chaos", "chromium", "cluster", "localstack", "pgbouncer"];
+const EXTRAS: &[&str] = &[
+    "chaos",
+    "chromium",
+    "cluster",
+    "localstack",
+    "pgbouncer",
+    // Cases that have run on their driver in the first tier, in another set-up.
+    "conformance::fifo::",
+    "conformance::one_handle::",
+    "log_conformance::mutants::",
+    "::sqs_fifo",
+];
 
 /// The first pass is the first tier, and the others are the second.
 pub(super) const PASSES: [Pass; 4] = [

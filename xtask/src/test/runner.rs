@@ -6,11 +6,12 @@
 use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::num::NonZeroUsize;
+use std::ops::RangeInclusive;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
-use std::{env, fmt, io};
+use std::{env, fmt, io, thread};
 
 use tokio::process::Command;
 use tokio::task::JoinSet;
@@ -20,8 +21,12 @@ use super::build::{Kind, Test};
 use super::passes::Pass;
 use crate::session::Session;
 
-/// The default number of tests that run at once. Most of them wait.
-const JOBS: usize = 32;
+/// How many tests run at once, depending on the load. Most of them wait.
+const JOBS: RangeInclusive<usize> = 12..=64;
+/// A machine is busy with more runnable threads than this for each processor.
+const BUSY: usize = 3;
+/// The pause before another test starts, in which the last one adds to the load.
+const TICK: Duration = Duration::from_millis(20);
 /// A test that runs longer than this hangs.
 const LONGEST: Duration = Duration::from_secs(20 * 60);
 /// A test that passes and prints a line with this start had nothing to check on its backend.
@@ -89,14 +94,17 @@ pub(super) async fn run(
     let failed_before = results.failed.len();
     let (mut waiting, mut running) = (tests.into_iter().enumerate(), JoinSet::new());
     loop {
-        let room = jobs.map_or(JOBS, usize::from) - running.len();
+        let room = jobs.map_or_else(|| room(running.len()), |jobs| jobs.get() - running.len());
         for (number, test) in waiting.by_ref().take(room) {
             let command = command(test, pass, &session);
             let log = session.dir.join(format!("test-{number}.log"));
             let (name, started) = (format!("[{}] {}", pass.name, test.name), Instant::now());
             running.spawn(async move { (name, outcome(command, log).await, started.elapsed()) });
         }
-        let Some(ended) = running.join_next().await else {
+        let Ok(ended) = timeout(TICK, running.join_next()).await else {
+            continue;
+        };
+        let Some(ended) = ended else {
             let code = i32::from(results.failed.len() > failed_before);
             return Ok(ExitStatus::from_raw(code << 8));
         };
@@ -105,8 +113,25 @@ pub(super) async fn run(
     }
 }
 
+/// Returns how many tests may start beside those that are running. Only Linux tells its load.
+fn room(running: usize) -> usize {
+    let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let runnable: Option<usize> = load
+        .split([' ', '/'])
+        .nth(3)
+        .and_then(|count| count.parse().ok());
+    let processors = thread::available_parallelism().map_or(1, usize::from);
+    let wanted = match runnable {
+        Some(runnable) => running + usize::from(runnable <= BUSY * processors),
+        None => JOBS.end() / 2,
+    };
+    wanted.clamp(*JOBS.start(), *JOBS.end()) - running
+}
+
 fn command(test: &Test, pass: &Pass, session: &Session<'_>) -> Command {
-    let mut command = Command::new(&test.program);
+    // The servers go first: a single thread of theirs serves dozens of tests.
+    let mut command = Command::new("nice");
+    command.args(["-n", "4"]).arg(&test.program);
     command.args(&test.args).current_dir(&test.dir);
     // Many tests panic on purpose, and a backtrace takes a long time.
     command
