@@ -62,6 +62,12 @@ enum What {
         #[command(flatten)]
         how: How,
     },
+    /// Move a Redis queue from layout 1 beside live traffic, and measure the longest script
+    RedisUpgrade {
+        /// The number of jobs to move
+        #[arg(long, default_value_t = 1_000_000)]
+        jobs: usize,
+    },
     /// Benchmark the MySQL driver on a private server, compared with bare statements and another queue
     Mysql {
         /// The number of jobs per measurement
@@ -164,7 +170,7 @@ impl What {
     fn services(&self) -> Vec<&'static str> {
         match self {
             Self::Memory { .. } | Self::Sqlite { .. } | Self::Work { .. } => vec![],
-            Self::Redis { .. } => vec!["redis"],
+            Self::Redis { .. } | Self::RedisUpgrade { .. } => vec!["redis"],
             Self::Mysql { server, .. } | Self::Log { server, .. } => vec![server.service()],
             Self::Postgres { .. } => vec!["postgres"],
             Self::Compare { server, .. } => vec!["redis", server.service(), "postgres"],
@@ -218,6 +224,7 @@ async fn run(what: What) -> Result<(), Failure> {
             let (redis, sql) = (how.amount(redis_jobs), how.amount(sql_jobs));
             compare::run(redis, sql, server, !how.no_peers).await?
         }
+        What::RedisUpgrade { jobs } => return redis::upgrade::run(jobs).await,
         What::Memory { jobs, rounds } => return Ok(memory::run(jobs, rounds).await?),
         What::Log {
             messages,

@@ -1,6 +1,7 @@
 //! The benchmark of the Redis driver, compared with bare scripts on the same server and other queues.
 
 mod bare;
+pub(crate) mod upgrade;
 
 use std::time::Duration;
 
