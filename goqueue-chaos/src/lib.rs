@@ -10,6 +10,8 @@
 //! down after some seconds, `enqueue` calls are dropped, and transactions are rolled back. At the end
 //! one worker runs the remaining jobs, and every key that was used must be free again.
 //!
+//! A [scenario] replaces these faults with a slow backend, or with a failover from a silent primary.
+//!
 //! A seed always gives the same faults, but the timing of the processes varies. A seed that failed is
 //! therefore likely, but not certain, to fail again.
 //!
@@ -26,5 +28,6 @@ pub mod check;
 pub mod faults;
 pub mod ledger;
 pub mod run;
+pub mod scenario;
 pub mod stage;
 pub mod task;

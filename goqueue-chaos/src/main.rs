@@ -3,18 +3,28 @@
 use std::{env, error::Error, fs, path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use futures_util::{StreamExt, stream};
 use goqueue_chaos::{
     actor::{self, Planted},
     backend,
     faults::Cast,
     run::{Plan, Verdict, folder, run},
+    scenario::Scenario,
 };
+use tokio::{runtime::Handle, task::spawn_blocking};
 
 /// How long the queues may take to run empty.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The factor for the pauses of a soak test, for some hundred jobs and a few faults a minute.
 const SOAK_PACE: u32 = 50;
+
+/// The factor for the pauses between jobs with a slow backend or a failover, for about five jobs per second
+/// and producer.
+const SCENARIO_PACE: u32 = 60;
+
+/// How long work may take to resume on a new primary.
+const FAILOVER_RECOVERY: Duration = Duration::from_secs(30);
 
 /// Run chaos tests: check that no guarantee is violated while processes, connections and servers fail
 #[derive(Debug, Parser)]
@@ -38,6 +48,12 @@ struct RunArgs {
     /// The backends to test; all by default
     #[arg(long, value_name = "NAME")]
     driver: Vec<String>,
+    /// The kind of faults
+    #[arg(long, value_enum, default_value = "mixed")]
+    scenario: Scenario,
+    /// The number of runs at the same time
+    #[arg(long, default_value_t = 1, value_name = "N", value_parser = at_least_one)]
+    parallel: usize,
     /// The number of runs, each with the next seed
     #[arg(long, default_value_t = 1, value_name = "N")]
     seeds: u64,
@@ -106,7 +122,11 @@ async fn play(part: &str) -> i32 {
 
 /// Returns the number of failed runs.
 async fn run_all(args: &RunArgs) -> Result<u64, Box<dyn Error>> {
-    let all: Vec<String> = backend::NAMES.iter().map(ToString::to_string).collect();
+    let all: Vec<String> = backend::NAMES
+        .iter()
+        .filter(|name| args.scenario.supports(name))
+        .map(ToString::to_string)
+        .collect();
     let drivers = if args.driver.is_empty() {
         &all
     } else {
@@ -116,14 +136,25 @@ async fn run_all(args: &RunArgs) -> Result<u64, Box<dyn Error>> {
         Some(folder) => folder.clone(),
         None => env::temp_dir().join(format!("goqueue-chaos-{}", std::process::id())),
     };
-    let mut failed = 0;
+    let mut plans = Vec::new();
     for driver in drivers {
         for seed in args.seed..args.seed.saturating_add(args.seeds) {
-            let plan = Plan {
+            plans.push(Plan {
                 driver: driver.clone(),
                 seed,
                 length: args.soak.unwrap_or(Duration::from_secs(args.seconds)),
                 pace: if args.soak.is_some() { SOAK_PACE } else { 1 },
+                job_pace: match (args.soak, args.scenario) {
+                    (Some(_), _) => SOAK_PACE,
+                    (None, Scenario::Mixed) => 1,
+                    (None, _) => SCENARIO_PACE,
+                },
+                scenario: args.scenario,
+                recovery: match args.scenario {
+                    Scenario::Failover => FAILOVER_RECOVERY,
+                    _ => PATIENCE,
+                },
+                is_enough: None,
                 patience: PATIENCE,
                 cast: Cast {
                     producers: args.producers,
@@ -132,13 +163,21 @@ async fn run_all(args: &RunArgs) -> Result<u64, Box<dyn Error>> {
                 planted: args.planted,
                 program: env::current_exe()?,
                 folder: folder(&root, driver, seed),
-            };
-            let verdict = run(&plan)
-                .await
-                .map_err(|error| replay(&plan, &error.to_string()))?;
-            if report(&plan, &verdict) {
-                fs::remove_dir_all(&plan.folder)?;
-            } else {
+            });
+        }
+    }
+    // A thread each, since a run blocks while it reads its ledgers, which would delay the faults of others.
+    let runs = plans
+        .into_iter()
+        .map(|plan| spawn_blocking(move || (Handle::current().block_on(run(&plan)), plan)));
+    let (mut runs, mut failed) = (stream::iter(runs).buffer_unordered(args.parallel), 0);
+    while let Some(ended) = runs.next().await {
+        let (verdict, plan) = ended?;
+        match verdict {
+            Ok(verdict) if report(&plan, &verdict) => fs::remove_dir_all(&plan.folder)?,
+            Ok(_) => failed += 1,
+            Err(error) => {
+                eprintln!("chaos: {}", replay(&plan, &error.to_string()));
                 failed += 1;
             }
         }
@@ -154,8 +193,11 @@ async fn run_all(args: &RunArgs) -> Result<u64, Box<dyn Error>> {
 fn report(plan: &Plan, verdict: &Verdict) -> bool {
     let well = verdict.violations.is_empty();
     let word = if well { "ok" } else { "FAILED" };
+    let resumed = verdict
+        .resumed
+        .map_or_else(String::new, |time| format!("; all worked after {time:.1?}"));
     println!(
-        "{} seed {}: {word}; {}",
+        "{} seed {}: {word}{resumed}; {}",
         plan.driver, plan.seed, verdict.figures
     );
     if !well {
@@ -176,6 +218,7 @@ fn replay(plan: &Plan, what: &str) -> String {
     let planted = planted.map_or_else(String::new, |fault| {
         format!(" --planted {}", fault.get_name())
     });
+    let scenario = format!("{:?}", plan.scenario).to_lowercase();
     let seconds = plan.length.as_secs();
     let length = match plan.pace {
         1 => format!("--seconds {seconds}"),
@@ -183,7 +226,7 @@ fn replay(plan: &Plan, what: &str) -> String {
     };
     format!(
         "{what}: {}\n  reproduce: cargo xtask chaos --driver {} --seed {} {length} --producers {} \
-         --workers {}{planted}",
+         --workers {} --scenario {scenario}{planted}",
         plan.folder.display(),
         plan.driver,
         plan.seed,

@@ -23,9 +23,13 @@ use crate::{
     check::{Claims, Violation, check},
     faults::{Cast, Fault, Moment, Store, faults},
     ledger::{self, Answer, Event, Ledger, Letter, Line},
+    scenario::{self, Outcome, Scenario},
     stage::Stage,
     task::{HEADER, LONGEST_HOLD, QUEUES, SCHEDULE, Task},
 };
+
+/// How long a run waits for what only a slow machine delays.
+pub(crate) const GUARD: Duration = Duration::from_secs(180);
 
 /// The settings of a run.
 #[derive(Clone, Debug)]
@@ -34,10 +38,18 @@ pub struct Plan {
     pub driver: String,
     /// The seed of the faults and jobs.
     pub seed: u64,
-    /// How long faults are injected.
+    /// The kind of faults.
+    pub scenario: Scenario,
+    /// How long work may take to resume on a slow backend or a new primary.
+    pub recovery: Duration,
+    /// The minimum duration, during which mixed faults are injected.
     pub length: Duration,
-    /// The factor for the pauses between jobs and between faults, compared to a short run.
+    /// After that, the processes continue until the ledgers meet this condition.
+    pub is_enough: Option<fn(&[Line]) -> bool>,
+    /// The factor for the pauses between faults, compared to a short run.
     pub pace: u32,
+    /// The factor for the pauses between jobs.
+    pub job_pace: u32,
     /// How long the queues may take to run empty after the last fault.
     pub patience: Duration,
     /// The numbers of producers and workers.
@@ -59,6 +71,8 @@ pub struct Verdict {
     pub faults: Vec<Moment>,
     /// The numbers of jobs, runs and faults.
     pub figures: Figures,
+    /// How long all processes took to work on a slow backend or a new primary.
+    pub resumed: Option<Duration>,
 }
 
 /// The numbers of jobs, runs and faults of a run.
@@ -107,6 +121,36 @@ impl fmt::Display for Figures {
 }
 
 impl Plan {
+    /// Reads the ledgers until `find` finds something in them, at most for `limit`.
+    pub(crate) async fn wait_for<T>(
+        &self,
+        limit: Duration,
+        find: impl Fn(&[Line]) -> Option<T>,
+    ) -> Option<T> {
+        let began = Instant::now();
+        loop {
+            let is_last = began.elapsed() > limit;
+            // Reading fails when the last line is incomplete.
+            let found = ledger::read(&self.folder)
+                .ok()
+                .and_then(|lines| find(&lines));
+            if found.is_some() || is_last {
+                return found;
+            }
+            sleep(Duration::from_secs(2)).await;
+        }
+    }
+
+    async fn until_enough(&self) -> Result<(), BoxError> {
+        let Some(is_enough) = self.is_enough else {
+            return Ok(());
+        };
+        let enough = self.wait_for(GUARD, |lines| is_enough(lines).then_some(()));
+        Ok(enough
+            .await
+            .ok_or("timed out waiting for the events that the run needs")?)
+    }
+
     /// Returns the configuration of a process. `life` counts its restarts.
     pub(crate) fn part(&self, number: usize, life: u32, config: String) -> Part {
         let (role, name) = if number < self.cast.producers {
@@ -120,7 +164,8 @@ impl Plan {
             config,
             folder: self.folder.clone(),
             seed: self.seed ^ (u64::from(life) << 32) ^ ((number as u64) << 48),
-            pace: self.pace,
+            pace: self.job_pace,
+            scenario: self.scenario,
             planted: self.planted,
         }
     }
@@ -131,10 +176,13 @@ impl Plan {
 /// # Errors
 /// When a server or a process did not start, or when a process failed.
 pub async fn run(plan: &Plan) -> Result<Verdict, BoxError> {
+    if !plan.scenario.supports(&plan.driver) {
+        return Err(format!("driver `{}` does not support this scenario", plan.driver).into());
+    }
     let _ = fs::remove_dir_all(&plan.folder);
     fs::create_dir_all(&plan.folder)?;
     let ledger = Ledger::open(&plan.folder, "stage")?;
-    let (queue, faults, _stage) = tokio::select! {
+    let (queue, faults, outcome, _stage) = tokio::select! {
         played = play(plan, &ledger) => played?,
         () = tell(plan) => unreachable!("it never returns"),
     };
@@ -169,37 +217,52 @@ pub async fn run(plan: &Plan) -> Result<Verdict, BoxError> {
         lost_deliveries: can.lost_deliveries,
     };
     Ok(Verdict {
-        violations: check(&lines, claims),
+        violations: [outcome.violations, check(&lines, claims)].concat(),
+        resumed: outcome.resumed,
         figures: figures(&lines),
         faults,
     })
 }
 
-/// Runs all actors until the time is over. Returns a queue that no fault affects, the faults, and the stage,
-/// which keeps the server running.
+/// Runs all actors until the time is over. Returns a queue that no fault affects, the faults, what a scenario
+/// has seen, and the stage, which keeps the server running.
 async fn play(
     plan: &Plan,
     ledger: &Ledger,
-) -> Result<(Queue, Vec<Moment>, Option<Stage>), BoxError> {
+) -> Result<(Queue, Vec<Moment>, Outcome, Option<Stage>), BoxError> {
     if plan.driver == backend::MEMORY {
-        return Ok((play_in_this_process(plan).await?, Vec::new(), None));
+        return Ok((
+            play_in_this_process(plan).await?,
+            Vec::new(),
+            Outcome::default(),
+            None,
+        ));
     }
-    let backend = backend::start(&plan.driver).await?;
+    let backend = match plan.scenario {
+        Scenario::Failover => backend::start_replicated(&plan.driver, plan.seed).await?,
+        _ => backend::start(&plan.driver).await?,
+    };
     let store = if backend.outlives_kill() {
         Store::OnDisk
     } else {
         Store::InMemory
     };
-    let faults = faults(plan.seed, plan.length, plan.pace, plan.cast, store);
     let mut stage = Stage::open(plan.clone(), backend, ledger.clone()).await?;
     let until = Instant::now() + plan.length;
-    act(&mut stage, &faults).await?;
+    let (faults, outcome) = if plan.scenario == Scenario::Mixed {
+        let faults = faults(plan.seed, plan.length, plan.pace, plan.cast, store);
+        act(&mut stage, &faults).await?;
+        (faults, Outcome::default())
+    } else {
+        (Vec::new(), scenario::play(plan, &mut stage).await?)
+    };
     sleep_until(until).await;
+    plan.until_enough().await?;
     stage.dismiss(Role::Producer).await?;
     stage.dismiss(Role::Worker).await?;
     let config = Config::from_toml(&stage.config())?;
     let queue = patiently(|| Queue::connect(&config)).await?;
-    Ok((queue, faults, Some(stage)))
+    Ok((queue, faults, outcome, Some(stage)))
 }
 
 /// Runs all actors as tasks of this process, without faults, because the memory driver cannot be shared
@@ -215,11 +278,12 @@ async fn play_in_this_process(plan: &Plan) -> Result<Queue, BoxError> {
         ));
     }
     sleep(plan.length).await;
+    let enough = plan.until_enough().await;
     stop.cancel();
     while let Some(played) = actors.join_next().await {
         played??;
     }
-    Ok(queue)
+    enough.map(|()| queue)
 }
 
 /// Prints a status line every minute.
@@ -300,11 +364,11 @@ async fn act(stage: &mut Stage, faults: &[Moment]) -> io::Result<()> {
 }
 
 /// Retries a call after transient errors, which may still occur on a busy machine.
-async fn patiently<T, F>(ask: impl Fn() -> F) -> goqueue::Result<T>
+pub(crate) async fn patiently<T, F>(ask: impl Fn() -> F) -> goqueue::Result<T>
 where
     F: Future<Output = goqueue::Result<T>>,
 {
-    const TRIES: u32 = 30;
+    const TRIES: u32 = 120;
     for _ in 1..TRIES {
         match ask().await {
             Err(error) if error.is_transient() => sleep(Duration::from_millis(500)).await,
@@ -360,7 +424,9 @@ async fn letters(inspect: &dyn Inspect) -> goqueue::Result<Vec<Letter>> {
     Ok(letters)
 }
 
-fn figures(lines: &[Line]) -> Figures {
+/// Counts the events of a run.
+#[must_use]
+pub fn figures(lines: &[Line]) -> Figures {
     let mut figures = Figures::default();
     for line in lines {
         match &line.event {

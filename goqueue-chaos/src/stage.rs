@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use goqueue::BoxError;
 use goqueue_conformance::server::Proxy;
 use nix::{
     sys::signal::{Signal, kill},
@@ -19,14 +20,17 @@ use tokio::{
 
 use crate::{
     actor::{Part, Role},
-    backend::Backend,
+    backend::{Backend, with_timeouts},
     faults::Fault,
     ledger::{Event, Ledger},
     run::Plan,
+    scenario::Scenario,
 };
 
 /// How long an actor may take to stop.
-const FAREWELL: Duration = Duration::from_secs(30);
+const FAREWELL: Duration = Duration::from_secs(120);
+/// The timeouts of calls that no fault affects.
+const DIRECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The server, the processes and their connections.
 #[derive(Debug)]
@@ -71,10 +75,13 @@ impl Stage {
             backend,
             actors: Vec::new(),
         };
-        let server = format!("127.0.0.1:{}", stage.backend.server().port());
+        let server = format!("127.0.0.1:{}", stage.backend.port());
         for number in 0..stage.plan.cast.len() {
             let line = Proxy::to(&server, stage.backend.call()).await;
-            let config = stage.backend.config(line.port());
+            let mut config = stage.backend.config(line.port());
+            if stage.plan.scenario != Scenario::Mixed {
+                config = with_timeouts(&config, None);
+            }
             stage.actors.push(Actor {
                 part: stage.plan.part(number, 0, config),
                 life: 0,
@@ -157,6 +164,26 @@ impl Stage {
         Ok(())
     }
 
+    /// Makes the primary silent, and leads new connections to the replica when that has taken over.
+    ///
+    /// # Errors
+    /// When the backend has no replica, or it does not take over.
+    pub async fn fail_over(&mut self) -> Result<(), BoxError> {
+        let target = "server".to_owned();
+        self.ledger.note(Event::Broken {
+            target: target.clone(),
+            fault: "Failover".into(),
+        });
+        self.backend.fail_over().await?;
+        for actor in &self.actors {
+            actor
+                .line
+                .lead_to(format!("127.0.0.1:{}", self.backend.port()));
+        }
+        self.ledger.note(Event::Restored { target });
+        Ok(())
+    }
+
     fn target(&self, fault: Fault) -> String {
         let target = fault.target();
         target.map_or_else(|| "server".into(), |who| self.actors[who].part.name.clone())
@@ -164,8 +191,8 @@ impl Stage {
 
     /// Returns the configuration of a queue that connects to the server directly.
     pub fn config(&mut self) -> String {
-        let port = self.backend.server().port();
-        self.backend.config(port)
+        let port = self.backend.port();
+        with_timeouts(&self.backend.config(port), Some(DIRECT_TIMEOUT))
     }
 
     /// Stops all processes of a role.

@@ -4,8 +4,11 @@ use std::{path::Path, time::Duration};
 
 use goqueue_chaos::{
     actor::Planted,
+    check::{Claims, check},
     faults::Cast,
-    run::{Plan, Verdict, folder, run},
+    ledger::{Event, Line},
+    run::{Plan, Verdict, figures, folder, run},
+    scenario::Scenario,
 };
 
 fn plan(driver: &str, seed: u64, seconds: u64) -> Plan {
@@ -13,7 +16,11 @@ fn plan(driver: &str, seed: u64, seconds: u64) -> Plan {
         driver: driver.into(),
         seed,
         length: Duration::from_secs(seconds),
+        scenario: Scenario::Mixed,
+        recovery: Duration::from_secs(180),
+        is_enough: None,
         pace: 1,
+        job_pace: 12,
         patience: Duration::from_secs(180),
         cast: Cast {
             producers: 2,
@@ -30,31 +37,33 @@ async fn verdict(plan: &Plan) -> Verdict {
     verdict.unwrap_or_else(|error| panic!("{error}; see {}", plan.folder.display()))
 }
 
-async fn keeps_the_contract(driver: &str) {
-    let plan = plan(driver, 4, 8);
-    let verdict = verdict(&plan).await;
-    let (figures, folder) = (verdict.figures, plan.folder.display());
+async fn passes(plan: &Plan) -> Verdict {
+    let verdict = verdict(plan).await;
     assert_eq!(
         verdict.violations,
         [],
-        "{:#?}\nsee {folder}",
-        verdict.faults
+        "{:#?}\nsee {}",
+        verdict.faults,
+        plan.folder.display()
     );
-    assert!(
-        figures.stored > 50 && figures.runs > 50 && (figures.faults > 8 || driver == "memory"),
-        "{figures}"
-    );
-    // With faults, a run can be over before the schedule is taken over from a worker that was killed.
-    assert!(
-        driver != "memory"
-            || (figures.scheduled > 2 && figures.cancelled > 0 && figures.pauses > 0),
-        "{figures}"
-    );
+    verdict
+}
+
+async fn keeps_the_contract(driver: &str) {
+    let mut plan = plan(driver, 4, 8);
+    plan.is_enough = Some(|lines| figures(lines).stored.min(figures(lines).runs) > 50);
+    let figures = passes(&plan).await.figures;
+    assert!(figures.faults > 8, "{figures}");
 }
 
 #[tokio::test]
 async fn memory_keeps_the_contract() {
-    keeps_the_contract("memory").await;
+    let mut plan = plan("memory", 4, 4);
+    plan.is_enough = Some(|lines| {
+        let seen = figures(lines);
+        seen.runs > 50 && seen.scheduled > 2 && seen.cancelled > 0 && seen.pauses > 0
+    });
+    passes(&plan).await;
 }
 
 #[tokio::test]
@@ -92,70 +101,190 @@ async fn sqs_fifo_keeps_the_contract() {
     keeps_the_contract("sqs-fifo").await;
 }
 
-/// Checks that a fault of a driver is reported as a violation of `clause`.
-async fn is_found(seed: u64, planted: Planted, clause: &str) {
-    is_found_on("redis", seed, planted, clause).await;
+async fn work_resumes(driver: &str, seed: u64, scenario: Scenario) {
+    let cast = Cast {
+        producers: 1,
+        workers: 1,
+    };
+    let plan = Plan {
+        scenario,
+        cast,
+        job_pace: 30,
+        ..plan(driver, seed, 1)
+    };
+    assert!(passes(&plan).await.resumed.is_some());
 }
 
-async fn is_found_on(driver: &str, seed: u64, planted: Planted, clause: &str) {
-    let mut found = Vec::new();
-    // On a slow machine few jobs run in a short time, and the fault may concern none of them.
-    for seconds in [4, 12, 36] {
-        let plan = Plan {
-            planted: Some(planted),
-            // With some faults the queues never run empty.
-            patience: Duration::from_secs(8),
-            ..plan(driver, seed, seconds)
-        };
-        found = verdict(&plan).await.violations;
-        if found.iter().any(|violation| violation.clause == clause) {
-            return;
-        }
-    }
-    panic!("expected {planted:?} to violate {clause}, found: {found:#?}");
+#[tokio::test]
+async fn work_resumes_after_a_failover_of_a_redis_cluster() {
+    work_resumes("redis", 6, Scenario::Failover).await;
+}
+
+#[tokio::test]
+async fn work_resumes_after_a_failover_of_postgres() {
+    work_resumes("postgres", 6, Scenario::Failover).await;
+}
+
+#[tokio::test]
+async fn a_slow_backend_delays_jobs_and_pauses() {
+    work_resumes("redis", 7, Scenario::Slow).await;
+}
+
+/// Checks that a fault of a driver is reported, in a run that lasts until the fault has affected some jobs.
+async fn is_found(
+    driver: &str,
+    seed: u64,
+    planted: Planted,
+    expected: [&str; 2],
+    is_enough: fn(&[Line]) -> bool,
+) {
+    let plan = Plan {
+        planted: Some(planted),
+        is_enough: Some(is_enough),
+        ..plan(driver, seed, 2)
+    };
+    let found = verdict(&plan).await.violations;
+    let [clause, text] = expected;
+    assert!(
+        found
+            .iter()
+            .any(|found| found.clause == clause && found.text.contains(text)),
+        "expected {planted:?} to violate {clause}, found: {found:#?}"
+    );
+}
+
+/// Returns whether several runs had an outcome.
+fn several_were(lines: &[Line], expected: &str) -> bool {
+    let is_it =
+        |line: &&Line| matches!(&line.event, Event::Settled { outcome, .. } if outcome == expected);
+    lines.iter().filter(is_it).count() >= 8
+}
+
+/// Returns whether a clause is violated several times so far. Later events may explain a single one.
+fn several_violate(lines: &[Line], clause: &str) -> bool {
+    let found = check(
+        lines,
+        Claims {
+            stale_settle: true,
+            lost_deliveries: true,
+        },
+    );
+    found.iter().filter(|found| found.clause == clause).count() >= 5
 }
 
 #[tokio::test]
 async fn jobs_that_are_acked_before_they_run_are_missed() {
-    is_found(101, Planted::AckBeforeRun, "C1").await;
+    let is_enough = |lines: &[Line]| several_were(lines, "retried");
+    is_found(
+        "redis",
+        101,
+        Planted::AckBeforeRun,
+        ["C1", "is lost"],
+        is_enough,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn jobs_that_are_acked_before_they_run_are_missed_on_sqs_too() {
-    is_found_on("sqs", 107, Planted::AckBeforeRun, "C1").await;
+    let is_enough = |lines: &[Line]| several_were(lines, "retried");
+    is_found(
+        "sqs",
+        107,
+        Planted::AckBeforeRun,
+        ["C1", "is lost"],
+        is_enough,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn a_job_that_is_handed_out_twice_is_seen() {
-    is_found(102, Planted::HandOutTwice, "C2").await;
+    let is_enough = |lines: &[Line]| several_violate(lines, "C2");
+    is_found(
+        "redis",
+        102,
+        Planted::HandOutTwice,
+        ["C2", "attempt"],
+        is_enough,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn attempts_that_are_not_counted_are_seen() {
-    is_found(103, Planted::ForgetAttempts, "C3").await;
+    let is_enough = |lines: &[Line]| several_violate(lines, "C3");
+    is_found(
+        "redis",
+        103,
+        Planted::ForgetAttempts,
+        ["C3", "attempt"],
+        is_enough,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn errors_that_are_not_kept_are_missed() {
-    is_found(104, Planted::ForgetErrors, "C6").await;
+    let is_enough = |lines: &[Line]| several_were(lines, "dead");
+    is_found(
+        "redis",
+        104,
+        Planted::ForgetErrors,
+        ["C6", "has the error"],
+        is_enough,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn jobs_out_of_order_are_seen() {
-    is_found(105, Planted::IgnoreOrder, "C10").await;
+    let is_enough = |lines: &[Line]| several_violate(lines, "C10");
+    is_found(
+        "redis",
+        105,
+        Planted::IgnoreOrder,
+        ["C10", "ran before"],
+        is_enough,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn a_second_job_of_a_unique_key_is_seen() {
-    is_found(106, Planted::IgnoreUnique, "C11").await;
+    let is_enough = |lines: &[Line]| several_violate(lines, "C11");
+    is_found(
+        "redis",
+        106,
+        Planted::IgnoreUnique,
+        ["C11", "was alive"],
+        is_enough,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn jobs_that_start_during_a_pause_are_seen() {
-    is_found_on("memory", 204, Planted::ForgetPauses, "C18").await;
+    let is_enough = |lines: &[Line]| several_violate(lines, "C18");
+    is_found(
+        "memory",
+        204,
+        Planted::ForgetPauses,
+        ["C18", "was paused"],
+        is_enough,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn a_unique_key_that_stays_taken_is_seen() {
-    is_found_on("memory", 108, Planted::KeepUnique, "C11").await;
+    let is_enough = |lines: &[Line]| figures(lines).duplicates >= 10;
+    is_found(
+        "memory",
+        108,
+        Planted::KeepUnique,
+        ["C11", "is taken"],
+        is_enough,
+    )
+    .await;
 }

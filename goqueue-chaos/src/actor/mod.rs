@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 use tokio_util::sync::CancellationToken;
 
-use crate::ledger::Ledger;
+use crate::{ledger::Ledger, scenario::Scenario};
 
 pub use planted::Planted;
 pub(crate) use worker::steady;
@@ -35,6 +35,8 @@ pub struct Part {
     pub seed: u64,
     /// The factor for its pauses, compared to a short run.
     pub pace: u32,
+    /// The kind of faults of the run.
+    pub scenario: Scenario,
     /// A fault of the driver that the checker must detect.
     pub planted: Option<Planted>,
 }

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Part, transaction::Pool};
 use crate::{
     ledger::{Answer, Event, Ledger},
+    scenario::Scenario,
     task::{Ending, HEADER, LONGEST_HOLD, QUEUES, Task},
 };
 
@@ -29,7 +30,9 @@ pub(super) async fn produce(part: &Part, queue: &Queue, ledger: &Ledger, stop: &
         recent: Vec::new(),
         paused_until: Instant::now(),
     };
-    let pool = Pool::of(queue);
+    // In other scenarios, a pause or the program's own pool would hide whether goqueue works.
+    let is_mixed = part.scenario == Scenario::Mixed;
+    let pool = Pool::of(queue).filter(|_| is_mixed);
     let (has_state, is_first) = (queue.state_store().is_some(), part.name.contains("-0-"));
     // The current call is completed, so that its result is in the ledger.
     while !stop.is_cancelled() {
@@ -37,7 +40,7 @@ pub(super) async fn produce(part: &Part, queue: &Queue, ledger: &Ledger, stop: &
             (0, _) => producer.enqueue_many().await,
             (19, _) if has_state => producer.cancel_one().await,
             // Only one producer pauses queues, so that it is known when a pause ends.
-            (18, _) if has_state && is_first => producer.pause().await,
+            (18, _) if has_state && is_first && is_mixed => producer.pause().await,
             (1..4, Some(pool)) => producer.enqueue_in_transaction(pool).await,
             _ => producer.enqueue_one().await,
         }

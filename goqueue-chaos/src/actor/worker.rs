@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::{LEASE, Part};
 use crate::{
     ledger::{Event, Ledger},
+    scenario::Scenario,
     task::{INTERVAL, QUEUES, SCHEDULE, Task},
 };
 
@@ -24,13 +25,27 @@ pub(crate) const BEAT: Duration = Duration::from_millis(200);
 /// The maximum lifetime of a worker.
 const LIFE: Duration = Duration::from_secs(6);
 
-/// Runs jobs until `stop` is cancelled, with two short-lived workers at a time.
+/// The lease of a worker that lives for the whole run.
+const LONG_LEASE: Duration = Duration::from_secs(20);
+
+/// Runs jobs until `stop` is cancelled, with two short-lived workers at a time if the faults are mixed.
 pub(super) async fn work(
     part: &Part,
     queue: &Queue,
     ledger: &Ledger,
     stop: &CancellationToken,
 ) -> Result<()> {
+    if part.scenario != Scenario::Mixed {
+        // Few slots, so that no worker takes all jobs.
+        let worker = steady(queue, ledger, &QUEUES)
+            .concurrency(2)
+            .lease(LONG_LEASE);
+        let worker = with_schedule(worker, queue, ledger)?;
+        return worker
+            .run_until(stop.clone().cancelled_owned())
+            .await
+            .map(drop);
+    }
     let lives = async |seed| {
         let mut rng = Rng::with_seed(seed);
         loop {
@@ -100,6 +115,10 @@ fn any(queue: &Queue, ledger: &Ledger, rng: &mut Rng) -> Result<Worker> {
         .concurrency(rng.usize(1..12))
         .lease(LEASE * rng.u32(1..4))
         .shutdown_grace(Duration::from_secs(rng.u64(0..3)));
+    with_schedule(worker, queue, ledger)
+}
+
+fn with_schedule(worker: WorkerBuilder, queue: &Queue, ledger: &Ledger) -> Result<Worker> {
     if queue.state_store().is_none() {
         return worker.build();
     }

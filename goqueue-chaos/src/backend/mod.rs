@@ -2,15 +2,18 @@
 
 mod mysql;
 mod postgres;
+mod postgres_standby;
 mod redis;
+mod redis_cluster;
 mod sqlite;
 mod sqs;
 
 use std::{fmt, time::Duration};
 
 use async_trait::async_trait;
-use goqueue::{Config, Queue};
+use goqueue::{BoxError, Config, Queue};
 use goqueue_conformance::server::PrivateServer;
+use tokio::time::{Instant, sleep};
 
 /// The names of the backends on the command line.
 pub const NAMES: &[&str] = &[
@@ -21,7 +24,7 @@ pub const NAMES: &[&str] = &[
 pub const MEMORY: &str = "memory";
 
 /// How long a server may take to start.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A private server of a backend.
 #[async_trait(?Send)]
@@ -44,6 +47,16 @@ pub trait Backend: fmt::Debug {
 
     /// Starts the server with its existing data and waits until it is ready.
     async fn resume(&mut self);
+
+    /// Returns the port that leads to the primary.
+    fn port(&mut self) -> u16 {
+        self.server().port()
+    }
+
+    /// Makes the primary silent, and returns when its replica has taken over.
+    async fn fail_over(&mut self) -> Result<(), BoxError> {
+        Err("the backend has no replica".into())
+    }
 }
 
 /// Starts a backend with an empty store.
@@ -68,8 +81,46 @@ pub async fn start(name: &str) -> Result<Box<dyn Backend>, String> {
     })
 }
 
+/// Starts a backend that can fail over.
+///
+/// # Errors
+/// When there is no such backend, or it does not start.
+pub async fn start_replicated(name: &str, seed: u64) -> Result<Box<dyn Backend>, BoxError> {
+    Ok(match name {
+        "redis" => Box::new(redis_cluster::RedisCluster::start(seed).await?),
+        "postgres" => Box::new(postgres_standby::PostgresStandby::start().await?),
+        _ => return Err(format!("expected `redis` or `postgres`, got `{name}`").into()),
+    })
+}
+
+/// Replaces the short timeouts in the configuration of a backend with another one, or with the defaults.
+pub(crate) fn with_timeouts(config: &str, timeout: Option<Duration>) -> String {
+    let line = |line: &str| match line.split_once("_timeout = ") {
+        Some((name, _)) => timeout.map(|timeout| format!("{name}_timeout = \"{timeout:?}\"\n")),
+        None => Some(format!("{line}\n")),
+    };
+    config.lines().filter_map(line).collect()
+}
+
+async fn until(
+    what: &str,
+    is_so: impl AsyncFn() -> Result<bool, BoxError>,
+) -> Result<(), BoxError> {
+    let began = Instant::now();
+    loop {
+        match is_so().await {
+            Ok(true) => return Ok(()),
+            last if began.elapsed() > PATIENCE => {
+                return Err(format!("timed out waiting for {what}: {last:?}").into());
+            }
+            _ => sleep(Duration::from_millis(100)).await,
+        }
+    }
+}
+
 async fn until_it_serves(server: &mut PrivateServer, config: &str) {
-    let config = Config::from_toml(config).expect("the configuration of a backend is valid");
+    let config = Config::from_toml(&with_timeouts(config, None))
+        .expect("the configuration of a backend is valid");
     let serves = || async { Queue::connect(&config).await.is_ok() };
     server.until(PATIENCE, serves).await;
 }

@@ -17,16 +17,28 @@ pub(super) struct Postgres {
 
 impl Postgres {
     pub(super) async fn start() -> Result<Self, String> {
+        let mut postgres = Self::create()?;
+        postgres.resume().await;
+        Ok(postgres)
+    }
+
+    pub(super) fn without_data() -> Result<Self, String> {
         let bin = env::var_os(BIN).ok_or_else(|| {
             format!("{BIN} is not set; `cargo xtask` installs the server and sets it")
         })?;
-        let mut postgres = Self {
+        Ok(Self {
             bin: bin.into(),
             server: PrivateServer::new("chaos-pg"),
-        };
+        })
+    }
+
+    /// Creates a database without starting its server.
+    pub(super) fn create() -> Result<Self, String> {
+        let postgres = Self::without_data()?;
         let mut create = Command::new(postgres.bin.join("initdb"));
         create
             .args(["-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-locale"])
+            .arg("--no-sync")
             .arg("-D")
             .arg(postgres.data());
         let created = create.output().map_err(|error| error.to_string())?;
@@ -34,11 +46,26 @@ impl Postgres {
             let error = String::from_utf8_lossy(&created.stderr);
             return Err(format!("failed to create the database: {error}"));
         }
-        postgres.resume().await;
         Ok(postgres)
     }
 
-    fn data(&self) -> PathBuf {
+    pub(super) fn launch(&mut self) {
+        let mut command = Command::new(self.bin.join("postgres"));
+        command
+            .arg("-D")
+            .arg(self.data())
+            .args(["-p", &self.server.port().to_string()])
+            .args(["-c", "listen_addresses=127.0.0.1"])
+            .args(["-c", "unix_socket_directories="]);
+        self.server.launch(&mut command);
+    }
+
+    pub(super) async fn until_it_serves(&mut self) {
+        let config = self.config(self.server.port());
+        until_it_serves(&mut self.server, &config).await;
+    }
+
+    pub(super) fn data(&self) -> PathBuf {
         self.server.dir().join("data")
     }
 }
@@ -63,15 +90,7 @@ impl Backend for Postgres {
     }
 
     async fn resume(&mut self) {
-        let config = self.config(self.server.port());
-        let mut command = Command::new(self.bin.join("postgres"));
-        command
-            .arg("-D")
-            .arg(self.data())
-            .args(["-p", &self.server.port().to_string()])
-            .args(["-c", "listen_addresses=127.0.0.1"])
-            .args(["-c", "unix_socket_directories="]);
-        self.server.launch(&mut command);
-        until_it_serves(&mut self.server, &config).await;
+        self.launch();
+        self.until_it_serves().await;
     }
 }
