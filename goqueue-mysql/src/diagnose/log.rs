@@ -93,7 +93,7 @@ async fn plan(connection: &mut MySqlConnection, settings: &MysqlConfig) -> Resul
     let due = format!(
         "SELECT `offset` FROM {}_queue_delivery_state FORCE INDEX (due) WHERE \
          topic = 'goqueue-doctor' AND partition_key = x'70' AND consumer_group = 'g' AND kind = 1 \
-         AND visible_after <= 1 ORDER BY visible_after, `offset` LIMIT 100",
+         AND visible_after <= 1 ORDER BY visible_after LIMIT 100",
         settings.prefix
     );
     DUE.compare(connection, &due).await
