@@ -42,6 +42,7 @@ pub(crate) const ALL: &[Service] = &[
             "goqueue",
             "goqueue-chaos",
             "goqueue-cli",
+            "goqueue-compat",
             "goqueue-middleware",
             "goqueue-redis",
         ],
@@ -91,6 +92,7 @@ pub(crate) const ALL: &[Service] = &[
             "goqueue",
             "goqueue-chaos",
             "goqueue-cli",
+            "goqueue-compat",
             "goqueue-examples",
             "goqueue-mysql",
         ],
@@ -139,6 +141,7 @@ pub(crate) const ALL: &[Service] = &[
             "goqueue",
             "goqueue-chaos",
             "goqueue-cli",
+            "goqueue-compat",
             "goqueue-postgres",
         ],
         install: &[
@@ -182,7 +185,13 @@ pub(crate) const ALL: &[Service] = &[
     },
     Service {
         name: "sqs",
-        crates: &["goqueue", "goqueue-chaos", "goqueue-cli", "goqueue-sqs"],
+        crates: &[
+            "goqueue",
+            "goqueue-chaos",
+            "goqueue-cli",
+            "goqueue-compat",
+            "goqueue-sqs",
+        ],
         install: &["python", "sqs", "ministack==1.5.33"],
         ready: ("GET /_ministack/health HTTP/1.0\r\n\r\n", "\"sqs\""),
         variables: &[

@@ -21,6 +21,7 @@ mod no_database;
 mod places;
 mod program;
 mod queues;
+mod released;
 mod schema;
 mod secrets;
 mod sqs;

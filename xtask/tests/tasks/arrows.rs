@@ -47,6 +47,7 @@ const RULES: &[Rule] = &[
     ("goqueue-cli", &["goqueue"]),
     // Tests the public crate with the servers and proxies of the conformance suite.
     ("goqueue-chaos", &["goqueue", "goqueue-conformance"]),
+    ("goqueue-compat", &["goqueue"]),
     ("goqueue-examples", &["goqueue"]),
     ("goqueue-examples-observability", &["goqueue"]),
     ("goqueue-guides", &["goqueue"]),

@@ -1,0 +1,64 @@
+//! Works with the scenario as compiled with a release. `cargo xtask` builds and runs both programs.
+
+use std::process::Command;
+
+use goqueue::Queue;
+use goqueue_compat::{
+    Backend, Store,
+    scenario::{self, Result},
+};
+
+fn run(program: &str, step: &str, settings: &str) -> Result {
+    let status = Command::new(program).args([step, settings]).status()?;
+    status
+        .success()
+        .then_some(())
+        .ok_or_else(|| format!("`{program} {step}` failed").into())
+}
+
+async fn record(backend: Backend, release: &str, program: &str) -> Result {
+    let store = Store::new(backend).await?;
+    // A message can only be saved after its delay.
+    let short = if backend == Backend::Sqs {
+        "max_delay = '1s'"
+    } else {
+        ""
+    };
+    run(program, "write", &(store.settings() + short))?;
+    store.save(release).await
+}
+
+/// Lets the release run its own data after this version has migrated it, and data of this version.
+async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
+    if (backend, release) == (Backend::SqsFifo, "97d18a0") {
+        eprintln!("not applicable: this release resends a job with a long delay without end");
+        return Ok(());
+    }
+    let written = Store::new(backend).await?;
+    scenario::write(&written.settings()).await?;
+    let migrated = Store::restore(backend, release).await?;
+    Queue::connect(&scenario::config(&migrated.settings())?)
+        .await?
+        .close()
+        .await?;
+    run(program, "read", &migrated.settings())?;
+    run(program, "read", &written.settings())
+}
+
+#[tokio::main]
+async fn main() -> Result {
+    let usage = "expected the arguments `record|roll-back RELEASE PROGRAM`";
+    let args: Vec<_> = std::env::args().skip(1).collect();
+    let [task, release, program] = &args[..] else {
+        return Err(usage.into());
+    };
+    for backend in Backend::of(release) {
+        eprintln!("{task} {release}: {backend:?}");
+        match task.as_str() {
+            "record" => record(backend, release, program).await?,
+            "roll-back" => roll_back(backend, release, program).await?,
+            _ => return Err(usage.into()),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,10 @@
+//! Checks that stored data survives an upgrade and a rollback.
+//!
+//! The [`scenario`] stores jobs in every state, and later runs them. `cargo xtask fixtures` lets each
+//! release store them, and saves what its backends then contain to `fixtures/`. The tests restore these
+//! files and run the jobs with this version. `cargo xtask compat` checks the opposite direction.
+
+mod backend;
+pub mod scenario;
+
+pub use backend::{Backend, Store};
