@@ -1,6 +1,7 @@
 //! The development tasks of this workspace, run as `cargo xtask …`.
 
 mod check;
+mod compat;
 mod group;
 mod services;
 mod session;
@@ -70,6 +71,14 @@ enum Task {
     /// every dependency, and resolves the SQLite driver beside other crates that use SQLite. Both require
     /// network access.
     Ci(CheckArgs),
+    /// Check that programs of the releases keep compiling and running; installs cargo-semver-checks
+    Compat {
+        /// Run only these checks
+        #[arg(value_name = "CHECK")]
+        only: Vec<compat::Check>,
+    },
+    /// Write the fixtures in `goqueue-compat` again, with programs built from the releases
+    Fixtures,
 }
 
 #[derive(Debug, Args)]
@@ -110,6 +119,8 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
             run.args(&args).current_dir(&workspace.workspace_root);
             with(&chaos_services(&args), "chaos", run, &workspace).await
         }
+        Task::Compat { only } => Ok(compat::check(&only, &workspace).await),
+        Task::Fixtures => compat::fixtures(&workspace).await,
         Task::Check(args) => {
             check::run(&check::steps(&workspace, args.advisories), &workspace).await
         }

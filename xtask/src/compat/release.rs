@@ -1,0 +1,105 @@
+//! The released commits: their sources, and programs that are built from them.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::process::Command;
+
+use cargo_metadata::Metadata;
+
+use super::{Result, build_example, cached, profiles, run, write};
+
+pub(super) struct Release {
+    pub(super) commit: &'static str,
+    /// The features of the facade that its command needs.
+    features: &'static [&'static str],
+    /// The features of `goqueue-compat` that it supports.
+    scenario: &'static [&'static str],
+}
+
+pub(super) const RELEASES: &[Release] = &[
+    Release {
+        commit: "2e040dc",
+        features: &["mysql", "redis", "sqs"],
+        scenario: &[],
+    },
+    Release {
+        commit: "97d18a0",
+        features: &["log", "mysql", "postgres", "redis", "sqlite", "sqs", "web"],
+        scenario: &["state"],
+    },
+];
+pub(super) const LATEST: &Release = &RELEASES[RELEASES.len() - 1];
+
+const MAIN: &str = r#"
+#[tokio::main]
+async fn main() -> scenario::Result {
+    let args: Vec<_> = std::env::args().collect();
+    match args[1].as_str() {
+        "write" => scenario::write(&args[2]).await,
+        _ => scenario::read(&args[2], true).await,
+    }
+}
+"#;
+
+impl Release {
+    /// Returns the directory with the files of the commit. Its crates get a version of their own, by which
+    /// cargo tells them from the present ones.
+    pub(super) fn source(&self, workspace: &Metadata) -> Result<PathBuf> {
+        let commit = self.commit;
+        cached(&format!("releases/{commit}"), |dir| {
+            let archive = dir.join("source.tar");
+            let mut git = Command::new("git");
+            git.current_dir(&workspace.workspace_root)
+                .args(["archive", commit, "--output"])
+                .arg(&archive);
+            run(&mut git)
+                .map_err(|error| format!("{error}a shallow clone needs `git fetch --unshallow`"))?;
+            run(Command::new("tar")
+                .arg("-xf")
+                .arg(&archive)
+                .current_dir(dir))?;
+            fs::remove_file(archive)?;
+            let manifest = fs::read_to_string(dir.join("Cargo.toml"))?;
+            let manifest = manifest.split("[profile.").next().unwrap_or_default();
+            let manifest = manifest.replace(
+                "version = \"0.1.0\"",
+                &format!("version = \"0.0.0-r{commit}\""),
+            );
+            write(&dir.join("Cargo.toml"), &(manifest + &profiles(workspace)?))
+        })
+    }
+
+    /// Builds the `scenario` of `goqueue-compat` or the `command` with this release, and returns its path.
+    ///
+    /// Their package joins a mirror of the workspace, so that it shares the built dependencies.
+    pub(super) fn build(&self, program: &str, workspace: &Metadata) -> Result<PathBuf> {
+        let (root, commit) = (&workspace.workspace_root, self.commit);
+        let mirror = workspace.target_directory.join_os("compat").join(commit);
+        let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
+        write(
+            &mirror.join("Cargo.toml"),
+            &manifest.replace("\nmembers = [", &format!("\nmembers = [\"{commit}\",")),
+        )?;
+        fs::copy(root.join("Cargo.lock"), mirror.join("Cargo.lock"))?;
+        for entry in root.read_dir_utf8()? {
+            let entry = entry?;
+            if entry.path().join("Cargo.toml").exists() {
+                let link = mirror.join(entry.file_name());
+                let _ = fs::remove_file(&link);
+                symlink(entry.path(), link)?;
+            }
+        }
+        let package = include_str!("release.toml")
+            .replace("COMMIT", commit)
+            .replace("[\"FEATURES\"]", &format!("{:?}", self.features))
+            .replace("[\"SCENARIO\"]", &format!("{:?}", self.scenario))
+            .replace("SOURCE", &self.source(workspace)?.to_string_lossy());
+        write(&mirror.join(commit).join("Cargo.toml"), &package)?;
+        let main = format!(
+            "#[path = \"{root}/goqueue-compat/src/scenario/mod.rs\"]\nmod scenario;\n{MAIN}"
+        );
+        write(&mirror.join(commit).join("main.rs"), &main)?;
+        build_example(&format!("{program}-{commit}"), &mirror, workspace)
+    }
+}
