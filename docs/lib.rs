@@ -32,6 +32,8 @@ mod guides {
 
     #[doc = include_str!("src/operating.md")]
     mod operating {}
+    #[doc = include_str!("src/upgrading.md")]
+    mod upgrading {}
 
     #[doc = include_str!("src/the-command.md")]
     mod the_command {}
