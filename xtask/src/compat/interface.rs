@@ -16,7 +16,7 @@ pub(super) fn flags(program: &Path, command: &str) -> Result<String> {
         match line.len() - line.trim_start().len() {
             0 => section = line,
             2 if section == "Commands:" && entry != "help" => {
-                below += &flags(program, &format!("{command} {entry}"))?
+                below += &flags(program, &format!("{command} {entry}"))?;
             }
             2 | 6 if entry.starts_with('-') => {
                 let names = entry.split([' ', ',']).filter(|word| word.starts_with('-'));
