@@ -188,7 +188,14 @@ async fn enqueue(shared: &Shared, schedule: &str, job: Prepared) -> Result<JobId
 
 /// Returns whether a worker that was lost has enqueued the job.
 async fn is_known(shared: &Shared, queue: &QueueName, id: JobId) -> Result<bool> {
-    match shared.queue.job(queue.as_str(), id).status().await {
+    let job = shared.queue.job(queue.as_str(), id);
+    let mut status = job.status().await;
+    if matches!(status, Err(Error::Timeout { .. })) {
+        // A silent backend may have the job.
+        shared.queue.ping().await?;
+        status = job.status().await;
+    }
+    match status {
         // Some backends go through the whole queue. A second copy of the job only runs if it starts before the first one
         // has ended.
         Err(Error::Timeout { .. }) => Ok(false),
