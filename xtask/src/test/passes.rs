@@ -22,7 +22,6 @@ const EXTRAS: &[&str] = &[
     // Cases that have run on their driver in the first tier, in another set-up.
     "conformance::fifo::",
     "conformance::one_handle::",
-    "log_conformance::mutants::",
     "::sqs_fifo",
 ];
 

@@ -136,7 +136,7 @@ fn command(test: &Test, pass: &Pass, session: &Session<'_>) -> Command {
     // Many tests panic on purpose, and a backtrace takes a long time.
     command
         .envs(&session.environment)
-        .env("RUST_BACKTRACE", "0");
+        .env_remove("RUST_BACKTRACE");
     if test.kind != Kind::Documentation {
         command
             .env("CARGO_MANIFEST_DIR", &test.dir)

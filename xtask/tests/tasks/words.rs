@@ -51,7 +51,7 @@ fn no_text_contains_a_word_to_avoid() {
     for path in files() {
         let extension = path.extension().and_then(OsStr::to_str).unwrap_or_default();
         // This file contains the list.
-        if !EXTENSIONS.contains(&extension) || path.ends_with("xtask/tests/words.rs") {
+        if !EXTENSIONS.contains(&extension) || path.ends_with("xtask/tests/tasks/words.rs") {
             continue;
         }
         let bytes = fs::read(root().join(&path)).unwrap();
