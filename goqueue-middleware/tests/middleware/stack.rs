@@ -14,7 +14,7 @@ async fn the_default_stack_catches_panics_and_heeds_deadlines() {
     let seen = run([Act::PanicLater, Act::Succeed], default_stack).await;
     let error = seen.ends().into_iter().find_map(|end| end.1).unwrap();
     assert!(
-        error.starts_with("panicked: a value (goqueue-middleware/tests/common/mod.rs:"),
+        error.starts_with("panicked: a value (goqueue-middleware/tests/middleware/common/mod.rs:"),
         "{error}"
     );
     assert_eq!(seen.count("succeeded"), 1);
