@@ -3,6 +3,7 @@
 mod api;
 mod interface;
 mod paths;
+mod programs;
 mod release;
 
 use std::error::Error;
@@ -23,6 +24,8 @@ type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 pub(crate) enum Check {
     /// The public API and the features of the last release remain, and new types are extensible
     Api,
+    /// The examples and guide programs of every release compile
+    Programs,
     /// The last release runs what this version has migrated or written
     Rollback,
 }
@@ -38,6 +41,7 @@ pub(crate) async fn check(only: &[Check], workspace: &Metadata) -> u8 {
         let since = Instant::now();
         let result = match check {
             Check::Api => api::check(workspace),
+            Check::Programs => programs::check(workspace),
             Check::Rollback => with_release("roll-back", LATEST, workspace).await,
         };
         match result {

@@ -15,6 +15,8 @@ pub(super) struct Release {
     features: &'static [&'static str],
     /// The features of `goqueue-compat` that it supports.
     scenario: &'static [&'static str],
+    /// Guides whose programs need an upgrade step.
+    pub(super) outdated: &'static [&'static str],
 }
 
 pub(super) const RELEASES: &[Release] = &[
@@ -22,11 +24,13 @@ pub(super) const RELEASES: &[Release] = &[
         commit: "2e040dc",
         features: &["mysql", "redis", "sqs"],
         scenario: &[],
+        outdated: &["writing-a-driver"],
     },
     Release {
         commit: "97d18a0",
         features: &["log", "mysql", "postgres", "redis", "sqlite", "sqs", "web"],
         scenario: &["state"],
+        outdated: &[],
     },
 ];
 pub(super) const LATEST: &Release = &RELEASES[RELEASES.len() - 1];
