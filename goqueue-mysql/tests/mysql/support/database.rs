@@ -84,11 +84,17 @@ impl Database {
 
     /// Waits until another connection runs a statement whose text or state contains `text`.
     pub async fn until_running(&self, text: &str) {
-        let running = format!(
-            "SELECT COUNT(*) FROM information_schema.processlist \
-             WHERE db = DATABASE() AND id <> CONNECTION_ID() AND CONCAT_WS(' ', info, state) LIKE '%{text}%'"
-        );
-        until(text, async || self.number(&running).await > 0).await;
+        let column = |row: &MySqlRow, name: &str| {
+            let bytes: Option<Vec<u8>> = row.get_unchecked(name);
+            String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
+        };
+        let matches = |row: &MySqlRow| {
+            column(row, "db") == self.name
+                && (column(row, "Info") + &column(row, "State")).contains(text)
+        };
+        // On MySQL 9, `information_schema.processlist` fails while a statement with binary data waits.
+        let list = "SHOW FULL PROCESSLIST";
+        until(text, async || self.rows(list).await.iter().any(matches)).await;
     }
 
     async fn connection(&self, database: &str) -> MySqlConnection {
