@@ -7,7 +7,7 @@ use super::{
     number,
     tables::{Plan, Tables, engine, kept, rights},
 };
-use crate::{config::MysqlConfig, error::Fault, log::LogStatements};
+use crate::{config::MysqlConfig, error::Fault, sql::sql};
 
 /// The schema version with all tables of the log.
 pub(super) const SINCE: u32 = 6;
@@ -77,15 +77,16 @@ async fn unused(
 
 /// Checks the plans for reading a partition after a cursor and for finding redeliveries.
 async fn plan(connection: &mut MySqlConnection, settings: &MysqlConfig) -> Result<Finding, Fault> {
-    let across = LogStatements::new(&settings.prefix).across;
-    let unread = across.unread.with(&[
-        ("topic", &"'goqueue-doctor'"),
-        ("partition", &"x'70'"),
-        ("cursor", &0),
-        ("end", &100),
-        ("at", &1),
-        ("limit", &100),
-    ]);
+    let unread = sql!(
+        "log/across/unread",
+        settings.prefix,
+        topic = "'goqueue-doctor'",
+        partition = "x'70'",
+        cursor = 0,
+        end = 100,
+        at = 1,
+        limit = 100
+    );
     let found = UNREAD.compare(connection, &unread).await?;
     if found.fix.is_some() {
         return Ok(found);

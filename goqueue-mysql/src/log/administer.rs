@@ -18,7 +18,7 @@ use crate::{
     error::Fault,
     row,
     session::send,
-    sql::{BEGIN, COMMIT, Message as Text, joined, list},
+    sql::{BEGIN, COMMIT, Message as Text, joined, list, sql},
 };
 
 /// How many messages one transaction of a purge removes.
@@ -50,25 +50,22 @@ impl Inner {
         partition: &PartitionKey,
         offsets: &[u64],
     ) -> usize {
-        let across = &self.sql.across;
         let (topic, partition) = (Word::from(topic), key(partition));
         let offsets = list(offsets.iter().copied());
-        let removed = text.put(
-            &across.remove_some,
-            &[
-                ("topic", &topic),
-                ("partition", &partition),
-                ("offsets", &offsets),
-            ],
-        );
-        text.put(
-            &across.forget_some,
-            &[
-                ("topic", &topic),
-                ("partition", &partition),
-                ("offsets", &offsets),
-            ],
-        );
+        let removed = text.add(sql!(
+            "log/across/remove_some",
+            self.prefix(),
+            topic = topic,
+            partition = partition,
+            offsets = offsets
+        ));
+        text.add(sql!(
+            "log/across/forget_some",
+            self.prefix(),
+            topic = topic,
+            partition = partition,
+            offsets = offsets
+        ));
         removed
     }
 
@@ -76,10 +73,11 @@ impl Inner {
     /// soon as its message is gone, even if the purge is interrupted.
     pub(super) async fn purge(&self, topic: &TopicName) -> Result<u64, Fault> {
         let mut text = Text::new();
-        text.put(
-            &self.sql.offsets.partitions,
-            &[("topic", &Word::from(topic))],
-        );
+        text.add(sql!(
+            "log/offsets/partitions",
+            self.prefix(),
+            topic = Word::from(topic)
+        ));
         let mut left = BTreeMap::new();
         for found in &self.ask(text).await?[0].rows {
             left.insert(
@@ -126,14 +124,15 @@ impl Inner {
         ends: &BTreeMap<PartitionKey, u64>,
     ) -> Result<(u64, BTreeMap<PartitionKey, u64>), Fault> {
         let word = Word::from(topic);
-        let across = &self.sql.across;
         let mut session = self.session().await?;
         let mut text = Text::new();
         text.add(BEGIN);
-        let locked = text.put(
-            &across.lock_tails,
-            &[("topic", &word), ("partitions", &keys(partitions))],
-        );
+        let locked = text.add(sql!(
+            "log/across/lock_tails",
+            self.prefix(),
+            topic = word,
+            partitions = keys(partitions)
+        ));
         let mut free = BTreeMap::new();
         for found in &session.open(text).await?[locked].rows {
             let partition = sql::partition(found)?;
@@ -151,10 +150,13 @@ impl Inner {
         });
         let mut text = Text::new();
         let limit = format!("LIMIT {PURGED_AT_ONCE}");
-        text.put(
-            &across.remove,
-            &[("topic", &word), ("ranges", &ranges), ("limit", &limit)],
-        );
+        text.add(sql!(
+            "log/across/remove",
+            self.prefix(),
+            topic = word,
+            ranges = ranges,
+            limit = limit
+        ));
         let removed = session.open(text).await?[0].matched;
         let mut text = Text::new();
         if removed < PURGED_AT_ONCE {
@@ -162,8 +164,18 @@ impl Inner {
                 let key = key(partition);
                 write!(text, "SELECT {key} AS partition_key, {end} AS tail")
             });
-            text.put(&across.purge_open, &[("topic", &word), ("ranges", &ranges)]);
-            text.put(&across.move_tails, &[("topic", &word), ("places", &places)]);
+            text.add(sql!(
+                "log/across/purge_open",
+                self.prefix(),
+                topic = word,
+                ranges = ranges
+            ));
+            text.add(sql!(
+                "log/across/move_tails",
+                self.prefix(),
+                topic = word,
+                places = places
+            ));
         }
         text.add(COMMIT);
         session.finish(text).await?;
@@ -198,17 +210,15 @@ impl Inner {
         partition: &PartitionKey,
         offsets: &[u64],
     ) -> Result<u64, Fault> {
-        let across = &self.sql.across;
         let mut text = Text::new();
         text.add(BEGIN);
-        let found = text.put(
-            &across.lock_letters,
-            &[
-                ("topic", &Word::from(letters)),
-                ("partition", &key(partition)),
-                ("offsets", &list(offsets.iter().copied())),
-            ],
-        );
+        let found = text.add(sql!(
+            "log/across/lock_letters",
+            self.prefix(),
+            topic = Word::from(letters),
+            partition = key(partition),
+            offsets = list(offsets.iter().copied())
+        ));
         let answers = send(connection, text).await?;
         let mut moved = Vec::new();
         let mut back: BTreeMap<TopicName, Vec<Outgoing>> = BTreeMap::new();
@@ -248,22 +258,20 @@ impl Inner {
             Word::from(&at.group),
             key(&at.partition),
         );
-        let across = &self.sql.across;
         self.shared
             .transact(|| async {
                 let mut session = self.session().await?;
                 let mut text = Text::new();
                 text.add(BEGIN);
                 // Keeps a collection from removing messages that will be read again.
-                text.put(&across.gate, &[("topic", &topic)]);
-                let bounds = text.put(
-                    &across.bounds,
-                    &[
-                        ("topic", &topic),
-                        ("group", &group),
-                        ("partition", &partition),
-                    ],
-                );
+                text.add(sql!("log/across/gate", self.prefix(), topic = topic));
+                let bounds = text.add(sql!(
+                    "log/across/bounds",
+                    self.prefix(),
+                    topic = topic,
+                    group = group,
+                    partition = partition
+                ));
                 let answers = session.open(text).await?;
                 let (mut own, mut is_known) = (None, false);
                 for found in &answers[bounds].rows {
@@ -283,15 +291,14 @@ impl Inner {
                 };
                 let to = to.clamp(tail, head);
                 let mut text = Text::new();
-                text.put(
-                    &across.reset_place,
-                    &[
-                        ("topic", &topic),
-                        ("group", &group),
-                        ("partition", &partition),
-                        ("to", &to),
-                    ],
-                );
+                text.add(sql!(
+                    "log/across/reset_place",
+                    self.prefix(),
+                    topic = topic,
+                    group = group,
+                    partition = partition,
+                    to = to
+                ));
                 text.add(COMMIT);
                 session.finish(text).await?;
                 Ok(Some(to))

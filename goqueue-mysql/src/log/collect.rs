@@ -24,7 +24,7 @@ use crate::{
     error::Fault,
     row,
     session::Session,
-    sql::{BEGIN, COMMIT, Message as Text, joined},
+    sql::{BEGIN, COMMIT, Message as Text, joined, sql},
 };
 
 /// The most partitions per collection. With a thousand of them, the server takes seconds to plan a
@@ -48,12 +48,11 @@ impl Inner {
     /// Opens a transaction that locks the topic's gate. Returns `false`, without an open
     /// transaction, if the gate is already locked.
     async fn enter(&self, session: &mut Session<'_>, topic: &TopicName) -> Result<bool, Fault> {
-        let across = &self.sql.across;
         let topic = Word::from(topic);
         for _ in 0..2 {
             let mut text = Text::new();
             text.add(BEGIN);
-            let place = text.put(&across.try_gate, &[("topic", &topic)]);
+            let place = text.add(sql!("log/across/try_gate", self.prefix(), topic = topic));
             let answers = session.open(text).await?;
             if !answers[place].rows.is_empty() {
                 return Ok(true);
@@ -63,7 +62,7 @@ impl Inner {
                 return Ok(false);
             }
             let mut text = Text::new();
-            text.put(&across.make_gate, &[("topic", &topic)]);
+            text.add(sql!("log/across/make_gate", self.prefix(), topic = topic));
             session.finish(text).await?;
         }
         Ok(false)
@@ -105,9 +104,9 @@ impl Inner {
     async fn floors(&self, session: &mut Session<'_>, topic: &TopicName) -> Result<Floors, Fault> {
         let topic = Word::from(topic);
         let mut text = Text::new();
-        let groups = text.put(&self.sql.offsets.groups, &[("topic", &topic)]);
-        let own = text.put(&self.sql.offsets.partitions, &[("topic", &topic)]);
-        let floors = text.put(&self.sql.across.floors, &[("topic", &topic)]);
+        let groups = text.add(sql!("log/offsets/groups", self.prefix(), topic = topic));
+        let own = text.add(sql!("log/offsets/partitions", self.prefix(), topic = topic));
+        let floors = text.add(sql!("log/across/floors", self.prefix(), topic = topic));
         let answers = session.open(text).await?;
         let groups: Vec<GroupName> = answers[groups]
             .rows
@@ -152,12 +151,13 @@ impl Inner {
     ) -> Result<(), Fault> {
         let topic = Word::from(&request.topic);
         let retention = clock::millis(retention);
-        let across = &self.sql.across;
         let mut text = Text::new();
-        let old = text.put(
-            &across.oldest,
-            &[("topic", &topic), ("retention", &retention)],
-        );
+        let old = text.add(sql!(
+            "log/across/oldest",
+            self.prefix(),
+            topic = topic,
+            retention = retention
+        ));
         let answers = session.open(text).await?;
         let old: BTreeSet<PartitionKey> = answers[old]
             .rows
@@ -184,14 +184,13 @@ impl Inner {
             )
         });
         let mut text = Text::new();
-        let cuts = text.put(
-            &across.expired,
-            &[
-                ("topic", &topic),
-                ("retention", &retention),
-                ("places", &places),
-            ],
-        );
+        let cuts = text.add(sql!(
+            "log/across/expired",
+            self.prefix(),
+            topic = topic,
+            retention = retention,
+            places = places
+        ));
         for found in &session.open(text).await?[cuts].rows {
             if let Some(place) = old.get(row::get::<u32>(found, "n")? as usize) {
                 work.plan(place, place.tail.max(place.floor), row::get(found, "cut")?);
@@ -211,13 +210,12 @@ impl Inner {
             return Ok(());
         }
         let mut text = Text::new();
-        let place = text.put(
-            &self.sql.across.lock_tails,
-            &[
-                ("topic", &Word::from(topic)),
-                ("partitions", &keys(work.ends.keys())),
-            ],
-        );
+        let place = text.add(sql!(
+            "log/across/lock_tails",
+            self.prefix(),
+            topic = Word::from(topic),
+            partitions = keys(work.ends.keys())
+        ));
         let answers = session.open(text).await?;
         let locked: BTreeSet<PartitionKey> = answers[place]
             .rows
@@ -254,21 +252,19 @@ impl Inner {
             )
         });
         let mut text = Text::new();
-        let counts = text.put(
-            &self.sql.across.given_up,
-            &[("topic", &topic), ("ranges", &ranges)],
-        );
-        let stands = text.put(
-            &self.sql.across.stands,
-            &[
-                ("topic", &topic),
-                ("groups", &floors.names()),
-                (
-                    "partitions",
-                    &keys(unacked.iter().map(|(place, _)| &place.partition)),
-                ),
-            ],
-        );
+        let counts = text.add(sql!(
+            "log/across/given_up",
+            self.prefix(),
+            topic = topic,
+            ranges = ranges
+        ));
+        let stands = text.add(sql!(
+            "log/across/stands",
+            self.prefix(),
+            topic = topic,
+            groups = floors.names(),
+            partitions = keys(unacked.iter().map(|(place, _)| &place.partition))
+        ));
         let answers = session.open(text).await?;
         let mut acked: BTreeMap<(PartitionKey, GroupName), u64> = BTreeMap::new();
         for found in &answers[stands].rows {
@@ -299,7 +295,6 @@ impl Inner {
         floors: &Floors,
         work: &Work,
     ) -> Result<u64, Fault> {
-        let across = &self.sql.across;
         let topic = Word::from(&request.topic);
         let ranges = joined(&work.ends, " OR ", |text, (partition, end)| {
             let key = key(partition);
@@ -313,22 +308,26 @@ impl Inner {
             )
         });
         let mut text = Text::new();
-        let removed = text.put(
-            &across.remove,
-            &[("topic", &topic), ("ranges", &ranges), ("limit", &"")],
-        );
-        text.put(
-            &across.forget_removed,
-            &[
-                ("topic", &topic),
-                ("groups", &floors.names()),
-                ("ranges", &ranges),
-            ],
-        );
-        text.put(
-            &across.move_tails,
-            &[("topic", &topic), ("places", &places)],
-        );
+        let removed = text.add(sql!(
+            "log/across/remove",
+            self.prefix(),
+            topic = topic,
+            ranges = ranges,
+            limit = ""
+        ));
+        text.add(sql!(
+            "log/across/forget_removed",
+            self.prefix(),
+            topic = topic,
+            groups = floors.names(),
+            ranges = ranges
+        ));
+        text.add(sql!(
+            "log/across/move_tails",
+            self.prefix(),
+            topic = topic,
+            places = places
+        ));
         text.add(COMMIT);
         Ok(session.finish(text).await?[removed].matched)
     }

@@ -21,7 +21,7 @@ use crate::{
     clock,
     error::Fault,
     row,
-    sql::{BEGIN, COMMIT, Message as Text},
+    sql::{BEGIN, COMMIT, Message as Text, sql},
 };
 
 /// The kind of an open message that blocks its partition.
@@ -47,14 +47,13 @@ impl DeliveryStateStore for MysqlLog {
         offset: u64,
     ) -> Result<Vec<(GroupName, DeliveryState)>> {
         let mut text = Text::new();
-        text.put(
-            &self.0.sql.deliveries.of_message,
-            &[
-                ("topic", &Word::from(topic)),
-                ("partition", &key(partition)),
-                ("offset", &offset),
-            ],
-        );
+        text.add(sql!(
+            "log/deliveries/of_message",
+            self.0.prefix(),
+            topic = Word::from(topic),
+            partition = key(partition),
+            offset = offset
+        ));
         let read = async {
             let answers = self.0.ask(text).await?;
             let known = |row| Ok((sql::group(row)?, state(row)?));
@@ -65,15 +64,14 @@ impl DeliveryStateStore for MysqlLog {
 
     async fn open(&self, at: &GroupPartition, limit: usize) -> Result<Vec<DeliveryState>> {
         let mut text = Text::new();
-        text.put(
-            &self.0.sql.deliveries.open,
-            &[
-                ("topic", &Word::from(&at.topic)),
-                ("partition", &key(&at.partition)),
-                ("group", &Word::from(&at.group)),
-                ("limit", &limit),
-            ],
-        );
+        text.add(sql!(
+            "log/deliveries/open",
+            self.0.prefix(),
+            topic = Word::from(&at.topic),
+            partition = key(&at.partition),
+            group = Word::from(&at.group),
+            limit = limit
+        ));
         let read = async { self.0.ask(text).await?[0].rows.iter().map(state).collect() };
         self.0.call("read deliveries", read).await
     }
@@ -97,31 +95,28 @@ impl Inner {
         // Locked, so that a fetch that saw a message as visible does not return it after the
         // extension.
         let partitions: BTreeSet<_> = open.iter().map(|open| &open.partition).collect();
-        text.put(
-            &self.sql.across.lock_places,
-            &[
-                ("topic", &topic),
-                ("group", &group),
-                ("partitions", &keys(partitions)),
-            ],
-        );
-        let found = text.put(
-            &self.sql.deliveries.under_receipt,
-            &[
-                ("topic", &topic),
-                ("group", &group),
-                ("deliveries", &deliveries),
-            ],
-        );
-        text.put(
-            &self.sql.deliveries.extend,
-            &[
-                ("topic", &topic),
-                ("group", &group),
-                ("deliveries", &deliveries),
-                ("by", &clock::delay(by)),
-            ],
-        );
+        text.add(sql!(
+            "log/across/lock_places",
+            self.prefix(),
+            topic = topic,
+            group = group,
+            partitions = keys(partitions)
+        ));
+        let found = text.add(sql!(
+            "log/deliveries/under_receipt",
+            self.prefix(),
+            topic = topic,
+            group = group,
+            deliveries = deliveries
+        ));
+        text.add(sql!(
+            "log/deliveries/extend",
+            self.prefix(),
+            topic = topic,
+            group = group,
+            deliveries = deliveries,
+            by = clock::delay(by)
+        ));
         text.add(COMMIT);
         let answers = self.ask(text).await?;
         let mut held = HashSet::new();

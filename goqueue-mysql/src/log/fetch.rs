@@ -19,22 +19,21 @@ use crate::{
     error::Fault,
     row,
     session::{Answer, Session},
-    sql::{BEGIN, COMMIT, Message as Text, list},
+    sql::{BEGIN, COMMIT, Message as Text, list, sql},
 };
 
 impl Inner {
     pub(super) async fn ready(&self, request: &ReadyRequest) -> Result<Vec<PartitionKey>, Fault> {
         let mut text = Text::new();
-        text.put(
-            &self.sql.across.ready,
-            &[
-                ("topic", &Word::from(&request.topic)),
-                ("group", &Word::from(&request.group)),
-                ("subscriber", &Word::from(&request.subscriber.name)),
-                ("instance", &request.subscriber.instance),
-                ("is_serial", &u8::from(request.is_serial)),
-            ],
-        );
+        text.add(sql!(
+            "log/across/ready",
+            self.prefix(),
+            topic = Word::from(&request.topic),
+            group = Word::from(&request.group),
+            subscriber = Word::from(&request.subscriber.name),
+            instance = request.subscriber.instance,
+            is_serial = u8::from(request.is_serial)
+        ));
         let answers = self.ask(text).await?;
         answers[0].rows.iter().map(sql::partition).collect()
     }
@@ -71,16 +70,15 @@ impl Inner {
     /// Adds the statements of the check. Returns the index of their first result.
     fn put_look(&self, text: &mut Text, request: &FetchRequest) -> usize {
         let (at, subscriber) = (&request.at, &request.subscriber);
-        text.put(
-            &self.sql.across.look,
-            &[
-                ("topic", &Word::from(&at.topic)),
-                ("group", &Word::from(&at.group)),
-                ("partition", &key(&at.partition)),
-                ("subscriber", &Word::from(&subscriber.name)),
-                ("instance", &subscriber.instance),
-            ],
-        )
+        text.add(sql!(
+            "log/across/look",
+            self.prefix(),
+            topic = Word::from(&at.topic),
+            group = Word::from(&at.group),
+            partition = key(&at.partition),
+            subscriber = Word::from(&subscriber.name),
+            instance = subscriber.instance
+        ))
     }
 
     async fn look(&self, session: &mut Session<'_>, request: &FetchRequest) -> Result<Look, Fault> {
@@ -129,119 +127,116 @@ impl Inner {
 
     /// Returns the statements that lock and read, and the indexes of four of their results.
     fn find_text(&self, request: &FetchRequest, look: &Look) -> (Text, [usize; 4]) {
-        let across = &self.sql.across;
         let at = &request.at;
         let (topic, group, partition) = (
             Word::from(&at.topic),
             Word::from(&at.group),
             key(&at.partition),
         );
-        let place: [(&str, &dyn std::fmt::Display); 3] = [
-            ("topic", &topic),
-            ("group", &group),
-            ("partition", &partition),
-        ];
         let limit = limit(request);
         let is_blocked = request.is_serial && look.has_delivered();
         let end = look.end();
         let mut text = Text::new();
         text.add(BEGIN);
         if look.is_new {
-            text.put(
-                &across.make_place,
-                &[
-                    place[0],
-                    place[1],
-                    place[2],
-                    ("cursor", &look.cursor),
-                    ("watermark", &look.watermark),
-                ],
-            );
+            text.add(sql!(
+                "log/across/make_place",
+                self.prefix(),
+                topic = topic,
+                group = group,
+                partition = partition,
+                cursor = look.cursor,
+                watermark = look.watermark
+            ));
         }
-        let locked = text.put(&across.lock_place, &place);
+        let locked = text.add(sql!(
+            "log/across/lock_place",
+            self.prefix(),
+            topic = topic,
+            group = group,
+            partition = partition
+        ));
         let looked = self.put_look(&mut text, request);
-        let due = text.put(
-            &across.due,
-            &[
-                place[0],
-                place[1],
-                place[2],
-                ("at", &look.now),
-                ("limit", &limit),
-                // In a serial partition, messages that were delivered before go first.
-                ("limit_new", &if is_blocked { 0 } else { limit }),
-            ],
-        );
-        let unread = text.put(
-            &across.unread,
-            &[
-                place[0],
-                place[2],
-                ("cursor", &look.cursor),
-                ("end", &end),
-                ("at", &look.now),
-                ("limit", &limit),
-            ],
-        );
+        let due = text.add(sql!(
+            "log/across/due",
+            self.prefix(),
+            topic = topic,
+            group = group,
+            partition = partition,
+            at = look.now,
+            limit = limit,
+            // In a serial partition, messages that were delivered before go first.
+            limit_new = if is_blocked { 0 } else { limit }
+        ));
+        let unread = text.add(sql!(
+            "log/across/unread",
+            self.prefix(),
+            topic = topic,
+            partition = partition,
+            cursor = look.cursor,
+            end = end,
+            at = look.now,
+            limit = limit
+        ));
         (text, [locked, looked, due, unread])
     }
 
     /// Returns the statements that record the deliveries.
     fn take_text(&self, request: &FetchRequest, plan: &Plan) -> Text {
-        let across = &self.sql.across;
         let (at, Receipt(receipt)) = (&request.at, request.receipt);
         let (topic, group, partition) = (
             Word::from(&at.topic),
             Word::from(&at.group),
             key(&at.partition),
         );
-        let place: [(&str, &dyn std::fmt::Display); 3] = [
-            ("topic", &topic),
-            ("group", &group),
-            ("partition", &partition),
-        ];
         let visibility = clock::delay(request.visibility);
         let mut text = Text::new();
         if plan.cursor > plan.old_cursor {
-            text.put(
-                &across.open,
-                &[
-                    place[0],
-                    place[1],
-                    place[2],
-                    ("cursor", &plan.old_cursor),
-                    ("end", &plan.cursor),
-                    ("at", &plan.at),
-                    ("receipt", &receipt),
-                    ("visibility", &visibility),
-                ],
-            );
+            text.add(sql!(
+                "log/across/open",
+                self.prefix(),
+                topic = topic,
+                group = group,
+                partition = partition,
+                cursor = plan.old_cursor,
+                end = plan.cursor,
+                at = plan.at,
+                receipt = receipt,
+                visibility = visibility
+            ));
         }
         if !plan.again.is_empty() {
             let offsets = list(plan.again.iter().copied());
-            text.put(
-                &across.take,
-                &[
-                    place[0],
-                    place[1],
-                    place[2],
-                    ("offsets", &offsets),
-                    ("receipt", &receipt),
-                    ("visibility", &visibility),
-                ],
-            );
+            text.add(sql!(
+                "log/across/take",
+                self.prefix(),
+                topic = topic,
+                group = group,
+                partition = partition,
+                offsets = offsets,
+                receipt = receipt,
+                visibility = visibility
+            ));
         }
         if !plan.gone.is_empty() {
             let offsets = list(plan.gone.iter().copied());
-            text.put(
-                &across.forget,
-                &[place[0], place[1], place[2], ("offsets", &offsets)],
-            );
+            text.add(sql!(
+                "log/across/forget",
+                self.prefix(),
+                topic = topic,
+                group = group,
+                partition = partition,
+                offsets = offsets
+            ));
         }
-        text.put(
-            &across.move_cursor,
-            &[place[0], place[1], place[2], ("cursor", &plan.cursor)],
-        );
+        text.add(sql!(
+            "log/across/move_cursor",
+            self.prefix(),
+            topic = topic,
+            group = group,
+            partition = partition,
+            cursor = plan.cursor
+        ));
         text.add(COMMIT);
         text
     }

@@ -12,7 +12,7 @@ use goqueue_log::{
 use super::{MysqlLog, leases::subscriber, sql::Word};
 use crate::{
     clock, row,
-    sql::{BEGIN, COMMIT, Message as Text},
+    sql::{BEGIN, COMMIT, Message as Text, sql},
 };
 
 #[async_trait]
@@ -25,26 +25,27 @@ impl SubscriberHeartbeatStore for MysqlLog {
         valid_for: Duration,
     ) -> Result<()> {
         let mut text = Text::new();
-        text.put(
-            &self.0.sql.heartbeats.beat,
-            &[
-                ("topic", &Word::from(topic)),
-                ("group", &Word::from(group)),
-                ("subscriber", &Word::from(&subscriber.name)),
-                ("instance", &subscriber.instance),
-                ("valid", &clock::millis(valid_for)),
-            ],
-        );
+        text.add(sql!(
+            "log/heartbeats/beat",
+            self.0.prefix(),
+            topic = Word::from(topic),
+            group = Word::from(group),
+            subscriber = Word::from(&subscriber.name),
+            instance = subscriber.instance,
+            valid = clock::millis(valid_for)
+        ));
         let beat = async { self.0.ask(text).await.map(drop) };
         self.0.call_in_background("send a heartbeat", beat).await
     }
 
     async fn list(&self, topic: &TopicName, group: &GroupName) -> Result<Vec<Heartbeat>> {
         let mut text = Text::new();
-        text.put(
-            &self.0.sql.heartbeats.list,
-            &[("topic", &Word::from(topic)), ("group", &Word::from(group))],
-        );
+        text.add(sql!(
+            "log/heartbeats/list",
+            self.0.prefix(),
+            topic = Word::from(topic),
+            group = Word::from(group)
+        ));
         let list = async {
             let heartbeat = |row| {
                 Ok(Heartbeat {
@@ -68,15 +69,14 @@ impl SubscriberHeartbeatStore for MysqlLog {
         subscriber: &SubscriberId,
     ) -> Result<()> {
         let mut text = Text::new();
-        text.put(
-            &self.0.sql.heartbeats.remove,
-            &[
-                ("topic", &Word::from(topic)),
-                ("group", &Word::from(group)),
-                ("subscriber", &Word::from(&subscriber.name)),
-                ("instance", &subscriber.instance),
-            ],
-        );
+        text.add(sql!(
+            "log/heartbeats/remove",
+            self.0.prefix(),
+            topic = Word::from(topic),
+            group = Word::from(group),
+            subscriber = Word::from(&subscriber.name),
+            instance = subscriber.instance
+        ));
         let remove = async { self.0.ask(text).await.map(drop) };
         self.0
             .call_in_background("remove a subscriber", remove)
@@ -93,14 +93,20 @@ impl SubscriberHeartbeatStore for MysqlLog {
         let (topic, group) = (Word::from(topic), Word::from(group));
         let mut text = Text::new();
         text.add(BEGIN);
-        let found = text.put(
-            &self.0.sql.heartbeats.dead,
-            &[("topic", &topic), ("group", &group), ("dead", &dead_for)],
-        );
-        text.put(
-            &self.0.sql.heartbeats.remove_dead,
-            &[("topic", &topic), ("group", &group), ("dead", &dead_for)],
-        );
+        let found = text.add(sql!(
+            "log/heartbeats/dead",
+            self.0.prefix(),
+            topic = topic,
+            group = group,
+            dead = dead_for
+        ));
+        text.add(sql!(
+            "log/heartbeats/remove_dead",
+            self.0.prefix(),
+            topic = topic,
+            group = group,
+            dead = dead_for
+        ));
         text.add(COMMIT);
         let purge = async {
             self.0.ask(text).await?[found]

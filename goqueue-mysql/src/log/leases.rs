@@ -1,9 +1,6 @@
 //! The store for `queue_partition_leases`.
 
-use std::{
-    fmt::{Display, Write},
-    time::Duration,
-};
+use std::{fmt::Write, time::Duration};
 
 use async_trait::async_trait;
 use goqueue_core::Result;
@@ -21,7 +18,7 @@ use crate::{
     clock,
     error::Fault,
     row,
-    sql::{Message as Text, joined},
+    sql::{Message as Text, joined, sql},
 };
 
 #[async_trait]
@@ -65,21 +62,20 @@ impl PartitionLeaseStore for MysqlLog {
             which += &format!(" AND consumer_group = {}", Word::from(group));
         }
         let mut text = Text::new();
-        text.put(&self.0.sql.leases.list, &[("which", &which)]);
+        text.add(sql!("log/leases/list", self.0.prefix(), which = which));
         let list = async { self.0.ask(text).await?[0].rows.iter().map(lease).collect() };
         self.0.call_in_background("list leases", list).await
     }
 
     async fn evict(&self, at: &GroupPartition) -> Result<bool> {
         let mut text = Text::new();
-        text.put(
-            &self.0.sql.leases.evict,
-            &[
-                ("topic", &Word::from(&at.topic)),
-                ("group", &Word::from(&at.group)),
-                ("partition", &key(&at.partition)),
-            ],
-        );
+        text.add(sql!(
+            "log/leases/evict",
+            self.0.prefix(),
+            topic = Word::from(&at.topic),
+            group = Word::from(&at.group),
+            partition = key(&at.partition)
+        ));
         let evict = async { Ok(self.0.ask(text).await?[0].matched > 0) };
         self.0.call_in_background("evict a lease", evict).await
     }
@@ -106,7 +102,7 @@ impl Inner {
             )
         });
         let mut text = Text::new();
-        text.put(&self.sql.leases.acquire, &[("rows", &rows)]);
+        text.add(sql!("log/leases/acquire", self.prefix(), rows = rows));
         self.put_held(&mut text, request);
         self.held(text).await
     }
@@ -116,32 +112,30 @@ impl Inner {
             return Ok(Vec::new());
         }
         let mut text = Text::new();
-        text.put(
-            &self.sql.leases.renew,
-            &[
-                ("topic", &Word::from(&request.topic)),
-                ("group", &Word::from(&request.group)),
-                ("partitions", &keys(&request.partitions)),
-                ("subscriber", &Word::from(&request.subscriber.name)),
-                ("instance", &request.subscriber.instance),
-                ("duration", &clock::millis(request.duration)),
-            ],
-        );
+        text.add(sql!(
+            "log/leases/renew",
+            self.prefix(),
+            topic = Word::from(&request.topic),
+            group = Word::from(&request.group),
+            partitions = keys(&request.partitions),
+            subscriber = Word::from(&request.subscriber.name),
+            instance = request.subscriber.instance,
+            duration = clock::millis(request.duration)
+        ));
         self.put_held(&mut text, request);
         self.held(text).await
     }
 
     fn put_held(&self, text: &mut Text, request: &LeaseRequest) {
-        text.put(
-            &self.sql.leases.held,
-            &[
-                ("topic", &Word::from(&request.topic)),
-                ("group", &Word::from(&request.group)),
-                ("partitions", &keys(&request.partitions)),
-                ("subscriber", &Word::from(&request.subscriber.name)),
-                ("instance", &request.subscriber.instance),
-            ],
-        );
+        text.add(sql!(
+            "log/leases/held",
+            self.prefix(),
+            topic = Word::from(&request.topic),
+            group = Word::from(&request.group),
+            partitions = keys(&request.partitions),
+            subscriber = Word::from(&request.subscriber.name),
+            instance = request.subscriber.instance
+        ));
     }
 
     /// Sends a change and a query for the leases held after it.
@@ -160,18 +154,17 @@ impl Inner {
         if partitions.is_empty() {
             return Ok(0);
         }
-        let name: &dyn Display = &Word::from(&subscriber.name);
+        let name = Word::from(&subscriber.name);
         let mut text = Text::new();
-        text.put(
-            &self.sql.leases.release,
-            &[
-                ("topic", &Word::from(topic)),
-                ("group", &Word::from(group)),
-                ("partitions", &keys(partitions)),
-                ("subscriber", name),
-                ("instance", &subscriber.instance),
-            ],
-        );
+        text.add(sql!(
+            "log/leases/release",
+            self.prefix(),
+            topic = Word::from(topic),
+            group = Word::from(group),
+            partitions = keys(partitions),
+            subscriber = name,
+            instance = subscriber.instance
+        ));
         Ok(self.ask(text).await?[0].matched)
     }
 }

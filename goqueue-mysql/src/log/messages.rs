@@ -20,7 +20,7 @@ use crate::{
     clock,
     error::Fault,
     row,
-    sql::{Message as Text, joined},
+    sql::{Message as Text, joined, sql},
 };
 
 /// How many ages one statement queries.
@@ -40,10 +40,12 @@ impl MessageStore for MysqlLog {
 
     async fn find(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<Message>> {
         let mut text = Text::new();
-        text.put(
-            &self.0.sql.messages.find,
-            &[("topic", &Word::from(topic)), ("id", &sql::id(id))],
-        );
+        text.add(sql!(
+            "log/messages/find",
+            self.0.prefix(),
+            topic = Word::from(topic),
+            id = sql::id(id)
+        ));
         let find = async {
             let answers = self.0.ask(text).await?;
             answers[0].rows.iter().map(sql::message).collect()
@@ -81,15 +83,14 @@ impl Inner {
             Some(text) => after(text)?,
         };
         let mut text = Text::new();
-        text.put(
-            &self.sql.messages.list,
-            &[
-                ("topic", &Word::from(topic)),
-                ("which", &which),
-                ("after", &after),
-                ("limit", &page.limit.saturating_add(1)),
-            ],
-        );
+        text.add(sql!(
+            "log/messages/list",
+            self.prefix(),
+            topic = Word::from(topic),
+            which = which,
+            after = after,
+            limit = page.limit.saturating_add(1)
+        ));
         let answers = self.ask(text).await?;
         let rows = &answers[0].rows;
         let items: Vec<Message> = rows
@@ -106,7 +107,11 @@ impl Inner {
 
     async fn size(&self, topic: &TopicName) -> Result<TopicSize, Fault> {
         let mut text = Text::new();
-        text.put(&self.sql.messages.size, &[("topic", &Word::from(topic))]);
+        text.add(sql!(
+            "log/messages/size",
+            self.prefix(),
+            topic = Word::from(topic)
+        ));
         let answers = self.ask(text).await?;
         let Some(found) = answers[0].rows.first() else {
             return Ok(TopicSize::default());
@@ -138,10 +143,12 @@ impl Inner {
                     )
                 },
             );
-            text.put(
-                &self.sql.messages.ages,
-                &[("topic", &Word::from(topic)), ("places", &places)],
-            );
+            text.add(sql!(
+                "log/messages/ages",
+                self.prefix(),
+                topic = Word::from(topic),
+                places = places
+            ));
         }
         let mut ages = vec![None; behind.len()];
         if behind.is_empty() {

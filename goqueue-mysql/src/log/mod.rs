@@ -35,7 +35,6 @@ mod portions;
 mod publish;
 mod settle;
 mod sql;
-mod template;
 mod transaction;
 
 use std::{fmt, future::Future, pin::pin, sync::Arc, time::Duration};
@@ -53,7 +52,6 @@ use crate::{
     sql::Message as Text,
 };
 use portions::Usual;
-pub(crate) use sql::LogStatements;
 pub use transaction::PublishIn;
 
 /// The most messages per publish.
@@ -72,7 +70,6 @@ pub struct MysqlLog(Arc<Inner>);
 struct Inner {
     capabilities: LogCapabilities,
     shared: Arc<Shared>,
-    sql: LogStatements,
     /// The driver whose connections are used, if they close with the log.
     own: Option<MysqlDriver>,
     usual: Usual,
@@ -116,7 +113,6 @@ impl MysqlLog {
         let connections = shared.settings.max_connections;
         let inner = Arc::new(Inner {
             capabilities: capabilities(shared.capabilities.max_payload),
-            sql: LogStatements::new(&shared.settings.prefix),
             shared,
             own,
             usual: Usual::default(),
@@ -154,6 +150,10 @@ fn capabilities(max_job: usize) -> LogCapabilities {
 }
 
 impl Inner {
+    fn prefix(&self) -> &str {
+        &self.shared.settings.prefix
+    }
+
     /// Runs a call, unless the log is closed.
     async fn call<T>(
         &self,

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     error::Fault,
     row,
-    sql::{BEGIN, COMMIT, Message as Text},
+    sql::{BEGIN, COMMIT, Message as Text, sql},
 };
 
 #[async_trait]
@@ -57,9 +57,13 @@ impl Inner {
         start_from: StartFrom,
     ) -> Result<bool, Fault> {
         let (topic, group) = (Word::from(topic), Word::from(group));
-        let offsets = &self.sql.offsets;
         let mut text = Text::new();
-        let known = text.put(&offsets.is_known, &[("topic", &topic), ("group", &group)]);
+        let known = text.add(sql!(
+            "log/offsets/is_known",
+            self.prefix(),
+            topic = topic,
+            group = group
+        ));
         if !self.ask(text).await?[known].rows.is_empty() {
             return Ok(false);
         }
@@ -69,19 +73,31 @@ impl Inner {
                 let mut text = Text::new();
                 text.add(BEGIN);
                 // Waits for a running collection, and blocks the next one.
-                text.put(&self.sql.across.gate, &[("topic", &topic)]);
-                let known = text.put(&offsets.is_known, &[("topic", &topic), ("group", &group)]);
+                text.add(sql!("log/across/gate", self.prefix(), topic = topic));
+                let known = text.add(sql!(
+                    "log/offsets/is_known",
+                    self.prefix(),
+                    topic = topic,
+                    group = group
+                ));
                 if !session.open(text).await?[known].rows.is_empty() {
                     session.roll_back().await;
                     return Ok(false);
                 }
                 let mut text = Text::new();
-                text.put(&offsets.register, &[("topic", &topic), ("group", &group)]);
+                text.add(sql!(
+                    "log/offsets/register",
+                    self.prefix(),
+                    topic = topic,
+                    group = group
+                ));
                 if start_from == StartFrom::End {
-                    text.put(
-                        &offsets.register_at_end,
-                        &[("topic", &topic), ("group", &group)],
-                    );
+                    text.add(sql!(
+                        "log/offsets/register_at_end",
+                        self.prefix(),
+                        topic = topic,
+                        group = group
+                    ));
                 }
                 text.add(COMMIT);
                 session.finish(text).await?;
@@ -98,11 +114,13 @@ impl Inner {
         let topic = Word::from(topic);
         let mut text = Text::new();
         // Groups first, so that a cursor is never read as ahead of the head.
-        text.put(
-            &self.sql.offsets.group_offsets,
-            &[("topic", &topic), ("group", &Word::from(group))],
-        );
-        text.put(&self.sql.offsets.partitions, &[("topic", &topic)]);
+        text.add(sql!(
+            "log/offsets/group_offsets",
+            self.prefix(),
+            topic = topic,
+            group = Word::from(group)
+        ));
+        text.add(sql!("log/offsets/partitions", self.prefix(), topic = topic));
         let answers = self.ask(text).await?;
         let mut stands = HashMap::with_capacity(answers[0].rows.len());
         for found in &answers[0].rows {
@@ -137,10 +155,12 @@ impl Inner {
         group: &GroupName,
     ) -> Result<Vec<PartitionOffsets>, Fault> {
         let mut text = Text::new();
-        text.put(
-            &self.sql.across.active,
-            &[("topic", &Word::from(topic)), ("group", &Word::from(group))],
-        );
+        text.add(sql!(
+            "log/across/active",
+            self.prefix(),
+            topic = Word::from(topic),
+            group = Word::from(group)
+        ));
         let partition = |found| {
             let tail: u64 = row::get(found, "done_offset")?;
             Ok(PartitionOffsets {
@@ -160,7 +180,7 @@ impl Inner {
 
     async fn topics(&self) -> Result<Vec<TopicInfo>, Fault> {
         let mut text = Text::new();
-        text.put(&self.sql.offsets.topics, &[]);
+        text.add(sql!("log/offsets/topics", self.prefix()));
         let answers = self.ask(text).await?;
         let topic = |found| {
             Ok(TopicInfo {
@@ -175,7 +195,11 @@ impl Inner {
 
     pub(super) async fn groups(&self, topic: &TopicName) -> Result<Vec<GroupName>, Fault> {
         let mut text = Text::new();
-        text.put(&self.sql.offsets.groups, &[("topic", &Word::from(topic))]);
+        text.add(sql!(
+            "log/offsets/groups",
+            self.prefix(),
+            topic = Word::from(topic)
+        ));
         self.ask(text).await?[0]
             .rows
             .iter()

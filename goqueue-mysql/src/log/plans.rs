@@ -1,18 +1,22 @@
 //! Tests that the server executes the log's statements through an index, without a sort.
 
-use std::fmt::Display;
-
 use goqueue_core::{Config, JobId};
 use sqlx::{
     AssertSqlSafe, ConnectOptions, MySqlConnection, Row,
     mysql::{MySqlConnectOptions, MySqlRow},
 };
 
-use super::{sql::LogStatements, template::Template};
-use crate::{MysqlDriver, session::send, sql::Message as Text};
+use crate::{
+    MysqlDriver,
+    clock::NOW,
+    session::send,
+    sql::{Message as Text, without_comments},
+};
 
 /// Values for the placeholders of all statements.
 const VALUES: &[(&str, &str)] = &[
+    ("prefix", "goqueue"),
+    ("now", NOW),
     ("topic", "'orders'"),
     ("group", "'g'"),
     ("groups", "'g', 'h'"),
@@ -127,13 +131,12 @@ impl Tables {
     }
 
     /// Requires that every table is read through one of `keys`, without a sort or a scan.
-    async fn uses(&mut self, name: &str, template: &Template, keys: &[&str]) {
-        let values: Vec<(&str, &dyn Display)> = VALUES
-            .iter()
-            .map(|(name, value)| (*name, value as &dyn Display))
-            .collect();
-        let statements = template.with(&values);
-        drop(values);
+    async fn uses(&mut self, name: &str, keys: &[&str]) {
+        let file = format!("{}/src/sql/log/{name}.sql", env!("CARGO_MANIFEST_DIR"));
+        let mut statements = without_comments(std::fs::read_to_string(file).unwrap());
+        for (slot, value) in VALUES {
+            statements = statements.replace(&format!("{{{slot}}}"), value);
+        }
         for statement in statements.split(';').filter(|text| !text.trim().is_empty()) {
             let text = format!("EXPLAIN FORMAT=TRADITIONAL {statement}");
             let rows = sqlx::raw_sql(AssertSqlSafe(text))
@@ -169,38 +172,37 @@ async fn every_statement_of_a_busy_log_uses_its_index() {
 
 async fn every_statement_uses_its_index(variable: &str) {
     let mut tables = Tables::on(variable).await;
-    let sql = LogStatements::new("goqueue");
-    let (across, primary) = (&sql.across, &["PRIMARY"][..]);
-    for (name, template, keys) in [
-        ("active", &across.active, primary),
-        ("heads", &across.heads, primary),
-        ("ready", &across.ready, &["PRIMARY", "due"][..]),
-        ("offsets_of_ids", &across.offsets_of_ids, &["ids"][..]),
-        ("lock_place", &across.lock_place, primary),
-        ("due", &across.due, &["PRIMARY", "due"][..]),
-        ("unread", &across.unread, primary),
-        ("take", &across.take, primary),
-        ("forget", &across.forget, primary),
-        ("move_cursor", &across.move_cursor, primary),
-        ("lock_places", &across.lock_places, primary),
-        ("deliveries", &across.deliveries, primary),
-        ("ack", &across.ack, primary),
-        ("move_watermarks", &across.move_watermarks, primary),
-        ("read", &across.read, primary),
-        ("remove_some", &across.remove_some, primary),
-        ("lock_tails", &across.lock_tails, primary),
-        ("stands", &across.stands, primary),
-        ("offsets.partitions", &sql.offsets.partitions, primary),
-        ("offsets.group_offsets", &sql.offsets.group_offsets, primary),
-        ("leases.renew", &sql.leases.renew, primary),
-        ("leases.held", &sql.leases.held, primary),
-        ("leases.release", &sql.leases.release, primary),
-        ("deliveries.extend", &sql.deliveries.extend, primary),
-        ("deliveries.open", &sql.deliveries.open, primary),
-        ("messages.find", &sql.messages.find, &["ids"][..]),
-        ("messages.list", &sql.messages.list, primary),
+    let primary = &["PRIMARY"][..];
+    for (name, keys) in [
+        ("across/active", primary),
+        ("across/heads", primary),
+        ("across/ready", &["PRIMARY", "due"][..]),
+        ("across/offsets_of_ids", &["ids"][..]),
+        ("across/lock_place", primary),
+        ("across/due", &["PRIMARY", "due"][..]),
+        ("across/unread", primary),
+        ("across/take", primary),
+        ("across/forget", primary),
+        ("across/move_cursor", primary),
+        ("across/lock_places", primary),
+        ("across/deliveries", primary),
+        ("across/ack", primary),
+        ("across/move_watermarks", primary),
+        ("across/read", primary),
+        ("across/remove_some", primary),
+        ("across/lock_tails", primary),
+        ("across/stands", primary),
+        ("offsets/partitions", primary),
+        ("offsets/group_offsets", primary),
+        ("leases/renew", primary),
+        ("leases/held", primary),
+        ("leases/release", primary),
+        ("deliveries/extend", primary),
+        ("deliveries/open", primary),
+        ("messages/find", &["ids"][..]),
+        ("messages/list", primary),
     ] {
-        tables.uses(name, template, keys).await;
+        tables.uses(name, keys).await;
     }
     let database = tables.database.clone();
     tables.run(&format!("DROP DATABASE {database}")).await;

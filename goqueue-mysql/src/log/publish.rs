@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    fmt::{Display, Write},
+    fmt::Write,
     time::Duration,
 };
 
@@ -24,7 +24,7 @@ use crate::{
     row,
     session::send_in_given,
     session::{Answer, send},
-    sql::{BEGIN, COMMIT, Message as Text, joined},
+    sql::{BEGIN, COMMIT, Message as Text, joined, sql},
 };
 
 /// How long a publish retries connecting. Nothing has been sent yet.
@@ -142,22 +142,21 @@ impl Inner {
         partition: &PartitionKey,
         rows: &[Row<'_>],
     ) -> Result<u64, Fault> {
-        let across = &self.sql.across;
         let base = format!("LAST_INSERT_ID() - {} + ", rows.len());
         let mut text = Text::new();
         text.add(BEGIN);
-        let raised = text.put(
-            &across.raise_head,
-            &[
-                ("topic", &Word::from(batch.topic)),
-                ("partition", &key(partition)),
-                ("count", &rows.len()),
-            ],
-        );
-        text.put(
-            &across.append,
-            &[("rows", &batch.text(rows, &base, clock::NOW))],
-        );
+        let raised = text.add(sql!(
+            "log/across/raise_head",
+            self.prefix(),
+            topic = Word::from(batch.topic),
+            partition = key(partition),
+            count = rows.len()
+        ));
+        text.add(sql!(
+            "log/across/append",
+            self.prefix(),
+            rows = batch.text(rows, &base, clock::NOW)
+        ));
         text.add(COMMIT);
         Ok(send(connection, text).await?[raised].last_id)
     }
@@ -175,7 +174,7 @@ impl Inner {
         let mut text = Text::new();
         let heads = match heads {
             Some(heads) => {
-                text.put(&self.sql.across.back_to_mark, &[]);
+                text.add(sql!("log/across/back_to_mark", self.prefix()));
                 heads
             }
             None => {
@@ -188,10 +187,11 @@ impl Inner {
         let known = self.known(connection, batch, text, transaction).await?;
         let rows = batch.rows(&heads, &known)?;
         let mut first = Text::new();
-        first.put(
-            &self.sql.across.set_heads,
-            &[("rows", &batch.heads_without(&heads, &known))],
-        );
+        first.add(sql!(
+            "log/across/set_heads",
+            self.prefix(),
+            rows = batch.heads_without(&heads, &known)
+        ));
         self.store(connection, batch, &rows, heads.now, first, transaction)
             .await?;
         Ok(batch.outcomes(&rows, &known))
@@ -209,7 +209,6 @@ impl Inner {
         first: Text,
         transaction: Transaction,
     ) -> Result<(), Fault> {
-        let across = &self.sql.across;
         let is_usual = self.usual.is(rows.len());
         let (mut text, mut left) = (first, rows);
         while !is_short(left) {
@@ -217,7 +216,11 @@ impl Inner {
                 // Prepared statements cannot be cancelled safely.
                 let (some, rest) =
                     left.split_at(portion(left.iter().map(Row::size), MOST_ROWS, true));
-                text.put(&across.append, &[("rows", &batch.text(some, "", now))]);
+                text.add(sql!(
+                    "log/across/append",
+                    self.prefix(),
+                    rows = batch.text(some, "", now)
+                ));
                 left = rest;
                 continue;
             }
@@ -227,13 +230,17 @@ impl Inner {
             let (some, rest) =
                 left.split_at(portion(left.iter().map(Row::size), MOST_ROWS, is_usual));
             let values = joined(some, ", ", |text, _| text.write_str(BOUND));
-            let insert = across.append.with(&[("rows", &values)]);
+            let insert = sql!("log/across/append", self.prefix(), rows = values);
             let query = batch.bind(sqlx::query(AssertSqlSafe(insert)), some, now);
             query.execute(&mut *connection).await?;
             left = rest;
         }
         if !left.is_empty() {
-            text.put(&across.append, &[("rows", &batch.text(left, "", now))]);
+            text.add(sql!(
+                "log/across/append",
+                self.prefix(),
+                rows = batch.text(left, "", now)
+            ));
         }
         if transaction == Transaction::Own {
             text.add(COMMIT);
@@ -257,16 +264,23 @@ impl Inner {
             write!(text, "({topic}, '', {}, {count}, 0)", key(partition))
         });
         let partitions = keys(batch.partitions.iter().map(|(partition, _)| *partition));
-        let across = &self.sql.across;
         let found = if self.shared.server.has_returning {
-            text.put(&across.raise_heads_returning, &[("rows", &rows)])
+            text.add(sql!(
+                "log/across/raise_heads_returning",
+                self.prefix(),
+                rows = rows
+            ))
         } else {
-            text.put(&across.raise_heads, &[("rows", &rows)]);
-            let which: [(_, &dyn Display); 2] = [("topic", &topic), ("partitions", &partitions)];
-            text.put(&across.heads, &which)
+            text.add(sql!("log/across/raise_heads", self.prefix(), rows = rows));
+            text.add(sql!(
+                "log/across/heads",
+                self.prefix(),
+                topic = topic,
+                partitions = partitions
+            ))
         };
         if transaction != Transaction::Own {
-            text.put(&across.mark, &[]);
+            text.add(sql!("log/across/mark", self.prefix()));
         }
         let answers = transaction.send(connection, text).await?;
         batch.heads(&answers[found])
@@ -295,10 +309,12 @@ impl Inner {
                 key(partition)
             )
         });
-        let ids_found = text.put(
-            &self.sql.across.offsets_of_ids,
-            &[("topic", &Word::from(batch.topic)), ("ids", &ids)],
-        );
+        let ids_found = text.add(sql!(
+            "log/across/offsets_of_ids",
+            self.prefix(),
+            topic = Word::from(batch.topic),
+            ids = ids
+        ));
         let answers = transaction.send(connection, text).await?;
         let mut found = HashMap::new();
         for row in &answers[ids_found].rows {

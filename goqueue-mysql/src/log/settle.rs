@@ -28,7 +28,7 @@ use crate::{
     row,
     session::{Answer, send},
     settle::shortened,
-    sql::{BEGIN, COMMIT, Hex, Message as Text, joined, list},
+    sql::{BEGIN, COMMIT, Hex, Message as Text, joined, list, sql},
 };
 
 type Place<'a> = (&'a PartitionKey, u64);
@@ -63,54 +63,47 @@ impl Inner {
         let found = self.put_search(&mut text, ends);
         let (topic, group) = (Word::from(ends.topic), Word::from(ends.group));
         let deliveries = ends.deliveries(|_| true);
-        let across = &self.sql.across;
-        text.put(
-            &across.ack,
-            &[
-                ("topic", &topic),
-                ("group", &group),
-                ("deliveries", &deliveries),
-            ],
-        );
+        text.add(sql!(
+            "log/across/ack",
+            self.prefix(),
+            topic = topic,
+            group = group,
+            deliveries = deliveries
+        ));
         self.put_watermarks(&mut text, ends);
         Open::read(&self.ask(text).await?[found])
     }
 
     /// Locks the group's rows and finds the valid deliveries.
     fn put_search(&self, text: &mut Text, ends: &Ends<'_>) -> usize {
-        let across = &self.sql.across;
         let (topic, group) = (Word::from(ends.topic), Word::from(ends.group));
         let partitions = keys(ends.partitions());
         let deliveries = ends.deliveries(|_| true);
         text.add(BEGIN);
-        text.put(
-            &across.lock_places,
-            &[
-                ("topic", &topic),
-                ("group", &group),
-                ("partitions", &partitions),
-            ],
-        );
-        text.put(
-            &across.deliveries,
-            &[
-                ("topic", &topic),
-                ("group", &group),
-                ("deliveries", &deliveries),
-            ],
-        )
+        text.add(sql!(
+            "log/across/lock_places",
+            self.prefix(),
+            topic = topic,
+            group = group,
+            partitions = partitions
+        ));
+        text.add(sql!(
+            "log/across/deliveries",
+            self.prefix(),
+            topic = topic,
+            group = group,
+            deliveries = deliveries
+        ))
     }
 
     fn put_watermarks(&self, text: &mut Text, ends: &Ends<'_>) {
-        let across = &self.sql.across;
-        text.put(
-            &across.move_watermarks,
-            &[
-                ("topic", &Word::from(ends.topic)),
-                ("group", &Word::from(ends.group)),
-                ("partitions", &keys(ends.partitions())),
-            ],
-        );
+        text.add(sql!(
+            "log/across/move_watermarks",
+            self.prefix(),
+            topic = Word::from(ends.topic),
+            group = Word::from(ends.group),
+            partitions = keys(ends.partitions())
+        ));
         text.add(COMMIT);
     }
 
@@ -148,19 +141,17 @@ impl Inner {
 
     /// Adds statements that remove the rows of acked messages.
     fn put_acks(&self, text: &mut Text, ends: &Ends<'_>) {
-        let across = &self.sql.across;
         let (topic, group) = (Word::from(ends.topic), Word::from(ends.group));
         let deliveries =
             ends.deliveries(|end| matches!(end.verdict, Verdict::Ack | Verdict::Dead(_)));
         if !deliveries.is_empty() {
-            text.put(
-                &across.ack,
-                &[
-                    ("topic", &topic),
-                    ("group", &group),
-                    ("deliveries", &deliveries),
-                ],
-            );
+            text.add(sql!(
+                "log/across/ack",
+                self.prefix(),
+                topic = topic,
+                group = group,
+                deliveries = deliveries
+            ));
         }
     }
 
@@ -201,14 +192,13 @@ impl Inner {
                 names[5],
             )
         });
-        text.put(
-            &self.sql.across.give_back,
-            &[
-                ("topic", &topic),
-                ("group", &group),
-                ("verdicts", &verdicts),
-            ],
-        );
+        text.add(sql!(
+            "log/across/give_back",
+            self.prefix(),
+            topic = topic,
+            group = group,
+            verdicts = verdicts
+        ));
     }
 
     /// Copies messages to their dead-letter topics.
@@ -275,10 +265,12 @@ impl Inner {
             write!(text, "(partition_key = {key} AND `offset` IN ({offsets}))")
         });
         let mut text = Text::new();
-        text.put(
-            &self.sql.across.read,
-            &[("topic", &Word::from(topic)), ("places", &places)],
-        );
+        text.add(sql!(
+            "log/across/read",
+            self.prefix(),
+            topic = Word::from(topic),
+            places = places
+        ));
         let answers = send(connection, text).await?;
         let rows = &answers[0].rows;
         let messages = rows.iter().map(sql::message).collect::<Result<_, _>>()?;

@@ -1,5 +1,5 @@
-//! The log's statements, with one folder per table and one for statements across tables, and the
-//! formatting of names and values.
+//! The formatting of names and values for the log's statements. These are in `sql/log/`, with one folder
+//! per table and one for statements across tables.
 
 use std::fmt::{self, Display, Write};
 
@@ -15,68 +15,6 @@ use crate::{
     row,
     sql::{Hex, joined},
 };
-
-use super::template::statements;
-
-statements! {
-    /// Statements on `queue_messages`.
-    Messages in "sql/messages": ages find list size
-}
-
-statements! {
-    /// Statements on `queue_delivery_state`.
-    Deliveries in "sql/deliveries": extend of_message open under_receipt
-}
-
-statements! {
-    /// Statements on `queue_offsets`.
-    Offsets in "sql/offsets":
-    group_offsets groups is_known partitions register register_at_end topics
-}
-
-statements! {
-    /// Statements on `queue_partition_leases`.
-    Leases in "sql/leases": acquire evict held list release renew
-}
-
-statements! {
-    /// Statements on `queue_subscriber_heartbeats`.
-    Heartbeats in "sql/heartbeats": beat dead list remove remove_dead
-}
-
-statements! {
-    /// Statements across tables.
-    Across in "sql/across":
-    ack active append back_to_mark bounds deliveries due expired floors forget forget_removed forget_some
-    gate give_back given_up heads known_heads lock_letters lock_place lock_places lock_tails look
-    make_gate make_heads make_place mark move_cursor move_tails move_watermarks offsets_of_ids oldest
-    open purge_open raise_head raise_heads raise_heads_returning read ready remove remove_some reset_place set_heads stands
-    take try_gate unread
-}
-
-/// All statements of the log.
-#[derive(Debug)]
-pub(crate) struct LogStatements {
-    pub(crate) messages: Messages,
-    pub(crate) deliveries: Deliveries,
-    pub(crate) offsets: Offsets,
-    pub(crate) leases: Leases,
-    pub(crate) heartbeats: Heartbeats,
-    pub(crate) across: Across,
-}
-
-impl LogStatements {
-    pub(crate) fn new(prefix: &str) -> Self {
-        Self {
-            messages: Messages::new(prefix),
-            deliveries: Deliveries::new(prefix),
-            offsets: Offsets::new(prefix),
-            leases: Leases::new(prefix),
-            heartbeats: Heartbeats::new(prefix),
-            across: Across::new(prefix),
-        }
-    }
-}
 
 /// A topic, group or subscriber as a literal.
 pub(crate) struct Word<'a>(&'a str);
@@ -214,17 +152,6 @@ fn text(bytes: Vec<u8>, what: &str) -> Result<String, Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::template::assert_files;
-
-    #[test]
-    fn every_file_is_used_and_says_what_it_is_for() {
-        assert_files("src/log/sql/messages", Messages::FILES);
-        assert_files("src/log/sql/deliveries", Deliveries::FILES);
-        assert_files("src/log/sql/offsets", Offsets::FILES);
-        assert_files("src/log/sql/leases", Leases::FILES);
-        assert_files("src/log/sql/heartbeats", Heartbeats::FILES);
-        assert_files("src/log/sql/across", Across::FILES);
-    }
 
     #[test]
     fn a_store_asks_its_own_table_alone() {
@@ -235,7 +162,7 @@ mod tests {
             ("leases", "partition_leases"),
             ("heartbeats", "subscriber_heartbeats"),
         ] {
-            let folder = format!("{}/src/log/sql/{folder}", env!("CARGO_MANIFEST_DIR"));
+            let folder = format!("{}/src/sql/log/{folder}", env!("CARGO_MANIFEST_DIR"));
             for file in std::fs::read_dir(folder).unwrap() {
                 let path = file.unwrap().path();
                 let text = std::fs::read_to_string(&path).unwrap();

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     error::Fault,
     session::send_in_given,
-    sql::{MARK, Message as Text, joined},
+    sql::{MARK, Message as Text, joined, sql},
 };
 
 /// Publishes in the caller's own transaction, on a [`Log`] of this driver.
@@ -162,15 +162,16 @@ impl Inner {
         let Some(mut session) = self.shared.pool.spare_session().await else {
             return Ok(());
         };
-        let across = &self.sql.across;
         let work = async {
             for partitions in partitions.chunks(self.capabilities.max_messages) {
                 let all = keys(partitions.iter().copied());
                 let mut text = Text::new();
-                text.put(
-                    &across.known_heads,
-                    &[("topic", &topic), ("partitions", &all)],
-                );
+                text.add(sql!(
+                    "log/across/known_heads",
+                    self.prefix(),
+                    topic = topic,
+                    partitions = all
+                ));
                 let answers = session.finish(text).await?;
                 let mut new = partitions.to_vec();
                 for row in &answers[0].rows {
@@ -182,7 +183,7 @@ impl Inner {
                 });
                 if !rows.is_empty() {
                     let mut text = Text::new();
-                    text.put(&across.make_heads, &[("rows", &rows)]);
+                    text.add(sql!("log/across/make_heads", self.prefix(), rows = rows));
                     session.finish(text).await?;
                 }
             }

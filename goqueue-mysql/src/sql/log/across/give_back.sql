@@ -1,6 +1,6 @@
 -- Settles deliveries whose messages will be redelivered. One lookup in the primary key per row of
 -- `verdict`.
--- {verdicts}: SELECT x'key' AS partition_key, 7 AS position, 1 AS kind, 2 AS attempt, 1000 AS delay,
+-- `verdicts`: SELECT x'key' AS partition_key, 7 AS position, 1 AS kind, 2 AS attempt, 1000 AS delay,
 --   x'error' AS error UNION ALL SELECT …
 UPDATE ({verdicts}) verdict STRAIGHT_JOIN {prefix}_queue_delivery_state state
     ON state.topic = {topic} AND state.partition_key = verdict.partition_key
