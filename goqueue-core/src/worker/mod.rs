@@ -143,7 +143,7 @@ impl Worker {
     async fn supervise(self, mode: Mode, signal: impl Future<Output = ()>) -> Result<Report> {
         let shared = Arc::clone(&self.shared);
         let _abort_on_drop = shared.abort.clone().drop_guard();
-        let life = tokio::spawn(self.live(mode).in_current_span());
+        let life = self.spawn(mode);
         let stop_on_signal = async {
             signal.await;
             shared.stop.cancel();
@@ -164,6 +164,11 @@ impl Worker {
             () = aborted => Ok(shared.report()),
             never = stop_on_signal => never,
         }
+    }
+
+    /// Neither generic nor async, so that the worker is compiled in this crate and not in each program.
+    fn spawn(self, mode: Mode) -> tokio::task::JoinHandle<Result<Report>> {
+        tokio::spawn(self.live(mode).in_current_span())
     }
 
     /// Runs the worker from start to end. All tasks spawned here end with it.
