@@ -1,12 +1,18 @@
 //! Schedules that must not stop the worker.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
+};
 
+use goqueue_conformance::wrap::Op;
 use goqueue_core::{Handler, Job, JobContext, JobResult, Queue, Schedule, Worker};
 use goqueue_memory::MemoryDriver;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
+
+use crate::rig::{Rig, Task, pass};
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Work;
@@ -48,4 +54,26 @@ async fn a_schedule_without_further_times_does_not_stop_the_worker() {
     // With seconds and a year.
     let past = Schedule::cron("0 0 9 1 7 * 2020");
     assert_eq!(finished(past, || Work).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_takeover_does_not_take_a_silent_backend_for_a_missing_job() {
+    let rig = Rig::new().at_full_hour().await;
+    let (faults, tries) = (rig.faults.clone(), AtomicUsize::new(0));
+    let make = move |_| {
+        match tries.fetch_add(1, Ordering::SeqCst) {
+            // The job is stored, and the schedule does not learn of it.
+            0 => faults.fail(Op::StateWrite, 1),
+            1 => {
+                faults.slow(Op::State, Duration::MAX);
+                faults.slow(Op::Ping, Duration::MAX);
+            }
+            _ => {}
+        }
+        Task("hourly".into(), 1_000)
+    };
+    rig.start(|worker| worker.schedule("hourly", Schedule::cron("0 * * * *"), make));
+    pass(3_900).await;
+    assert_eq!(rig.faults.calls(Op::Push), 1);
+    assert!(rig.faults.calls(Op::Ping) > 0);
 }
