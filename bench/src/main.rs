@@ -21,6 +21,7 @@ mod series;
 mod servers;
 mod sql;
 mod sqlite;
+mod sqs;
 mod work;
 
 use clap::{Args, Parser, Subcommand};
@@ -104,6 +105,12 @@ enum What {
         #[command(flatten)]
         how: How,
     },
+    /// Measure the memory of a worker on an SQS emulator; needs `--features goqueue/sqs`
+    Sqs {
+        /// The number of jobs to drain
+        #[arg(long, default_value_t = 5_000)]
+        jobs: usize,
+    },
     /// Benchmark all durable drivers and write the results and plots for the docs
     Compare {
         /// The number of jobs per measurement on Redis
@@ -173,6 +180,7 @@ impl What {
             Self::Redis { .. } | Self::RedisUpgrade { .. } => vec!["redis"],
             Self::Mysql { server, .. } | Self::Log { server, .. } => vec![server.service()],
             Self::Postgres { .. } => vec!["postgres"],
+            Self::Sqs { .. } => vec!["sqs"],
             Self::Compare { server, .. } => vec!["redis", server.service(), "postgres"],
         }
     }
@@ -215,6 +223,7 @@ async fn run(what: What) -> Result<(), Failure> {
             let sqlite = Sqlite::start(!how.no_peers).await?;
             sql::run(&sqlite, how.amount(jobs), &only).await?
         }
+        What::Sqs { jobs } => sqs::run(jobs).await?,
         What::Compare {
             redis_jobs,
             sql_jobs,
