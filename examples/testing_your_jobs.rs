@@ -200,7 +200,7 @@ mod tests {
 
     /// With tokio's clock paused, a worker runs through days in an instant.
     #[tokio::test(start_paused = true)]
-    async fn a_running_worker_sends_both_letters_within_two_days() {
+    async fn a_running_worker_sends_both_letters_by_the_next_day() {
         let app = App::new();
         sign_up(app.test.queue(), "ada").await.unwrap();
         let worker = app
@@ -209,7 +209,8 @@ mod tests {
             .state(Arc::clone(&app.post))
             .build()
             .unwrap();
-        let report = worker.run_until(tokio::time::sleep(2 * DAY)).await.unwrap();
+        let next_day = tokio::time::sleep(DAY + Duration::from_secs(60));
+        let report = worker.run_until(next_day).await.unwrap();
         assert_eq!(report.finished, 2);
         assert_eq!(app.sent().len(), 2);
     }

@@ -6,6 +6,7 @@ use std::process::ExitStatus;
 
 use cargo_metadata::Metadata;
 use tokio::process::Command;
+use tokio::time::Instant;
 
 use crate::cargo;
 use crate::group::{Group, code, until_interrupted};
@@ -48,7 +49,8 @@ pub(crate) fn steps(workspace: &Metadata, advisories: bool) -> Vec<Step> {
     let mut steps = vec![
         step("fmt --all --check"),
         step("clippy --workspace --all-targets --all-features -- --deny warnings"),
-        step("doc --workspace --no-deps --all-features"),
+        // With an example, dependencies have the features with which clippy has checked them.
+        step("doc --workspace --no-deps --all-features --lib --example quickstart"),
         step("deny --all-features check licenses bans sources"),
     ];
     if advisories {
@@ -150,7 +152,9 @@ pub(crate) async fn run(steps: &[Step], workspace: &Metadata) -> Result<u8, Box<
                 .args(step)
                 .current_dir(&workspace.workspace_root)
                 .env("RUSTDOCFLAGS", "--deny warnings");
+            let started = Instant::now();
             let status = group.run(&mut command).await?;
+            eprintln!("xtask: took {:.0?}", started.elapsed());
             if !status.success() {
                 failed.push(line);
                 result = status;

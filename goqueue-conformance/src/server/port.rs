@@ -34,20 +34,3 @@ pub fn free_port() -> u16 {
     }
     panic!("no port in {PORTS:?} is free");
 }
-
-#[cfg(test)]
-mod tests {
-    use std::collections::HashSet;
-
-    use super::*;
-
-    #[test]
-    fn every_port_is_free_and_new() {
-        let ports: HashSet<u16> = (0..50).map(|_| free_port()).collect();
-        assert_eq!(ports.len(), 50);
-        for port in ports {
-            assert!(port < 55_000);
-            TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
-        }
-    }
-}

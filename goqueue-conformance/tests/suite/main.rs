@@ -4,5 +4,6 @@ mod faults;
 #[cfg(feature = "log")]
 mod log_table;
 mod mutants;
+mod ports;
 mod proxy;
 mod table;

@@ -63,8 +63,9 @@ pub(super) async fn tests(
         if let Message::CompilerArtifact(artifact) = message?
             && artifact.profile.test
         {
-            has_documentation |= artifact.target.doctest;
-            tests.extend(list(&artifact, &workspace[&artifact.package_id]).await?);
+            let package = &workspace[&artifact.package_id];
+            has_documentation |= package.targets.iter().any(|target| target.doctest);
+            tests.extend(list(&artifact, package).await?);
         }
     }
     if has_documentation {

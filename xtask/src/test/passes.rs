@@ -19,6 +19,9 @@ const EXTRAS: &[&str] = &[
     "cluster",
     "localstack",
     "pgbouncer",
+    "sentinel",
+    // trybuild compiles the dependencies again.
+    "compile_errors",
     // Cases that have run on their driver in the first tier, in another set-up.
     "conformance::fifo::",
     "conformance::one_handle::",
