@@ -6,6 +6,7 @@ mod health;
 mod hook;
 mod inspect;
 mod payload;
+mod reads;
 mod request;
 
 use std::{sync::Arc, time::Duration};
@@ -42,6 +43,7 @@ struct Inner {
     config: Config,
     hooks: Hooks,
     cancelling: Arc<Cancelling>,
+    reads: Arc<reads::Reads>,
 }
 
 impl Queue {
@@ -65,6 +67,7 @@ impl Queue {
             config: config.clone(),
             hooks: Hooks::default(),
             cancelling: Arc::default(),
+            reads: Arc::default(),
         })))
     }
 
@@ -90,6 +93,7 @@ impl Queue {
             config: Config::default(),
             hooks: Hooks::default(),
             cancelling: Arc::default(),
+            reads: Arc::default(),
         }))
     }
 
@@ -101,6 +105,7 @@ impl Queue {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
             cancelling: Arc::clone(&self.0.cancelling),
+            reads: Arc::clone(&self.0.reads),
             config,
             hooks: self.0.hooks.clone(),
         }))
@@ -116,6 +121,7 @@ impl Queue {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
             cancelling: Arc::clone(&self.0.cancelling),
+            reads: Arc::clone(&self.0.reads),
             config: self.0.config.clone(),
             hooks: self.0.hooks.with(hook),
         }))
@@ -189,6 +195,7 @@ impl Queue {
             driver: Arc::clone(&self.0.driver),
             state: Some(driver),
             cancelling: Arc::default(),
+            reads: Arc::default(),
             config: self.0.config.clone(),
             hooks: self.0.hooks.clone(),
         }))

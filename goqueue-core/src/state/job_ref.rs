@@ -3,7 +3,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
-use super::{JobRecord, Outcome, Progress, cancel::cancel_running, encode, outcome_key, read};
+use super::{JobRecord, Outcome, Progress, Versioned, cancel::cancel_running, encode, outcome_key};
 use crate::{
     dead_letter::DeadReason,
     driver::{InspectCapability, JobInfo, JobState, RecordWrite, Removal, WriteCondition},
@@ -218,16 +218,14 @@ impl JobRef {
     }
 
     async fn record(&self) -> Result<Option<JobRecord>> {
-        let Some(store) = self.queue.state_store() else {
-            return Ok(None);
-        };
         let key = outcome_key(self.id);
-        let record = read::<JobRecord>(store, &key);
+        let record = self.queue.read_shared(&key);
         let record = self
             .queue
             .within_deadline("read the status", record)
             .await?;
-        Ok(record.map(|record| record.value))
+        let record = record.map(|record| Versioned::<JobRecord>::decode(&key, &record));
+        Ok(record.transpose()?.map(|record| record.value))
     }
 
     async fn progress(&self) -> Result<Option<Progress>> {
@@ -258,7 +256,10 @@ impl JobRef {
                 self.outcome_so_far().await
             };
             match status {
-                Ok(JobStatus::Done) => return self.output().await,
+                Ok(JobStatus::Done) => match self.output().await {
+                    Err(error) if error.is_transient() && !left.is_zero() => {}
+                    output => return output,
+                },
                 Ok(status) if left.is_zero() || status.has_ended() => {
                     return Err(Error::NoResult {
                         id: self.id,
@@ -283,8 +284,11 @@ impl JobRef {
     }
 
     async fn output<T: DeserializeOwned>(&self) -> Result<T> {
-        let output = self.record().await?.and_then(|record| record.output);
-        let output = output.as_ref().map_or("null", |output| output.get());
+        let record = self.record().await?.ok_or_else(|| Error::NoResult {
+            id: self.id,
+            status: Box::new(JobStatus::Gone),
+        })?;
+        let output = record.output.as_ref().map_or("null", |output| output.get());
         serde_json::from_str(output).map_err(|source| Error::Record {
             record: format!("output of job {}", self.id),
             source,

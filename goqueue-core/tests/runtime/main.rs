@@ -15,6 +15,7 @@ mod payloads;
 mod presence;
 mod pushes;
 mod reaching;
+mod results;
 mod rig;
 mod schedules;
 mod settling;

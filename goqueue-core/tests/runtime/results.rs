@@ -1,0 +1,70 @@
+//! Callers that wait for results.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use goqueue_conformance::wrap::Op;
+use goqueue_core::{JobRef, JobStatus};
+use tokio::time::timeout;
+
+use crate::rig::{Rig, Task, pass};
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// Returns jobs that are done, on a backend whose reads take two seconds.
+async fn done(rig: &Rig, jobs: usize) -> goqueue_core::Result<Vec<JobRef>> {
+    let jobs = (0..jobs).map(|_| Task("job".into(), 0));
+    let jobs = rig.queue.enqueue_all(jobs).tracked(HOUR).await?;
+    let worker = rig.start(|worker| worker);
+    pass(5).await;
+    worker.shutdown();
+    worker.ended().await;
+    rig.faults.slow(Op::State, Duration::from_secs(2));
+    Ok(jobs
+        .iter()
+        .map(|job| rig.queue.job("default", job.id()))
+        .collect())
+}
+
+#[tokio::test(start_paused = true)]
+async fn callers_share_their_reads() {
+    let rig = Rig::new();
+    let jobs = done(&rig, 50).await.unwrap();
+    let before = rig.faults.calls(Op::State);
+    for status in join_all(jobs.iter().chain(&jobs).map(JobRef::status)).await {
+        assert_eq!(status.unwrap(), JobStatus::Done);
+    }
+    assert_eq!(rig.faults.calls(Op::State) - before, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_that_gives_up_does_not_fail_the_others() {
+    let rig = Rig::new();
+    let jobs = done(&rig, 6).await.unwrap();
+    let waits = [3, 3, 3, 3, 60, 60].map(Duration::from_secs);
+    let callers = jobs
+        .iter()
+        .zip(waits)
+        .map(|(job, wait)| timeout(wait, job.status()));
+    let answers = join_all(callers).await;
+    let is_done = answers
+        .iter()
+        .map(|answer| matches!(answer, Ok(Ok(JobStatus::Done))));
+    assert_eq!(
+        Vec::from_iter(is_done),
+        [true, true, false, false, true, true]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn any_read_may_fail_while_there_is_time_left() {
+    for seconds in [1, 3] {
+        let rig = Rig::new();
+        let job = done(&rig, 1).await.unwrap().remove(0);
+        let fail = async {
+            pass(seconds).await;
+            rig.faults.fail(Op::State, 1);
+        };
+        tokio::join!(job.result::<()>(HOUR), fail).0.unwrap();
+    }
+}
