@@ -8,12 +8,14 @@
 
 pub mod config;
 pub mod context;
+mod control;
 pub mod dead_letter;
 mod dispatch;
 pub mod driver;
 pub mod error;
 pub mod job;
 pub mod middleware;
+mod outcome;
 pub mod queue;
 pub mod registry;
 pub mod retry;

@@ -14,8 +14,8 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 use crate::{
     error::Result,
     job::{Envelope, Headers, JobError, JobId},
+    outcome::Progress,
     queue::Queue,
-    state::Progress,
     worker::RunningJob,
 };
 

@@ -4,13 +4,13 @@ use async_trait::async_trait;
 
 use super::Inner;
 use crate::{
+    control::lift_cancellations,
     driver::{
         DeadLetterInfo, Inspect, InspectCapability, JobInfo, JobState, Page, PageRequest,
         QueueStats, Removal, Selection,
     },
     error::{Error, Result},
     job::{JobId, QueueName},
-    state::lift_cancellations,
 };
 
 impl Inner {

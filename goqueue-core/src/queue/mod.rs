@@ -14,10 +14,10 @@ use tokio::runtime::Handle;
 
 use crate::{
     config::Config,
+    control::Cancelling,
     driver::{Capabilities, Driver, DriverUrl, Inspect, StateStore},
     error::{Error, Result},
     job::Job,
-    state::Cancelling,
 };
 
 pub use bulk::{BulkError, EnqueueAll};

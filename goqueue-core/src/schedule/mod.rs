@@ -6,6 +6,7 @@ mod clock_tests;
 mod declarations;
 mod hold;
 mod record;
+pub(crate) mod scheduler;
 #[cfg(test)]
 mod tests;
 mod timetable;

@@ -1,40 +1,20 @@
 //! Workers, which reserve, run and settle jobs.
 //!
-//! A worker consists of several tasks. The *fetcher* reserves a job for each free slot. The *runners*
-//! start the jobs; those that wait continue in a task of their own. The *recorder* stores the outcomes
-//! of tracked jobs. The *settler* sends verdicts to the backend in batches. The *keeper* extends the
-//! leases of running jobs. The *controls* tell which queues are paused and which jobs cancelled.
-//! The *scheduler* enqueues the jobs of schedules. *Upkeep* runs the maintenance of the driver. *Presence*
-//! reports the worker, so that it can be listed.
+//! A job passes three stages. `fetch` reserves a job for each free slot, `run` admits it and calls its
+//! handler, and `settle` sends the verdicts to the backend in batches. Beside them, `lease` extends the leases
+//! of running jobs, `upkeep` runs the maintenance of the driver, and `monitor` reports on the worker.
 
-mod admission;
 mod builder;
-mod controls;
-mod dead_letter;
-mod executor;
-mod fetcher;
+pub(crate) mod fetch;
 mod handle;
-mod health;
-mod keeper;
-mod latency;
-mod load;
-mod presence;
-mod recorder;
-mod report;
-mod runner;
-mod running;
-mod scheduler;
+pub(crate) mod lease;
+mod monitor;
+pub(crate) mod run;
 mod settings;
-mod settler;
-mod shared;
+pub(crate) mod settle;
+pub(crate) mod shared;
 mod signal;
-mod slots;
-mod stats;
-mod suspects;
-mod unknown;
 mod upkeep;
-mod verdict;
-mod weights;
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -49,21 +29,25 @@ use tokio_util::{
 };
 use tracing::Instrument;
 
-use crate::{error::Result, queue::Queue};
+use crate::{
+    control, error::Result, outcome::recorder::Recorder, queue::Queue, schedule::scheduler,
+};
 
 pub use builder::WorkerBuilder;
 pub use handle::WorkerHandle;
-pub use health::{Health, HealthStatus};
-pub use latency::Latency;
-pub use report::Report;
-pub(crate) use running::RunningJob;
+pub(crate) use lease::running::RunningJob;
+pub use monitor::{
+    health::{Health, HealthStatus},
+    latency::Latency,
+    report::Report,
+    stats::{OVERLOADED, WorkerStats},
+};
 pub use signal::shutdown_signal;
-pub use stats::{OVERLOADED, WorkerStats};
 
-use fetcher::Mode;
-use recorder::Recorder;
-use running::from_now;
-use settler::Settler;
+use fetch::Mode;
+use lease::running::from_now;
+use monitor::presence;
+use settle::Settler;
 use shared::Shared;
 
 /// How long a cancelled handler may continue before its future is dropped.
@@ -183,17 +167,17 @@ impl Worker {
             TaskTracker::new(),
         );
         let own = || Arc::clone(&shared);
-        let fetcher = part(&shared, &callers, fetcher::run(own(), mode));
+        let fetcher = part(&shared, &callers, fetch::run(own(), mode));
         let mut parts = vec![
             part(&shared, &callers, upkeep::run(own())),
             part(&shared, &callers, scheduler::run(own(), mode)),
             part(&shared, &recorders, recorder.run(own())),
             part(&shared, &writers, settler.run(own())),
-            part(&shared, &others, keeper::run(own())),
-            part(&shared, &others, controls::run(own())),
+            part(&shared, &others, lease::run(own())),
+            part(&shared, &others, control::watch::run(own())),
         ];
         let presence = part(&shared, &others, presence::run(own()));
-        let runner = |_| part(&shared, &others, runner::run(own()));
+        let runner = |_| part(&shared, &others, run::run(own()));
         parts.extend((0..Handle::current().metrics().num_workers()).map(runner));
 
         shared.stop.cancelled().await;

@@ -19,7 +19,7 @@ const MOST: usize = 1_000;
 /// What this worker lacks: handlers by job name, and features that newer programs require. With the time when each
 /// was first needed.
 #[derive(Debug, Default)]
-pub(super) struct Unknown(Mutex<HashMap<Box<str>, Name>>);
+pub(crate) struct Unknown(Mutex<HashMap<Box<str>, Name>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Name {
@@ -30,11 +30,11 @@ struct Name {
 
 /// What to do about a job without a handler.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(crate) struct Seen {
     /// How long the job has been waiting for a worker with a handler.
-    pub(super) waited: Duration,
+    pub(crate) waited: Duration,
     /// Whether to log it now.
-    pub(super) is_news: bool,
+    pub(crate) is_news: bool,
 }
 
 impl Unknown {
@@ -42,7 +42,7 @@ impl Unknown {
     ///
     /// The waiting time starts when the worker first sees the name, since a job may be old before
     /// it is due.
-    pub(super) fn see(&self, name: &str, age: Duration) -> Seen {
+    pub(crate) fn see(&self, name: &str, age: Duration) -> Seen {
         let now = Instant::now();
         let mut names = self.0.lock();
         if names.len() >= MOST {
@@ -79,7 +79,7 @@ impl Unknown {
 /// Returns for how long to release a job that has waited this long: the same time again, within
 /// limits. There is no upper limit if releasing counts as an attempt, to keep the number of
 /// attempts small.
-pub(super) fn pause(waited: Duration, spends_attempt: bool) -> Duration {
+pub(crate) fn pause(waited: Duration, spends_attempt: bool) -> Duration {
     let longest = if spends_attempt {
         Duration::MAX
     } else {

@@ -6,10 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Cancellations, Versioned, cancel::FORGET_NAME, cancellations_key, encode, format::newer_format,
-    read, update,
-};
+use super::{Cancellations, cancel::FORGET_NAME, cancellations_key};
 use crate::{
     driver::{
         DeadLetterInfo, Inspect, PageRequest, RecordKey, RecordWrite, Selection, StateStore,
@@ -17,6 +14,7 @@ use crate::{
     },
     error::Result,
     job::{JobId, QueueName},
+    state::{Versioned, encode, newer_format, read, update},
 };
 
 /// The maximum number of dead letters or records per call.

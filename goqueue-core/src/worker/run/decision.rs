@@ -15,15 +15,15 @@ const MAX_ERROR: usize = 4096;
 
 /// The verdict on a job, with the error of the handler, if any.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Decision {
-    pub(super) verdict: Verdict,
-    pub(super) outcome: JobOutcome,
-    pub(super) error: Option<String>,
+pub(crate) struct Decision {
+    pub(crate) verdict: Verdict,
+    pub(crate) outcome: JobOutcome,
+    pub(crate) error: Option<String>,
 }
 
 impl Decision {
     /// Releases the job instead. Keeps the error.
-    pub(super) fn release_instead(&mut self) {
+    pub(crate) fn release_instead(&mut self) {
         let error = self.error.take();
         *self = Self {
             error,
@@ -31,7 +31,7 @@ impl Decision {
         };
     }
 
-    pub(super) fn succeeded() -> Self {
+    pub(crate) fn succeeded() -> Self {
         Self {
             verdict: Verdict::Ack,
             outcome: JobOutcome::Succeeded,
@@ -40,7 +40,7 @@ impl Decision {
     }
 
     /// Ends a job that was cancelled.
-    pub(super) fn cancelled() -> Self {
+    pub(crate) fn cancelled() -> Self {
         Self {
             verdict: Verdict::Ack,
             outcome: JobOutcome::Cancelled,
@@ -49,12 +49,12 @@ impl Decision {
     }
 
     /// Releases the job to run again at once.
-    pub(super) fn released() -> Self {
+    pub(crate) fn released() -> Self {
         Self::released_for(Duration::ZERO)
     }
 
     /// Releases the job for this long.
-    pub(super) fn released_for(delay: Duration) -> Self {
+    pub(crate) fn released_for(delay: Duration) -> Self {
         Self {
             verdict: Verdict::Release { delay },
             outcome: JobOutcome::Released,
@@ -62,7 +62,7 @@ impl Decision {
         }
     }
 
-    pub(super) fn dead(reason: DeadReason, error: impl Into<String>) -> Self {
+    pub(crate) fn dead(reason: DeadReason, error: impl Into<String>) -> Self {
         let error = shortened(error.into());
         Self {
             verdict: Verdict::Dead {
@@ -89,7 +89,7 @@ impl Decision {
 
 /// Decides what to do with job `id` after run `run` of `max_attempts`. Runs whose worker was lost
 /// are not counted.
-pub(super) fn decide(
+pub(crate) fn decide(
     answer: &JobResult,
     id: JobId,
     run: u32,

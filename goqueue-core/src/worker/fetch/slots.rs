@@ -7,26 +7,26 @@ use tokio::{
 
 /// The free slots of a worker. Each running job takes one.
 #[derive(Clone, Debug)]
-pub(super) struct Slots(Arc<Semaphore>);
+pub(crate) struct Slots(Arc<Semaphore>);
 
 /// Slots taken for a reservation. Unused ones are freed on drop.
 #[derive(Debug)]
-pub(super) struct FreeSlots {
+pub(crate) struct FreeSlots {
     slots: Arc<Semaphore>,
     count: usize,
 }
 
 /// The slot of a running job, freed on drop.
 #[derive(Debug)]
-pub(super) struct Slot(Arc<Semaphore>);
+pub(crate) struct Slot(Arc<Semaphore>);
 
 impl Slots {
-    pub(super) fn new(concurrency: usize) -> Self {
+    pub(crate) fn new(concurrency: usize) -> Self {
         Self(Arc::new(Semaphore::new(concurrency)))
     }
 
     /// Waits for a free slot, and takes all free ones.
-    pub(super) async fn take_free(&self) -> FreeSlots {
+    pub(crate) async fn take_free(&self) -> FreeSlots {
         // The semaphore is never closed, so acquiring cannot fail.
         let count = usize::from(self.0.acquire().await.map(SemaphorePermit::forget).is_ok());
         let mut free = FreeSlots {
@@ -53,7 +53,7 @@ impl FreeSlots {
 
     /// Waits for `enough` slots, at most for `patience`. Then frees those beyond a multiple of
     /// `enough`.
-    pub(super) async fn gather(&mut self, enough: usize, patience: Duration) {
+    pub(crate) async fn gather(&mut self, enough: usize, patience: Duration) {
         let until = Instant::now() + patience;
         while self.count < enough && Instant::now() < until {
             sleep(patience / 20).await;
@@ -66,12 +66,12 @@ impl FreeSlots {
         }
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.count
     }
 
     /// Returns the slot for one job, or `None` if all are used.
-    pub(super) fn fill_one(&mut self) -> Option<Slot> {
+    pub(crate) fn fill_one(&mut self) -> Option<Slot> {
         self.count = self.count.checked_sub(1)?;
         Some(Slot(Arc::clone(&self.slots)))
     }

@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{now, update};
 use crate::{
     driver::{InspectCapability, RecordKey, Removal},
     error::{Error, Result},
     job::{Envelope, JobId, QueueName, check_job_name},
     queue::Queue,
+    state::{now, update},
 };
 
 /// The maximum number of running jobs of one queue that can be cancelled at the same time, each by its id. On SQS, which
@@ -133,7 +133,7 @@ impl Pending {
 }
 
 /// Adds a job to the list, and removes others that have ended.
-pub(super) async fn cancel_running(queue: &Queue, name: &QueueName, id: JobId) -> Result<()> {
+pub(crate) async fn cancel_running(queue: &Queue, name: &QueueName, id: JobId) -> Result<()> {
     let pending = Arc::clone(queue.cancelling().0.lock().entry(name.clone()).or_default());
     let own = Arc::new(Request {
         id,

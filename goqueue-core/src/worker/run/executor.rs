@@ -10,19 +10,14 @@ use tokio::time::{Instant, sleep, timeout};
 use tower::Service;
 
 use super::{
-    CANCEL_GRACE,
+    Ready,
     admission::{Admission, WITHOUT_STORE, admit, leave_to_newer},
-    controls::read_again,
-    dead_letter::{DeadLettered, dead_letter},
-    runner::Ready,
-    running::{RunningJob, StopReason},
-    settler::{Settled, finish},
-    shared::Shared,
+    decision::{Decision, decide},
     suspects::{is_suspect, run_alone},
-    verdict::{Decision, decide},
 };
 use crate::{
     context::JobContext,
+    control::watch::read_again,
     dead_letter::DeadReason,
     driver::Verdict,
     job::{
@@ -30,14 +25,24 @@ use crate::{
         requirement_in,
     },
     middleware::JobRequest,
+    outcome::Tracked,
     retry::RetryPolicy,
-    state::Tracked,
     telemetry::{JobMetrics, JobOutcome},
+    worker::{
+        CANCEL_GRACE,
+        lease::running::{RunningJob, StopReason},
+        settle::{
+            Settled,
+            dead_letter::{DeadLettered, dead_letter},
+            finish,
+        },
+        shared::Shared,
+    },
 };
 
 /// Runs one job, unless the worker is stopping, and passes its result to the settler. Its slot is
 /// freed afterwards.
-pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
+pub(crate) async fn run(shared: Arc<Shared>, job: Ready) {
     let Ready {
         running,
         slot: _slot,
@@ -266,7 +271,7 @@ fn answer_of(ended: Result<Result<(), crate::error::BoxError>, Box<dyn Any + Sen
     }
 }
 
-pub(super) fn panic_message(panic: &(dyn Any + Send)) -> &str {
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
     if let Some(text) = panic.downcast_ref::<&'static str>() {
         text
     } else if let Some(text) = panic.downcast_ref::<String>() {

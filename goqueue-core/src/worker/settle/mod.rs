@@ -1,3 +1,7 @@
+//! The third stage: sends the results of runs to the backend.
+
+pub(super) mod dead_letter;
+
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
@@ -14,7 +18,8 @@ use tokio::{
 };
 
 use super::{
-    fetcher::GATHER, pass_panic_on, running::RunningJob, shared::Shared, verdict::Decision,
+    fetch::GATHER, lease::running::RunningJob, pass_panic_on, run::decision::Decision,
+    shared::Shared,
 };
 use crate::{
     driver::{LeaseOutcome, Settlement},
@@ -35,17 +40,17 @@ const MAX_REFUSED: usize = 1_000;
 
 /// The result of a run, to be sent to the backend.
 #[derive(Debug)]
-pub(super) struct Settled {
-    pub(super) running: Arc<RunningJob>,
-    pub(super) decision: Decision,
+pub(crate) struct Settled {
+    pub(crate) running: Arc<RunningJob>,
+    pub(crate) decision: Decision,
     /// The metrics to report once the job is settled. `None` if there are no callbacks.
-    pub(super) metrics: Option<JobMetrics>,
+    pub(crate) metrics: Option<JobMetrics>,
     /// How many calls with this settlement failed. Each may have taken effect nevertheless.
     failures: u32,
 }
 
 impl Settled {
-    pub(super) fn new(
+    pub(crate) fn new(
         running: Arc<RunningJob>,
         decision: Decision,
         metrics: Option<JobMetrics>,
@@ -61,17 +66,17 @@ impl Settled {
 
 /// The channel from the executors to the settler, or to the recorder before it.
 #[derive(Debug)]
-pub(super) struct Settlements(Mutex<Option<mpsc::Sender<Settled>>>);
+pub(crate) struct Settlements(Mutex<Option<mpsc::Sender<Settled>>>);
 
 impl Settlements {
-    pub(super) fn channel(capacity: usize) -> (Self, mpsc::Receiver<Settled>) {
+    pub(crate) fn channel(capacity: usize) -> (Self, mpsc::Receiver<Settled>) {
         let (sender, receiver) = mpsc::channel(capacity);
         (Self(Mutex::new(Some(sender))), receiver)
     }
 
     /// Sends a result. Waits while the receiver is far behind, which keeps the slot of the job
     /// taken.
-    pub(super) async fn send(&self, settled: Settled) {
+    pub(crate) async fn send(&self, settled: Settled) {
         let full = match &*self.0.lock() {
             Some(sender) => match sender.try_send(settled) {
                 Err(TrySendError::Full(settled)) => (sender.clone(), settled),
@@ -85,7 +90,7 @@ impl Settlements {
     }
 
     /// Closes the channel. The receiver ends after the remaining results.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.0.lock().take();
     }
 }
@@ -93,15 +98,15 @@ impl Settlements {
 /// Settles jobs in batches. While one call is in progress, the results for the next one accumulate,
 /// so a single job never waits for others.
 #[derive(Debug)]
-pub(super) struct Settler(mpsc::Receiver<Settled>);
+pub(crate) struct Settler(mpsc::Receiver<Settled>);
 
 impl Settler {
-    pub(super) fn new(concurrency: usize) -> (Settlements, Self) {
+    pub(crate) fn new(concurrency: usize) -> (Settlements, Self) {
         let (settlements, receiver) = Settlements::channel(concurrency.clamp(64, 4096));
         (settlements, Self(receiver))
     }
 
-    pub(super) async fn run(mut self, shared: Arc<Shared>) {
+    pub(crate) async fn run(mut self, shared: Arc<Shared>) {
         let mut group = Vec::new();
         // Dropped with this task, which aborts the retries.
         let mut refused = JoinSet::new();
@@ -297,7 +302,7 @@ fn give_up(shared: &Shared, group: Vec<Settled>, error: &Error) {
 }
 
 /// Counts and reports a finished run.
-pub(super) fn finish(shared: &Shared, settled: Settled) {
+pub(crate) fn finish(shared: &Shared, settled: Settled) {
     let outcome = settled.decision.outcome;
     shared.stats.count(outcome);
     if let Some(mut metrics) = settled.metrics {

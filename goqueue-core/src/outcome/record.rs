@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::sync::Notify;
 
-use super::{Versioned, replace};
 use crate::{
     dead_letter::DeadReason,
     driver::{Record, RecordKey, RecordWrite},
     job::{JobError, JobId, to_json},
+    state::{Versioned, replace},
 };
 
 /// The maximum size of an output as JSON, in bytes: 48 KiB.

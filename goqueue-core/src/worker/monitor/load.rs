@@ -9,7 +9,7 @@ const MEMORY: Duration = Duration::from_secs(10);
 
 /// The share of time in which a worker was fully loaded.
 #[derive(Debug)]
-pub(super) struct LoadCell(Mutex<State>);
+pub(crate) struct LoadCell(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
@@ -20,7 +20,7 @@ struct State {
 }
 
 impl LoadCell {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Mutex::new(State {
             share: 0.0,
             is_full: false,
@@ -29,7 +29,7 @@ impl LoadCell {
     }
 
     /// Sets whether all slots are taken from now on.
-    pub(super) fn now(&self, is_full: bool) {
+    pub(crate) fn now(&self, is_full: bool) {
         let mut state = self.lock();
         let was_full = state.is_full;
         state.account(was_full);
@@ -38,13 +38,13 @@ impl LoadCell {
 
     /// Marks all slots as taken from now on, and the time since the last call as fully loaded: the
     /// worker was reserving jobs from a backlog.
-    pub(super) fn was_full(&self) {
+    pub(crate) fn was_full(&self) {
         let mut state = self.lock();
         state.account(true);
         state.is_full = true;
     }
 
-    pub(super) fn share(&self) -> f64 {
+    pub(crate) fn share(&self) -> f64 {
         let state = self.lock();
         state.share_now(state.is_full)
     }

@@ -3,12 +3,12 @@ use std::{future::IntoFuture, time::Duration};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::{encode, now, read};
 use crate::{
     driver::{RecordKey, RecordWrite, WriteCondition},
     error::{Error, Result},
     job::QueueName,
     queue::Queue,
+    state::{encode, now, read},
 };
 
 pub(crate) fn pause_key(queue: &QueueName) -> RecordKey {

@@ -7,7 +7,7 @@ pub struct Report {
     /// Failed runs among them, whose jobs are retried or dead-lettered.
     pub failed: u64,
     /// Jobs released because they were unfinished when the worker stopped, or for another reason
-    /// listed at [`WorkerStats::released`](super::WorkerStats::released).
+    /// listed at [`WorkerStats::released`](crate::WorkerStats::released).
     pub released: u64,
     /// Jobs that could not be released. They run again when their leases expire.
     pub abandoned: u64,

@@ -15,16 +15,17 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    running::{RunningJob, StopReason},
-    shared::Shared,
-};
+use super::{Cancellations, cancellations_key, is_requeued, pause_key};
 use crate::{
     context::JobContext,
     driver::{QueueShare, Record, RecordKey},
     error::Result,
     job::QueueName,
-    state::{Cancellations, Versioned, cancellations_key, is_requeued, pause_key},
+    state::Versioned,
+    worker::{
+        lease::running::{RunningJob, StopReason},
+        shared::Shared,
+    },
 };
 
 /// How often workers read whether queues are paused and jobs cancelled. With the time of the call, changes take
@@ -35,7 +36,7 @@ type Lists = BTreeMap<QueueName, Cancellations>;
 
 /// The paused queues and the cancelled jobs of a worker's queues, as it last read them.
 #[derive(Debug)]
-pub(super) struct Controls {
+pub(crate) struct Controls {
     stop: CancellationToken,
     state: Mutex<State>,
     /// Whether there is anything in `state`. Usually not, and every job asks.
@@ -61,7 +62,7 @@ struct State {
 
 impl Controls {
     /// Creates the controls of a worker that `stop` stops.
-    pub(super) fn new(stop: &CancellationToken) -> Self {
+    pub(crate) fn new(stop: &CancellationToken) -> Self {
         Self {
             stop: stop.clone(),
             state: Mutex::new(State {
@@ -78,7 +79,7 @@ impl Controls {
     }
 
     /// Reads the state unless it is known.
-    pub(super) async fn known(&self, shared: &Shared) -> Result<()> {
+    pub(crate) async fn known(&self, shared: &Shared) -> Result<()> {
         if self.state.lock().versions.is_some() {
             return Ok(());
         }
@@ -86,12 +87,12 @@ impl Controls {
     }
 
     /// Returns a token that is cancelled when the worker stops, or when queues are paused or resumed.
-    pub(super) fn change(&self) -> CancellationToken {
+    pub(crate) fn change(&self) -> CancellationToken {
         self.state.lock().change.clone()
     }
 
     /// Removes paused queues.
-    pub(super) fn without_paused(&self, mut shares: Vec<QueueShare>) -> Vec<QueueShare> {
+    pub(crate) fn without_paused(&self, mut shares: Vec<QueueShare>) -> Vec<QueueShare> {
         if self.is_active.load(Ordering::Acquire) {
             let state = self.state.lock();
             shares.retain(|share| !state.paused.contains(&share.queue));
@@ -99,12 +100,12 @@ impl Controls {
         shares
     }
 
-    pub(super) fn is_paused(&self, queue: &QueueName) -> bool {
+    pub(crate) fn is_paused(&self, queue: &QueueName) -> bool {
         self.is_active.load(Ordering::Acquire) && self.state.lock().paused.contains(queue)
     }
 
     /// Returns whether a job is in the list that was last read. It may have been requeued since.
-    pub(super) fn is_listed(&self, context: &JobContext) -> bool {
+    pub(crate) fn is_listed(&self, context: &JobContext) -> bool {
         self.is_active.load(Ordering::Acquire)
             && self.lists().get(context.queue()).is_some_and(|list| {
                 list.has_job(context.id()) || list.by_name(context.envelope()).is_some()
@@ -148,7 +149,7 @@ impl Controls {
 
 /// Reads the state every second, and when a job asks for it. Runs until aborted, since running jobs can also be cancelled
 /// during a shutdown.
-pub(super) async fn run(shared: Arc<Shared>) {
+pub(crate) async fn run(shared: Arc<Shared>) {
     if shared.queue.state_store().is_none() {
         // Ending this task would stop the worker.
         return std::future::pending().await;
@@ -178,7 +179,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 /// Waits until the state was read again, which stops the job if it is cancelled. Jobs that wait at the same time share
 /// the read. Returns false if the store fails or the job is stopped.
-pub(super) async fn read_again(shared: &Shared, job: &RunningJob) -> bool {
+pub(crate) async fn read_again(shared: &Shared, job: &RunningJob) -> bool {
     let controls = &shared.controls;
     let works = || !controls.has_failed.load(Ordering::Acquire);
     if shared.queue.state_store().is_none() || !works() {
@@ -194,7 +195,7 @@ pub(super) async fn read_again(shared: &Shared, job: &RunningJob) -> bool {
 }
 
 /// Returns whether a listed job is cancelled now; `None` if that cannot be found out.
-pub(super) async fn confirm_cancelled(shared: &Shared, job: &RunningJob) -> Option<bool> {
+pub(crate) async fn confirm_cancelled(shared: &Shared, job: &RunningJob) -> Option<bool> {
     if read_again(shared, job).await {
         return is_cancelled(shared, job).await.ok();
     }

@@ -3,16 +3,16 @@ use std::{panic::AssertUnwindSafe, time::SystemTime};
 use futures_util::FutureExt;
 use tokio::time::sleep;
 
-use super::{running::RunningJob, shared::Shared};
 use crate::{
     dead_letter::{DeadLetter, DeadLetterMode, DeadLetters, DeadReason},
     job::name_in,
     retry::TransientBackoff,
     telemetry::unix_millis,
+    worker::{lease::running::RunningJob, shared::Shared},
 };
 
 /// The result of dead-lettering a job.
-pub(super) enum DeadLettered {
+pub(crate) enum DeadLettered {
     /// The driver stores the dead letter when the job is settled.
     ByDriver,
     /// The dead letter was stored or discarded. The job can be acknowledged.
@@ -23,7 +23,7 @@ pub(super) enum DeadLettered {
 
 /// Dead-letters a job according to the settings of the worker. A failing sink is retried while the
 /// lease is extended, so the job cannot be lost in between.
-pub(super) async fn dead_letter(
+pub(crate) async fn dead_letter(
     shared: &Shared,
     running: &RunningJob,
     reason: DeadReason,

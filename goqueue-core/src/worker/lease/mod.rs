@@ -1,3 +1,7 @@
+//! Keeps the leases of jobs through all three stages.
+
+pub(crate) mod running;
+
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
@@ -7,11 +11,8 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::{
-    pass_panic_on,
-    running::{RunningJob, StopReason},
-    shared::Shared,
-};
+use self::running::{RunningJob, StopReason};
+use super::{pass_panic_on, shared::Shared};
 use crate::driver::{Lease, LeaseOutcome};
 
 /// The maximum number of leases per call and of concurrent calls. Calls must complete long before
@@ -23,7 +24,7 @@ const CALLS: usize = 4;
 const LATE: Duration = Duration::from_millis(500);
 
 /// Extends the leases of running jobs and stops jobs whose lease is lost. Runs until aborted.
-pub(super) async fn run(shared: Arc<Shared>) {
+pub(crate) async fn run(shared: Arc<Shared>) {
     tokio::join!(keep(&shared), watch(&shared));
 }
 

@@ -6,18 +6,19 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::{
-    running::{RunningJob, StopReason},
-    settler::{Settled, Settlements},
-    shared::Shared,
-    verdict::Decision,
-};
+use super::{JobRecord, Outcome, outcome_key};
 use crate::{
     driver::{RecordWrite, Verdict, WriteOutcome},
     error::{Error, Result},
     retry::TransientBackoff,
-    state::{JobRecord, Outcome, outcome_key, read},
+    state::read,
     telemetry::JobOutcome,
+    worker::{
+        lease::running::{RunningJob, StopReason},
+        run::decision::Decision,
+        settle::{Settled, Settlements},
+        shared::Shared,
+    },
 };
 
 /// How often a worker stores new progress, with one call for all of its jobs.
@@ -31,20 +32,20 @@ const MAX_GROUP: usize = 256;
 
 /// How the executors reach the recorder.
 #[derive(Debug)]
-pub(super) struct Outcomes {
+pub(crate) struct Outcomes {
     /// The final results of tracked jobs.
-    pub(super) settlements: Settlements,
+    pub(crate) settlements: Settlements,
     /// Notified when a job reports progress and the last one was stored.
-    pub(super) reported: Arc<Notify>,
+    pub(crate) reported: Arc<Notify>,
 }
 
 /// Stores the outcomes of tracked jobs before they are settled, and their progress. So if this
 /// worker is lost in between, the next one finds the outcome.
 #[derive(Debug)]
-pub(super) struct Recorder(mpsc::Receiver<Settled>);
+pub(crate) struct Recorder(mpsc::Receiver<Settled>);
 
 impl Recorder {
-    pub(super) fn new() -> (Outcomes, Self) {
+    pub(crate) fn new() -> (Outcomes, Self) {
         let (settlements, receiver) = Settlements::channel(MAX_GROUP);
         let outcomes = Outcomes {
             settlements,
@@ -53,7 +54,7 @@ impl Recorder {
         (outcomes, Self(receiver))
     }
 
-    pub(super) async fn run(mut self, shared: Arc<Shared>) {
+    pub(crate) async fn run(mut self, shared: Arc<Shared>) {
         let mut group = Vec::new();
         let mut progress_due = None;
         loop {
@@ -215,7 +216,7 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
 
 /// Returns the stored outcome as a decision, for a job that is about to run. If the job was requeued after it, removes
 /// it, so that no later delivery keeps to it.
-pub(super) async fn final_decision(
+pub(crate) async fn final_decision(
     shared: &Shared,
     running: &RunningJob,
 ) -> Result<Option<Decision>> {

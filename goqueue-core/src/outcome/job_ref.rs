@@ -3,13 +3,15 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
-use super::{JobRecord, Outcome, Progress, cancel::cancel_running, encode, outcome_key, read};
+use super::{JobRecord, Outcome, Progress, outcome_key};
 use crate::{
+    control::cancel_running,
     dead_letter::DeadReason,
     driver::{InspectCapability, JobInfo, JobState, RecordWrite, Removal, WriteCondition},
     error::{Error, Result},
     job::{Envelope, JobId, QueueName},
     queue::Queue,
+    state::{encode, read},
 };
 
 /// The first and the longest pause between two looks for a result.
@@ -152,7 +154,7 @@ impl JobRef {
     }
 
     /// Cancels the job if it is waiting.
-    pub(super) async fn remove(&self, name: &QueueName) -> Result<Removal> {
+    pub(crate) async fn remove(&self, name: &QueueName) -> Result<Removal> {
         let remove = self.queue.inspect()?.remove(name, self.id);
         let removal = self.queue.within_deadline("cancel", remove).await?;
         if let Removal::Removed(body) = &removal {

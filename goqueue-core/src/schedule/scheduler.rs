@@ -8,19 +8,19 @@ use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::time::Instant;
 
-use super::{executor::panic_message, fetcher::Mode, shared::Shared};
+use super::{
+    Declarations, Declared, Due, HOLD, Hold, LastJob, Overlap, Record, Slot, keep_until,
+    schedule_key,
+};
 use crate::{
     driver::StateStore,
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::{Enqueued, Prepared, push},
     retry::TransientBackoff,
-    schedule::{
-        Declarations, Declared, Due, HOLD, Hold, LastJob, Overlap, Record, Slot, keep_until,
-        schedule_key,
-    },
     state::{JobStatus, Versioned},
     telemetry::unix_millis,
+    worker::{fetch::Mode, run::executor::panic_message, shared::Shared},
 };
 
 /// How often to ask at least, since schedules can be resumed or run by hand.
@@ -34,7 +34,7 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 const FORGET_UNKNOWN: u64 = 24 * 3_600_000;
 
 /// Runs until the worker stops. In a drain, the fetcher fires the schedules that are due, before it asks for jobs.
-pub(super) async fn run(shared: Arc<Shared>, mode: Mode) {
+pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) {
     if shared.schedules.is_empty() || mode == Mode::Drain {
         return shared.stop.cancelled().await;
     }
@@ -60,7 +60,7 @@ pub(super) async fn run(shared: Arc<Shared>, mode: Mode) {
 
 /// Fires all due schedules, and stores those that are new or have changed. Returns how long to wait for the next one.
 /// `known` is `None` at the start of the worker.
-pub(super) async fn pass(shared: &Shared, known: &mut Option<Declarations>) -> Result<Duration> {
+pub(crate) async fn pass(shared: &Shared, known: &mut Option<Declarations>) -> Result<Duration> {
     let store = shared.queue.state("schedules")?;
     let known = known.get_or_insert_with(|| Declarations::new(&shared.schedules));
     let schedules = known.readable(&shared.schedules);

@@ -2,11 +2,16 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::sleep;
 
-use super::{
-    controls::confirm_cancelled, recorder::final_decision, running::RunningJob, shared::Shared,
-    unknown::pause, verdict::Decision,
+use super::{decision::Decision, unknown::pause};
+use crate::{
+    context::JobContext,
+    control::watch::confirm_cancelled,
+    dead_letter::DeadReason,
+    error::Error,
+    outcome::recorder::final_decision,
+    retry::TransientBackoff,
+    worker::{lease::running::RunningJob, shared::Shared},
 };
-use crate::{context::JobContext, dead_letter::DeadReason, error::Error, retry::TransientBackoff};
 
 /// How many deliveries beyond `max_attempts` a job may have if the backend counts released jobs as
 /// attempts. A day without a handler takes 17 of them, since each pause is as long as all previous

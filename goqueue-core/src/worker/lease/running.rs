@@ -19,7 +19,7 @@ use crate::{
     context::{ExtendError, LeaseLost},
     driver::{Driver, Lease, LeaseOutcome, Reserved},
     job::JobId,
-    state::Tracked,
+    outcome::Tracked,
 };
 
 /// A job that this worker has reserved: its lease, when that expires, and how to stop the job.
@@ -82,7 +82,7 @@ impl RunningJob {
         self.tracked.get()
     }
 
-    pub(super) fn track(&self, keep: Duration, reported: &Arc<Notify>) {
+    pub(crate) fn track(&self, keep: Duration, reported: &Arc<Notify>) {
         // Set once, before the job starts.
         let _ = self.tracked.set(Tracked::new(keep, Arc::clone(reported)));
     }
@@ -157,7 +157,7 @@ impl RunningJob {
 }
 
 /// Returns the time this long from now.
-pub(super) fn from_now(duration: Duration) -> Instant {
+pub(crate) fn from_now(duration: Duration) -> Instant {
     after(Instant::now(), duration)
 }
 
@@ -169,7 +169,7 @@ fn after(time: Instant, duration: Duration) -> Instant {
 
 /// The jobs a worker has reserved and not settled yet.
 #[derive(Debug)]
-pub(super) struct RunningSet {
+pub(crate) struct RunningSet {
     lease: Duration,
     next_key: AtomicU64,
     jobs: Mutex<HashMap<u64, Arc<RunningJob>>>,
@@ -186,7 +186,7 @@ pub(super) struct RunningSet {
 const MAX_SUCCEEDED: usize = 10_000;
 
 impl RunningSet {
-    pub(super) fn new(lease: Duration) -> Self {
+    pub(crate) fn new(lease: Duration) -> Self {
         Self {
             lease,
             next_key: AtomicU64::new(0),
@@ -199,7 +199,7 @@ impl RunningSet {
     }
 
     /// Adds a job that was reserved by a call started at `asked`.
-    pub(super) fn add(&self, reserved: Reserved, asked: Instant) -> Arc<RunningJob> {
+    pub(crate) fn add(&self, reserved: Reserved, asked: Instant) -> Arc<RunningJob> {
         let key = self.next_key.fetch_add(1, Ordering::Relaxed);
         let expires_at = after(asked, self.lease);
         let job = Arc::new(RunningJob::new(key, reserved, expires_at));
@@ -211,11 +211,11 @@ impl RunningSet {
     }
 
     /// Gives the worker to one suspect.
-    pub(super) fn isolate(&self, job: &RunningJob) {
+    pub(crate) fn isolate(&self, job: &RunningJob) {
         self.isolated.send_replace(Some(job.key));
     }
 
-    pub(super) fn end_isolation(&self, job: &RunningJob) {
+    pub(crate) fn end_isolation(&self, job: &RunningJob) {
         if job.lost() > 0 {
             self.isolated
                 .send_if_modified(|key| key.take_if(|key| *key == job.key).is_some());
@@ -223,13 +223,13 @@ impl RunningSet {
     }
 
     /// Waits until no suspect has the worker to itself.
-    pub(super) async fn isolation_ended(&self) {
+    pub(crate) async fn isolation_ended(&self) {
         // The sender lives as long as `self`.
         let _ = self.isolated.subscribe().wait_for(Option::is_none).await;
     }
 
     /// Waits until all other jobs have ended. The fetcher does not wait for changes during an isolation.
-    pub(super) async fn alone(&self, job: &RunningJob) {
+    pub(crate) async fn alone(&self, job: &RunningJob) {
         let is_running = |other: &Arc<RunningJob>| {
             other.key != job.key && !other.has_ended.load(Ordering::Acquire)
         };
@@ -239,20 +239,20 @@ impl RunningSet {
     }
 
     /// Marks a job as no longer running, although it is not settled yet.
-    pub(super) fn mark_ended(&self, job: &RunningJob) {
+    pub(crate) fn mark_ended(&self, job: &RunningJob) {
         job.has_ended.store(true, Ordering::Release);
         self.end_isolation(job);
         self.changed.notify_one();
     }
 
-    pub(super) fn remove(&self, job: &RunningJob) {
+    pub(crate) fn remove(&self, job: &RunningJob) {
         self.lock().remove(&job.key);
         self.end_isolation(job);
         self.changed.notify_one();
     }
 
     /// Remembers a job that succeeded after its lease had expired. It will be delivered again.
-    pub(super) fn succeeded_late(&self, id: JobId) {
+    pub(crate) fn succeeded_late(&self, id: JobId) {
         let mut succeeded = self.succeeded.lock();
         if succeeded.len() >= MAX_SUCCEEDED {
             // Most of them were redelivered to other workers.
@@ -262,34 +262,34 @@ impl RunningSet {
     }
 
     /// Returns whether a redelivered job has already succeeded here, and forgets it.
-    pub(super) fn has_succeeded(&self, id: JobId) -> bool {
+    pub(crate) fn has_succeeded(&self, id: JobId) -> bool {
         let mut succeeded = self.succeeded.lock();
         // Almost always empty, and hashing the id takes longer than looking.
         !succeeded.is_empty() && succeeded.remove(&id)
     }
 
     /// Marks a job that the backend refuses to settle.
-    pub(super) fn set_aside(&self, job: &RunningJob) {
+    pub(crate) fn set_aside(&self, job: &RunningJob) {
         job.is_refused.store(true, Ordering::Release);
         self.mark_ended(job);
     }
 
     /// Waits until a job was removed, set aside or marked as ended since the last call.
-    pub(super) async fn changed(&self) {
+    pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.lock().len()
     }
 
     /// Returns whether there are no jobs to wait for. Jobs that were set aside may never end.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         let is_refused = |job: &Arc<RunningJob>| job.is_refused.load(Ordering::Acquire);
         self.lock().values().all(is_refused)
     }
 
-    pub(super) fn matching(&self, wanted: impl Fn(&RunningJob) -> bool) -> Vec<Arc<RunningJob>> {
+    pub(crate) fn matching(&self, wanted: impl Fn(&RunningJob) -> bool) -> Vec<Arc<RunningJob>> {
         self.lock()
             .values()
             .filter(|job| wanted(job))
@@ -298,7 +298,7 @@ impl RunningSet {
     }
 
     /// Returns when the next lease expires.
-    pub(super) fn first_end(&self) -> Option<Instant> {
+    pub(crate) fn first_end(&self) -> Option<Instant> {
         let jobs = self.lock();
         let holding = jobs
             .values()
@@ -307,12 +307,12 @@ impl RunningSet {
     }
 
     /// Returns how long ago all jobs were stopped.
-    pub(super) fn stopped_for(&self) -> Option<Duration> {
+    pub(crate) fn stopped_for(&self) -> Option<Duration> {
         self.stopped_at.get().map(Instant::elapsed)
     }
 
     /// Stops all jobs because the worker is shutting down.
-    pub(super) fn stop_all(&self) {
+    pub(crate) fn stop_all(&self) {
         self.stopped_at.get_or_init(Instant::now);
         for job in self.matching(|_| true) {
             job.stop(StopReason::Shutdown);

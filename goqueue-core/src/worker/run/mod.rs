@@ -1,8 +1,14 @@
-//! Starts the reserved jobs.
+//! The second stage: starts the reserved jobs.
 //!
 //! There are as many runners as the runtime has threads. Each takes one job after the other and
 //! polls it once. Jobs that finish without waiting never become a task; all others continue in a
 //! task of their own.
+
+mod admission;
+pub(crate) mod decision;
+pub(crate) mod executor;
+pub(super) mod suspects;
+pub(super) mod unknown;
 
 use std::{
     collections::VecDeque,
@@ -17,29 +23,29 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, task::yield_now};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::{executor, running::RunningJob, shared::Shared, slots::Slot};
+use super::{fetch::slots::Slot, lease::running::RunningJob, shared::Shared};
 
 /// The maximum number of jobs that a runner starts before other tasks have a turn.
 const MAX_STARTED: usize = 64;
 
 /// A job that has a slot.
 #[derive(Debug)]
-pub(super) struct Ready {
-    pub(super) running: Arc<RunningJob>,
-    pub(super) slot: Slot,
+pub(crate) struct Ready {
+    pub(crate) running: Arc<RunningJob>,
+    pub(crate) slot: Slot,
     /// Lets a stopping worker wait for the job.
-    pub(super) task: TaskTrackerToken,
+    pub(crate) task: TaskTrackerToken,
 }
 
 /// The jobs that no runner has started yet.
 #[derive(Debug, Default)]
-pub(super) struct ReadyJobs {
+pub(crate) struct ReadyJobs {
     jobs: Mutex<VecDeque<Ready>>,
     added: Notify,
 }
 
 impl ReadyJobs {
-    pub(super) fn add(&self, jobs: Vec<Ready>) {
+    pub(crate) fn add(&self, jobs: Vec<Ready>) {
         if !jobs.is_empty() {
             self.jobs.lock().extend(jobs);
             self.added.notify_waiters();
@@ -52,7 +58,7 @@ impl ReadyJobs {
 }
 
 /// Runs until aborted.
-pub(super) async fn run(shared: Arc<Shared>) {
+pub(crate) async fn run(shared: Arc<Shared>) {
     // Jobs that finish at once use the same allocation one after the other. Two threads that allocate
     // and free kilobytes for each job mostly wait for each other.
     let mut place = Box::pin(None);

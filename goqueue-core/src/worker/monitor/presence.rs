@@ -2,11 +2,11 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::shared::Shared;
 use crate::{
     driver::{RecordWrite, StateStore, WriteCondition, WriteOutcome},
     error::Result,
     state::{REPORT_INTERVAL, WorkerInfo, encode, reports, store_time, worker_key},
+    worker::shared::Shared,
 };
 
 /// Workers that end sooner do not report themselves.
@@ -17,13 +17,13 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// The record of a worker. Its key is a number that no other running worker has, so there are never more records than
 /// workers at the same time, however many have run and been killed.
 #[derive(Clone, Debug)]
-pub(super) struct Place {
+pub(crate) struct Place {
     number: String,
     version: u64,
 }
 
 /// Reports the worker, so that [`Queue::workers`](crate::Queue::workers) lists it. Runs until aborted.
-pub(super) async fn run(shared: Arc<Shared>) {
+pub(crate) async fn run(shared: Arc<Shared>) {
     let Some(store) = shared.queue.state_store() else {
         // Ending this task would stop the worker.
         return pending().await;
@@ -39,7 +39,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 }
 
 /// Removes the report of a worker that has ended. If this fails, the worker is listed for another minute.
-pub(super) async fn leave(shared: &Shared) {
+pub(crate) async fn leave(shared: &Shared) {
     let place = shared.place.lock().take();
     if let (Some(place), Some(store)) = (place, shared.queue.state_store())
         && !shared.abort.is_cancelled()

@@ -1,3 +1,8 @@
+//! The first stage: reserves a job for each free slot.
+
+pub(super) mod slots;
+mod weights;
+
 use std::{sync::Arc, time::Duration};
 
 use tokio::{
@@ -5,14 +10,17 @@ use tokio::{
     time::{Instant, timeout},
 };
 
+use self::{slots::FreeSlots, weights::Weights};
 use super::{
-    runner::Ready, scheduler, settler::Settled, shared::Shared, slots::FreeSlots,
-    suspects::is_suspect, verdict::Decision, weights::Weights,
+    run::{Ready, decision::Decision, suspects::is_suspect},
+    settle::Settled,
+    shared::Shared,
 };
 use crate::{
     driver::{ReserveRequest, Reserved},
     error::{Error, Result},
     retry::TransientBackoff,
+    schedule::scheduler,
 };
 
 /// The maximum wait of one reservation, in total and as a fraction of the lease. It determines how
@@ -22,11 +30,11 @@ const WAIT: Duration = Duration::from_secs(20);
 const WAIT_OF_LEASE: u32 = 4;
 
 /// How long to wait for free slots to fill a billed call while there is a backlog.
-pub(super) const GATHER: Duration = Duration::from_millis(100);
+pub(crate) const GATHER: Duration = Duration::from_millis(100);
 
 /// When to stop reserving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(crate) enum Mode {
     /// On the shutdown signal.
     Serve,
     /// When no job is due or running.
@@ -34,7 +42,7 @@ pub(super) enum Mode {
 }
 
 /// Reserves a job for each free slot and starts them.
-pub(super) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
+pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
     if mode == Mode::Drain && !shared.schedules.is_empty() {
         // The jobs of schedules that are due now are to be run as well.
         scheduler::pass(&shared, &mut None).await?;

@@ -19,15 +19,15 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
-    running::{RunningJob, StopReason},
-    shared::Shared,
-    verdict::Decision,
-};
+use super::decision::Decision;
 use crate::{
     dead_letter::DeadReason,
     driver::{Record, RecordKey, RecordWrite, WriteCondition},
     error::Result,
+    worker::{
+        lease::running::{RunningJob, StopReason},
+        shared::Shared,
+    },
 };
 
 /// How long a suspect below the limit waits for other jobs, which may take hours. It then runs beside them.
@@ -36,7 +36,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const KEPT: Duration = Duration::from_secs(14 * 24 * 3600);
 
 /// Returns whether a job has to run alone.
-pub(super) fn is_suspect(shared: &Shared, job: &RunningJob) -> bool {
+pub(crate) fn is_suspect(shared: &Shared, job: &RunningJob) -> bool {
     job.lost() > 0 && job.lost() >= shared.settings.max_lost_workers - 1
 }
 
@@ -45,7 +45,7 @@ pub(super) fn is_suspect(shared: &Shared, job: &RunningJob) -> bool {
 ///
 /// # Errors
 /// If the state store fails. The job has then not started.
-pub(super) async fn run_alone(
+pub(crate) async fn run_alone(
     shared: &Shared,
     job: &RunningJob,
     run: impl Future<Output = Decision>,

@@ -27,7 +27,7 @@ pub struct Health {
 }
 
 #[derive(Debug)]
-pub(super) struct HealthCell(Mutex<State>);
+pub(crate) struct HealthCell(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
@@ -37,7 +37,7 @@ struct State {
 }
 
 impl HealthCell {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (status, changed) = (HealthStatus::Starting, Instant::now());
         Self(Mutex::new(State {
             status,
@@ -46,13 +46,13 @@ impl HealthCell {
         }))
     }
 
-    pub(super) fn good(&self) {
+    pub(crate) fn good(&self) {
         if self.change(HealthStatus::Healthy, None) == HealthStatus::Unhealthy {
             tracing::info!("backend is reachable again");
         }
     }
 
-    pub(super) fn bad(&self, error: &crate::Error) {
+    pub(crate) fn bad(&self, error: &crate::Error) {
         if self.change(HealthStatus::Unhealthy, Some(error)) != HealthStatus::Unhealthy {
             tracing::warn!(%error, "backend is unreachable; retrying with backoff");
         }
@@ -72,7 +72,7 @@ impl HealthCell {
         before
     }
 
-    pub(super) fn read(&self) -> Health {
+    pub(crate) fn read(&self) -> Health {
         let state = self.lock();
         Health {
             status: state.status,

@@ -66,7 +66,7 @@ impl WorkerStats {
 }
 
 #[derive(Debug)]
-pub(super) struct StatsCell {
+pub(crate) struct StatsCell {
     succeeded: AtomicU64,
     retried: AtomicU64,
     snoozed: AtomicU64,
@@ -75,13 +75,13 @@ pub(super) struct StatsCell {
     dead: AtomicU64,
     released: AtomicU64,
     lease_lost: AtomicU64,
-    pub(super) reserve: LatencyCell,
-    pub(super) settle: LatencyCell,
-    pub(super) load: LoadCell,
+    pub(crate) reserve: LatencyCell,
+    pub(crate) settle: LatencyCell,
+    pub(crate) load: LoadCell,
 }
 
 impl StatsCell {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             succeeded: AtomicU64::default(),
             retried: AtomicU64::default(),
@@ -97,7 +97,7 @@ impl StatsCell {
         }
     }
 
-    pub(super) fn count(&self, outcome: JobOutcome) {
+    pub(crate) fn count(&self, outcome: JobOutcome) {
         let counter = match outcome {
             JobOutcome::Succeeded => &self.succeeded,
             JobOutcome::Retried(_) => &self.retried,
@@ -111,7 +111,7 @@ impl StatsCell {
         counter.fetch_add(1, Relaxed);
     }
 
-    pub(super) fn read(&self, in_flight: u64) -> WorkerStats {
+    pub(crate) fn read(&self, in_flight: u64) -> WorkerStats {
         WorkerStats {
             in_flight,
             succeeded: self.succeeded.load(Relaxed),

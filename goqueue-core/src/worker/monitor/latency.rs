@@ -15,7 +15,7 @@ pub struct Latency {
 
 /// In nanoseconds; zero before the first measurement.
 #[derive(Debug, Default)]
-pub(super) struct LatencyCell {
+pub(crate) struct LatencyCell {
     last: AtomicU64,
     average: AtomicU64,
 }
@@ -23,7 +23,7 @@ pub(super) struct LatencyCell {
 impl LatencyCell {
     /// Records a measurement. Must only be called by one task, since reading and writing is not
     /// atomic.
-    pub(super) fn note(&self, took: Duration) {
+    pub(crate) fn note(&self, took: Duration) {
         // At least 1, since 0 means no measurement.
         let took = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX).max(1);
         let average = match self.average.load(Relaxed) {
@@ -35,7 +35,7 @@ impl LatencyCell {
     }
 
     /// Returns `None` if there is no measurement yet.
-    pub(super) fn read(&self) -> Option<Latency> {
+    pub(crate) fn read(&self) -> Option<Latency> {
         let last = self.last.load(Relaxed);
         (last > 0).then(|| Latency {
             last: Duration::from_nanos(last),
