@@ -16,7 +16,7 @@ use crate::{
     worker::{
         lease::running::{RunningJob, StopReason},
         run::decision::Decision,
-        settle::{Settled, Settlements},
+        settle::{Run, Settlements},
         shared::Shared,
     },
 };
@@ -42,7 +42,7 @@ pub(crate) struct Outcomes {
 /// Stores the outcomes of tracked jobs before they are settled, and their progress. So if this
 /// worker is lost in between, the next one finds the outcome.
 #[derive(Debug)]
-pub(crate) struct Recorder(mpsc::Receiver<Settled>);
+pub(crate) struct Recorder(mpsc::Receiver<Run>);
 
 impl Recorder {
     pub(crate) fn new() -> (Outcomes, Self) {
@@ -74,8 +74,8 @@ impl Recorder {
                     if !self.0.is_empty() {
                         self.0.recv_many(&mut group, MAX_GROUP).await;
                     }
-                    for settled in record_all(&shared, std::mem::take(&mut group)).await {
-                        shared.settlements.send(settled).await;
+                    for run in record_all(&shared, std::mem::take(&mut group)).await {
+                        shared.settlements.send(run).await;
                     }
                 }
                 () = shared.outcomes.reported.notified(), if progress_due.is_none() => {
@@ -121,7 +121,7 @@ async fn record_progress(shared: &Shared) {
 }
 
 /// Stores outcomes for as long as it takes. If the worker stops before, the jobs are released.
-async fn record_all(shared: &Shared, mut group: Vec<Settled>) -> Vec<Settled> {
+async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
     let mut recorded = Vec::with_capacity(group.len());
     let mut backoff = TransientBackoff::new();
     // Repeated as they are after an error, since the first try may have taken effect.
@@ -143,7 +143,7 @@ async fn record_all(shared: &Shared, mut group: Vec<Settled>) -> Vec<Settled> {
         tracing::warn!(%error, jobs = group.len(), "failed to store outcomes; retrying");
         let stopped_for = shared.running.stopped_for();
         if stopped_for.is_some_and(|time| time >= LAST_TRIES) {
-            let release = |one: &mut Settled| one.decision.release_instead();
+            let release = |one: &mut Run| one.decision.release_instead();
             group.iter_mut().for_each(release);
             break;
         }
@@ -157,42 +157,42 @@ async fn record_all(shared: &Shared, mut group: Vec<Settled>) -> Vec<Settled> {
 /// had lost the lease, the job keeps to that.
 async fn keep_to_stored(
     shared: &Shared,
-    group: &mut Vec<Settled>,
+    group: &mut Vec<Run>,
     outcomes: Vec<WriteOutcome>,
-    recorded: &mut Vec<Settled>,
+    recorded: &mut Vec<Run>,
 ) -> Result<()> {
     let mut done = Ok(());
-    for (mut settled, outcome) in std::mem::take(group).into_iter().zip(outcomes) {
+    for (mut run, outcome) in std::mem::take(group).into_iter().zip(outcomes) {
         if outcome == WriteOutcome::Conflict {
-            match recorded_outcome(shared, &settled.running).await {
-                Ok(Some(outcome)) if !is_superseded(&outcome, &settled.running) => {
-                    settled.decision = decision_of(outcome);
+            match recorded_outcome(shared, &run.running).await {
+                Ok(Some(outcome)) if !is_superseded(&outcome, &run.running) => {
+                    run.decision = decision_of(outcome);
                 }
                 // It was only progress, or the outcome from before the job was requeued.
                 Ok(_) => {
-                    group.push(settled);
+                    group.push(run);
                     continue;
                 }
                 Err(error) if error.is_transient() => {
-                    group.push(settled);
+                    group.push(run);
                     done = Err(error);
                     continue;
                 }
                 Err(error) => tracing::warn!(
-                    %error, job = %settled.running.lease().id,
+                    %error, job = %run.running.lease().id,
                     "failed to read the stored outcome; settling the job without it"
                 ),
             }
         }
-        recorded.push(settled);
+        recorded.push(run);
     }
     done
 }
 
 /// Returns the write of a job's outcome. The recorder only gets tracked jobs, which all have one.
-fn write_of(settled: &Settled) -> Option<RecordWrite> {
-    let running = &settled.running;
-    let outcome = outcome_of(&settled.decision, running.attempt());
+fn write_of(run: &Run) -> Option<RecordWrite> {
+    let running = &run.running;
+    let outcome = outcome_of(&run.decision, running.attempt());
     Some(running.tracked()?.end(running.lease().id, outcome))
 }
 

@@ -13,7 +13,7 @@ use tokio::{
 use self::{slots::FreeSlots, weights::Weights};
 use super::{
     run::{Ready, decision::Decision, suspects::is_suspect},
-    settle::Settled,
+    settle::Run,
     shared::Shared,
 };
 use crate::{
@@ -233,8 +233,8 @@ async fn start_all(
             // Also if the driver returned more jobs than requested.
             Decision::released()
         };
-        let settled = Settled::new(running, decision, None);
-        shared.settlements.send(settled).await;
+        let run = Run::new(running, decision, None);
+        shared.settlements.send(run).await;
     }
     shared.ready.add(ready);
     suspect.is_some()

@@ -19,23 +19,17 @@ use crate::{
     context::JobContext,
     control::watch::read_again,
     dead_letter::DeadReason,
-    driver::Verdict,
     job::{
         ENVELOPE_VERSION, Envelope, EnvelopeError, JobError, JobErrorKind, JobResult,
         requirement_in,
     },
     middleware::JobRequest,
-    outcome::Tracked,
     retry::RetryPolicy,
     telemetry::{JobMetrics, JobOutcome},
     worker::{
         CANCEL_GRACE,
         lease::running::{RunningJob, StopReason},
-        settle::{
-            Settled,
-            dead_letter::{DeadLettered, dead_letter},
-            finish,
-        },
+        settle::{Run, submit},
         shared::Shared,
     },
 };
@@ -53,12 +47,12 @@ pub(crate) async fn run(shared: Arc<Shared>, job: Ready) {
         running: Arc::clone(&running),
     };
     if shared.stop.is_cancelled() {
-        let released = Settled::new(running, Decision::released(), None);
+        let released = Run::new(running, Decision::released(), None);
         shared.settlements.send(released).await;
         return;
     }
     let started = Instant::now();
-    let (mut decision, context) = match Envelope::decode(running.body()) {
+    let (decision, context) = match Envelope::decode(running.body()) {
         Ok(mut envelope) => {
             if !is_suspect(&shared, &running) {
                 shared.registry.add_options(&mut envelope);
@@ -113,33 +107,11 @@ pub(crate) async fn run(shared: Arc<Shared>, job: Ready) {
             started.elapsed(),
         )
     });
-    if decision.outcome == JobOutcome::LeaseLost {
-        finish(&shared, Settled::new(running, decision, metrics));
-        return;
-    }
-    if let Verdict::Dead { reason, error } = &decision.verdict {
-        // A sink may be slow, and other jobs wait for this one.
-        shared.running.mark_ended(&running);
-        match dead_letter(&shared, &running, *reason, error).await {
-            DeadLettered::ByDriver => {}
-            DeadLettered::Done => decision.verdict = Verdict::Ack,
-            DeadLettered::Interrupted => decision = Decision::released(),
-        }
-    }
-    let is_new = |tracked: &Tracked| !tracked.keeps_outcome();
-    let is_to_record = decision.outcome.is_final() && running.tracked().is_some_and(is_new);
-    let settled = Settled::new(running, decision, metrics);
-    if is_to_record {
-        // The store may be unreachable for long, and other jobs wait for this one.
-        shared.running.mark_ended(&settled.running);
-        shared.outcomes.settlements.send(settled).await;
-    } else {
-        shared.settlements.send(settled).await;
-    }
+    submit(&shared, Run::new(running, decision, metrics)).await;
 }
 
 async fn release(shared: &Shared, running: Arc<RunningJob>, delay: Duration) {
-    let released = Settled::new(running, Decision::released_for(delay), None);
+    let released = Run::new(running, Decision::released_for(delay), None);
     shared.settlements.send(released).await;
 }
 
@@ -196,13 +168,13 @@ async fn run_suspect(shared: &Shared, running: &Arc<RunningJob>, plan: &Plan) ->
 async fn run_decoded(shared: &Shared, running: &RunningJob, plan: &Plan) -> Decision {
     let context = &plan.context;
     let ending = call(shared, context, running, plan.timeout).await;
-    if matches!(ending, Ending::Answered(Err(_))) {
+    if matches!(ending, Some(Err(_))) {
         // A job that was cancelled since the last read is neither retried nor dead-lettered.
         read_again(shared, running).await;
     }
     match ending {
-        Ending::Cancelled => stopped(running, None),
-        Ending::Answered(answer) => match running.stop_reason() {
+        None => stopped(running, None),
+        Some(answer) => match running.stop_reason() {
             Some(StopReason::LeaseLost) => {
                 // A tracked job runs again, since its outcome is not stored yet.
                 if answer.is_ok() && running.tracked().is_none() {
@@ -221,20 +193,14 @@ async fn run_decoded(shared: &Shared, running: &RunningJob, plan: &Plan) -> Deci
     }
 }
 
-/// The end of a handler call.
-enum Ending {
-    Answered(JobResult),
-    /// The handler did not stop in time, or the worker was aborted.
-    Cancelled,
-}
-
-/// Calls the middleware stack with the timeout, and catches panics.
+/// Calls the middleware stack with the timeout, and catches panics. Returns `None` if the handler did not
+/// stop in time, or the worker was aborted.
 async fn call(
     shared: &Shared,
     context: &JobContext,
     running: &RunningJob,
     limit: Option<Duration>,
-) -> Ending {
+) -> Option<JobResult> {
     let mut service = shared.service.clone();
     let request = JobRequest::new(context.clone());
     // Inside the block, to catch handlers that panic before their first await as well.
@@ -255,9 +221,9 @@ async fn call(
     };
     tokio::select! {
         biased;
-        answer = limited => Ending::Answered(answer),
-        () = overdue => Ending::Cancelled,
-        () = shared.abort.cancelled() => Ending::Cancelled,
+        answer = limited => Some(answer),
+        () = overdue => None,
+        () = shared.abort.cancelled() => None,
     }
 }
 

@@ -1,6 +1,6 @@
 //! The third stage: sends the results of runs to the backend.
 
-pub(super) mod dead_letter;
+mod dead_letter;
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -17,13 +17,15 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
+use self::dead_letter::{DeadLettered, dead_letter};
 use super::{
     fetch::GATHER, lease::running::RunningJob, pass_panic_on, run::decision::Decision,
     shared::Shared,
 };
 use crate::{
-    driver::{LeaseOutcome, Settlement},
+    driver::{LeaseOutcome, Settlement, Verdict},
     error::{Error, Result},
+    outcome::Tracked,
     retry::TransientBackoff,
     telemetry::{JobMetrics, JobOutcome},
 };
@@ -38,9 +40,9 @@ const MAX_FAILURES: u32 = 3;
 /// waits.
 const MAX_REFUSED: usize = 1_000;
 
-/// The result of a run, to be sent to the backend.
+/// A job with its decision, on its way to the backend.
 #[derive(Debug)]
-pub(crate) struct Settled {
+pub(crate) struct Run {
     pub(crate) running: Arc<RunningJob>,
     pub(crate) decision: Decision,
     /// The metrics to report once the job is settled. `None` if there are no callbacks.
@@ -49,7 +51,7 @@ pub(crate) struct Settled {
     failures: u32,
 }
 
-impl Settled {
+impl Run {
     pub(crate) fn new(
         running: Arc<RunningJob>,
         decision: Decision,
@@ -64,29 +66,53 @@ impl Settled {
     }
 }
 
+/// Passes a run to the features that record its end, and then to the settler.
+pub(super) async fn submit(shared: &Shared, mut run: Run) {
+    if run.decision.outcome == JobOutcome::LeaseLost {
+        return finish(shared, run);
+    }
+    if let Verdict::Dead { reason, error } = &run.decision.verdict {
+        // A sink may be slow, and other jobs wait for this one.
+        shared.running.mark_ended(&run.running);
+        match dead_letter(shared, &run.running, *reason, error).await {
+            DeadLettered::ByDriver => {}
+            DeadLettered::Done => run.decision.verdict = Verdict::Ack,
+            DeadLettered::Interrupted => run.decision = Decision::released(),
+        }
+    }
+    let is_new = |tracked: &Tracked| !tracked.keeps_outcome();
+    if run.decision.outcome.is_final() && run.running.tracked().is_some_and(is_new) {
+        // The store may be unreachable for long, and other jobs wait for this one.
+        shared.running.mark_ended(&run.running);
+        shared.outcomes.settlements.send(run).await;
+    } else {
+        shared.settlements.send(run).await;
+    }
+}
+
 /// The channel from the executors to the settler, or to the recorder before it.
 #[derive(Debug)]
-pub(crate) struct Settlements(Mutex<Option<mpsc::Sender<Settled>>>);
+pub(crate) struct Settlements(Mutex<Option<mpsc::Sender<Run>>>);
 
 impl Settlements {
-    pub(crate) fn channel(capacity: usize) -> (Self, mpsc::Receiver<Settled>) {
+    pub(crate) fn channel(capacity: usize) -> (Self, mpsc::Receiver<Run>) {
         let (sender, receiver) = mpsc::channel(capacity);
         (Self(Mutex::new(Some(sender))), receiver)
     }
 
     /// Sends a result. Waits while the receiver is far behind, which keeps the slot of the job
     /// taken.
-    pub(crate) async fn send(&self, settled: Settled) {
+    pub(crate) async fn send(&self, run: Run) {
         let full = match &*self.0.lock() {
-            Some(sender) => match sender.try_send(settled) {
-                Err(TrySendError::Full(settled)) => (sender.clone(), settled),
+            Some(sender) => match sender.try_send(run) {
+                Err(TrySendError::Full(run)) => (sender.clone(), run),
                 // The receiver only ends early if the worker is aborted. Then the lease expires.
                 Ok(()) | Err(TrySendError::Closed(_)) => return,
             },
             None => return,
         };
-        let (sender, settled) = full;
-        let _ = sender.send(settled).await;
+        let (sender, run) = full;
+        let _ = sender.send(run).await;
     }
 
     /// Closes the channel. The receiver ends after the remaining results.
@@ -98,7 +124,7 @@ impl Settlements {
 /// Settles jobs in batches. While one call is in progress, the results for the next one accumulate,
 /// so a single job never waits for others.
 #[derive(Debug)]
-pub(crate) struct Settler(mpsc::Receiver<Settled>);
+pub(crate) struct Settler(mpsc::Receiver<Run>);
 
 impl Settler {
     pub(crate) fn new(concurrency: usize) -> (Settlements, Self) {
@@ -131,7 +157,7 @@ impl Settler {
 impl Settler {
     /// If calls are billed, waits briefly for more running jobs to end, to fill whole calls. Does
     /// not wait if no other jobs are running or the worker is stopping.
-    async fn gather(&mut self, shared: &Shared, group: &mut Vec<Settled>, full_call: usize) {
+    async fn gather(&mut self, shared: &Shared, group: &mut Vec<Run>, full_call: usize) {
         let until = Instant::now() + GATHER;
         while !group.len().is_multiple_of(full_call)
             && group.len() < shared.running.len()
@@ -149,7 +175,7 @@ impl Settler {
 
 /// Settles one batch, for as long as it takes. A batch that the backend refuses is split until
 /// single settlements remain, which are retried in the background.
-async fn settle(shared: &Arc<Shared>, group: Vec<Settled>, refused: &mut JoinSet<()>) {
+async fn settle(shared: &Arc<Shared>, group: Vec<Run>, refused: &mut JoinSet<()>) {
     let mut groups = vec![group];
     while let Some(mut group) = groups.pop() {
         let Err(error) = settle_group(shared, &mut group).await else {
@@ -167,8 +193,8 @@ async fn settle(shared: &Arc<Shared>, group: Vec<Settled>, refused: &mut JoinSet
         if refused.len() >= MAX_REFUSED {
             refused.join_next().await;
         }
-        if let Some(settled) = group.pop() {
-            refused.spawn(retry_settlement(Arc::clone(shared), settled, error));
+        if let Some(run) = group.pop() {
+            refused.spawn(retry_settlement(Arc::clone(shared), run, error));
         }
     }
 }
@@ -177,15 +203,15 @@ async fn settle(shared: &Arc<Shared>, group: Vec<Settled>, refused: &mut JoinSet
 /// worker stops. In the last two cases the job must run again and is released without counting an
 /// attempt. Otherwise it might have no attempts left, and "worker lost" would replace the real
 /// error.
-async fn retry_settlement(shared: Arc<Shared>, settled: Settled, error: Error) {
-    let running = Arc::clone(&settled.running);
+async fn retry_settlement(shared: Arc<Shared>, run: Run, error: Error) {
+    let running = Arc::clone(&run.running);
     let lease = running.lease();
     tracing::error!(
-        %error, job = %lease.id, queue = %lease.queue, outcome = ?settled.decision.outcome,
+        %error, job = %lease.id, queue = %lease.queue, outcome = ?run.decision.outcome,
         "failed to settle job; retrying while its lease is held"
     );
     shared.running.set_aside(&running);
-    let mut group = vec![settled];
+    let mut group = vec![run];
     let mut pauses = Pauses::new(&shared);
     loop {
         tokio::select! {
@@ -197,8 +223,8 @@ async fn retry_settlement(shared: Arc<Shared>, settled: Settled, error: Error) {
             return;
         }
     }
-    for settled in &mut group {
-        settled.decision.release_instead();
+    for run in &mut group {
+        run.decision.release_instead();
     }
     if let Err(error) = settle_group(&shared, &mut group).await {
         give_up(&shared, group, &error);
@@ -207,22 +233,22 @@ async fn retry_settlement(shared: Arc<Shared>, settled: Settled, error: Error) {
 
 /// Settles a batch with one call, and retries while the backend is unreachable. Returns an error if
 /// the backend is reachable but refuses the batch, which is then unchanged.
-async fn settle_group(shared: &Shared, group: &mut Vec<Settled>) -> Result<()> {
+async fn settle_group(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
     let mut pauses = Pauses::new(shared);
     loop {
         let settlements = group
             .iter()
-            .map(|settled| Settlement {
-                lease: settled.running.lease().clone(),
-                verdict: settled.decision.verdict.clone(),
+            .map(|run| Settlement {
+                lease: run.running.lease().clone(),
+                verdict: run.decision.verdict.clone(),
             })
             .collect();
         let asked = Instant::now();
         let error = match shared.driver().settle(settlements).await {
             Ok(outcomes) => {
                 shared.stats.settle.note(asked.elapsed());
-                for (settled, outcome) in group.drain(..).zip(outcomes) {
-                    confirm(shared, settled, outcome);
+                for (run, outcome) in group.drain(..).zip(outcomes) {
+                    confirm(shared, run, outcome);
                 }
                 return Ok(());
             }
@@ -230,9 +256,9 @@ async fn settle_group(shared: &Shared, group: &mut Vec<Settled>) -> Result<()> {
         };
         // Some may have been settled, even if the error is permanent.
         let mut may_be_refused = true;
-        for settled in group.iter_mut() {
-            settled.failures += 1;
-            may_be_refused &= settled.failures >= MAX_FAILURES;
+        for run in group.iter_mut() {
+            run.failures += 1;
+            may_be_refused &= run.failures >= MAX_FAILURES;
         }
         if !error.is_transient() {
             return Err(error);
@@ -270,42 +296,42 @@ impl Pauses {
     }
 }
 
-fn confirm(shared: &Shared, mut settled: Settled, outcome: LeaseOutcome) {
+fn confirm(shared: &Shared, mut run: Run, outcome: LeaseOutcome) {
     // An earlier try of the same call may have taken effect although its response was lost. Then
     // this worker has ended the lease itself.
-    let by_ourselves = settled.failures > 0 && Instant::now() < settled.running.expires_at();
+    let by_ourselves = run.failures > 0 && Instant::now() < run.running.expires_at();
     if outcome == LeaseOutcome::Lost && !by_ourselves {
-        let lease = settled.running.lease();
+        let lease = run.running.lease();
         tracing::warn!(
             job = %lease.id, queue = %lease.queue,
             "lease expired before the job could be acknowledged"
         );
-        if settled.decision.outcome == JobOutcome::Succeeded {
+        if run.decision.outcome == JobOutcome::Succeeded {
             shared.running.succeeded_late(lease.id);
         }
-        settled.decision.outcome = JobOutcome::LeaseLost;
+        run.decision.outcome = JobOutcome::LeaseLost;
     }
-    finish(shared, settled);
+    finish(shared, run);
 }
 
 /// Gives up on settlements that the backend refuses. The jobs run again when their leases expire.
-fn give_up(shared: &Shared, group: Vec<Settled>, error: &Error) {
-    for mut settled in group {
-        let lease = settled.running.lease();
+fn give_up(shared: &Shared, group: Vec<Run>, error: &Error) {
+    for mut run in group {
+        let lease = run.running.lease();
         tracing::error!(
             %error, job = %lease.id, queue = %lease.queue,
             "failed to settle job; it runs again when its lease expires"
         );
-        settled.decision.outcome = JobOutcome::LeaseLost;
-        finish(shared, settled);
+        run.decision.outcome = JobOutcome::LeaseLost;
+        finish(shared, run);
     }
 }
 
 /// Counts and reports a finished run.
-pub(crate) fn finish(shared: &Shared, settled: Settled) {
-    let outcome = settled.decision.outcome;
+fn finish(shared: &Shared, run: Run) {
+    let outcome = run.decision.outcome;
     shared.stats.count(outcome);
-    if let Some(mut metrics) = settled.metrics {
+    if let Some(mut metrics) = run.metrics {
         metrics.outcome = outcome;
         for on_complete in &shared.on_complete {
             if catch_unwind(AssertUnwindSafe(|| on_complete(&metrics))).is_err() {
@@ -314,5 +340,5 @@ pub(crate) fn finish(shared: &Shared, settled: Settled) {
         }
     }
     // Last, so that a drained worker has reported everything.
-    shared.running.remove(&settled.running);
+    shared.running.remove(&run.running);
 }
