@@ -64,6 +64,7 @@
 //! - [`JobError`]: retry, snooze, discard and the other results of a handler besides `Ok(())`.
 //! - [`derive@Job`]: the attributes of a job type.
 //! - [`schedule`]: jobs at regular times.
+//! - [`batch`], [`workflow`] and [`step`]: work that consists of several jobs, or of several parts.
 //! - [`JobRef`]: the status, the progress and the result of one job, and how to cancel it.
 //! - [`config`]: the configuration file and its variables.
 //! - [`middleware`]: layers around every job.
@@ -85,6 +86,9 @@ pub use goqueue_core::{
     telemetry, worker,
 };
 pub use goqueue_macros::Job;
+
+#[doc(inline)]
+pub use goqueue_core::{Batch, BatchId, BatchState, BatchStatus, Workflow, batch, step, workflow};
 
 /// The message log: publish and subscribe with partitions and consumer groups.
 #[doc(inline)]

@@ -14,7 +14,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 use crate::{
     error::Result,
     job::{Envelope, Headers, JobError, JobId},
-    outcome::Progress,
+    outcome::{Progress, StoredValue},
     queue::Queue,
     worker::RunningJob,
 };
@@ -52,6 +52,10 @@ impl JobContext {
             state,
             queue,
         }))
+    }
+
+    pub(crate) fn running(&self) -> &RunningJob {
+        &self.0.running
     }
 
     pub(crate) fn envelope(&self) -> &Envelope {
@@ -133,11 +137,20 @@ impl JobContext {
 
     /// Stores a value as the result of the job, up to [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) bytes as JSON. It is kept if the job is
     /// [`tracked`](crate::queue::Enqueue::tracked) and succeeds; see [`JobRef::result`](crate::JobRef::result).
+    /// In a workflow, later jobs get it from [`output_of`](Self::output_of).
     /// A later value replaces it.
     ///
     /// # Errors
     /// A permanent error if the value cannot be serialized or is too large.
     pub fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
+        if let Some(member) = self
+            .0
+            .running
+            .member()
+            .filter(|member| member.keeps_output())
+        {
+            *member.output.lock() = Some(StoredValue::new("output", output)?.value);
+        }
         match self.0.running.tracked() {
             Some(tracked) => tracked.output(output),
             None => Ok(()),

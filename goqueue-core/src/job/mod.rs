@@ -4,6 +4,7 @@ mod envelope;
 mod error;
 mod id;
 mod json;
+pub(crate) mod membership;
 mod names;
 mod options;
 mod unique;
@@ -14,8 +15,8 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{context::JobContext, schedule::Declared};
 
+pub(crate) use envelope::{BATCH, TRACKED, name_in, requirement_in};
 pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARENT};
-pub(crate) use envelope::{TRACKED, name_in, requirement_in};
 pub use error::{JobError, JobErrorKind, JobResult};
 pub use id::JobId;
 pub(crate) use json::to_json;

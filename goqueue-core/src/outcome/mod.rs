@@ -3,8 +3,10 @@
 mod job_ref;
 mod record;
 pub(crate) mod recorder;
+mod value;
 
 pub use job_ref::{Cancelled, JobRef, JobStatus};
 pub(crate) use record::Tracked;
 use record::{JobRecord, Outcome, outcome_key};
 pub use record::{MAX_OUTPUT, Progress};
+pub(crate) use value::StoredValue;

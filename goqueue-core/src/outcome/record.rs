@@ -5,10 +5,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::sync::Notify;
 
+use super::StoredValue;
 use crate::{
     dead_letter::DeadReason,
     driver::{Record, RecordKey, RecordWrite},
-    job::{JobError, JobId, to_json},
+    job::{JobError, JobId},
     state::{Versioned, replace},
 };
 
@@ -146,15 +147,7 @@ impl Tracked {
     }
 
     pub(crate) fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
-        let output = to_json(output)
-            .map_err(|error| JobError::permanent(format!("failed to serialize output: {error}")))?;
-        let size = output.get().len();
-        if size > MAX_OUTPUT {
-            return Err(JobError::permanent(format!(
-                "output is too large: {size} bytes, limit is {MAX_OUTPUT}"
-            )));
-        }
-        self.report.lock().output = Some(output);
+        self.report.lock().output = Some(StoredValue::new("output", output)?.value);
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use crate::{
     worker::{
         lease::running::{RunningJob, StopReason},
         run::decision::Decision,
-        settle::{Run, Settlements},
+        settle::{Run, Settlements, after_outcome},
         shared::Shared,
     },
 };
@@ -75,7 +75,7 @@ impl Recorder {
                         self.0.recv_many(&mut group, MAX_GROUP).await;
                     }
                     for run in record_all(&shared, std::mem::take(&mut group)).await {
-                        shared.settlements.send(run).await;
+                        after_outcome(&shared, &run).send(run).await;
                     }
                 }
                 () = shared.outcomes.reported.notified(), if progress_due.is_none() => {
@@ -211,6 +211,13 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
     };
     let store = shared.queue.state("tracked")?;
     let record = read::<JobRecord>(store, &outcome_key(running.lease().id)).await?;
+    if let (Some(member), Some(record)) = (running.member(), &record)
+        && record.value.outcome == Some(Outcome::Done)
+        && member.keeps_output()
+    {
+        // The worker that ran the job may have been lost before it gave the output to the workflow.
+        member.output.lock().clone_from(&record.value.output);
+    }
     Ok(tracked.found(record))
 }
 
@@ -227,7 +234,12 @@ pub(crate) async fn final_decision(
     };
     if !outcome.is_former(running.attempt()) {
         tracked.keep_outcome();
-        return Ok(Some(decision_of(outcome)));
+        let decision = decision_of(outcome);
+        tracing::info!(
+            job = %running.lease().id, outcome = %decision.outcome,
+            "job has already ended; not running it again"
+        );
+        return Ok(Some(decision));
     }
     let removal = tracked.start_over(running.lease().id);
     let store = shared.queue.state("tracked")?;

@@ -52,8 +52,8 @@ impl Enqueued {
 #[derive(Debug)]
 pub struct Enqueue {
     queue: Queue,
-    draft: Draft,
-    over: Overrides,
+    pub(super) draft: Draft,
+    pub(crate) over: Overrides,
 }
 
 impl Enqueue {
@@ -84,6 +84,7 @@ impl Enqueue {
 /// Setters shared by [`Enqueue`] and `EnqueueAll`.
 macro_rules! setters {
     ($builder:ty) => {
+        #[allow(unused_mut, reason = "`over` may be a reference")]
         impl $builder {
             /// Sets the queue, instead of the default of the job type.
             pub fn queue(mut self, name: impl Into<String>) -> Self {
@@ -151,7 +152,7 @@ macro_rules! setters {
         }
     };
 }
-pub(super) use setters;
+pub(crate) use setters;
 
 setters!(Enqueue);
 

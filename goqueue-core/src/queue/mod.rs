@@ -5,6 +5,7 @@ mod enqueue;
 mod health;
 mod hook;
 mod inspect;
+mod members;
 mod payload;
 mod request;
 
@@ -21,20 +22,22 @@ use crate::{
 };
 
 pub use bulk::{BulkError, EnqueueAll};
+pub(crate) use enqueue::setters;
 pub use enqueue::{Enqueue, Enqueued};
 pub use health::QueueHealth;
 pub use hook::{EnqueueHook, EnqueuedJob, HookFn, IncomingJob, hook_fn};
+pub use members::IntoEnqueue;
 pub use payload::RawPayload;
 
 pub(crate) use enqueue::push;
 use hook::Hooks;
-pub(crate) use request::Prepared;
+pub(crate) use request::{Due, Overrides, Prepared};
 
 /// A handle to a backend. Cheap to clone and to share.
 #[derive(Clone, Debug)]
 pub struct Queue(Arc<Inner>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Inner {
     driver: Arc<dyn Driver>,
     /// The backend with the state store, if it is another one.

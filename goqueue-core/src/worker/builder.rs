@@ -11,10 +11,11 @@ use super::{
     monitor::{health::HealthCell, stats::StatsCell},
     run::{ReadyJobs, unknown::Unknown},
     settings::Settings,
-    settle::Settler,
+    settle::{Settlements, Settler},
     shared::{OnComplete, Shared},
 };
 use crate::{
+    batch::{self, member::Batches},
     config::{MAX_CONCURRENCY, MAX_LEASE, MAX_WEIGHT, MIN_LEASE},
     context::StateMap,
     control::watch::Controls,
@@ -264,10 +265,13 @@ impl WorkerBuilder {
             .fold(handlers, |inner, wrap| wrap(inner));
         let (settlements, settler) = Settler::new(settings.concurrency);
         let (outcomes, recorder) = Recorder::new();
+        let (member_ends, ended_members) = Settlements::channel(batch::recorder::CHANNEL);
         let (abort, ended) = (CancellationToken::new(), CancellationToken::new());
         let stop = abort.child_token();
         let end = ended.clone().drop_guard();
         let shared = Shared {
+            batches: Batches::new(&self.queue),
+            member_ends,
             queue: self.queue,
             service,
             registry,
@@ -297,6 +301,7 @@ impl WorkerBuilder {
             shared: Arc::new(shared),
             settler,
             recorder,
+            ended_members,
             end,
         })
     }

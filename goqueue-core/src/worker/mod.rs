@@ -20,6 +20,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use tokio::{
     runtime::Handle,
+    sync::mpsc,
     task::JoinError,
     time::{sleep, timeout, timeout_at},
 };
@@ -30,7 +31,7 @@ use tokio_util::{
 use tracing::Instrument;
 
 use crate::{
-    control, error::Result, outcome::recorder::Recorder, queue::Queue, schedule::scheduler,
+    batch, control, error::Result, outcome::recorder::Recorder, queue::Queue, schedule::scheduler,
 };
 
 pub use builder::WorkerBuilder;
@@ -47,7 +48,7 @@ pub use signal::shutdown_signal;
 use fetch::Mode;
 use lease::running::from_now;
 use monitor::presence;
-use settle::Settler;
+use settle::{Run, Settler};
 use shared::Shared;
 
 /// How long a cancelled handler may continue before its future is dropped.
@@ -70,6 +71,7 @@ pub struct Worker {
     shared: Arc<Shared>,
     settler: Settler,
     recorder: Recorder,
+    ended_members: mpsc::Receiver<Run>,
     /// Signals that all tasks of the worker have ended.
     end: DropGuard,
 }
@@ -156,6 +158,7 @@ impl Worker {
             shared,
             settler,
             recorder,
+            ended_members,
             end: _end,
         } = self;
         shared.announce();
@@ -171,10 +174,11 @@ impl Worker {
         let mut parts = vec![
             part(&shared, &callers, upkeep::run(own())),
             part(&shared, &callers, scheduler::run(own(), mode)),
-            part(&shared, &recorders, recorder.run(own())),
+            part(&shared, &recorders, record(own(), recorder, ended_members)),
             part(&shared, &writers, settler.run(own())),
             part(&shared, &others, lease::run(own())),
             part(&shared, &others, control::watch::run(own())),
+            part(&shared, &others, watch_batches(own())),
         ];
         let presence = part(&shared, &others, presence::run(own()));
         let runner = |_| part(&shared, &others, run::run(own()));
@@ -218,6 +222,25 @@ impl Worker {
         }
         Ok(report)
     }
+}
+
+/// Runs the recorders of outcomes and of batches. The first passes jobs to the second, so they end in this order.
+async fn record(shared: Arc<Shared>, outcomes: Recorder, members: mpsc::Receiver<Run>) {
+    let outcomes = async {
+        outcomes.run(Arc::clone(&shared)).await;
+        shared.member_ends.close();
+    };
+    tokio::join!(
+        outcomes,
+        batch::recorder::run(members, &shared.running, &shared.settlements)
+    );
+}
+
+async fn watch_batches(shared: Arc<Shared>) {
+    tokio::join!(
+        shared.batches.watch(&shared.running),
+        batch::timers::run(&shared.batches.queue)
+    );
 }
 
 /// Resumes the panic of a task. Otherwise it was cancelled because the runtime is shutting down.

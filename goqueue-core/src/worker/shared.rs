@@ -15,6 +15,7 @@ use super::{
     signal::second_signal,
 };
 use crate::{
+    batch::member::Batches,
     context::StateMap,
     control::watch::Controls,
     dead_letter::DeadLetters,
@@ -29,7 +30,7 @@ use crate::{
 };
 
 /// The time after which a call to the state store counts as hanging, unless `enqueue_timeout` is longer.
-const HANGING: Duration = Duration::from_secs(10);
+pub(crate) const HANGING: Duration = Duration::from_secs(10);
 
 /// A callback for the metrics of settled runs.
 pub(crate) type OnComplete = Box<dyn Fn(&JobMetrics) + Send + Sync>;
@@ -53,6 +54,9 @@ pub(crate) struct Shared {
     pub(crate) tasks: TaskTracker,
     pub(crate) settlements: Settlements,
     pub(crate) outcomes: Outcomes,
+    pub(crate) batches: Batches,
+    /// The final results of the jobs of batches and workflows.
+    pub(crate) member_ends: Settlements,
     pub(crate) controls: Controls,
     pub(crate) stats: StatsCell,
     pub(crate) health: HealthCell,

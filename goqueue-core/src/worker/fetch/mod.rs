@@ -17,6 +17,7 @@ use super::{
     shared::Shared,
 };
 use crate::{
+    batch::timers,
     driver::{ReserveRequest, Reserved},
     error::{Error, Result},
     retry::TransientBackoff,
@@ -46,6 +47,10 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
     if mode == Mode::Drain && !shared.schedules.is_empty() {
         // The jobs of schedules that are due now are to be run as well.
         scheduler::pass(&shared, &mut None).await?;
+    }
+    if mode == Mode::Drain {
+        // The callbacks of batches whose deadline has passed are to be run as well.
+        timers::fire_due(&shared.batches.queue).await?;
     }
     let mut weights = Weights::new(&shared.settings.queues, shared.settings.strict);
     let mut backoff = TransientBackoff::new();

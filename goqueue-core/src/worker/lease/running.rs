@@ -16,10 +16,12 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    batch::member::Member,
     context::{ExtendError, LeaseLost},
     driver::{Driver, Lease, LeaseOutcome, Reserved},
     job::JobId,
     outcome::Tracked,
+    step::Steps,
 };
 
 /// A job that this worker has reserved: its lease, when that expires, and how to stop the job.
@@ -40,6 +42,9 @@ pub(crate) struct RunningJob {
     has_ended: AtomicBool,
     /// Set if the outcome of the job is kept.
     tracked: OnceLock<Tracked>,
+    /// Set if its end is recorded in a batch or workflow.
+    member: OnceLock<Arc<Member>>,
+    steps: Steps,
 }
 
 /// The reason why a running job was stopped.
@@ -61,6 +66,8 @@ impl RunningJob {
             is_refused: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
             tracked: OnceLock::new(),
+            member: OnceLock::new(),
+            steps: Steps::default(),
         }
     }
 
@@ -85,6 +92,18 @@ impl RunningJob {
     pub(crate) fn track(&self, keep: Duration, reported: &Arc<Notify>) {
         // Set once, before the job starts.
         let _ = self.tracked.set(Tracked::new(keep, Arc::clone(reported)));
+    }
+
+    pub(crate) fn member(&self) -> Option<&Arc<Member>> {
+        self.member.get()
+    }
+
+    pub(crate) fn join(&self, member: Member) {
+        self.member.get_or_init(|| Arc::new(member));
+    }
+
+    pub(crate) fn steps(&self) -> &Steps {
+        &self.steps
     }
 
     /// Returns how many workers were lost with this job before.

@@ -7,7 +7,8 @@ use crate::{
     context::JobContext,
     control::watch::confirm_cancelled,
     dead_letter::DeadReason,
-    error::Error,
+    error::{Error, Result},
+    job::membership::Role,
     outcome::recorder::final_decision,
     retry::TransientBackoff,
     worker::{lease::running::RunningJob, shared::Shared},
@@ -38,11 +39,29 @@ pub(super) async fn admit(
     if let Some(word) = context.envelope().not_understood() {
         return Admission::Later(leave_to_newer(shared, running, word));
     }
+    let batch = context.envelope().batch.as_deref();
+    let by_batch = match batch {
+        Some(of) if !shared.batches.admit_at_once(running, of) => {
+            Box::pin(ask_store(shared, running, || {
+                shared.batches.admit(context, of)
+            }))
+            .await
+        }
+        _ => Admission::Run,
+    };
+    let is_refused = !matches!(by_batch, Admission::Run);
+    if is_refused && running.member().is_none() {
+        // A surplus copy must not store an outcome for the one that runs.
+        return by_batch;
+    }
     // First, so that the outcome of a job that does not run is stored as well.
     if let Some(keep) = context.envelope().tracked_for {
         // If this worker is lost before it acknowledges the job, the next one has to find the outcome.
         let keep = keep.max(shared.settings.lease);
         running.track(keep, &shared.outcomes.reported);
+    }
+    if is_refused {
+        return by_batch;
     }
     if shared.controls.is_listed(context) {
         // Boxed, so that the futures of all other jobs stay small.
@@ -57,6 +76,9 @@ pub(super) async fn admit(
     if shared.controls.is_paused(&running.lease().queue) {
         return Admission::Later(Duration::ZERO);
     }
+    if batch.is_some_and(|of| of.role == Role::Start) {
+        return Box::pin(ask_store(shared, running, || shared.batches.start(context))).await;
+    }
     if !shared.has_handler(context.name()) {
         return without_handler(shared, running, context);
     }
@@ -65,31 +87,29 @@ pub(super) async fn admit(
     }
     match running.tracked() {
         None => Admission::Run,
-        Some(_) => known_outcome(shared, running).await,
+        // Its last worker may have been lost after storing the outcome, or it was enqueued twice.
+        Some(_) => ask_store(shared, running, || final_decision(shared, running)).await,
     }
 }
 
-/// Checks whether a tracked job has already ended: its last worker may have been lost after storing the outcome,
-/// or the job was enqueued twice.
-async fn known_outcome(shared: &Shared, running: &RunningJob) -> Admission {
+/// Admits a job unless `decide`, which needs the state store, ends it.
+async fn ask_store<F: Future<Output = Result<Option<Decision>>>>(
+    shared: &Shared,
+    running: &RunningJob,
+    decide: impl Fn() -> F,
+) -> Admission {
     let (id, mut backoff) = (running.lease().id, TransientBackoff::new());
     let mut failures = 0;
     loop {
-        let error = match final_decision(shared, running).await {
+        let error = match decide().await {
             Ok(None) => return Admission::Run,
-            Ok(Some(decision)) => {
-                tracing::info!(
-                    job = %id, outcome = %decision.outcome,
-                    "job has already ended; not running it again"
-                );
-                return Admission::Never(decision);
-            }
+            Ok(Some(decision)) => return Admission::Never(decision),
             Err(error) => error,
         };
         if !error.is_transient() {
             return without_store(shared, running, &error);
         }
-        tracing::warn!(%error, job = %id, "failed to read the outcome; retrying");
+        tracing::warn!(%error, job = %id, "failed to read the state of a job; retrying");
         failures += 1;
         if failures >= MAX_FAILURES && !spends_attempt(shared) {
             return Admission::Later(WITHOUT_STORE);
@@ -101,13 +121,13 @@ async fn known_outcome(shared: &Shared, running: &RunningJob) -> Admission {
     }
 }
 
-/// Leaves a tracked job to workers that can store its outcome.
+/// Leaves a job to workers that can store its outcome.
 fn without_store(shared: &Shared, running: &RunningJob, error: &Error) -> Admission {
     let seen = shared.unknown.see("tracked jobs", Duration::MAX);
     if seen.is_news {
         tracing::warn!(
             %error, job = %running.lease().id,
-            "this worker cannot store outcomes, leaving tracked jobs to others"
+            "this worker cannot store outcomes, leaving tracked jobs and batches to others"
         );
     }
     Admission::Later(pause_of(shared, running, seen.waited))

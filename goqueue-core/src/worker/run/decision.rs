@@ -48,6 +48,14 @@ impl Decision {
         }
     }
 
+    pub(crate) fn discarded(reason: &str) -> Self {
+        Self {
+            verdict: Verdict::Ack,
+            outcome: JobOutcome::Discarded,
+            error: Some(shortened(reason.into())),
+        }
+    }
+
     /// Releases the job to run again at once.
     pub(crate) fn released() -> Self {
         Self::released_for(Duration::ZERO)
@@ -113,11 +121,7 @@ pub(crate) fn decide(
             outcome: JobOutcome::Snoozed(delay),
             error: None,
         },
-        JobErrorKind::Discard => Decision {
-            verdict: Verdict::Ack,
-            outcome: JobOutcome::Discarded,
-            error: Some(shortened(error.message().into())),
-        },
+        JobErrorKind::Discard => Decision::discarded(error.message()),
     }
 }
 

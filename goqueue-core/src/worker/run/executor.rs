@@ -176,8 +176,8 @@ async fn run_decoded(shared: &Shared, running: &RunningJob, plan: &Plan) -> Deci
         None => stopped(running, None),
         Some(answer) => match running.stop_reason() {
             Some(StopReason::LeaseLost) => {
-                // A tracked job runs again, since its outcome is not stored yet.
-                if answer.is_ok() && running.tracked().is_none() {
+                // A tracked job or a member runs again, since its end is not stored yet.
+                if answer.is_ok() && running.tracked().is_none() && running.member().is_none() {
                     shared.running.succeeded_late(running.lease().id);
                 }
                 stopped(running, answer.err())

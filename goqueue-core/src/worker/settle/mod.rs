@@ -86,8 +86,17 @@ pub(super) async fn submit(shared: &Shared, mut run: Run) {
         shared.running.mark_ended(&run.running);
         shared.outcomes.settlements.send(run).await;
     } else {
-        shared.settlements.send(run).await;
+        after_outcome(shared, &run).send(run).await;
     }
+}
+
+/// Returns where a run goes once its outcome is stored, or if it has none to store.
+pub(crate) fn after_outcome<'a>(shared: &'a Shared, run: &Run) -> &'a Settlements {
+    if run.running.member().is_some() && run.decision.outcome.is_final() {
+        shared.running.mark_ended(&run.running);
+        return &shared.member_ends;
+    }
+    &shared.settlements
 }
 
 /// The channel from the executors to the settler, or to the recorder before it.
@@ -338,6 +347,16 @@ fn finish(shared: &Shared, run: Run) {
                 tracing::error!(job = %metrics.id, "`on_job_complete` callback panicked");
             }
         }
+    }
+    // A dead letter keeps its steps, since it may be requeued.
+    if outcome.is_final()
+        && !matches!(outcome, JobOutcome::Dead(_))
+        && let Some(deletion) = run
+            .running
+            .steps()
+            .deletion(&shared.queue, run.running.lease().id)
+    {
+        shared.tasks.spawn(deletion);
     }
     // Last, so that a drained worker has reported everything.
     shared.running.remove(&run.running);
