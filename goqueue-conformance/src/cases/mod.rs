@@ -23,4 +23,6 @@ pub(crate) mod c17_schedules;
 pub(crate) mod c18_cancel_races;
 pub(crate) mod c18_pause_and_cancel;
 pub(crate) mod c19_one_outcome;
+pub(crate) mod c20_batches;
+pub(crate) mod c21_workflows;
 pub(crate) mod state_store;

@@ -250,6 +250,19 @@ macro_rules! for_each_case {
                 a_requeued_dead_letter_gets_a_new_outcome,
                 the_first_outcome_wins,
             }
+            State c20_batches {
+                a_redelivered_member_counts_and_runs_once,
+                a_batch_waits_for_the_members_that_members_add,
+                every_end_of_the_last_member_ends_its_batch,
+                purged_members_end_their_batch,
+                a_batch_ends_at_its_deadline_and_is_deleted_later,
+            }
+            State c21_workflows {
+                a_job_runs_once_with_the_outputs_that_it_waited_for,
+                a_retried_dead_letter_continues_its_workflow,
+                a_waiting_job_is_in_no_queue,
+                a_killed_handler_continues_after_its_last_step,
+            }
             State state_store {
                 records_are_read_as_written,
                 a_write_depends_on_its_condition,

@@ -2,6 +2,7 @@
 
 mod admin;
 mod backlog;
+mod batches;
 mod bounded;
 mod cluster;
 mod conformance;
