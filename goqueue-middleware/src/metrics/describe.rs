@@ -10,6 +10,15 @@ pub fn describe() {
         "Jobs not enqueued because their unique key was taken"
     );
     describe_counter!(metric::ENQUEUE_ERRORS, "Jobs that failed to be enqueued");
+    describe_counter!(
+        metric::BATCHES_ENDED,
+        "Batches and workflows ended, by outcome"
+    );
+    describe_histogram!(
+        metric::BATCH_DURATION,
+        Unit::Seconds,
+        "Time from creating a batch or workflow to its end"
+    );
     describe_counter!(metric::STARTED, "Runs started");
     describe_counter!(metric::FINISHED, "Runs ended, by outcome");
     describe_histogram!(metric::DURATION, Unit::Seconds, "Duration of runs");

@@ -9,6 +9,8 @@
 //! | `goqueue_jobs_enqueued_total` | counter | `queue`, `name` | [`MetricsHook`] |
 //! | `goqueue_jobs_duplicate_total` | counter | `queue`, `name` | [`MetricsHook`] |
 //! | `goqueue_enqueue_errors_total` | counter | `queue`, `name` | [`MetricsHook`] |
+//! | `goqueue_batches_ended_total` | counter | `kind`, `outcome` | [`MetricsHook`] |
+//! | `goqueue_batch_duration_seconds` | histogram | `kind`, `outcome` | [`MetricsHook`] |
 //! | `goqueue_jobs_started_total` | counter | `queue`, `name` | [`MetricsLayer`] |
 //! | `goqueue_jobs_in_flight` | gauge | `queue`, `name` | [`MetricsLayer`] |
 //! | `goqueue_jobs_finished_total` | counter | `queue`, `name`, `outcome` | [`record`] |

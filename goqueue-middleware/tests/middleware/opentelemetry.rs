@@ -85,6 +85,24 @@ async fn the_enqueueing_is_the_parent_of_every_run() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_workflow_is_one_trace() {
+    let exported = Exported::start();
+    let queue = memory().with_hook(TraceHook::new());
+    let mut flow = queue.workflow("order").on_end(Act::Succeed);
+    let first = flow.add("first", Act::Succeed).id();
+    flow.add("second", Act::Succeed).after(first);
+    flow.enqueue().await.unwrap();
+    serve(&queue, 10, |worker| worker.layer(TraceLayer::new())).await;
+
+    let runs = exported.named("process default");
+    let traces: Vec<_> = runs.iter().map(|run| run.span_context.trace_id()).collect();
+    assert_eq!(
+        traces,
+        [exported.only("goqueue.workflow").span_context.trace_id(); 3]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_enqueueing_may_be_a_link_instead() {
     let exported = Exported::start();
     let queue = memory();
