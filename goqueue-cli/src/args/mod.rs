@@ -1,5 +1,6 @@
 //! The command line.
 
+pub(crate) mod batch;
 pub(crate) mod control;
 pub(crate) mod dead;
 pub(crate) mod log;
@@ -87,6 +88,12 @@ pub(crate) enum Command {
     /// List, run and pause schedules
     #[command(subcommand, after_help = control::SCHEDULES)]
     Schedule(control::Schedule),
+    /// List, show and cancel batches
+    #[command(subcommand, after_help = batch::BATCHES)]
+    Batch(batch::Batch),
+    /// List, show and cancel workflows
+    #[command(subcommand, after_help = batch::WORKFLOWS)]
+    Workflow(batch::Workflow),
     Purge(Purge),
     /// Inspect and manage the message log: topics, messages, groups, dead letters, leases
     #[command(subcommand, after_help = log::EXAMPLES)]

@@ -47,6 +47,10 @@ pub(super) fn job_id(text: &str) -> Result<JobId, String> {
     text.parse().map_err(expected)
 }
 
+pub(super) fn batch_id(text: &str) -> Result<goqueue::BatchId, String> {
+    text.parse().map_err(expected)
+}
+
 pub(super) fn job_state(text: &str) -> Result<JobState, String> {
     text.parse().map_err(expected)
 }

@@ -1,5 +1,6 @@
 //! The commands.
 
+mod batch;
 mod config;
 mod control;
 mod dead;
@@ -70,6 +71,8 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
         Command::Resume(args) => control::resume(backend, &args).await,
         Command::Cancel(args) => control::cancel(backend, &args).await,
         Command::Schedule(command) => schedule::run(backend, command).await,
+        Command::Batch(command) => batch::batch(backend, command).await,
+        Command::Workflow(command) => batch::workflow(backend, command).await,
         Command::Dead(Dead::List(args)) => dead::list::run(backend, &args).await,
         Command::Dead(Dead::Show(args)) => dead::show::run(backend, &args).await,
         Command::Dead(Dead::Retry(args)) => dead::change::retry(backend, args).await,

@@ -6,6 +6,7 @@
 )]
 
 mod away;
+mod batches;
 mod control;
 mod dead;
 mod doctor;
