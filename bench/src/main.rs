@@ -4,6 +4,7 @@
 //! servers.
 
 mod backend;
+mod batches;
 mod child;
 mod compare;
 mod contest;
@@ -104,6 +105,8 @@ enum What {
         #[command(flatten)]
         how: How,
     },
+    /// Compare a batch with plain jobs, and measure a chain of jobs and waiting workflows
+    Batches(batches::Options),
     /// Benchmark all durable drivers and write the results and plots for the docs
     Compare {
         /// The number of jobs per measurement on Redis
@@ -173,6 +176,7 @@ impl What {
             Self::Redis { .. } | Self::RedisUpgrade { .. } => vec!["redis"],
             Self::Mysql { server, .. } | Self::Log { server, .. } => vec![server.service()],
             Self::Postgres { .. } => vec!["postgres"],
+            Self::Batches(options) => vec![options.service()],
             Self::Compare { server, .. } => vec!["redis", server.service(), "postgres"],
         }
     }
@@ -211,6 +215,7 @@ async fn run(what: What) -> Result<(), Failure> {
             let postgres = Postgres::start(!how.no_peers).await?;
             postgres::run(&postgres, how.amount(jobs), &only).await?
         }
+        What::Batches(options) => batches::run(options).await?,
         What::Sqlite { jobs, only, how } => {
             let sqlite = Sqlite::start(!how.no_peers).await?;
             sql::run(&sqlite, how.amount(jobs), &only).await?
