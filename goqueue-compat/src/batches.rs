@@ -46,7 +46,7 @@ pub async fn beside_batches(settings: &str, read: impl FnOnce() -> Result) -> Re
             batch.wait(PATIENCE).await,
             flow.wait(PATIENCE).await,
             packed.wait(PATIENCE).await,
-        ])
+        ]);
     };
     Worker::builder(&queue)
         .queue(QUEUE, 1)
