@@ -4,6 +4,7 @@
 //! servers.
 
 mod backend;
+mod batches;
 mod child;
 mod compare;
 mod contest;
@@ -111,6 +112,8 @@ enum What {
         #[arg(long, default_value_t = 5_000)]
         jobs: usize,
     },
+    /// Compare a batch with plain jobs, and measure a chain of jobs and waiting workflows
+    Batches(batches::Options),
     /// Benchmark all durable drivers and write the results and plots for the docs
     Compare {
         /// The number of jobs per measurement on Redis
@@ -181,6 +184,7 @@ impl What {
             Self::Mysql { server, .. } | Self::Log { server, .. } => vec![server.service()],
             Self::Postgres { .. } => vec!["postgres"],
             Self::Sqs { .. } => vec!["sqs"],
+            Self::Batches(options) => vec![options.service()],
             Self::Compare { server, .. } => vec!["redis", server.service(), "postgres"],
         }
     }
@@ -219,6 +223,7 @@ async fn run(what: What) -> Result<(), Failure> {
             let postgres = Postgres::start(!how.no_peers).await?;
             postgres::run(&postgres, how.amount(jobs), &only).await?
         }
+        What::Batches(options) => batches::run(options).await?,
         What::Sqlite { jobs, only, how } => {
             let sqlite = Sqlite::start(!how.no_peers).await?;
             sql::run(&sqlite, how.amount(jobs), &only).await?
