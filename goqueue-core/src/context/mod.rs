@@ -25,6 +25,14 @@ pub(crate) use state::StateMap;
 /// The context of one run of a job: its envelope, its lease, and the worker's shared state.
 ///
 /// Cheap to clone.
+///
+/// ```
+/// # use goqueue_core::{Job, JobContext};
+/// # async fn example(cx: JobContext, next: impl Job) -> Result<(), goqueue_core::BoxError> {
+/// println!("job {}, attempt {} of {}", cx.id(), cx.attempt(), cx.max_attempts());
+/// cx.queue_handle().enqueue(next).await?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct JobContext(Arc<Inner>);
 

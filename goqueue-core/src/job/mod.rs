@@ -81,6 +81,20 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
 ///
 /// Delivery is at least once: the handler may be called more than once for one job, so it should be
 /// idempotent.
+///
+/// ```
+/// # use goqueue_core::{Handler, Job, JobContext, JobResult};
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # struct Resize { width: String }
+/// # impl Job for Resize { const NAME: &'static str = "resize"; }
+/// impl Handler for Resize {
+///     async fn handle(self, _cx: JobContext) -> JobResult {
+///         let width: u32 = self.width.parse()?; // any error is retried
+///         println!("resizing to {width}");
+///         Ok(())
+///     }
+/// }
+/// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no `Handler`",
     label = "this job type cannot be run",

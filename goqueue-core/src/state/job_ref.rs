@@ -17,6 +17,15 @@ const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// A reference to one job, from [`Queue::job`].
+///
+/// ```
+/// # use {goqueue_core::{Job, Queue}, std::time::Duration};
+/// # async fn example(queue: Queue, job: impl Job) -> Result<(), goqueue_core::BoxError> {
+/// let hour = Duration::from_secs(3600);
+/// let id = queue.enqueue(job).queue("reports").tracked(hour).await?.id();
+/// let pages: u32 = queue.job("reports", id).result(Duration::from_secs(30)).await?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct JobRef {
     queue: Queue,

@@ -36,6 +36,14 @@ type Wrap = Box<dyn FnOnce(JobService) -> JobService + Send>;
 
 /// A builder for a [`Worker`]. Starts with the configuration of the queue; each setter overrides
 /// it.
+///
+/// ```
+/// # use goqueue_core::{Queue, Worker};
+/// # async fn example(queue: Queue) -> Result<(), goqueue_core::BoxError> {
+/// // While both queues have jobs, three of four are from `mail`.
+/// let worker = Worker::builder(&queue).queue("mail", 3).queue("reports", 1).build()?;
+/// # Ok(()) }
+/// ```
 #[must_use = "call `build` to create the worker"]
 pub struct WorkerBuilder {
     queue: Queue,

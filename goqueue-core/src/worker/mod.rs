@@ -81,6 +81,15 @@ const ABORT_GRACE: Duration = Duration::from_millis(500);
 ///
 /// Only configuration and schema errors stop a worker. While the backend is unreachable, it retries
 /// with backoff and then resumes.
+///
+/// ```
+/// # use goqueue_core::{Queue, Worker, shutdown_signal};
+/// # async fn example(queue: Queue) -> Result<(), goqueue_core::BoxError> {
+/// let worker = Worker::builder(&queue).concurrency(32).build()?;
+/// let report = worker.run_until(shutdown_signal()).await?;
+/// println!("{} jobs finished", report.finished);
+/// # Ok(()) }
+/// ```
 #[derive(Debug)]
 pub struct Worker {
     shared: Arc<Shared>,
