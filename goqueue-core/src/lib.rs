@@ -20,6 +20,7 @@ pub mod retry;
 pub mod schedule;
 pub mod state;
 pub mod telemetry;
+pub mod transaction;
 pub mod worker;
 
 /// Needed to implement the traits of this crate with async methods.

@@ -168,6 +168,15 @@ impl Driver for MysqlDriver {
         self.0.call("push", self.0.push(&jobs)).await
     }
 
+    async fn push_in(
+        &self,
+        connection: &mut goqueue_core::transaction::Connection<'_>,
+        jobs: &[NewJob],
+    ) -> Result<Vec<PushOutcome>> {
+        let store = self.0.store_in(connection, jobs);
+        self.0.call("enqueue in a transaction", store).await
+    }
+
     async fn push_leased(&self, job: NewJob, lease: Duration) -> Result<Option<Reserved>> {
         self.0.call("push", self.0.push_leased(job, lease)).await
     }

@@ -160,43 +160,6 @@ pub(crate) async fn dial(
     }
 }
 
-/// Where a statement runs.
-#[derive(Debug)]
-pub(crate) enum Runner<'a> {
-    /// In a transaction of its own.
-    Own(&'a Connections),
-    /// In the caller's transaction, with the schema that its search path may lack.
-    Given(&'a mut PgConnection, Option<&'a str>),
-}
-
-impl Runner<'_> {
-    pub(crate) async fn rows(
-        &mut self,
-        operation: &'static str,
-        statement: &'static str,
-        bind: impl Fn(Query) -> Query,
-    ) -> Result<Vec<PgRow>> {
-        match self {
-            Self::Own(connections) => {
-                connections
-                    .rows(operation, || bind(sqlx::query(statement)))
-                    .await
-            }
-            Self::Given(connection, schema) => {
-                let query = bind(match schema {
-                    Some(schema) => {
-                        sqlx::query(AssertSqlSafe(schema::qualified(statement, schema)))
-                    }
-                    None => sqlx::query(statement),
-                });
-                // Not prepared by name, since the connection may lead to a pooler.
-                let rows = query.persistent(false).fetch_all(&mut **connection).await;
-                rows.map_err(|error| Fault::from(error).during(operation))
-            }
-        }
-    }
-}
-
 /// Returns a column of a row.
 pub(crate) fn column<'r, T>(row: &'r PgRow, name: &str) -> Result<T>
 where

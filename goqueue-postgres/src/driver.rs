@@ -16,10 +16,11 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     config::{self, PostgresConfig},
-    connections::{Connections, Runner},
+    connections::Connections,
     notifications,
     notifications::Changes,
     push,
+    runner::Runner,
 };
 
 /// The driver's name, URL scheme and Cargo feature.
@@ -186,6 +187,14 @@ impl Driver for PostgresDriver {
         let outcomes = push::push(&mut Runner::Own(self.connections()), &jobs).await?;
         self.wake(queues());
         Ok(outcomes)
+    }
+
+    async fn push_in(
+        &self,
+        connection: &mut goqueue_core::transaction::Connection<'_>,
+        jobs: &[NewJob],
+    ) -> Result<Vec<PushOutcome>> {
+        self.store_in(connection, jobs).await
     }
 
     async fn push_leased(&self, job: NewJob, lease: Duration) -> Result<Option<Reserved>> {

@@ -4,7 +4,7 @@
 //! changes when a job becomes due or a lease expires, and every call is a single statement.
 //!
 //! Programs use it through the facade crate `goqueue` with the feature `postgres` and a URL such as
-//! `postgres://user@localhost/shop`. [`EnqueueIn`] enqueues jobs in your own transaction;
+//! `postgres://user@localhost/shop`. It can enqueue in your own [transaction](goqueue_core::transaction);
 //! [`PostgresDeadLetters`] stores the dead letters of any driver.
 
 #[cfg(doctest)]
@@ -30,6 +30,7 @@ mod maintain;
 mod migrate;
 mod notifications;
 mod push;
+mod runner;
 mod schema;
 mod settle;
 mod state;

@@ -1,6 +1,7 @@
 //! The connection pool and the scan start that the PostgreSQL and MySQL drivers of goqueue share.
 //! Programs do not use this crate directly.
 
+mod enqueue_in;
 mod pool;
 mod scan_start;
 

@@ -155,6 +155,14 @@ impl Driver for SqliteDriver {
             .await
     }
 
+    async fn push_in(
+        &self,
+        connection: &mut goqueue_core::transaction::Connection<'_>,
+        jobs: &[NewJob],
+    ) -> Result<Vec<PushOutcome>> {
+        crate::client::push_in(self.path(), connection, jobs).await
+    }
+
     async fn push_leased(&self, job: NewJob, lease: Duration) -> Result<Option<Reserved>> {
         self.writer()
             .run("push", move |tx| push::push_leased(tx, &job, lease))

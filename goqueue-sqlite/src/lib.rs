@@ -21,6 +21,7 @@ macro_rules! sql {
 }
 
 mod claim;
+mod client;
 mod column;
 mod config;
 mod dead_letters;

@@ -65,6 +65,7 @@
 //! - [`derive@Job`]: the attributes of a job type.
 //! - [`schedule`]: jobs at regular times.
 //! - [`JobRef`]: the status, the progress and the result of one job, and how to cancel it.
+//! - [`transaction`]: enqueueing in your own SQL transaction.
 //! - [`config`]: the configuration file and its variables.
 //! - [`middleware`]: layers around every job.
 //! - [`driver`]: the traits that a backend implements.
@@ -84,7 +85,18 @@ pub use goqueue_core::{
     dead_letter, driver, error, job, queue, registry, retry, schedule, shutdown_signal, state,
     telemetry, worker,
 };
+/// Makes a type a job:
+///
+/// ```
+/// #[derive(serde::Serialize, serde::Deserialize, goqueue::Job)]
+/// #[job(name = "video.render", queue = "videos", unique_by = "self.id", register = false)]
+/// struct Render { id: u64 }
+/// ```
+///
 pub use goqueue_macros::Job;
+
+#[doc(inline)]
+pub use goqueue_core::transaction;
 
 /// The message log: publish and subscribe with partitions and consumer groups.
 #[doc(inline)]
@@ -132,8 +144,3 @@ pub mod __private {
     pub use inventory;
     pub use serde::{Serialize, de::DeserializeOwned};
 }
-
-/// Compiles the README's code.
-#[cfg(all(doctest, feature = "memory"))]
-#[doc = include_str!("../../README.md")]
-pub struct Readme;

@@ -11,6 +11,7 @@ mod gate;
 mod inspect;
 mod lease;
 mod state;
+pub(crate) mod transaction;
 mod url;
 
 use std::{any::Any, fmt, time::Duration};
@@ -83,6 +84,25 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
             Some(PushOutcome::Refused(error)) => Err(error),
             _ => Ok(None),
         }
+    }
+
+    /// Stores jobs as [`push`](Driver::push) does, but in the program's open transaction. For drivers
+    /// with the capability [`transactional_enqueue`](Capabilities::transactional_enqueue).
+    ///
+    /// # Errors
+    /// As for [`push`](Driver::push). The default returns [`Unsupported`](crate::Error::Unsupported).
+    async fn push_in(
+        &self,
+        _connection: &mut transaction::Connection<'_>,
+        _jobs: &[NewJob],
+    ) -> Result<Vec<PushOutcome>> {
+        let driver = self.capabilities().driver;
+        let capability = if self.capabilities().transactional_enqueue {
+            "enqueue_in through a wrapped driver (forward `Driver::push_in` in the wrapper)"
+        } else {
+            "enqueue_in"
+        };
+        Err(crate::Error::Unsupported { driver, capability })
     }
 
     /// Takes ready jobs of each queue, up to its limit, under a lease, and increments their

@@ -47,6 +47,13 @@ impl EnqueueAll {
         }
     }
 
+    /// Validates and encodes all jobs without storing them.
+    pub(crate) fn into_new_jobs(self) -> Result<(Queue, Vec<NewJob>)> {
+        let encode = |draft| Ok(prepare(&self.queue, draft, &self.over)?.job);
+        let jobs = self.drafts.into_iter().map(encode).collect::<Result<_>>()?;
+        Ok((self.queue, jobs))
+    }
+
     async fn run(self) -> Result<Vec<Enqueued>> {
         let queue = self.queue;
         let mut line = Line::new(&queue, self.drafts, self.over);

@@ -65,6 +65,11 @@ impl Enqueue {
         }
     }
 
+    /// Returns the queue handle that made this builder.
+    pub(crate) fn handle(&self) -> &Queue {
+        &self.queue
+    }
+
     pub(super) fn raw(queue: Queue, name: String, payload: RawPayload) -> Self {
         let options = JobOptions::default();
         let draft = Draft {
@@ -301,7 +306,7 @@ fn store(queue: &Queue, job: NewJob) -> impl Future<Output = Result<Enqueued>> {
     async move { answer(id, queue.within_deadline("enqueue", push).await?) }
 }
 
-pub(super) fn answer(id: JobId, outcome: PushOutcome) -> Result<Enqueued> {
+pub(crate) fn answer(id: JobId, outcome: PushOutcome) -> Result<Enqueued> {
     match outcome {
         PushOutcome::Stored => Ok(Enqueued::Stored(id)),
         PushOutcome::Duplicate(existing) => Ok(Enqueued::Duplicate(existing)),

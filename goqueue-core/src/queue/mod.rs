@@ -2,6 +2,7 @@
 
 mod bulk;
 mod enqueue;
+pub(crate) mod handle;
 mod health;
 mod hook;
 mod inspect;
@@ -26,13 +27,23 @@ pub use health::QueueHealth;
 pub use hook::{EnqueueHook, EnqueuedJob, HookFn, IncomingJob, hook_fn};
 pub use payload::RawPayload;
 
-pub(crate) use enqueue::push;
+pub(crate) use enqueue::{answer, push};
 use hook::Hooks;
 pub(crate) use request::Prepared;
 
 /// A handle to a backend. Cheap to clone and to share.
+///
+/// ```
+/// # use goqueue_core::{Job, Queue};
+/// # async fn example(job: impl Job) -> Result<(), goqueue_core::BoxError> {
+/// let queue = Queue::connect_url("sqlite://jobs.db").await?;
+/// let id = queue.enqueue(job).max_attempts(5).await?.id();
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug)]
-pub struct Queue(Arc<Inner>);
+pub struct Queue {
+    handle: handle::Transactional,
+}
 
 #[derive(Debug)]
 struct Inner {
@@ -59,7 +70,7 @@ impl Queue {
                     .await?,
             ),
         };
-        Ok(Self(Arc::new(Inner {
+        Ok(Self::of(Arc::new(Inner {
             driver,
             state,
             config: config.clone(),
@@ -84,7 +95,7 @@ impl Queue {
     /// Creates a queue with a shared driver and default settings.
     #[must_use]
     pub fn from_shared(driver: Arc<dyn Driver>) -> Self {
-        Self(Arc::new(Inner {
+        Self::of(Arc::new(Inner {
             driver,
             state: None,
             config: Config::default(),
@@ -97,7 +108,7 @@ impl Queue {
     /// ignored.
     #[must_use]
     pub fn with_config(&self, config: Config) -> Self {
-        Self(Arc::new(Inner {
+        Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
             cancelling: Arc::clone(&self.0.cancelling),
@@ -112,7 +123,7 @@ impl Queue {
     /// with the handle passes it to its handlers.
     #[must_use]
     pub fn with_hook(&self, hook: impl EnqueueHook) -> Self {
-        Self(Arc::new(Inner {
+        Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
             cancelling: Arc::clone(&self.0.cancelling),
@@ -185,7 +196,7 @@ impl Queue {
     /// Returns a handle to the same backend that keeps shared state in another one.
     #[must_use]
     pub fn with_state(&self, driver: Arc<dyn Driver>) -> Self {
-        Self(Arc::new(Inner {
+        Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: Some(driver),
             cancelling: Arc::default(),

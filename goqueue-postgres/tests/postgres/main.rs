@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
 mod claims;
+mod clients;
 mod conformance;
 mod connections;
 mod errors;
