@@ -15,6 +15,12 @@ mod guides {
     #[doc = include_str!("src/transactional-enqueue.md")]
     mod transactional_enqueue {}
 
+    #[doc = include_str!("src/sql-clients.md")]
+    mod sql_clients {}
+
+    #[doc = include_str!("src/other-languages.md")]
+    mod other_languages {}
+
     #[doc = include_str!("src/schedules.md")]
     mod schedules {}
 
