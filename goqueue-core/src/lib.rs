@@ -24,6 +24,7 @@ pub mod schedule;
 pub mod state;
 pub mod step;
 pub mod telemetry;
+pub mod transaction;
 pub mod worker;
 pub mod workflow;
 

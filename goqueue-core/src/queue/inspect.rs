@@ -18,7 +18,7 @@ use crate::{
 
 impl Inner {
     fn to_queue(&self) -> Queue {
-        Queue(Arc::new(self.clone()))
+        Queue::of((self.clone()))
     }
 
     pub(super) fn of_driver(&self) -> Result<&dyn Inspect> {
