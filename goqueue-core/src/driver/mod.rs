@@ -10,6 +10,7 @@ mod capabilities;
 mod gate;
 mod inspect;
 mod lease;
+mod quick_stats;
 mod state;
 mod url;
 
@@ -33,6 +34,7 @@ pub use inspect::{
     DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, Removal, Selection,
 };
 pub use lease::{Lease, LeaseToken, Reserved};
+pub use quick_stats::{QuickStats, StateSample};
 pub use state::{
     DueRecords, MAX_RECORD, Record, RecordKey, RecordWrite, StateStore, WriteCondition,
     WriteOutcome,

@@ -6,7 +6,7 @@ use super::Inner;
 use crate::{
     driver::{
         DeadLetterInfo, Inspect, InspectCapability, JobInfo, JobState, Page, PageRequest,
-        QueueStats, Removal, Selection,
+        QueueStats, QuickStats, Removal, Selection,
     },
     error::{Error, Result},
     job::{JobId, QueueName},
@@ -43,6 +43,10 @@ impl Inspect for Inner {
 
     async fn stats(&self, queue: &QueueName) -> Result<QueueStats> {
         self.of_driver()?.stats(queue).await
+    }
+
+    async fn quick_stats(&self, queue: &QueueName) -> Result<QuickStats> {
+        self.of_driver()?.quick_stats(queue).await
     }
 
     async fn peek(

@@ -77,6 +77,8 @@ pub mod metric {
     pub const IN_FLIGHT: &str = "goqueue_jobs_in_flight";
     /// Gauge: jobs in a queue, by queue and state.
     pub const DEPTH: &str = "goqueue_queue_depth";
+    /// Gauge: whether [`DEPTH`] is an estimate, 0 or 1, by queue and state.
+    pub const ESTIMATED: &str = "goqueue_queue_estimated";
     /// Gauge: how long the oldest ready job has been due, by queue.
     pub const OLDEST_AGE: &str = "goqueue_queue_oldest_age_seconds";
     /// Gauge: whether a queue is paused, 0 or 1, by queue.
