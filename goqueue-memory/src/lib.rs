@@ -62,6 +62,7 @@ mod config;
 mod dead_letters;
 mod driver;
 mod inspect;
+mod jobs;
 mod log;
 mod queue;
 mod state;
