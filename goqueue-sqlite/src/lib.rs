@@ -27,8 +27,11 @@ mod dead_letters;
 mod diagnose;
 mod driver;
 mod error;
+mod estimate;
 mod file;
 mod folder;
+#[cfg(test)]
+mod growth;
 mod inspect;
 mod maintain;
 mod migrate;
