@@ -25,6 +25,7 @@ use crate::{
     claim::Position,
     config::{self, MysqlConfig},
     error::Fault,
+    id_index,
     key_permits::{KeyPermits, KeysHeld, RowKey},
     migrate::{self, Server},
     pool::{Pool, dial},
@@ -94,7 +95,13 @@ impl MysqlDriver {
         let limit = settings.answer_timeout;
         let preparing = async {
             let mut connection = dial(&options, settings.acquire_timeout).await?;
-            let preparing = migrate::prepare(&mut connection, &settings);
+            let preparing = async {
+                let server = migrate::prepare(&mut connection, &settings).await?;
+                if settings.auto_migrate {
+                    id_index::start(connection, &settings.prefix).await;
+                }
+                Ok(server)
+            };
             timeout(limit, preparing)
                 .await
                 .unwrap_or(Err(Fault::Silent(limit)))

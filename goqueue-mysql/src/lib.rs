@@ -21,6 +21,7 @@ mod dead_letters;
 mod diagnose;
 mod driver;
 mod error;
+mod id_index;
 mod inspect;
 mod key_permits;
 pub mod log;

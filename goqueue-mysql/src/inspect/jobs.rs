@@ -16,7 +16,7 @@ use crate::{
     error::Fault,
     ordering::{self, OrderedJob, OrderingKey},
     row,
-    session::Session,
+    session::{Answer, Session},
     sql::{BEGIN, COMMIT, Hex, Message, Name, list, sql},
     unique::{self, Key},
 };
@@ -39,16 +39,7 @@ impl Shared {
                 message
             })
             .await?;
-        let mut stats = QueueStats::default();
-        for row in answers.iter().flat_map(|answer| &answer.rows) {
-            stats.ready += count(row, "ready")?;
-            stats.scheduled += count(row, "scheduled")?;
-            stats.running += count(row, "running")?;
-            let waited: Option<i64> = row::get(row, "waited")?;
-            stats.oldest_ready = stats.oldest_ready.max(waited.map(clock::duration));
-            stats.dead += count(row, "dead")?;
-        }
-        Ok(stats)
+        stats_of(&answers)
     }
 
     pub(super) async fn peek(
@@ -345,6 +336,20 @@ struct Deleted {
     skipped: u64,
     /// Queues with jobs that were blocked by a deleted one.
     unblocked: BTreeSet<QueueName>,
+}
+
+/// Adds up the rows of `stats.sql` or `limited_stats.sql`.
+pub(super) fn stats_of(answers: &[Answer]) -> Result<QueueStats, Fault> {
+    let mut stats = QueueStats::default();
+    for row in answers.iter().flat_map(|answer| &answer.rows) {
+        stats.ready += count(row, "ready")?;
+        stats.scheduled += count(row, "scheduled")?;
+        stats.running += count(row, "running")?;
+        let waited: Option<i64> = row::get(row, "waited")?;
+        stats.oldest_ready = stats.oldest_ready.max(waited.map(clock::duration));
+        stats.dead += count(row, "dead")?;
+    }
+    Ok(stats)
 }
 
 fn count(row: &MySqlRow, column: &str) -> Result<u64, Fault> {
