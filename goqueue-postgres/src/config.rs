@@ -24,10 +24,11 @@ const URL_FORM: &str = "`postgres://[user[:password]@]host[:port]/database`";
 /// Settings of the driver's sessions, whatever the defaults of the server. The size of the tables
 /// changes all the time: a plan that was made while they were empty would otherwise scan all of
 /// them later. Compiling a plan takes longer than running it.
-const SESSION: [(&str, &str); 3] = [
+const SESSION: [(&str, &str); 4] = [
     ("default_transaction_isolation", "read committed"),
     ("enable_seqscan", "off"),
     ("jit", "off"),
+    ("goqueue.notify", "off"),
 ];
 
 /// The `[postgres]` table of the configuration.

@@ -10,7 +10,7 @@ use sqlx::{
 };
 use tokio::time::timeout;
 
-use crate::{config::PostgresConfig, driver::NAME, error::Fault, migrate, schema};
+use crate::{config::PostgresConfig, driver::NAME, error::Fault, id_index, migrate, schema};
 
 /// How often a statement is repeated after a deadlock or another conflict with a concurrent one.
 const MAX_CONFLICTS: usize = 10;
@@ -59,7 +59,13 @@ impl Connections {
     pub(crate) async fn open(options: PgConnectOptions, settings: PostgresConfig) -> Result<Self> {
         let wait = settings.acquire_timeout;
         let this = Self {
-            pool: Pool::new(Dialer { options, wait }, settings.pool_limits()),
+            pool: Pool::new(
+                Dialer {
+                    options: options.clone(),
+                    wait,
+                },
+                settings.pool_limits(),
+            ),
             gate: Gate::new(NAME),
             settings,
         };
@@ -68,6 +74,7 @@ impl Connections {
             .await
             .map_err(|fault| fault.during("connect"))?;
         migrate::prepare(first.connection(), &this.settings).await?;
+        id_index::start(first.connection(), options, &this.settings).await;
         this.pool.release(first);
         Ok(this)
     }
@@ -102,7 +109,8 @@ impl Connections {
             let wait = self.settings.lock_timeout();
             // Poolers refuse the settings of a session.
             let begin = AssertSqlSafe(format!(
-                "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = {wait}; {path}"
+                "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = {wait}; \
+                 SET LOCAL goqueue.notify = off; SET LOCAL jit = off; {path}"
             ));
             let mut tx = connection.begin_with(begin).await?;
             let rows = query.persistent(false).fetch_all(&mut *tx).await;

@@ -16,6 +16,7 @@ use crate::{
     config::{self, PostgresConfig},
     connections::dial,
     error::Fault,
+    id_index,
     migrate::{self, NO_VERSION, VERSION},
     schema::{self, Location},
 };
@@ -95,6 +96,9 @@ async fn check_server(
             }
             version => tables(version?, &location),
         });
+    }
+    if location.found.is_some() && !id_index::exists(connection, settings).await? {
+        findings.push(Finding::warning("index", id_index::MISSING, id_index::FIX));
     }
     findings.push(rights(missing));
     findings.push(persistence(

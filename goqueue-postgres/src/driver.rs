@@ -19,7 +19,7 @@ use crate::{
     connections::{Connections, Runner},
     notifications,
     notifications::Changes,
-    push,
+    ordering, push,
 };
 
 /// The driver's name, URL scheme and Cargo feature.
@@ -183,7 +183,11 @@ impl Driver for PostgresDriver {
     async fn push(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
         let queues = || jobs.iter().map(|job| &job.queue);
         self.remember(queues()).await?;
-        let outcomes = push::push(&mut Runner::Own(self.connections()), &jobs).await?;
+        let outcomes = if ordering::applies_to(&jobs) {
+            ordering::push(self.connections(), &jobs).await?
+        } else {
+            push::push(&mut Runner::Own(self.connections()), &jobs).await?
+        };
         self.wake(queues());
         Ok(outcomes)
     }

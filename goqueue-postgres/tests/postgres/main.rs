@@ -1,9 +1,12 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
 mod claims;
+mod commits;
 mod conformance;
 mod connections;
 mod errors;
+mod growth;
+mod id_index;
 mod migrations;
 mod notifications;
 mod schemas;
