@@ -11,6 +11,7 @@ mod faults;
 mod footprint;
 mod foreign;
 mod hand_over;
+mod id_index;
 mod idle;
 mod keys;
 mod newer;
