@@ -33,6 +33,9 @@ macro_rules! for_each_case {
                 random_faults_lose_nothing,
                 random_histories_match_the_model,
             }
+            C1 c01_quick_counts {
+                quick_counts_of_a_short_queue_are_exact,
+            }
             C2 c02_one_holder {
                 a_leased_job_is_not_delivered_again,
                 a_stale_ack_changes_nothing,
@@ -164,6 +167,9 @@ macro_rules! for_each_case {
                 keys_do_not_block_each_other,
                 a_released_job_goes_to_the_front,
                 workers_keep_the_order_of_each_key,
+            }
+            C10 c10_next_of_key {
+                the_next_job_of_a_key_runs_before_later_jobs,
             }
             C11 c11_unique {
                 a_key_is_taken_in_every_state,
