@@ -154,6 +154,9 @@ pub(crate) struct Stats {
     /// Time between updates, at least 100ms
     #[arg(long, requires = "watch", default_value = "2s", value_parser = interval)]
     pub(crate) interval: Duration,
+    /// Count every job for each update, instead of estimating large backlogs (marked with ~)
+    #[arg(long, requires = "watch")]
+    pub(crate) exact: bool,
     /// Exit after N updates
     #[arg(long, requires = "watch", value_name = "N")]
     pub(crate) count: Option<u64>,

@@ -22,6 +22,10 @@ pub fn describe() {
     describe_gauge!(metric::IN_FLIGHT, "Jobs running");
     describe_gauge!(metric::DEPTH, "Jobs in a queue, by state");
     describe_gauge!(
+        metric::ESTIMATED,
+        "Whether the number of jobs in a state is an estimate"
+    );
+    describe_gauge!(
         metric::OLDEST_AGE,
         Unit::Seconds,
         "How long the oldest ready job has been due"

@@ -16,6 +16,7 @@
 //! | `goqueue_job_wait_seconds` | histogram | `queue`, `name` | [`record`] |
 //! | `goqueue_job_attempts` | histogram | `queue`, `name` | [`record`] |
 //! | `goqueue_queue_depth` | gauge | `queue`, `state` | [`Sampler`] |
+//! | `goqueue_queue_estimated` | gauge | `queue`, `state` | [`Sampler`] |
 //! | `goqueue_queue_oldest_age_seconds` | gauge | `queue` | [`Sampler`] |
 //! | `goqueue_queue_paused` | gauge | `queue` | [`Sampler`] |
 //! | `goqueue_schedule_overdue_seconds` | gauge | `schedule` | [`Sampler`] |

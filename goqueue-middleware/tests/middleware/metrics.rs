@@ -195,6 +195,8 @@ async fn queues_are_sampled() {
             in_state("mail", "scheduled", 3),
         ]
     );
+    let estimated = samples(&handle, "goqueue_queue_estimated");
+    assert_eq!(estimated[0], in_state("default", "ready", 0));
     let [waiting, none] = samples(&handle, "goqueue_queue_oldest_age_seconds")
         .try_into()
         .unwrap();
