@@ -22,6 +22,7 @@ mod servers;
 mod sql;
 mod sqlite;
 mod work;
+mod workloads;
 
 use clap::{Args, Parser, Subcommand};
 
@@ -133,6 +134,8 @@ enum What {
         #[arg(long, default_value_t = 3)]
         rounds: usize,
     },
+    #[command(flatten)]
+    Workload(workloads::Workload),
     /// Run a worker process of a measurement
     #[command(hide = true)]
     Work { url: String, concurrency: usize },
@@ -172,6 +175,7 @@ impl What {
             Self::Memory { .. } | Self::Sqlite { .. } | Self::Work { .. } => vec![],
             Self::Redis { .. } | Self::RedisUpgrade { .. } => vec!["redis"],
             Self::Mysql { server, .. } | Self::Log { server, .. } => vec![server.service()],
+            Self::Workload(workload) => workload.services(),
             Self::Postgres { .. } => vec!["postgres"],
             Self::Compare { server, .. } => vec!["redis", server.service(), "postgres"],
         }
@@ -224,6 +228,7 @@ async fn run(what: What) -> Result<(), Failure> {
             let (redis, sql) = (how.amount(redis_jobs), how.amount(sql_jobs));
             compare::run(redis, sql, server, !how.no_peers).await?
         }
+        What::Workload(workload) => workload.run().await?,
         What::RedisUpgrade { jobs } => return redis::upgrade::run(jobs).await,
         What::Memory { jobs, rounds } => return Ok(memory::run(jobs, rounds).await?),
         What::Log {
