@@ -24,6 +24,7 @@ mod sql;
 mod sqlite;
 mod sqs;
 mod work;
+mod workloads;
 
 use clap::{Args, Parser, Subcommand};
 
@@ -143,6 +144,8 @@ enum What {
         #[arg(long, default_value_t = 3)]
         rounds: usize,
     },
+    #[command(flatten)]
+    Workload(workloads::Workload),
     /// Run a worker process of a measurement
     #[command(hide = true)]
     Work { url: String, concurrency: usize },
@@ -182,6 +185,7 @@ impl What {
             Self::Memory { .. } | Self::Sqlite { .. } | Self::Work { .. } => vec![],
             Self::Redis { .. } | Self::RedisUpgrade { .. } => vec!["redis"],
             Self::Mysql { server, .. } | Self::Log { server, .. } => vec![server.service()],
+            Self::Workload(workload) => workload.services(),
             Self::Postgres { .. } => vec!["postgres"],
             Self::Sqs { .. } => vec!["sqs"],
             Self::Batches(options) => vec![options.service()],
@@ -238,6 +242,7 @@ async fn run(what: What) -> Result<(), Failure> {
             let (redis, sql) = (how.amount(redis_jobs), how.amount(sql_jobs));
             compare::run(redis, sql, server, !how.no_peers).await?
         }
+        What::Workload(workload) => workload.run().await?,
         What::RedisUpgrade { jobs } => return redis::upgrade::run(jobs).await,
         What::Memory { jobs, rounds } => return Ok(memory::run(jobs, rounds).await?),
         What::Log {

@@ -10,7 +10,7 @@ use crate::{
     control::lift_cancellations,
     driver::{
         DeadLetterInfo, Inspect, InspectCapability, JobInfo, JobState, Page, PageRequest,
-        QueueStats, Removal, Selection,
+        QueueStats, QuickStats, Removal, Selection,
     },
     error::{Error, Result},
     job::{JobId, QueueName},
@@ -18,7 +18,7 @@ use crate::{
 
 impl Inner {
     fn to_queue(&self) -> Queue {
-        Queue::of((self.clone()))
+        Queue::of(self.clone())
     }
 
     pub(super) fn of_driver(&self) -> Result<&dyn Inspect> {
@@ -50,6 +50,10 @@ impl Inspect for Inner {
 
     async fn stats(&self, queue: &QueueName) -> Result<QueueStats> {
         self.of_driver()?.stats(queue).await
+    }
+
+    async fn quick_stats(&self, queue: &QueueName) -> Result<QuickStats> {
+        self.of_driver()?.quick_stats(queue).await
     }
 
     async fn peek(

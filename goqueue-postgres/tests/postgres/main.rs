@@ -2,9 +2,12 @@
 
 mod claims;
 mod clients;
+mod commits;
 mod conformance;
 mod connections;
 mod errors;
+mod growth;
+mod id_index;
 mod migrations;
 mod notifications;
 mod schemas;
