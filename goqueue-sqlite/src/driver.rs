@@ -86,6 +86,7 @@ impl SqliteDriver {
     pub async fn connect(config: &Config) -> Result<Self> {
         let settings = SqliteConfig::of(config)?;
         let path = config::path_of(&config.driver)?;
+        config::warn_of_stray_file(&path);
         let connection = blocking(move || migrate::open(&path, settings.synchronous)).await??;
         // `goqueue doctor` only sees the library that the command itself contains.
         let library = library(rusqlite::version_number());
