@@ -6,12 +6,12 @@ pub(crate) mod log;
 pub(crate) mod values;
 pub(crate) mod web;
 
-use std::{io::IsTerminal, path::PathBuf, time::Duration};
+use std::{io::IsTerminal, path::PathBuf, sync::OnceLock, time::Duration};
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 use goqueue::{
-    QueueName,
+    Config, QueueName,
     driver::{DriverUrl, JobState},
 };
 
@@ -57,6 +57,9 @@ pub(crate) struct Global {
     /// Print the driver's debug log to standard error
     #[arg(long, short, global = true)]
     pub(crate) verbose: bool,
+    /// The settings, so that they are read and warned about once.
+    #[arg(skip)]
+    pub(crate) loaded: OnceLock<Config>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -201,13 +204,17 @@ pub(crate) struct PageArgs {
 #[command(after_help = "Examples:
   goqueue enqueue mail.welcome '{\"user_id\": 1}' --queue mail
   goqueue enqueue report.nightly null --delay 5m
-  goqueue enqueue mail.welcome - --queue mail --unique-key welcome-1 < job.json")]
+  goqueue enqueue mail.welcome - --queue mail --unique-key welcome-1 < job.json
+  goqueue enqueue mail.welcome --queue mail --lines users.jsonl")]
 pub(crate) struct Enqueue {
     /// Job name, as declared on the job's type
     pub(crate) name: String,
-    /// Payload; `-` reads it from standard input
-    #[arg(value_name = "JSON")]
-    pub(crate) payload: String,
+    /// Payload; `-` reads it from standard input. With --lines, the file to read
+    #[arg(value_name = "JSON", required_unless_present = "lines")]
+    pub(crate) payload: Option<String>,
+    /// Enqueue one job per line of a file or of standard input; stop at the first invalid line
+    #[arg(long, conflicts_with = "unique_key")]
+    pub(crate) lines: bool,
     /// Target queue; the queue declared on the job's type is not known here
     #[arg(long, default_value = "default", value_parser = queue_name)]
     pub(crate) queue: QueueName,
