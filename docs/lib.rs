@@ -30,6 +30,9 @@ mod guides {
     #[doc = include_str!("src/configuration.md")]
     mod configuration {}
 
+    #[doc = include_str!("src/tls.md")]
+    mod tls {}
+
     #[doc = include_str!("src/operating.md")]
     mod operating {}
     #[doc = include_str!("src/upgrading.md")]

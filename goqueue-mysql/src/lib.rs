@@ -40,6 +40,7 @@ mod sql;
 mod state;
 mod transaction;
 mod unique;
+mod url;
 
 pub use config::{MysqlConfig, check, connect};
 pub use dead_letters::MysqlDeadLetters;

@@ -5,12 +5,14 @@ use std::time::Duration;
 use goqueue_core::{Error, Result, driver::Gate};
 use goqueue_sql::{Connector, Pool, Pooled};
 use sqlx::{
-    AssertSqlSafe, ConnectOptions, Connection, PgConnection, Postgres,
-    postgres::{PgArguments, PgConnectOptions, PgRow},
+    AssertSqlSafe, Connection, PgConnection, Postgres,
+    postgres::{PgArguments, PgRow},
 };
 use tokio::time::timeout;
 
-use crate::{config::PostgresConfig, driver::NAME, error::Fault, migrate, schema};
+use crate::{
+    config::PostgresConfig, driver::NAME, error::Fault, migrate, schema, servers::Servers,
+};
 
 /// How often a statement is repeated after a deadlock or another conflict with a concurrent one.
 const MAX_CONFLICTS: usize = 10;
@@ -26,7 +28,7 @@ pub(crate) fn rare(statement: &'static str) -> Query {
 }
 
 struct Dialer {
-    options: PgConnectOptions,
+    servers: Servers,
     wait: Duration,
 }
 
@@ -35,7 +37,7 @@ impl Connector for Dialer {
     type Error = Fault;
 
     async fn connect(&self) -> Result<PgConnection, Fault> {
-        dial(&self.options, self.wait).await
+        self.servers.dial(self.wait).await
     }
 
     async fn ping(connection: &mut PgConnection) -> bool {
@@ -56,10 +58,10 @@ pub(crate) struct Connections {
 
 impl Connections {
     /// Opens the first connection, and checks or migrates the tables.
-    pub(crate) async fn open(options: PgConnectOptions, settings: PostgresConfig) -> Result<Self> {
+    pub(crate) async fn open(servers: Servers, settings: PostgresConfig) -> Result<Self> {
         let wait = settings.acquire_timeout;
         let this = Self {
-            pool: Pool::new(Dialer { options, wait }, settings.pool_limits()),
+            pool: Pool::new(Dialer { servers, wait }, settings.pool_limits()),
             gate: Gate::new(NAME),
             settings,
         };
@@ -135,28 +137,6 @@ impl Connections {
     pub(crate) async fn close(&self) {
         self.gate.close().await;
         self.pool.close().await;
-    }
-}
-
-/// Connects to the server.
-pub(crate) async fn dial(
-    options: &PgConnectOptions,
-    wait: Duration,
-) -> Result<PgConnection, Fault> {
-    let address = || match options.get_socket() {
-        Some(socket) => socket.display().to_string(),
-        None => format!("{}:{}", options.get_host(), options.get_port()),
-    };
-    match timeout(wait, options.connect()).await {
-        Ok(Ok(connection)) => Ok(connection),
-        Ok(Err(error)) => Err(Fault::Connect {
-            to: address(),
-            error,
-        }),
-        Err(_) => Err(Fault::ConnectTimeout {
-            to: address(),
-            wait,
-        }),
     }
 }
 

@@ -6,15 +6,11 @@ use goqueue_core::{
     Config, Result,
     driver::{DiagnoseFuture, Finding},
 };
-use sqlx::{
-    AssertSqlSafe, Connection, PgConnection, Row,
-    postgres::{PgRow, PgSslMode},
-};
+use sqlx::{AssertSqlSafe, Connection, PgConnection, Row, postgres::PgRow};
 use tokio::time::{Instant, timeout};
 
 use crate::{
     config::{self, PostgresConfig},
-    connections::dial,
     error::Fault,
     migrate::{self, NO_VERSION, VERSION},
     schema::{self, Location},
@@ -43,10 +39,10 @@ async fn check(config: &Config, findings: &mut Vec<Finding>) -> Result<()> {
     let options = config::connect_options(&config.driver, &settings)?;
     findings.push(lease(config, &settings));
     findings.push(notifications(&settings));
-    if matches!(options.get_ssl_mode(), PgSslMode::VerifyCa) {
+    if options.verifies_only_ca() {
         findings.push(unverified_name());
     }
-    let connected = dial(&options, settings.acquire_timeout).await;
+    let connected = options.dial(settings.acquire_timeout).await;
     let mut connection = connected.map_err(|fault| fault.during("connect"))?;
     let check = timeout(
         settings.answer_timeout,

@@ -11,7 +11,6 @@ use goqueue_core::{
 };
 use goqueue_sql::ScanStarts;
 use parking_lot::Mutex;
-use sqlx::postgres::PgConnectOptions;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
@@ -20,6 +19,7 @@ use crate::{
     notifications,
     notifications::Changes,
     push,
+    servers::Servers,
 };
 
 /// The driver's name, URL scheme and Cargo feature.
@@ -76,7 +76,7 @@ struct Inner {
     known_queues: Mutex<HashSet<QueueName>>,
     changes: Arc<Changes>,
     /// Where to listen for notifications, until the first worker waits.
-    listener: Mutex<Option<PgConnectOptions>>,
+    listener: Mutex<Option<Servers>>,
     /// Ends the background tasks.
     closed: CancellationToken,
     _closed_on_drop: DropGuard,

@@ -31,9 +31,11 @@ mod migrate;
 mod notifications;
 mod push;
 mod schema;
+mod servers;
 mod settle;
 mod state;
 mod transaction;
+mod url;
 
 pub use config::PostgresConfig;
 pub use dead_letters::PostgresDeadLetters;

@@ -9,7 +9,6 @@ use tokio::time::timeout;
 
 use crate::{
     config::{self, PostgresConfig},
-    connections::dial,
     error::Fault,
     schema::{self, Location},
 };
@@ -40,7 +39,7 @@ pub(crate) fn migrate_schema(config: Config) -> MigrateFuture {
         let settings = PostgresConfig::of(&config)?;
         let options = config::connect_options(&config.driver, &settings)?;
         let change = async {
-            let mut connection = dial(&options, settings.acquire_timeout).await?;
+            let mut connection = options.dial(settings.acquire_timeout).await?;
             check_server(&mut connection).await?;
             let from = migrate(&mut connection, &settings).await?;
             connection.close().await?;

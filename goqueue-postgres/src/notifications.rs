@@ -17,7 +17,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::connections::Connections;
+use crate::{connections::Connections, servers::Servers};
 
 const CHANNEL: &str = "goqueue";
 /// The shortest time between two notifications.
@@ -84,14 +84,11 @@ impl Changes {
 }
 
 /// Wakes the waiting workers of this process until the future is dropped. Reconnects after errors.
-pub(crate) async fn listen(
-    options: PgConnectOptions,
-    schema: Option<String>,
-    dispatcher: Arc<Dispatcher>,
-) {
+pub(crate) async fn listen(servers: Servers, schema: Option<String>, dispatcher: Arc<Dispatcher>) {
     let mut backoff = TransientBackoff::new();
-    loop {
-        match subscribe(&options).await {
+    // A replica refuses to listen.
+    for options in servers.in_turn() {
+        match subscribe(options).await {
             Ok(mut listener) => {
                 backoff = TransientBackoff::new();
                 // Notifications may have been lost before.

@@ -88,9 +88,9 @@ impl Connection {
 
     /// Connects without retries.
     async fn open(settings: &Settings) -> Result<Self> {
-        // With several crypto libraries in one program, rustls refuses to choose. Fails if the program
-        // has chosen already.
-        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+        if settings.servers.has_tls() {
+            crate::tls::ensure_provider();
+        }
         let client = AnyClient::new(settings);
         let open = client
             .connect()

@@ -52,10 +52,12 @@
 //! | `mysql://` | `mysql` |
 //! | `postgres://`, `postgresql://` | `postgres` |
 //! | `sqlite://` | `sqlite` |
-//! | `sqs://` | `sqs` |
+//! | `sqs://` | `sqs`, or `sqs-profiles` to add AWS profiles with SSO or `credential_process` |
 //!
 //! If a driver is not compiled in, connecting to its URL returns an error that names the feature.
 //! [`Queue::new`] accepts your own driver.
+//!
+//! TLS uses rustls with aws-lc. For ring instead, build with `RUSTFLAGS="--cfg goqueue_ring"`.
 //!
 //! # Overview
 //!

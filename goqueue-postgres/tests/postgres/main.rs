@@ -12,3 +12,4 @@ mod support;
 mod tls;
 mod transactions;
 mod unique_keys;
+mod urls;

@@ -15,6 +15,8 @@ mod idle;
 mod keys;
 mod newer;
 mod old_layout;
+mod permissions;
+mod provider;
 mod runtimes;
 mod silent;
 mod sink;
