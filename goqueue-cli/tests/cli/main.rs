@@ -6,6 +6,8 @@
 )]
 
 mod away;
+#[cfg(unix)]
+mod aws_profiles;
 mod control;
 mod dead;
 mod doctor;
@@ -13,6 +15,7 @@ mod escapes;
 #[cfg(unix)]
 mod gate;
 mod golden;
+mod input;
 #[cfg(unix)]
 mod interrupt;
 mod jobs;
