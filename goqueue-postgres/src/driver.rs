@@ -11,7 +11,6 @@ use goqueue_core::{
 };
 use goqueue_sql::ScanStarts;
 use parking_lot::Mutex;
-use sqlx::postgres::PgConnectOptions;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
@@ -21,6 +20,7 @@ use crate::{
     notifications::Changes,
     ordering, push,
     runner::Runner,
+    servers::Servers,
 };
 
 /// The driver's name, URL scheme and Cargo feature.
@@ -77,7 +77,7 @@ struct Inner {
     known_queues: Mutex<HashSet<QueueName>>,
     changes: Arc<Changes>,
     /// Where to listen for notifications, until the first worker waits.
-    listener: Mutex<Option<PgConnectOptions>>,
+    listener: Mutex<Option<Servers>>,
     /// Ends the background tasks.
     closed: CancellationToken,
     _closed_on_drop: DropGuard,

@@ -35,9 +35,11 @@ mod ordering;
 mod push;
 mod runner;
 mod schema;
+mod servers;
 mod settle;
 mod state;
 mod transaction;
+mod url;
 
 pub use config::PostgresConfig;
 pub use dead_letters::PostgresDeadLetters;

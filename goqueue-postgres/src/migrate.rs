@@ -11,7 +11,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     config::{self, PostgresConfig},
-    connections::dial,
     error::Fault,
     id_index,
     schema::{self, Location},
@@ -47,7 +46,7 @@ pub(crate) fn migrate_schema(config: Config) -> MigrateFuture {
         let settings = PostgresConfig::of(&config)?;
         let options = config::connect_options(&config.driver, &settings)?;
         let change = async {
-            let mut connection = dial(&options, settings.acquire_timeout).await?;
+            let mut connection = options.dial(settings.acquire_timeout).await?;
             check_server(&mut connection).await?;
             let from = migrate(&mut connection, &settings).await?;
             id_index::build(&mut connection, &settings).await?;

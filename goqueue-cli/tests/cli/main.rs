@@ -7,6 +7,8 @@
 
 mod away;
 mod batches;
+#[cfg(unix)]
+mod aws_profiles;
 mod control;
 mod dead;
 mod doctor;
@@ -14,6 +16,7 @@ mod escapes;
 #[cfg(unix)]
 mod gate;
 mod golden;
+mod input;
 #[cfg(unix)]
 mod interrupt;
 mod jobs;

@@ -2,6 +2,7 @@
 
 mod archives;
 mod arrows;
+mod crypto;
 mod files;
 mod readme;
 mod session;
