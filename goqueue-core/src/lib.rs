@@ -14,6 +14,7 @@ pub mod driver;
 pub mod error;
 pub mod job;
 pub mod middleware;
+pub mod mover;
 pub mod queue;
 pub mod registry;
 pub mod retry;

@@ -69,6 +69,7 @@ mod store;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod transfer;
 
 pub use config::{DEFAULT_CAPACITY, MAX_CAPACITY, MemoryConfig, check, connect};
 pub use dead_letters::MemoryDeadLetters;

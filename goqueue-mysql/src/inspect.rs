@@ -2,6 +2,7 @@
 
 mod jobs;
 mod letters;
+mod transfer;
 
 use async_trait::async_trait;
 use bytes::Bytes;

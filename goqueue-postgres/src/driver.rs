@@ -6,7 +6,7 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
-        Reserved, Settlement, StateStore, UniqueCapability,
+        Reserved, Settlement, StateStore, Transfer, UniqueCapability,
     },
 };
 use goqueue_sql::ScanStarts;
@@ -211,6 +211,10 @@ impl Driver for PostgresDriver {
 
     async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance> {
         self.clean_up(queues).await
+    }
+
+    fn transfer(&self) -> Option<&dyn Transfer> {
+        Some(self)
     }
 
     fn inspect(&self) -> Option<&dyn Inspect> {

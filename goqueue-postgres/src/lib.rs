@@ -34,6 +34,7 @@ mod schema;
 mod settle;
 mod state;
 mod transaction;
+mod transfer;
 
 pub use config::PostgresConfig;
 pub use dead_letters::PostgresDeadLetters;

@@ -139,7 +139,7 @@ impl Inspect for RedisDriver {
 
 impl Inner {
     /// Runs maintenance until there is nothing left to do.
-    async fn catch_up(&self, queue: &QueueName) -> Result<()> {
+    pub(crate) async fn catch_up(&self, queue: &QueueName) -> Result<()> {
         while self.maintain_queue(queue).await?.0.next.is_zero() {}
         Ok(())
     }

@@ -35,6 +35,7 @@ mod record;
 mod scripts;
 mod settle;
 mod state;
+mod transfer;
 mod url;
 
 pub use config::{MAX_PREFIX, RedisConfig, SCHEMES, check, connect};

@@ -89,6 +89,10 @@ scripts! {
         "ready, scheduled, old_ready, old_scheduled, old_leases, old_blocked, old_unique_held, \
          old_dead_times",
         "record" "formats";
+    EXPORT: "ready, scheduled, ordering, blocked", "record" "export";
+    EXPORT_REMOVE:
+        "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held",
+        "record" "keys" "export_remove";
     // These take any number of keys.
     STATE_WRITE: "_", "state_write";
     STATE_DUE: "_", "state_due";

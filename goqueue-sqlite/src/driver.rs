@@ -11,7 +11,7 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
-        Reserved, Settlement, StateStore, UniqueCapability,
+        Reserved, Settlement, StateStore, Transfer, UniqueCapability,
     },
 };
 use rusqlite::Connection;
@@ -186,6 +186,10 @@ impl Driver for SqliteDriver {
                 maintain::maintain(tx, &queues, retention)
             })
             .await
+    }
+
+    fn transfer(&self) -> Option<&dyn Transfer> {
+        Some(self)
     }
 
     fn inspect(&self) -> Option<&dyn Inspect> {

@@ -37,6 +37,7 @@ mod settle;
 mod state;
 mod time;
 mod transaction;
+mod transfer;
 mod writer;
 
 pub use config::{SqliteConfig, Synchronous};

@@ -48,7 +48,7 @@
 //! | URL | Cargo feature |
 //! | --- | --- |
 //! | `memory://` | `memory` (default) |
-//! | `redis://`, `rediss://`, `redis+unix://`, `redis-cluster://`, `rediss-cluster://` | `redis` |
+//! | `redis://`, `rediss://`, `redis+unix://`, `redis-cluster://`, `rediss-cluster://`, `redis-sentinel://`, `rediss-sentinel://` | `redis` |
 //! | `mysql://` | `mysql` |
 //! | `postgres://`, `postgresql://` | `postgres` |
 //! | `sqlite://` | `sqlite` |
@@ -65,6 +65,7 @@
 //! - [`derive@Job`]: the attributes of a job type.
 //! - [`schedule`]: jobs at regular times.
 //! - [`JobRef`]: the status, the progress and the result of one job, and how to cancel it.
+//! - [`Mover`]: an outbox, and moving a backlog to another backend.
 //! - [`config`]: the configuration file and its variables.
 //! - [`middleware`]: layers around every job.
 //! - [`driver`]: the traits that a backend implements.
@@ -85,6 +86,9 @@ pub use goqueue_core::{
     telemetry, worker,
 };
 pub use goqueue_macros::Job;
+
+#[doc(inline)]
+pub use goqueue_core::mover::{self, Mover};
 
 /// The message log: publish and subscribe with partitions and consumer groups.
 #[doc(inline)]

@@ -11,6 +11,7 @@ mod gate;
 mod inspect;
 mod lease;
 mod state;
+mod transfer;
 mod url;
 
 use std::{any::Any, fmt, time::Duration};
@@ -37,6 +38,7 @@ pub use state::{
     DueRecords, MAX_RECORD, Record, RecordKey, RecordWrite, StateStore, WriteCondition,
     WriteOutcome,
 };
+pub use transfer::{Export, ExportedJob, Transfer};
 pub(crate) use url::tables;
 pub use url::{ConnectFuture, DriverEntry, DriverUrl};
 
@@ -134,6 +136,11 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
 
     /// Returns the store for state that processes share, if the backend has one.
     fn state(&self) -> Option<&dyn StateStore> {
+        None
+    }
+
+    /// Returns the calls that move jobs to another backend, if the backend has them.
+    fn transfer(&self) -> Option<&dyn Transfer> {
         None
     }
 

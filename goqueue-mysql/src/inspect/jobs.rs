@@ -249,7 +249,7 @@ impl Shared {
     }
 
     /// Deletes jobs whose `rows` the open transaction has locked, frees their keys, and commits.
-    async fn delete_and_commit(
+    pub(super) async fn delete_and_commit(
         &self,
         mut session: Session<'_>,
         queue: &QueueName,
@@ -339,8 +339,8 @@ struct Purged {
     is_last: bool,
 }
 
-struct Deleted {
-    count: u64,
+pub(super) struct Deleted {
+    pub(super) count: u64,
     /// Jobs whose ordering keys are locked by other transactions.
     skipped: u64,
     /// Queues with jobs that were blocked by a deleted one.
