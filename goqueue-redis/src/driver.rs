@@ -195,7 +195,7 @@ impl Driver for RedisDriver {
     }
 
     async fn close(&self) -> Result<()> {
-        self.0.connection.gate.close().await;
+        self.0.connection.close().await;
         self.0.listener.stop();
         self.0.dispatcher.wake_all();
         Ok(())

@@ -33,6 +33,7 @@ mod maintain;
 mod push;
 mod record;
 mod scripts;
+mod sentinel;
 mod settle;
 mod state;
 mod transfer;
