@@ -38,6 +38,9 @@ mod guides {
     #[doc = include_str!("src/the-command.md")]
     mod the_command {}
 
+    #[doc = include_str!("src/moving-jobs.md")]
+    mod moving_jobs {}
+
     #[doc = include_str!("src/dashboard.md")]
     mod dashboard {}
 

@@ -3,6 +3,7 @@
 pub(crate) mod control;
 pub(crate) mod dead;
 pub(crate) mod log;
+pub(crate) mod moving;
 pub(crate) mod values;
 pub(crate) mod web;
 
@@ -88,6 +89,7 @@ pub(crate) enum Command {
     #[command(subcommand, after_help = control::SCHEDULES)]
     Schedule(control::Schedule),
     Purge(Purge),
+    Move(moving::Move),
     /// Inspect and manage the message log: topics, messages, groups, dead letters, leases
     #[command(subcommand, after_help = log::EXAMPLES)]
     Log(log::Log),

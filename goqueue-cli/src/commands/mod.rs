@@ -6,6 +6,7 @@ mod dead;
 mod doctor;
 mod enqueue;
 mod log;
+mod moving;
 mod peek;
 mod purge;
 mod queues;
@@ -65,6 +66,7 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
         Command::Peek(args) => peek::run(backend, &args).await,
         Command::Enqueue(args) => enqueue::run(backend, args).await,
         Command::Purge(args) => purge::run(backend, &args).await,
+        Command::Move(args) => moving::run(backend, &args).await,
         Command::Show(args) => show::run(backend, &args).await,
         Command::Pause(args) => control::pause(backend, args).await,
         Command::Resume(args) => control::resume(backend, &args).await,

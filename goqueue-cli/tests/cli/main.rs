@@ -17,6 +17,7 @@ mod golden;
 mod interrupt;
 mod jobs;
 mod log;
+mod moving;
 mod no_database;
 mod places;
 mod program;
