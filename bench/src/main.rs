@@ -10,6 +10,7 @@ mod contest;
 mod log;
 mod measures;
 mod memory;
+mod moving;
 mod mysql;
 mod peers;
 mod postgres;
@@ -68,6 +69,18 @@ enum What {
         #[arg(long, default_value_t = 1_000_000)]
         jobs: usize,
     },
+    /// Move mixed jobs from SQLite to PostgreSQL to Redis while the mover is killed, and verify them
+    Move {
+        /// The number of jobs
+        #[arg(long, default_value_t = 100_000)]
+        jobs: usize,
+        /// How often the mover is killed on each of the two ways
+        #[arg(long, default_value_t = 5)]
+        kills: usize,
+    },
+    /// Run the mover process of a measurement
+    #[command(hide = true)]
+    Mover { source: String, target: String },
     /// Benchmark the MySQL driver on a private server, compared with bare statements and another queue
     Mysql {
         /// The number of jobs per measurement
@@ -172,6 +185,8 @@ impl What {
             Self::Memory { .. } | Self::Sqlite { .. } | Self::Work { .. } => vec![],
             Self::Redis { .. } | Self::RedisUpgrade { .. } => vec!["redis"],
             Self::Mysql { server, .. } | Self::Log { server, .. } => vec![server.service()],
+            Self::Move { .. } => vec!["redis", "postgres"],
+            Self::Mover { .. } => vec![],
             Self::Postgres { .. } => vec!["postgres"],
             Self::Compare { server, .. } => vec!["redis", server.service(), "postgres"],
         }
@@ -224,6 +239,8 @@ async fn run(what: What) -> Result<(), Failure> {
             let (redis, sql) = (how.amount(redis_jobs), how.amount(sql_jobs));
             compare::run(redis, sql, server, !how.no_peers).await?
         }
+        What::Move { jobs, kills } => return moving::run(jobs, kills).await,
+        What::Mover { source, target } => return moving::mover(&source, &target).await,
         What::RedisUpgrade { jobs } => return redis::upgrade::run(jobs).await,
         What::Memory { jobs, rounds } => return Ok(memory::run(jobs, rounds).await?),
         What::Log {
