@@ -1,11 +1,6 @@
 //! Moves a backlog from SQLite to PostgreSQL to Redis, kills the mover on the way, and checks the result.
 
-use std::{
-    collections::HashMap,
-    env, fs,
-    process::Stdio,
-    time::{Duration, Instant},
-};
+use std::{collections::HashMap, env, fs, process::Stdio, time::Duration};
 
 use goqueue::{
     DeadLetter, JobId, Mover, Queue, QueueName,
@@ -15,7 +10,7 @@ use goqueue::{
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::Command,
-    time::sleep,
+    time::{Instant, sleep},
 };
 
 use crate::{process, sample::Failure, servers};

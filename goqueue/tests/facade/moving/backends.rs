@@ -5,7 +5,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use goqueue::{
@@ -13,7 +13,7 @@ use goqueue::{
     driver::{ExportedJob, RecordKey, RecordWrite, Selection, Verdict, WriteCondition},
 };
 use goqueue_postgres::sqlx::{Connection, PgConnection};
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use super::{End, Fate, HOUR, guarded, label, of_key, pair};
 use crate::support::url;

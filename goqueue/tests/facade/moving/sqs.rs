@@ -1,6 +1,6 @@
 //! SQS as a target and as a source.
 
-use std::time::Instant;
+use tokio::time::Instant;
 
 use super::{HOUR, of_key, pair};
 
