@@ -11,6 +11,7 @@ mod contest;
 mod log;
 mod measures;
 mod memory;
+mod moving;
 mod mysql;
 mod peers;
 mod postgres;
@@ -71,6 +72,18 @@ enum What {
         #[arg(long, default_value_t = 1_000_000)]
         jobs: usize,
     },
+    /// Move mixed jobs from SQLite to PostgreSQL to Redis while the mover is killed, and verify them
+    Move {
+        /// The number of jobs
+        #[arg(long, default_value_t = 100_000)]
+        jobs: usize,
+        /// How often the mover is killed on each of the two ways
+        #[arg(long, default_value_t = 5)]
+        kills: usize,
+    },
+    /// Run the mover process of a measurement
+    #[command(hide = true)]
+    Mover { source: String, target: String },
     /// Benchmark the MySQL driver on a private server, compared with bare statements and another queue
     Mysql {
         /// The number of jobs per measurement
@@ -186,6 +199,8 @@ impl What {
             Self::Redis { .. } | Self::RedisUpgrade { .. } => vec!["redis"],
             Self::Mysql { server, .. } | Self::Log { server, .. } => vec![server.service()],
             Self::Workload(workload) => workload.services(),
+            Self::Move { .. } => vec!["redis", "postgres"],
+            Self::Mover { .. } => vec![],
             Self::Postgres { .. } => vec!["postgres"],
             Self::Sqs { .. } => vec!["sqs"],
             Self::Batches(options) => vec![options.service()],
@@ -243,6 +258,8 @@ async fn run(what: What) -> Result<(), Failure> {
             compare::run(redis, sql, server, !how.no_peers).await?
         }
         What::Workload(workload) => workload.run().await?,
+        What::Move { jobs, kills } => return moving::run(jobs, kills).await,
+        What::Mover { source, target } => return moving::mover(&source, &target).await,
         What::RedisUpgrade { jobs } => return redis::upgrade::run(jobs).await,
         What::Memory { jobs, rounds } => return Ok(memory::run(jobs, rounds).await?),
         What::Log {

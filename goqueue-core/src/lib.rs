@@ -16,6 +16,7 @@ pub mod driver;
 pub mod error;
 pub mod job;
 pub mod middleware;
+pub mod mover;
 mod outcome;
 pub mod queue;
 pub mod registry;

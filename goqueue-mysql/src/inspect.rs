@@ -3,6 +3,7 @@
 mod estimate;
 mod jobs;
 mod letters;
+mod transfer;
 
 use async_trait::async_trait;
 use bytes::Bytes;

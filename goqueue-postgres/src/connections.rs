@@ -10,7 +10,9 @@ use sqlx::{
 };
 use tokio::time::timeout;
 
-use crate::{config::PostgresConfig, driver::NAME, error::Fault, id_index, migrate, schema, servers::Servers};
+use crate::{
+    config::PostgresConfig, driver::NAME, error::Fault, id_index, migrate, schema, servers::Servers,
+};
 
 /// How often a statement is repeated after a deadlock or another conflict with a concurrent one.
 const MAX_CONFLICTS: usize = 10;
@@ -59,7 +61,13 @@ impl Connections {
     pub(crate) async fn open(servers: Servers, settings: PostgresConfig) -> Result<Self> {
         let wait = settings.acquire_timeout;
         let this = Self {
-pool: Pool::new(Dialer { servers: servers.clone(), wait }, settings.pool_limits()),
+            pool: Pool::new(
+                Dialer {
+                    servers: servers.clone(),
+                    wait,
+                },
+                settings.pool_limits(),
+            ),
             gate: Gate::new(NAME),
             settings,
         };
@@ -68,7 +76,7 @@ pool: Pool::new(Dialer { servers: servers.clone(), wait }, settings.pool_limits(
             .await
             .map_err(|fault| fault.during("connect"))?;
         migrate::prepare(first.connection(), &this.settings).await?;
-        id_index::start(first.connection(), options, &this.settings).await;
+        id_index::start(first.connection(), servers, &this.settings).await;
         this.pool.release(first);
         Ok(this)
     }
@@ -139,7 +147,6 @@ pool: Pool::new(Dialer { servers: servers.clone(), wait }, settings.pool_limits(
         self.pool.close().await;
     }
 }
-
 
 /// Returns a column of a row.
 pub(crate) fn column<'r, T>(row: &'r PgRow, name: &str) -> Result<T>

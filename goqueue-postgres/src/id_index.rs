@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection, postgres::PgConnectOptions};
+use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection};
 use tokio::time::{sleep, timeout};
 
 use crate::{
     config::PostgresConfig,
-    connections::dial,
     error::Fault,
     schema::{self, Location},
+    servers::Servers,
 };
 
 pub(crate) const MISSING: &str =
@@ -33,7 +33,7 @@ pub(crate) async fn exists(
 /// Starts a build in the background if the index is missing and the settings allow it.
 pub(crate) async fn start(
     connection: &mut PgConnection,
-    options: PgConnectOptions,
+    servers: Servers,
     settings: &PostgresConfig,
 ) {
     if !settings.auto_migrate {
@@ -46,7 +46,7 @@ pub(crate) async fn start(
     let settings = settings.clone();
     tokio::spawn(async move {
         let built = async {
-            let mut connection = dial(&options, settings.acquire_timeout).await?;
+            let mut connection = servers.dial(settings.acquire_timeout).await?;
             try_build(&mut connection, &settings).await?;
             connection.close().await.map_err(Fault::from)
         };

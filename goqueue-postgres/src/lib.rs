@@ -39,6 +39,7 @@ mod servers;
 mod settle;
 mod state;
 mod transaction;
+mod transfer;
 mod url;
 
 pub use config::PostgresConfig;

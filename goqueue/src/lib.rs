@@ -48,7 +48,7 @@
 //! | URL | Cargo feature |
 //! | --- | --- |
 //! | `memory://` | `memory` (default) |
-//! | `redis://`, `rediss://`, `redis+unix://`, `redis-cluster://`, `rediss-cluster://` | `redis` |
+//! | `redis://`, `rediss://`, `redis+unix://`, `redis-cluster://`, `rediss-cluster://`, `redis-sentinel://`, `rediss-sentinel://` | `redis` |
 //! | `mysql://` | `mysql` |
 //! | `postgres://`, `postgresql://` | `postgres` |
 //! | `sqlite://` | `sqlite` |
@@ -69,6 +69,7 @@
 //! - [`batch`], [`workflow`] and [`step`]: work that consists of several jobs, or of several parts.
 //! - [`JobRef`]: the status, the progress and the result of one job, and how to cancel it.
 //! - [`transaction`]: enqueueing in your own SQL transaction.
+//! - [`Mover`]: an outbox, and moving a backlog to another backend.
 //! - [`config`]: the configuration file and its variables.
 //! - [`middleware`]: layers around every job.
 //! - [`driver`]: the traits that a backend implements.
@@ -98,9 +99,10 @@ pub use goqueue_core::{
 ///
 pub use goqueue_macros::Job;
 
+pub use goqueue_core::mover::{self, Mover};
+pub use goqueue_core::transaction;
 #[doc(inline)]
 pub use goqueue_core::{Batch, BatchId, BatchState, BatchStatus, Workflow, batch, step, workflow};
-pub use goqueue_core::transaction;
 
 /// The message log: publish and subscribe with partitions and consumer groups.
 #[doc(inline)]

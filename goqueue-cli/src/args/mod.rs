@@ -4,6 +4,7 @@ pub(crate) mod batch;
 pub(crate) mod control;
 pub(crate) mod dead;
 pub(crate) mod log;
+pub(crate) mod moving;
 pub(crate) mod values;
 pub(crate) mod web;
 
@@ -98,6 +99,7 @@ pub(crate) enum Command {
     #[command(subcommand, after_help = batch::WORKFLOWS)]
     Workflow(batch::Workflow),
     Purge(Purge),
+    Move(moving::Move),
     /// Inspect and manage the message log: topics, messages, groups, dead letters, leases
     #[command(subcommand, after_help = log::EXAMPLES)]
     Log(log::Log),

@@ -6,9 +6,9 @@
 )]
 
 mod away;
-mod batches;
 #[cfg(unix)]
 mod aws_profiles;
+mod batches;
 mod control;
 mod dead;
 mod doctor;
@@ -21,6 +21,7 @@ mod input;
 mod interrupt;
 mod jobs;
 mod log;
+mod moving;
 mod no_database;
 mod places;
 mod program;

@@ -6,9 +6,7 @@ mod requeue;
 pub(crate) mod watch;
 
 pub use cancel::MAX_CANCELLED;
-use cancel::{Cancellations, cancellations_key};
-pub(crate) use cancel::{Cancelling, cancel_running};
+pub(crate) use cancel::{Cancellations, Cancelling, cancel_running, cancellations_key};
 use pause::pause_key;
 pub use pause::{Pause, PauseInfo};
-use requeue::is_requeued;
-pub(crate) use requeue::lift_cancellations;
+pub(crate) use requeue::{is_requeued, lift_cancellations};

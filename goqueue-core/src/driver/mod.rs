@@ -13,6 +13,7 @@ mod lease;
 mod quick_stats;
 mod state;
 pub(crate) mod transaction;
+mod transfer;
 mod url;
 
 use std::{any::Any, fmt, time::Duration};
@@ -40,6 +41,7 @@ pub use state::{
     DueRecords, MAX_RECORD, Record, RecordKey, RecordWrite, StateStore, WriteCondition,
     WriteOutcome,
 };
+pub use transfer::{Export, ExportedJob, Transfer};
 pub(crate) use url::tables;
 pub use url::{ConnectFuture, DriverEntry, DriverUrl};
 
@@ -156,6 +158,11 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
 
     /// Returns the store for state that processes share, if the backend has one.
     fn state(&self) -> Option<&dyn StateStore> {
+        None
+    }
+
+    /// Returns the calls that move jobs to another backend, if the backend has them.
+    fn transfer(&self) -> Option<&dyn Transfer> {
         None
     }
 
