@@ -18,7 +18,7 @@ use crate::{
 
 impl Inner {
     fn to_queue(&self) -> Queue {
-        Queue::of(self.clone())
+        Queue::of(Arc::new(self.clone()))
     }
 
     pub(super) fn of_driver(&self) -> Result<&dyn Inspect> {
