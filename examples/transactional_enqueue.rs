@@ -12,7 +12,7 @@ use std::error::Error;
 
 use goqueue::{
     mysql::{
-        MysqlDriver,
+        EnqueueIn, MysqlDriver,
         sqlx::{self, MySqlPool},
     },
     prelude::*,

@@ -24,7 +24,6 @@
 
 pub mod actor;
 pub mod backend;
-mod batches;
 pub mod check;
 pub mod faults;
 pub mod ledger;

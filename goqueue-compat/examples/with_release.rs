@@ -4,7 +4,7 @@ use std::process::Command;
 
 use goqueue::Queue;
 use goqueue_compat::{
-    Backend, Store, beside_batches,
+    Backend, Store,
     scenario::{self, Result},
 };
 
@@ -42,8 +42,7 @@ async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
         .close()
         .await?;
     run(program, "read", &migrated.settings())?;
-    let settings = written.settings();
-    beside_batches(&settings, || run(program, "read", &settings)).await
+    run(program, "read", &written.settings())
 }
 
 #[tokio::main]

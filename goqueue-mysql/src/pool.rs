@@ -3,11 +3,8 @@
 use std::{io, time::Duration};
 
 use goqueue_core::{Error, retry::TransientBackoff};
-use goqueue_sql::{Connector, tls};
-use sqlx::{
-    ConnectOptions, Connection, MySqlConnection,
-    mysql::{MySqlConnectOptions, MySqlSslMode},
-};
+use goqueue_sql::Connector;
+use sqlx::{ConnectOptions, Connection, MySqlConnection, mysql::MySqlConnectOptions};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{config::MysqlConfig, driver::NAME, error::Fault, session::Session};
@@ -131,9 +128,6 @@ async fn set_up(
     limit: Duration,
     more: &str,
 ) -> Result<MySqlConnection, Fault> {
-    if matches!(options.get_ssl_mode(), MySqlSslMode::VerifyCa) {
-        tls::ensure_provider();
-    }
     let connecting = async {
         let connected = options.connect().await;
         let mut connection = connected.map_err(|error| named(error, options))?;

@@ -124,11 +124,7 @@ impl PostgresDriver {
                         0,
                     );
                 }
-                // The worker may have been woken for the job of a long transaction, before the scan start.
-                let longest = self
-                    .settings()
-                    .poll_interval
-                    .min(scan.until_front().unwrap_or(Duration::MAX));
+                let longest = self.settings().poll_interval;
                 let next = next.and_then(|next| Duration::try_from_secs_f64(next.max(0.0)).ok());
                 Ok(next.unwrap_or(longest).min(longest))
             });

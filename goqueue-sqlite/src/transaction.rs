@@ -1,14 +1,15 @@
 //! Enqueues jobs in the caller's own transaction.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
-use goqueue_core::{Enqueued, Error, Job, Queue, Result, driver::PushOutcome, queue::Enqueue};
+use goqueue_core::{
+    Enqueued, Error, Job, Queue, Result, config::ConfigError, driver::PushOutcome, queue::Enqueue,
+};
 use rusqlite::{Connection, Transaction};
 
-use crate::{SqliteDriver, client, driver::NAME, error::during, push};
+use crate::{SqliteDriver, driver::NAME, error::during, push};
 
-/// Enqueues in a transaction of `rusqlite` without `await`, on a [`Queue`] of this driver. For other
-/// clients, see [`goqueue_core::transaction`].
+/// Enqueues in the caller's own transaction, on a [`Queue`] of this driver.
 ///
 /// The job is stored if and only if the transaction commits, and workers do not see it before. So
 /// no job refers to data that was rolled back, and no job is missing after a commit.
@@ -85,7 +86,14 @@ impl EnqueueInTransaction<'_> {
         let Some(driver) = queue.driver().downcast_ref::<SqliteDriver>() else {
             return Err(refusal(queue.capabilities().driver));
         };
-        client::check_file(connection.path().unwrap_or_default(), driver.path())?;
+        let file = connection.path().unwrap_or_default();
+        if Path::new(file) != driver.path() {
+            let problem = format!(
+                "the transaction is on `{file}`, but the jobs of this queue are in `{}`",
+                driver.path().display()
+            );
+            return Err(ConfigError::new("driver", problem).into());
+        }
         let job = enqueue.into_new_job()?;
         let stored = push::push_one(connection, &job);
         match stored.map_err(|error| during("enqueue in a transaction", Arc::new(error)))? {

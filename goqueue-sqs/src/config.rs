@@ -181,9 +181,10 @@ fn region_and_prefix(url: &DriverUrl) -> Result<(Option<String>, String), Config
 }
 
 fn set(table: &mut SqsConfig, key: &str, value: String) -> Result<(), ConfigError> {
-    let flag = || match goqueue_core::config::parse_flag(&value) {
-        Some(flag) => Ok(flag),
-        None => Err(invalid(format!(
+    let flag = || match &*value {
+        "true" => Ok(true),
+        "false" => Ok(false),
+        _ => Err(invalid(format!(
             "option `{key}`: expected `true` or `false`, got `{value}`"
         ))),
     };
@@ -340,9 +341,9 @@ mod tests {
                 "unknown option `nonsense`: expected `fifo`",
             ),
             (
-                "sqs://r/?fifo=maybe",
+                "sqs://r/?fifo=yes",
                 "",
-                "option `fifo`: expected `true` or `false`, got `maybe`",
+                "option `fifo`: expected `true` or `false`, got `yes`",
             ),
             (
                 "sqs://r/?access_key_id=a",

@@ -209,11 +209,7 @@ impl SqsDriver {
 }
 
 impl Inner {
-    pub(crate) async fn existing(
-        &self,
-        queue: &QueueName,
-        kind: Kind,
-    ) -> Result<Option<Arc<SqsQueue>>> {
+    async fn existing(&self, queue: &QueueName, kind: Kind) -> Result<Option<Arc<SqsQueue>>> {
         self.find(queue, kind, false, INSPECT).await
     }
 

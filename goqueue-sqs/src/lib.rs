@@ -40,7 +40,6 @@ mod queues;
 mod scan;
 mod settle;
 mod sweep;
-mod transfer;
 
 pub use config::{SCHEMES, SqsConfig, check, connect};
 pub use dead_letters::SqsDeadLetters;

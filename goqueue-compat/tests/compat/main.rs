@@ -1,6 +1,4 @@
-//! This version works with the data and the settings of every release, and with jobs of other languages.
+//! This version works with the data and the settings of every release.
 
-mod enqueue_in;
-mod other_languages;
 mod settings;
 mod stored_data;

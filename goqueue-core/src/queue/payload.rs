@@ -2,8 +2,7 @@ use serde_json::{Value, value::RawValue};
 
 /// An untyped payload: JSON as a [`Value`] or as text.
 ///
-/// Text is parsed as JSON, not stored as a JSON string. Enqueuing invalid JSON is an error. A
-/// byte-order mark is ignored.
+/// Text is parsed as JSON, not stored as a JSON string. Enqueuing invalid JSON is an error.
 #[derive(Debug)]
 pub struct RawPayload(pub(super) Result<Box<RawValue>, serde_json::Error>);
 
@@ -20,10 +19,7 @@ impl From<Box<RawValue>> for RawPayload {
 }
 
 impl From<String> for RawPayload {
-    fn from(mut json: String) -> Self {
-        if json.starts_with('\u{feff}') {
-            json.remove(0);
-        }
+    fn from(json: String) -> Self {
         Self(RawValue::from_string(json))
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     driver::{NewJob, UniqueCapability, UniqueKey},
     error::{Error, Result},
     job::{
-        BATCH, Envelope, Headers, Job, JobId, JobOptions, QueueName, TRACKED, check_header,
+        Envelope, Headers, Job, JobId, JobOptions, QueueName, TRACKED, check_header,
         check_job_name, check_key, check_whole_millis, note_shared_key, to_json,
     },
 };
@@ -41,16 +41,16 @@ impl Draft {
 
 /// The options of one call, which override those of the job type.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Overrides {
-    pub(crate) id: Option<JobId>,
-    pub(crate) queue: Option<String>,
-    pub(crate) due: Due,
-    pub(crate) headers: Headers,
-    pub(crate) options: JobOptions,
+pub(super) struct Overrides {
+    pub(super) id: Option<JobId>,
+    pub(super) queue: Option<String>,
+    pub(super) due: Due,
+    pub(super) headers: Headers,
+    pub(super) options: JobOptions,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) enum Due {
+pub(super) enum Due {
     #[default]
     Now,
     In(Duration),
@@ -75,16 +75,9 @@ pub(crate) struct Prepared {
 }
 
 /// Runs the hooks, validates the job and encodes it.
-pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Result<Prepared> {
+pub(super) fn prepare(queue: &Queue, draft: Draft, over: &Overrides) -> Result<Prepared> {
     check_job_name(&draft.name)?;
-    let default = draft
-        .options
-        .queue
-        .as_ref()
-        .map_or(draft.queue, QueueName::as_str);
-    let to = QueueName::new(over.queue.as_deref().unwrap_or(default))?;
-    // Taken first, since a hook may replace the options.
-    let batch = draft.options.batch.take();
+    let to = QueueName::new(over.queue.as_deref().unwrap_or(draft.queue))?;
     let payload = match draft.payload {
         Ok(payload) => payload,
         Err(source) => {
@@ -109,13 +102,18 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
         check_header(name)?;
     }
     check_options(queue, &job.options, job.delay)?;
-    job.options.batch = batch;
     encode(queue, job)
 }
 
 fn encode(queue: &Queue, job: IncomingJob) -> Result<Prepared> {
     let options = job.options;
-    let mut envelope = Envelope::new(job.id, job.name, job.queue, job.payload);
+    let unique = options.unique_key.clone().map(|key| UniqueKey {
+        key,
+        hold: options.unique_for.unwrap_or_default(),
+    });
+    let ordering_key = options.ordering_key.clone();
+
+    let mut envelope = Envelope::new(job.id, job.name, job.queue.clone(), job.payload);
     envelope.headers = job.headers;
     envelope.max_attempts = options.max_attempts;
     envelope.retry = options.retry;
@@ -127,15 +125,7 @@ fn encode(queue: &Queue, job: IncomingJob) -> Result<Prepared> {
     if options.tracked_for.is_some() {
         envelope.requires.push(TRACKED.into());
     }
-    if options.batch.is_some() {
-        envelope.requires.push(BATCH.into());
-    }
-    envelope.batch = options.batch;
-    wrap(queue, envelope, job.delay)
-}
 
-/// Encodes a complete envelope as a job for the driver.
-pub(super) fn wrap(queue: &Queue, envelope: Envelope, delay: Duration) -> Result<Prepared> {
     let body = envelope.encode();
     let can = queue.capabilities();
     if body.len() > can.max_payload {
@@ -146,19 +136,14 @@ pub(super) fn wrap(queue: &Queue, envelope: Envelope, delay: Duration) -> Result
             limit: can.max_payload,
         });
     }
-    let noted = queue
-        .hooks()
-        .note(envelope.id, &envelope.name, &envelope.queue);
+    let noted = queue.hooks().note(job.id, &envelope.name, &job.queue);
     let job = NewJob {
-        id: envelope.id,
-        queue: envelope.queue,
+        id: job.id,
+        queue: job.queue,
         body,
-        delay,
-        ordering_key: envelope.ordering_key,
-        unique: envelope.unique_key.map(|key| UniqueKey {
-            key,
-            hold: envelope.unique_for.unwrap_or_default(),
-        }),
+        delay: job.delay,
+        ordering_key,
+        unique,
     };
     Ok(Prepared { job, noted })
 }

@@ -1,9 +1,12 @@
 //! The times of a schedule.
 
-use croner::{Cron, Direction, JobType};
+use croner::{
+    Cron, Direction, JobType,
+    parser::{CronParser, FixedTimeRule},
+};
 use jiff::{Timestamp, ZonedDateTime, civil::DateTime, tz::TimeZone};
 
-use super::{CatchUp, Rule, Schedule, Slot, expression};
+use super::{CatchUp, Rule, Schedule, Slot};
 
 /// Times that are late by less than this do not count as missed: another worker takes over when the one that fires a
 /// schedule is lost. In milliseconds.
@@ -41,10 +44,14 @@ impl Schedule {
             Rule::Every(interval) => return Ok(Timetable::Every(*interval)),
             Rule::Cron(expression) => expression,
         };
-        let cron = expression::parse(expression)?;
+        let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard);
+        let cron = parser.build().parse(expression).map_err(|error| {
+            let given = format!("`{expression}` ({error})");
+            (given, "a cron expression such as `0 3 * * *`")
+        })?;
         let zone = match &self.timezone {
             None => TimeZone::UTC,
-            Some(name) => expression::zone(jiff::tz::db(), name).ok_or_else(|| {
+            Some(name) => TimeZone::get(name).map_err(|_| {
                 let given = format!("time zone `{name}`");
                 (given, "an IANA name such as `Europe/Berlin`")
             })?,

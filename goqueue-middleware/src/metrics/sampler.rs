@@ -2,9 +2,9 @@ use std::time::Duration;
 
 use goqueue_core::{
     Queue, QueueName, Result, WorkerHandle,
-    driver::{JobState, QuickStats},
+    driver::{JobState, QueueStats},
     telemetry::metric::{
-        DEPTH, ESTIMATED, OLDEST_AGE, OVERDUE, PAUSED, QUEUE_LABEL, RESERVE_LATENCY, SAMPLE_ERRORS,
+        DEPTH, OLDEST_AGE, OVERDUE, PAUSED, QUEUE_LABEL, RESERVE_LATENCY, SAMPLE_ERRORS,
         SATURATION, SCHEDULE_LABEL, SETTLE_LATENCY, SKIPPED, STATE_LABEL,
     },
 };
@@ -32,7 +32,6 @@ pub struct Sampler {
     names: Option<Vec<QueueName>>,
     worker: Option<WorkerHandle>,
     every: Duration,
-    is_exact: bool,
 }
 
 impl Sampler {
@@ -43,7 +42,6 @@ impl Sampler {
             names: None,
             worker: None,
             every: Duration::from_secs(15),
-            is_exact: false,
         }
     }
 
@@ -62,12 +60,6 @@ impl Sampler {
     /// Sets the interval, at least 1 ms.
     pub fn every(mut self, time: Duration) -> Self {
         self.every = time.max(Duration::from_millis(1));
-        self
-    }
-
-    /// Counts every job. By default, large backlogs on SQL databases are estimated.
-    pub fn exact(mut self) -> Self {
-        self.is_exact = true;
         self
     }
 
@@ -103,12 +95,7 @@ impl Sampler {
             }
         };
         for name in names {
-            let counts = if self.is_exact {
-                QuickStats::exact(inspect.stats(name).await?)
-            } else {
-                inspect.quick_stats(name).await?
-            };
-            tell(name, &counts);
+            tell(name, &inspect.stats(name).await?);
         }
         if self.queue.state_store().is_some() {
             self.sample_state(names).await?;
@@ -130,15 +117,7 @@ impl Sampler {
     }
 }
 
-fn tell(queue: &QueueName, counts: &QuickStats) {
-    for state in [JobState::Ready, JobState::Scheduled, JobState::Running] {
-        let labels = [
-            (QUEUE_LABEL, queue.to_string()),
-            (STATE_LABEL, state.to_string()),
-        ];
-        gauge!(ESTIMATED, &labels).set(u8::from(counts.estimated.contains(&state)));
-    }
-    let stats = &counts.stats;
+fn tell(queue: &QueueName, stats: &QueueStats) {
     let depth = |state: String, jobs: u64| {
         let labels = [(QUEUE_LABEL, queue.to_string()), (STATE_LABEL, state)];
         // Exact up to 2^53.

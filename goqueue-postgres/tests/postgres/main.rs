@@ -1,13 +1,9 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
 mod claims;
-mod clients;
-mod commits;
 mod conformance;
 mod connections;
 mod errors;
-mod growth;
-mod id_index;
 mod migrations;
 mod notifications;
 mod schemas;
@@ -16,4 +12,3 @@ mod support;
 mod tls;
 mod transactions;
 mod unique_keys;
-mod urls;

@@ -12,5 +12,5 @@ if math.abs(now - struct.unpack('>I6', ARGV[1], 2)) > 100 then
     ARGV[i] = head .. string.sub(record, 8)
   end
 end
-push_back(ARGV)
+redis.call('RPUSH', ready, unpack(ARGV))
 notify(now)

@@ -4,7 +4,6 @@ mod driver_swap;
 #[cfg(feature = "memory")]
 mod former_names;
 mod log;
-mod moving;
 mod refusals;
 mod retry_trace;
 mod scale;
