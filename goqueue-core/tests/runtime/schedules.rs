@@ -59,9 +59,10 @@ async fn a_schedule_without_further_times_does_not_stop_the_worker() {
 #[tokio::test(start_paused = true)]
 async fn a_takeover_does_not_take_a_silent_backend_for_a_missing_job() {
     let rig = Rig::new().at_full_hour().await;
-    let (faults, tries) = (rig.faults.clone(), AtomicUsize::new(0));
+    static TRIES: AtomicUsize = AtomicUsize::new(0);
+    let faults = rig.faults.clone();
     let make = move |_| {
-        match tries.fetch_add(1, Ordering::SeqCst) {
+        match TRIES.fetch_add(1, Ordering::SeqCst) {
             // The job is stored, and the schedule does not learn of it.
             0 => faults.fail(Op::StateWrite, 1),
             1 => {
@@ -75,5 +76,5 @@ async fn a_takeover_does_not_take_a_silent_backend_for_a_missing_job() {
     rig.start(|worker| worker.schedule("hourly", Schedule::cron("0 * * * *"), make));
     pass(3_900).await;
     assert_eq!(rig.faults.calls(Op::Push), 1);
-    assert!(rig.faults.calls(Op::Ping) > 0);
+    assert_eq!(TRIES.load(Ordering::SeqCst), 2);
 }
