@@ -15,11 +15,20 @@ mod guides {
     #[doc = include_str!("src/transactional-enqueue.md")]
     mod transactional_enqueue {}
 
+    #[doc = include_str!("src/sql-clients.md")]
+    mod sql_clients {}
+
+    #[doc = include_str!("src/other-languages.md")]
+    mod other_languages {}
+
     #[doc = include_str!("src/schedules.md")]
     mod schedules {}
 
     #[doc = include_str!("src/results.md")]
     mod results {}
+
+    #[doc = include_str!("src/batches-and-workflows.md")]
+    mod batches_and_workflows {}
 
     #[doc = include_str!("src/pausing-and-cancelling.md")]
     mod pausing_and_cancelling {}
@@ -30,6 +39,9 @@ mod guides {
     #[doc = include_str!("src/configuration.md")]
     mod configuration {}
 
+    #[doc = include_str!("src/tls.md")]
+    mod tls {}
+
     #[doc = include_str!("src/operating.md")]
     mod operating {}
     #[doc = include_str!("src/upgrading.md")]
@@ -37,6 +49,9 @@ mod guides {
 
     #[doc = include_str!("src/the-command.md")]
     mod the_command {}
+
+    #[doc = include_str!("src/moving-jobs.md")]
+    mod moving_jobs {}
 
     #[doc = include_str!("src/dashboard.md")]
     mod dashboard {}

@@ -1,4 +1,4 @@
-//! Counts the words of every file in a directory: one job per file, four at a time.
+//! Counts the words of every file in a directory: a batch with one job per file, four at a time.
 //!
 //! ```text
 //! cargo run -p goqueue-examples --example files [DIRECTORY]
@@ -14,12 +14,11 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    time::Duration,
 };
 
 use goqueue::{JobMetrics, JobOutcome, QueueName, driver::PageRequest, prelude::*};
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::sync::Notify;
 
 #[derive(Serialize, Deserialize, Job)]
 #[job(
@@ -33,8 +32,8 @@ struct CountWords {
 }
 
 /// The words of all files.
-#[derive(Clone, Default)]
-struct Total(Arc<AtomicUsize>);
+#[derive(Default)]
+struct Total(AtomicUsize);
 
 impl Handler for CountWords {
     async fn handle(self, cx: JobContext) -> JobResult {
@@ -53,6 +52,21 @@ impl Handler for CountWords {
     }
 }
 
+/// Runs once, when each file is counted or has failed for good.
+#[derive(Serialize, Deserialize, Job)]
+#[job(name = "files.total", queue = "files")]
+struct PrintTotal;
+
+impl Handler for PrintTotal {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        let files = cx.batch()?.status().await?.succeeded;
+        let words = cx.state::<Total>()?.0.load(Ordering::Relaxed);
+        println!("\n{words} words in {files} files");
+        cx.state::<Arc<Notify>>()?.notify_one();
+        Ok(())
+    }
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/sample");
@@ -64,33 +78,28 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             jobs.push(CountWords { file });
         }
     }
-    let count = jobs.len() as u64;
 
     // In memory, unless `goqueue.toml` or GOQUEUE_DRIVER names another backend.
     let queue = Queue::connect(&Config::load()?).await?;
-    queue.enqueue_all(jobs).await?;
+    queue
+        .batch("word count")
+        .on_end(PrintTotal)
+        .enqueue_all(jobs)
+        .await?;
 
-    let total = Total::default();
+    let printed = Arc::new(Notify::new());
     let worker = Worker::builder(&queue)
         .concurrency(4)
-        .state(total.clone())
+        .state(Total::default())
+        .state(Arc::clone(&printed))
         .on_job_complete(|run: &JobMetrics| {
             if let (JobOutcome::Retried(delay), Some(error)) = (run.outcome, &run.error) {
                 println!("   retry in {delay:?}: {error}");
             }
         })
         .build()?;
-    let handle = worker.handle();
-    let all_done = async {
-        let done = || handle.stats().succeeded + handle.stats().dead;
-        while done() < count {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    worker.run_until(all_done).await?;
+    worker.run_until(printed.notified()).await?;
 
-    let total = total.0.load(Ordering::Relaxed);
-    println!("\n{total} words in {} files", handle.stats().succeeded);
     let files = QueueName::new("files")?;
     let dead = queue
         .inspect()?

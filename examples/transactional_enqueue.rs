@@ -12,7 +12,7 @@ use std::error::Error;
 
 use goqueue::{
     mysql::{
-        EnqueueIn, MysqlDriver,
+        MysqlDriver,
         sqlx::{self, MySqlPool},
     },
     prelude::*,

@@ -4,12 +4,14 @@
 //! servers.
 
 mod backend;
+mod batches;
 mod child;
 mod compare;
 mod contest;
 mod log;
 mod measures;
 mod memory;
+mod moving;
 mod mysql;
 mod peers;
 mod postgres;
@@ -23,6 +25,7 @@ mod sql;
 mod sqlite;
 mod sqs;
 mod work;
+mod workloads;
 
 use clap::{Args, Parser, Subcommand};
 
@@ -69,6 +72,18 @@ enum What {
         #[arg(long, default_value_t = 1_000_000)]
         jobs: usize,
     },
+    /// Move mixed jobs from SQLite to PostgreSQL to Redis while the mover is killed, and verify them
+    Move {
+        /// The number of jobs
+        #[arg(long, default_value_t = 100_000)]
+        jobs: usize,
+        /// How often the mover is killed on each of the two ways
+        #[arg(long, default_value_t = 5)]
+        kills: usize,
+    },
+    /// Run the mover process of a measurement
+    #[command(hide = true)]
+    Mover { source: String, target: String },
     /// Benchmark the MySQL driver on a private server, compared with bare statements and another queue
     Mysql {
         /// The number of jobs per measurement
@@ -111,6 +126,8 @@ enum What {
         #[arg(long, default_value_t = 5_000)]
         jobs: usize,
     },
+    /// Compare a batch with plain jobs, and measure a chain of jobs and waiting workflows
+    Batches(batches::Options),
     /// Benchmark all durable drivers and write the results and plots for the docs
     Compare {
         /// The number of jobs per measurement on Redis
@@ -140,6 +157,8 @@ enum What {
         #[arg(long, default_value_t = 3)]
         rounds: usize,
     },
+    #[command(flatten)]
+    Workload(workloads::Workload),
     /// Run a worker process of a measurement
     #[command(hide = true)]
     Work { url: String, concurrency: usize },
@@ -179,8 +198,12 @@ impl What {
             Self::Memory { .. } | Self::Sqlite { .. } | Self::Work { .. } => vec![],
             Self::Redis { .. } | Self::RedisUpgrade { .. } => vec!["redis"],
             Self::Mysql { server, .. } | Self::Log { server, .. } => vec![server.service()],
+            Self::Workload(workload) => workload.services(),
+            Self::Move { .. } => vec!["redis", "postgres"],
+            Self::Mover { .. } => vec![],
             Self::Postgres { .. } => vec!["postgres"],
             Self::Sqs { .. } => vec!["sqs"],
+            Self::Batches(options) => vec![options.service()],
             Self::Compare { server, .. } => vec!["redis", server.service(), "postgres"],
         }
     }
@@ -219,6 +242,7 @@ async fn run(what: What) -> Result<(), Failure> {
             let postgres = Postgres::start(!how.no_peers).await?;
             postgres::run(&postgres, how.amount(jobs), &only).await?
         }
+        What::Batches(options) => batches::run(options).await?,
         What::Sqlite { jobs, only, how } => {
             let sqlite = Sqlite::start(!how.no_peers).await?;
             sql::run(&sqlite, how.amount(jobs), &only).await?
@@ -233,6 +257,9 @@ async fn run(what: What) -> Result<(), Failure> {
             let (redis, sql) = (how.amount(redis_jobs), how.amount(sql_jobs));
             compare::run(redis, sql, server, !how.no_peers).await?
         }
+        What::Workload(workload) => workload.run().await?,
+        What::Move { jobs, kills } => return moving::run(jobs, kills).await,
+        What::Mover { source, target } => return moving::mover(&source, &target).await,
         What::RedisUpgrade { jobs } => return redis::upgrade::run(jobs).await,
         What::Memory { jobs, rounds } => return Ok(memory::run(jobs, rounds).await?),
         What::Log {

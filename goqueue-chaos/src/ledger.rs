@@ -68,6 +68,22 @@ pub enum Event {
         /// The name of the outcome.
         outcome: String,
     },
+    /// A batch or workflow was created.
+    Batch {
+        /// Its label.
+        label: String,
+        /// Its id.
+        id: goqueue::BatchId,
+        /// Whether it is a workflow.
+        is_workflow: bool,
+    },
+    /// A job of a batch or workflow is about to succeed.
+    Piece {
+        /// The label of the batch or workflow.
+        label: String,
+        /// The job's name in it.
+        name: String,
+    },
     /// The heartbeat of a worker process, after a reply from the backend.
     Beat,
     /// A fault began.

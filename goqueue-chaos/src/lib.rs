@@ -24,6 +24,7 @@
 
 pub mod actor;
 pub mod backend;
+mod batches;
 pub mod check;
 pub mod faults;
 pub mod ledger;

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     actor::{self, Part, Planted, Role},
-    backend,
+    backend, batches,
     check::{Claims, Violation, check},
     faults::{Cast, Fault, Moment, Store, faults},
     ledger::{self, Answer, Event, Ledger, Letter, Line},
@@ -96,6 +96,8 @@ pub struct Figures {
     pub pauses: usize,
     /// Runs of the schedule.
     pub scheduled: usize,
+    /// Batches and workflows.
+    pub batches: usize,
     /// Faults.
     pub faults: usize,
 }
@@ -105,7 +107,7 @@ impl fmt::Display for Figures {
         write!(
             f,
             "{} faults; {} stored, {} duplicates, {} unknown; {} runs, {} leases lost; {} dead; {} cancelled, \
-             {} scheduled, {} pauses",
+             {} scheduled, {} pauses, {} batches and workflows",
             self.faults,
             self.stored,
             self.duplicates,
@@ -115,7 +117,8 @@ impl fmt::Display for Figures {
             self.dead,
             self.cancelled,
             self.scheduled,
-            self.pauses
+            self.pauses,
+            self.batches
         )
     }
 }
@@ -194,7 +197,7 @@ pub async fn run(plan: &Plan) -> Result<Verdict, BoxError> {
     }
     // One worker runs all jobs that the others left.
     let inspect = queue.inspect()?;
-    let worker = actor::steady(&queue, &ledger, &QUEUES).build()?;
+    let worker = actor::with_batches(actor::steady(&queue, &ledger, &QUEUES), &queue).build()?;
     let handle = worker.handle();
     let worker = tokio::spawn(worker.run());
     run_empty(inspect, plan.patience).await?;
@@ -204,6 +207,7 @@ pub async fn run(plan: &Plan) -> Result<Verdict, BoxError> {
         let queue = queue.to_string();
         ledger.note(Event::Left { queue, live });
     }
+    let of_batches = batches::finish(&queue, plan.patience, || ledger::read(&plan.folder)).await?;
     handle.shutdown();
     worker.await??;
     for letter in letters(inspect).await? {
@@ -217,7 +221,7 @@ pub async fn run(plan: &Plan) -> Result<Verdict, BoxError> {
         lost_deliveries: can.lost_deliveries,
     };
     Ok(Verdict {
-        violations: [outcome.violations, check(&lines, claims)].concat(),
+        violations: [outcome.violations, of_batches, check(&lines, claims)].concat(),
         resumed: outcome.resumed,
         figures: figures(&lines),
         faults,
@@ -441,6 +445,7 @@ pub fn figures(lines: &[Line]) -> Figures {
                 figures.scheduled += usize::from(label.starts_with(SCHEDULE));
             }
             Event::Cancelling { .. } => figures.cancelled += 1,
+            Event::Batch { .. } => figures.batches += 1,
             Event::Paused { .. } => figures.pauses += 1,
             Event::Settled { outcome, .. } if outcome == "lease_lost" => figures.late += 1,
             Event::Dead(_) => figures.dead += 1,

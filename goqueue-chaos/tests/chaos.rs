@@ -61,7 +61,11 @@ async fn memory_keeps_the_contract() {
     let mut plan = plan("memory", 4, 4);
     plan.is_enough = Some(|lines| {
         let seen = figures(lines);
-        seen.runs > 50 && seen.scheduled > 2 && seen.cancelled > 0 && seen.pauses > 0
+        seen.runs > 50
+            && seen.scheduled > 2
+            && seen.cancelled > 0
+            && seen.pauses > 0
+            && seen.batches > 2
     });
     passes(&plan).await;
 }

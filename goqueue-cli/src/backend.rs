@@ -13,10 +13,12 @@ use crate::{
 
 /// Loads the settings: the given file or else `goqueue.toml`, then the variables, then the command line.
 pub(crate) fn config(global: &Global) -> Result<Config> {
-    let config = match &global.config {
-        Some(path) => Config::load_file(path)?,
-        None => Config::load()?,
+    let config = match (global.loaded.get(), &global.config) {
+        (Some(loaded), _) => loaded.clone(),
+        (None, Some(path)) => Config::load_file(path)?,
+        (None, None) => Config::load()?,
     };
+    global.loaded.get_or_init(|| config.clone());
     Ok(match &global.driver {
         Some(url) => config.with_driver(url.clone()),
         None => config,

@@ -35,6 +35,8 @@ fn main() -> ExitCode {
         _ if cli.global.verbose => "debug",
         // Logs each change, with its author.
         args::Command::Web(_) => "warn,goqueue_web=info",
+        // Logs why it waits, and each duplicate that it drops.
+        args::Command::Move(_) => "warn,goqueue_core::mover=info",
         _ => "warn",
     };
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level));

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use goqueue::Queue;
 use goqueue_compat::{
-    Backend, Store,
+    Backend, Store, beside_batches,
     scenario::{self, Result},
 };
 
@@ -42,7 +42,8 @@ async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
         .close()
         .await?;
     run(program, "read", &migrated.settings())?;
-    run(program, "read", &written.settings())
+    let settings = written.settings();
+    beside_batches(&settings, || run(program, "read", &settings)).await
 }
 
 #[tokio::main]

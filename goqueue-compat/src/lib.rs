@@ -5,6 +5,8 @@
 //! files and run the jobs with this version. `cargo xtask compat` checks the opposite direction.
 
 mod backend;
+mod batches;
 pub mod scenario;
 
 pub use backend::{Backend, Store};
+pub use batches::beside_batches;

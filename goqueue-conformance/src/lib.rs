@@ -12,6 +12,7 @@ mod process;
 pub mod server;
 mod suite;
 mod tools;
+pub mod transactions;
 pub mod wrap;
 
 pub use clause::Clause;

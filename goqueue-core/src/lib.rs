@@ -6,24 +6,32 @@
 //! inside the [`middleware`] stack. The result and the [`RetryPolicy`] determine a
 //! [`Verdict`](driver::Verdict), which the driver stores.
 
+pub mod batch;
 pub mod config;
 pub mod context;
+mod control;
 pub mod dead_letter;
 mod dispatch;
 pub mod driver;
 pub mod error;
 pub mod job;
 pub mod middleware;
+pub mod mover;
+mod outcome;
 pub mod queue;
 pub mod registry;
 pub mod retry;
 pub mod schedule;
 pub mod state;
+pub mod step;
 pub mod telemetry;
+pub mod transaction;
 pub mod worker;
+pub mod workflow;
 
 /// Needed to implement the traits of this crate with async methods.
 pub use async_trait::async_trait;
+pub use batch::{Batch, BatchId, BatchState, BatchStatus};
 pub use config::Config;
 pub use context::JobContext;
 pub use dead_letter::{DeadLetter, DeadLetterMode, DeadLetters};
@@ -37,3 +45,4 @@ pub use schedule::Schedule;
 pub use state::{JobRef, JobStatus};
 pub use telemetry::{JobMetrics, JobOutcome};
 pub use worker::{Report, Worker, WorkerBuilder, WorkerHandle, WorkerStats, shutdown_signal};
+pub use workflow::Workflow;

@@ -51,6 +51,8 @@ pub(crate) struct Attributes {
     pub(crate) timezone: Option<Setting<LitStr>>,
     pub(crate) register: Option<Setting<bool>>,
     krate: Option<Setting<Path>>,
+    /// Messages with the span of the value that they are about.
+    pub(crate) warnings: Vec<LitStr>,
 }
 
 /// A value with its key, for errors that point at the key.
@@ -93,6 +95,9 @@ impl Attributes {
     }
 
     fn set(&mut self, Entry { key, value }: Entry) -> Result<()> {
+        if let "timeout" | "initial_delay" | "max_delay" | "unique_for" = value.attribute {
+            self.warnings.extend(value.months_warning());
+        }
         match key.to_string().as_str() {
             "name" => put(&mut self.name, key, value.job_name()),
             "aliases" => put(&mut self.aliases, key, value.job_names()),

@@ -56,7 +56,18 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
             }
         }
     });
+    // On stable Rust, a macro can only warn by using something deprecated.
+    let warnings = attributes.warnings.iter().map(|warning| {
+        quote_spanned! {warning.span()=>
+            const _: () = {
+                #[deprecated(note = #warning)]
+                const M: () = ();
+                M
+            };
+        }
+    });
     Ok(quote! {
+        #(#warnings)*
         #[automatically_derived]
         impl #impl_generics #krate::Job for #ident #type_generics #where_clause {
             const NAME: &'static str = #name;

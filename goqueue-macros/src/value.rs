@@ -95,7 +95,15 @@ impl Value {
     /// Parses a duration in whole milliseconds, since fractions cannot be stored.
     pub(crate) fn duration(&self) -> Result<Duration> {
         let text = self.text()?.value();
-        let duration = humantime::parse_duration(&text).map_err(|_| {
+        // The same rules as in the configuration.
+        let duration = match (humantime::parse_duration(&text), self.months_warning()) {
+            (Err(_), Some(warning)) => return Err(self.error(warning.value())),
+            (Err(_), None) => {
+                humantime::parse_duration(&text.to_ascii_lowercase().replace("milliseconds", "ms"))
+            }
+            (parsed, _) => parsed,
+        };
+        let duration = duration.map_err(|_| {
             self.error(format!(
                 "invalid duration `{text}`: expected a duration with its unit, such as \"500ms\", \
                  \"30s\", \"5m\" or \"1h 30m\""
@@ -107,6 +115,19 @@ impl Value {
         Err(self.error(format!(
             "invalid duration `{text}`: expected whole milliseconds"
         )))
+    }
+
+    /// Returns a warning if a duration has the unit `M`, which is easily taken for minutes.
+    pub(crate) fn months_warning(&self) -> Option<LitStr> {
+        let literal = self.text().ok()?;
+        let text = literal.value();
+        text.split(|c: char| !c.is_alphabetic())
+            .find(|unit| *unit == "M")?;
+        let minutes = text.to_ascii_lowercase();
+        let warning = format!(
+            "`M` in `{text}` means months; write `{minutes}` for minutes, or spell out `months`"
+        );
+        Some(LitStr::new(&warning, literal.span()))
     }
 
     pub(crate) fn positive_duration(&self) -> Result<Duration> {

@@ -13,7 +13,7 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
-        QueueShare, Settlement, StateStore, UniqueCapability,
+        QueueShare, Settlement, StateStore, Transfer, UniqueCapability,
     },
 };
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
@@ -265,6 +265,10 @@ impl Driver for MemoryDriver {
             next: MAINTENANCE,
             ..Maintenance::default()
         })
+    }
+
+    fn transfer(&self) -> Option<&dyn Transfer> {
+        Some(self)
     }
 
     fn inspect(&self) -> Option<&dyn Inspect> {

@@ -1,6 +1,5 @@
 use std::{
-    collections::{BTreeMap, VecDeque, btree_map::Range},
-    mem,
+    collections::{VecDeque, btree_map::Range},
     ops::Bound::{Excluded, Included, Unbounded},
     time::Duration,
 };
@@ -92,33 +91,38 @@ impl Queue {
     /// Returns one live job.
     #[must_use]
     pub fn job(&self, id: JobId) -> Option<JobInfo> {
-        let states = [JobState::Ready, JobState::Scheduled, JobState::Running];
-        states.into_iter().find_map(|state| {
-            let mut jobs = self.in_state(state, Rank::default()).flatten();
-            let (rank, job) = jobs.find(|(_, job)| job.id == id)?;
-            Some(self.job_info(state, *rank, job))
+        let parts = [
+            (&self.waiting, JobState::Scheduled),
+            (&self.blocked, JobState::Scheduled),
+            (&self.running, JobState::Running),
+        ];
+        parts.into_iter().find_map(|(jobs, until_due)| {
+            let rank = jobs.rank_of(id)?;
+            let state = if rank > self.last_due() {
+                until_due
+            } else {
+                JobState::Ready
+            };
+            Some(self.job_info(state, rank, jobs.get(&rank)?))
         })
     }
 
     /// Deletes one job and frees its keys, unless it is running.
     pub fn remove(&mut self, id: JobId) -> Removal {
         let now = self.last_due();
-        let find = |jobs: &BTreeMap<Rank, Box<Job>>| {
-            let mut jobs = jobs.iter();
-            jobs.find_map(|(rank, job)| (job.id == id).then_some(*rank))
-        };
-        let job = if let Some(rank) = find(&self.waiting) {
+        let job = if let Some(rank) = self.waiting.rank_of(id) {
             self.waiting.remove(&rank)
-        } else if let Some(rank) = find(&self.blocked) {
-            let blocked = self.ordering_keys.values_mut();
-            blocked.for_each(|blocked| blocked.retain(|other| *other != rank));
+        } else if let Some(rank) = self.blocked.rank_of(id) {
             let mut job = self.blocked.remove(&rank);
             // It blocks no other job.
-            if let Some(job) = &mut job {
-                job.ordering_key = None;
+            if let Some(key) = job.as_mut().and_then(|job| job.ordering_key.take())
+                && let Some(blocked) = self.ordering_keys.get_mut(&key)
+                && let Ok(at) = blocked.binary_search_by_key(&rank.1, |(_, number)| *number)
+            {
+                blocked.remove(at);
             }
             job
-        } else if let Some(rank) = find(&self.running) {
+        } else if let Some(rank) = self.running.rank_of(id) {
             if rank > now {
                 return Removal::Running;
             }
@@ -219,10 +223,10 @@ impl Queue {
     /// Deletes all jobs that are not running and frees their keys. Returns how many.
     pub fn purge(&mut self) -> u64 {
         let now = self.last_due();
-        let running = self.running.split_off(&now);
-        let mut removed = mem::replace(&mut self.running, running);
-        removed.append(&mut self.waiting);
-        removed.append(&mut self.blocked);
+        let mut removed = self.running.remove_below(&now);
+        for jobs in [&mut self.waiting, &mut self.blocked] {
+            removed.append(&mut jobs.remove_below(&(u64::MAX, u64::MAX)));
+        }
         self.leases.retain(|_, until| now.0 < *until);
         for key in removed.values().filter_map(|job| job.unique_key.as_ref()) {
             self.unique_keys.remove(key);

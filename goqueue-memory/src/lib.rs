@@ -62,6 +62,7 @@ mod config;
 mod dead_letters;
 mod driver;
 mod inspect;
+mod jobs;
 mod log;
 mod queue;
 mod state;
@@ -69,6 +70,7 @@ mod store;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod transfer;
 
 pub use config::{DEFAULT_CAPACITY, MAX_CAPACITY, MemoryConfig, check, connect};
 pub use dead_letters::MemoryDeadLetters;

@@ -10,6 +10,8 @@ use goqueue_core::{
     driver::{Claim, Lease, LeaseOutcome, NewJob, Reserved, UniqueKey, Verdict},
 };
 
+use crate::jobs::Jobs;
+
 /// When a job is due or its lease ends, in nanoseconds since the Unix epoch, and a number that is unique within the
 /// queue. Maps with a `Duration` in their keys take twice as long.
 pub(crate) type Rank = (u64, u64);
@@ -20,11 +22,11 @@ pub struct Queue {
     pub(crate) name: QueueName,
     pub(crate) now: Duration,
     /// Jobs that can be claimed when they are due.
-    pub(crate) waiting: BTreeMap<Rank, Box<Job>>,
+    pub(crate) waiting: Jobs,
     /// Jobs behind an earlier one with the same ordering key.
-    pub(crate) blocked: BTreeMap<Rank, Box<Job>>,
+    pub(crate) blocked: Jobs,
     /// Claimed jobs, by lease. They can be claimed again when their lease ends.
-    pub(crate) running: BTreeMap<Rank, Box<Job>>,
+    pub(crate) running: Jobs,
     /// The time in the rank of each claimed job, by its token: the number in the rank.
     pub(crate) leases: BTreeMap<u64, u64>,
     /// The ordering keys of all jobs, each with its blocked jobs in the order of their pushes.
@@ -86,9 +88,9 @@ impl Queue {
         Self {
             name,
             now: Duration::ZERO,
-            waiting: BTreeMap::new(),
-            blocked: BTreeMap::new(),
-            running: BTreeMap::new(),
+            waiting: Jobs::default(),
+            blocked: Jobs::default(),
+            running: Jobs::default(),
             leases: BTreeMap::new(),
             ordering_keys: BTreeMap::new(),
             unique_keys: BTreeMap::new(),
@@ -303,7 +305,7 @@ impl Queue {
         {
             let next = blocked.pop_front();
             match next.and_then(|rank| self.blocked.remove_entry(&rank)) {
-                Some((rank, job)) => drop(self.waiting.insert(rank, job)),
+                Some((rank, job)) => self.waiting.insert(rank, job),
                 None => drop(self.ordering_keys.remove(key)),
             }
         }

@@ -1,6 +1,6 @@
 //! The database URL and the `[mysql]` table.
 
-use std::{path::PathBuf, str::FromStr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use goqueue_core::{
     Config, Result,
@@ -9,13 +9,9 @@ use goqueue_core::{
 };
 use goqueue_sql::PoolLimits;
 use serde::Deserialize;
-use sqlx::{
-    ConnectOptions,
-    mysql::{MySqlConnectOptions, MySqlSslMode},
-};
-use url::Url;
+use sqlx::mysql::MySqlConnectOptions;
 
-use crate::{MysqlDriver, diagnose, driver::NAME, migrate_schema};
+use crate::{MysqlDriver, diagnose, driver::NAME, migrate_schema, url};
 
 /// Longest prefix in bytes. Leaves room for table names within MySQL's limit of 64.
 const MAX_PREFIX: usize = 32;
@@ -23,8 +19,6 @@ const MAX_PREFIX: usize = 32;
 const MAX_CONNECTIONS: u32 = 10_000;
 /// Shortest poll interval. Polling more often costs more than it gains.
 const MIN_POLL: Duration = Duration::from_millis(5);
-
-const URL_FORM: &str = "`mysql://[user[:password]@]host[:port]/database`";
 
 /// The `[mysql]` table of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -150,97 +144,7 @@ pub fn connect(config: Config) -> ConnectFuture {
 
 /// Parses the URL. Errors never quote it, since any part may be a misplaced secret.
 pub(crate) fn connect_options(url: &DriverUrl) -> Result<MySqlConnectOptions, ConfigError> {
-    let refuse = |problem: String| ConfigError::new("driver", problem);
-    if url.scheme() != NAME {
-        return Err(refuse(format!(
-            "expected {URL_FORM}, got scheme `{}`",
-            url.scheme()
-        )));
-    }
-    let parsed = Url::parse(url.expose())
-        .map_err(|error| refuse(format!("invalid URL: {error}; expected {URL_FORM}")))?;
-    if parsed.host_str().is_none_or(str::is_empty) {
-        return Err(refuse(format!("the URL has no host; expected {URL_FORM}")));
-    }
-    if parsed.port() == Some(0) {
-        return Err(refuse("expected port 1 to 65535, got 0".into()));
-    }
-    let database = parsed.path().trim_start_matches('/');
-    if database.is_empty() {
-        return Err(refuse(format!(
-            "the URL has no database name; expected {URL_FORM}"
-        )));
-    }
-    if database.contains('/') {
-        return Err(refuse(format!(
-            "the URL's path is not a database name; expected {URL_FORM}"
-        )));
-    }
-    if parsed.fragment().is_some() {
-        return Err(refuse(
-            "the URL contains `#`; in a password, write it as `%23`".into(),
-        ));
-    }
-    let mut options = MySqlConnectOptions::from_str(&without_query(parsed.clone()))
-        .map_err(|_| refuse(format!("invalid URL; expected {URL_FORM}")))?
-        .disable_statement_logging();
-    for (key, value) in parsed.query_pairs() {
-        options = with_option(options, &key, &value)?;
-    }
-    // sqlx ignores the CA file unless the mode asks to verify.
-    if parsed.query_pairs().any(|(key, _)| key == "ssl-ca")
-        && matches!(
-            options.get_ssl_mode(),
-            MySqlSslMode::Preferred | MySqlSslMode::Required
-        )
-    {
-        options = options.ssl_mode(MySqlSslMode::VerifyCa);
-    }
-    Ok(options)
-}
-
-fn without_query(mut url: Url) -> String {
-    url.set_query(None);
-    url.into()
-}
-
-fn with_option(
-    options: MySqlConnectOptions,
-    key: &str,
-    value: &str,
-) -> Result<MySqlConnectOptions, ConfigError> {
-    let file = |value: &str| {
-        let path = PathBuf::from(value);
-        if path.exists() {
-            return Ok(path);
-        }
-        let problem = format!("option `{key}`: file `{value}` not found");
-        Err(ConfigError::new("driver", problem))
-    };
-    Ok(match key {
-        "ssl-mode" => options.ssl_mode(ssl_mode(value)?),
-        "ssl-ca" => options.ssl_ca(file(value)?),
-        "ssl-cert" => options.ssl_client_cert(file(value)?),
-        "ssl-key" => options.ssl_client_key(file(value)?),
-        "socket" => options.socket(file(value)?),
-        _ => {
-            let problem = format!(
-                "unknown option `{key}`: expected `ssl-mode`, `ssl-ca`, `ssl-cert`, `ssl-key` \
-                 or `socket`; other settings belong in the `[{NAME}]` table"
-            );
-            return Err(ConfigError::new("driver", problem));
-        }
-    })
-}
-
-fn ssl_mode(value: &str) -> Result<MySqlSslMode, ConfigError> {
-    value.to_ascii_uppercase().parse().map_err(|_| {
-        let problem = format!(
-            "option `ssl-mode`: expected `disabled`, `preferred`, `required`, `verify_ca` or \
-             `verify_identity`, got `{value}`"
-        );
-        ConfigError::new("driver", problem)
-    })
+    url::parse(url).map_err(|problem| ConfigError::new("driver", problem))
 }
 
 #[cfg(test)]
@@ -268,7 +172,7 @@ mod tests {
     fn each_wrong_part_of_a_url_is_named_and_no_secret_is() {
         for (url, expected) in [
             ("mysql:///shop", "no host"),
-            ("mysql://user:hunter2@:3306/shop", "invalid URL: empty host"),
+            ("mysql://user:hunter2@:3306/shop", "no host"),
             (
                 "mysql://user:hunter2@host:99999/shop",
                 "invalid port number",
@@ -284,15 +188,15 @@ mod tests {
                 "mysql://user:hunter2@host/shop/orders",
                 "not a database name",
             ),
-            ("mysql://user:hun#ter2@host/shop", "invalid port number"),
+            ("mysql://user:hun#ter2@host/shop", "`%23`"),
             ("mysql://user:hunter2@host/shop#x", "`#`"),
             (
                 "mysql://user:hunter2@host/shop?ssl-mode=maybe",
                 "`verify_identity`, got `maybe`",
             ),
             (
-                "mysql://user:hunter2@host/shop?sslmode=required",
-                "unknown option `sslmode`",
+                "mysql://user:hunter2@host/shop?tls=true",
+                "option `tls`: remove it, and use `ssl-mode=verify_identity`",
             ),
             (
                 "mysql://user:hunter2@host/shop?ssl-ca=/no/such.pem",

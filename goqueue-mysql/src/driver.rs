@@ -12,7 +12,7 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Gate, Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
-        Reserved, Settlement, StateStore, UniqueCapability,
+        Reserved, Settlement, StateStore, Transfer, UniqueCapability,
     },
     retry::TransientBackoff,
 };
@@ -25,6 +25,7 @@ use crate::{
     claim::Position,
     config::{self, MysqlConfig},
     error::Fault,
+    id_index,
     key_permits::{KeyPermits, KeysHeld, RowKey},
     migrate::{self, Server},
     pool::{Pool, dial},
@@ -94,7 +95,13 @@ impl MysqlDriver {
         let limit = settings.answer_timeout;
         let preparing = async {
             let mut connection = dial(&options, settings.acquire_timeout).await?;
-            let preparing = migrate::prepare(&mut connection, &settings);
+            let preparing = async {
+                let server = migrate::prepare(&mut connection, &settings).await?;
+                if settings.auto_migrate {
+                    id_index::start(connection, &settings.prefix).await;
+                }
+                Ok(server)
+            };
             timeout(limit, preparing)
                 .await
                 .unwrap_or(Err(Fault::Silent(limit)))
@@ -168,6 +175,15 @@ impl Driver for MysqlDriver {
         self.0.call("push", self.0.push(&jobs)).await
     }
 
+    async fn push_in(
+        &self,
+        connection: &mut goqueue_core::transaction::Connection<'_>,
+        jobs: &[NewJob],
+    ) -> Result<Vec<PushOutcome>> {
+        let store = self.0.store_in(connection, jobs);
+        self.0.call("enqueue in a transaction", store).await
+    }
+
     async fn push_leased(&self, job: NewJob, lease: Duration) -> Result<Option<Reserved>> {
         self.0.call("push", self.0.push_leased(job, lease)).await
     }
@@ -190,6 +206,10 @@ impl Driver for MysqlDriver {
 
     async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance> {
         self.0.call("maintain", self.0.maintain(queues)).await
+    }
+
+    fn transfer(&self) -> Option<&dyn Transfer> {
+        Some(self)
     }
 
     fn inspect(&self) -> Option<&dyn Inspect> {

@@ -1,15 +1,17 @@
 //! Administrative calls.
 
+mod estimate;
 mod jobs;
 mod letters;
+mod transfer;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use goqueue_core::{
     JobId, QueueName, Result,
     driver::{
-        DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, Removal,
-        Selection,
+        DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, QuickStats,
+        Removal, Selection,
     },
 };
 use sqlx::mysql::MySqlRow;
@@ -39,6 +41,16 @@ impl Inspect for MysqlDriver {
         self.shared()
             .call("count jobs", self.shared().stats(queue))
             .await
+    }
+
+    async fn quick_stats(&self, queue: &QueueName) -> Result<QuickStats> {
+        let estimate = self
+            .shared()
+            .call("count jobs", self.shared().estimate(queue));
+        match estimate.await? {
+            Some(counts) => Ok(counts),
+            None => self.stats(queue).await.map(QuickStats::exact),
+        }
     }
 
     async fn peek(

@@ -6,7 +6,7 @@
 //! MariaDB 10.11 and later.
 //!
 //! Programs use it through the facade crate `goqueue` with the feature `mysql` and a URL such as
-//! `mysql://user:password@host:3306/database`. [`EnqueueIn`] enqueues jobs in your own transaction;
+//! `mysql://user:password@host:3306/database`. It can enqueue in your own [transaction](goqueue_core::transaction);
 //! [`MysqlDriver::with_pool`] connects to the database of your pool; [`MysqlDeadLetters`] stores the dead letters of any
 //! driver. The module `log` stores the message log.
 
@@ -21,6 +21,7 @@ mod dead_letters;
 mod diagnose;
 mod driver;
 mod error;
+mod id_index;
 mod inspect;
 mod key_permits;
 pub mod log;
@@ -40,6 +41,7 @@ mod sql;
 mod state;
 mod transaction;
 mod unique;
+mod url;
 
 pub use config::{MysqlConfig, check, connect};
 pub use dead_letters::MysqlDeadLetters;

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     config::{self, MysqlConfig},
     error::Fault,
+    id_index,
     pool::dial,
     row,
     session::{Answer, send},
@@ -56,7 +57,7 @@ pub(crate) const OURS: u32 = STEPS[STEPS.len() - 1].version;
 const LOCK_WAIT: u32 = 60;
 /// How long altering a table waits for transactions that use it, in seconds. All other users of the
 /// table queue behind it, so it gives up soon, lets them through, and retries.
-const TABLE_WAIT: u32 = 1;
+pub(crate) const TABLE_WAIT: u32 = 1;
 
 /// The server's version and settings.
 const SERVER: &str = "SELECT VERSION() AS version, @@max_allowed_packet AS max_packet, \
@@ -96,6 +97,7 @@ pub async fn migrate(config: &Config) -> Result<Migrated> {
         let mut connection = dial(&options, settings.acquire_timeout).await?;
         check_server(&mut connection).await?;
         let migrated = bring_up(&mut connection, &settings.prefix).await?;
+        id_index::build(&mut connection, &settings.prefix).await?;
         // A failure to close cleanly does no harm.
         let _ = connection.close().await;
         Ok(migrated)
@@ -301,7 +303,7 @@ async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrate
 }
 
 /// Runs a statement that creates or alters a table.
-async fn change(connection: &mut MySqlConnection, statement: &str) -> Result<(), Fault> {
+pub(crate) async fn change(connection: &mut MySqlConnection, statement: &str) -> Result<(), Fault> {
     const COLUMN_EXISTS: u16 = 1060;
     const INDEX_EXISTS: u16 = 1061;
     const TABLE_IN_USE: u16 = 1205;
@@ -319,7 +321,10 @@ async fn change(connection: &mut MySqlConnection, statement: &str) -> Result<(),
     }
 }
 
-async fn ask(connection: &mut MySqlConnection, text: &str) -> Result<Vec<Answer>, Fault> {
+pub(crate) async fn ask(
+    connection: &mut MySqlConnection,
+    text: &str,
+) -> Result<Vec<Answer>, Fault> {
     Ok(send(connection, Message::of(text)).await?)
 }
 

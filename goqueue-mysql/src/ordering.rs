@@ -4,6 +4,7 @@
 //! may run. The others are blocked, that is, invisible. A push only appends to the key's jobs in
 //! `lane_jobs` and takes no lock, so producers never wait for each other or for workers.
 //!
+//! - A push stores a job as blocked if the same transaction stores an earlier one with its key.
 //! - A claim that finds a job with an ordering key takes it if it is the current one, and otherwise
 //!   blocks it. Blocking needs the lock of the key's row, because the next job is chosen under that
 //!   lock. The claim never waits for it: if the row is locked, it skips the jobs, which stay visible
@@ -176,8 +177,7 @@ async fn decide(
     let first = if missing.is_empty() {
         None
     } else {
-        let lanes = where_keys(missing.iter().copied());
-        Some(question.add(sql!("first_in_lanes", prefix, lanes = lanes)))
+        Some(question.add(first_jobs(prefix, &missing)))
     };
     let answers = session.open(question).await?;
     let mut locked = current_jobs(&answers[locked].rows)?;
@@ -291,8 +291,7 @@ pub(crate) async fn leave(
     let first = if moving.is_empty() {
         None
     } else {
-        let lanes = where_keys(moving.iter().copied());
-        Some(question.add(sql!("first_in_lanes", prefix, lanes = lanes)))
+        Some(question.add(first_jobs(prefix, &moving)))
     };
     let answers = session.open(question).await?;
     let Some(first) = first else {
@@ -340,6 +339,19 @@ fn current_jobs(rows: &[MySqlRow]) -> Result<BTreeMap<OrderingKey, u64>, Fault> 
     rows.iter()
         .filter_map(|row| pointer(row).transpose())
         .collect()
+}
+
+/// Returns a statement that finds the first job of each key.
+pub(crate) fn first_jobs(prefix: &str, keys: &[&OrderingKey]) -> String {
+    let each = joined(keys, "UNION ALL ", |text, OrderingKey { queue, key }| {
+        text.write_str(&sql!(
+            "first_in_lanes",
+            prefix,
+            queue = Name(queue),
+            key = Hex(key)
+        ))
+    });
+    each + ";\n"
 }
 
 fn where_keys<'a>(keys: impl IntoIterator<Item = &'a OrderingKey>) -> String {

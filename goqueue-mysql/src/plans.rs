@@ -1,5 +1,7 @@
 //! Tests how the server executes the statements of a busy queue on large tables.
 
+mod growth;
+
 use std::time::Duration;
 
 use goqueue_core::{
@@ -41,9 +43,11 @@ impl Tables {
         let mut connection = options.disable_statement_logging().connect().await.unwrap();
         run(&mut connection, &format!("CREATE DATABASE {database}")).await;
         run(&mut connection, &format!("USE {database}")).await;
-        let config = Config::from_toml("[mysql]\nacquire_timeout = '3m'\nanswer_timeout = '3m'")
-            .unwrap()
-            .with_driver(&*format!("{server}/{database}"));
+        let config = Config::from_toml(
+            "[mysql]\nacquire_timeout = '3m'\nanswer_timeout = '3m'\nidle_timeout = '20m'",
+        )
+        .unwrap()
+        .with_driver(&*format!("{server}/{database}"));
         let driver = MysqlDriver::connect(&config).await.unwrap();
         Self {
             connection,
@@ -319,12 +323,6 @@ async fn every_statement_uses_its_index(variable: &str) {
     uses(
         &tables
             .explain(sql!("lock_lanes", PREFIX, lanes = lanes))
-            .await,
-        "PRIMARY",
-    );
-    uses(
-        &tables
-            .explain(sql!("first_in_lanes", PREFIX, lanes = lanes))
             .await,
         "PRIMARY",
     );

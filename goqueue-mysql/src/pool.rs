@@ -3,8 +3,11 @@
 use std::{io, time::Duration};
 
 use goqueue_core::{Error, retry::TransientBackoff};
-use goqueue_sql::Connector;
-use sqlx::{ConnectOptions, Connection, MySqlConnection, mysql::MySqlConnectOptions};
+use goqueue_sql::{Connector, tls};
+use sqlx::{
+    ConnectOptions, Connection, MySqlConnection,
+    mysql::{MySqlConnectOptions, MySqlSslMode},
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{config::MysqlConfig, driver::NAME, error::Fault, session::Session};
@@ -128,6 +131,9 @@ async fn set_up(
     limit: Duration,
     more: &str,
 ) -> Result<MySqlConnection, Fault> {
+    if matches!(options.get_ssl_mode(), MySqlSslMode::VerifyCa) {
+        tls::ensure_provider();
+    }
     let connecting = async {
         let connected = options.connect().await;
         let mut connection = connected.map_err(|error| named(error, options))?;

@@ -71,7 +71,7 @@ impl Shared {
         let is_one_statement =
             !jobs.iter().any(has_keys) && chunks(jobs, MOST_ROWS, size).count() == 1;
         let stored = if is_one_statement {
-            let stored = insert(connection, prefix, jobs).await;
+            let stored = insert(connection, prefix, jobs, &mut HashSet::new()).await;
             stored.map(|()| jobs.iter().map(|_| PushOutcome::Stored).collect())
         } else {
             store_all(connection, prefix, jobs).await
@@ -188,11 +188,12 @@ async fn store_all(
     let stored = jobs.iter().zip(&outcomes);
     let stored = stored.filter(|(_, outcome)| matches!(outcome, PushOutcome::Stored));
     let stored: Vec<&NewJob> = stored.map(|(job, _)| *job).collect();
+    let mut ordering_keys = HashSet::new();
     for some in chunks(&stored, MOST_ROWS, size) {
         if !message.is_empty() {
             send(connection, mem::take(&mut message)).await?;
         }
-        insert(connection, prefix, some).await?;
+        insert(connection, prefix, some, &mut ordering_keys).await?;
         ordering::join(&mut message, prefix, some);
     }
     message.add(COMMIT);
@@ -217,22 +218,26 @@ fn outcome<'a>(
     }
 }
 
-async fn insert(
+/// `ordering_keys` contains those of earlier jobs in the transaction, which block these.
+async fn insert<'a>(
     connection: &mut MySqlConnection,
     prefix: &str,
-    jobs: &[&NewJob],
+    jobs: &[&'a NewJob],
+    ordering_keys: &mut HashSet<(&'a QueueName, &'a str)>,
 ) -> Result<(), Fault> {
     let row = format!("(?, ?, ?, ?, ?, {NOW} + ?)");
     let rows = vec![row; jobs.len()].join(", ");
     let mut query = sqlx::query(AssertSqlSafe(sql!("insert_jobs", prefix, rows = rows)));
     for job in jobs {
+        let key = job.ordering_key.as_deref();
+        let is_blocked = key.is_some_and(|key| !ordering_keys.insert((&job.queue, key)));
         query = query
             .bind(job.queue.as_str())
             .bind(&job.id.as_uuid().as_bytes()[..])
             .bind(job.ordering_key.as_deref().map(str::as_bytes))
             .bind(job.unique.as_ref().map(|unique| unique.key.as_bytes()))
             .bind(&job.body[..])
-            .bind(clock::delay(job.delay));
+            .bind(clock::delay(job.delay) + if is_blocked { clock::HELD } else { 0 });
     }
     query.execute(connection).await?;
     Ok(())

@@ -1,162 +1,53 @@
 //! Enqueues jobs in the caller's own transaction.
 
-use std::{future::IntoFuture, mem};
+use std::{collections::BTreeMap, fmt::Write, mem};
 
-use futures_util::future::BoxFuture;
 use goqueue_core::{
-    Enqueued, Error, Job, Queue, Result,
+    JobId, QueueName,
     driver::{NewJob, PushOutcome},
-    queue::Enqueue,
+    transaction::{Connection, Statement},
 };
-use sqlx::{MySql, MySqlConnection, Transaction};
+use uuid::Uuid;
 
 use crate::{
     MysqlDriver, clock,
-    driver::NAME,
-    driver::Shared,
+    driver::{NAME, Shared},
     error::Fault,
     ordering, row,
-    session::send_in_given,
-    sql::{BACK_TO_MARK, Hex, MARK, Message, Name, sql},
+    session::{Answer, send_in_given},
+    sql::{BACK_TO_MARK, Hex, MARK, Message, Name, by_key, chunks, joined, sql},
     unique,
 };
 
-/// Enqueues in the caller's own transaction, on a [`Queue`] of this driver.
-///
-/// The job is stored if and only if the transaction commits, and workers do not see it before. So
-/// no job refers to data that was rolled back, and no job is missing after a commit.
-///
-/// ```no_run
-/// # use goqueue_core::{Job, Queue};
-/// # use goqueue_mysql::sqlx;
-/// use goqueue_mysql::EnqueueIn;
-///
-/// # async fn example(pool: sqlx::MySqlPool, queue: Queue, job: impl Job)
-/// # -> Result<(), Box<dyn std::error::Error>> {
-/// let mut tx = pool.begin().await?;
-/// sqlx::query("INSERT INTO orders (id) VALUES (?)").bind(7).execute(&mut *tx).await?;
-/// queue.enqueue_in(&mut tx, job).await?;
-/// tx.commit().await?;
-/// # Ok(()) }
-/// ```
-pub trait EnqueueIn {
-    /// Enqueues a job in `tx`, which must use the queue's database. Set the same options as for
-    /// [`Queue::enqueue`], then await it.
-    ///
-    /// # Errors
-    /// As for [`Queue::enqueue`], and [`Error::Unsupported`] if the queue is not on MySQL, or if
-    /// the [`MysqlDriver`] is wrapped in another driver, which would not see the job. After a
-    /// server error, roll the transaction back; if [`Error::is_transient`] returns true, the whole
-    /// transaction may be retried. If another open transaction has just taken the job's unique key,
-    /// the call waits until that transaction ends.
-    ///
-    /// # Cancellation
-    /// If the future is dropped before it completes, for example by a timeout, roll `tx` back. A
-    /// partial job is never committed: if the server has already started, the next statement in
-    /// `tx` fails, including [`commit`](Transaction::commit) and
-    /// [`rollback`](Transaction::rollback), and dropping `tx` then rolls it back. That statement
-    /// waits until the server has finished the dropped call.
-    #[must_use = "the job is enqueued when this is awaited"]
-    fn enqueue_in<'a, J: Job>(
-        &'a self,
-        tx: &'a mut Transaction<'_, MySql>,
-        job: J,
-    ) -> EnqueueInTransaction<'a>;
-}
+goqueue_sql::enqueue_in!(MysqlDriver, sqlx::MySql);
 
-impl EnqueueIn for Queue {
-    fn enqueue_in<'a, J: Job>(
-        &'a self,
-        tx: &'a mut Transaction<'_, MySql>,
-        job: J,
-    ) -> EnqueueInTransaction<'a> {
-        EnqueueInTransaction {
-            queue: self,
-            connection: tx,
-            enqueue: self.enqueue(job),
-        }
-    }
-}
+/// The most jobs per statement.
+const MOST_ROWS: usize = 100;
 
-/// A job to enqueue in a transaction. Await it to store the job.
-#[must_use = "the job is enqueued when this is awaited"]
-#[derive(Debug)]
-pub struct EnqueueInTransaction<'a> {
-    queue: &'a Queue,
-    connection: &'a mut MySqlConnection,
-    enqueue: Enqueue,
-}
-
-impl EnqueueInTransaction<'_> {
-    fn map(mut self, set: impl FnOnce(Enqueue) -> Enqueue) -> Self {
-        self.enqueue = set(self.enqueue);
-        self
-    }
-
-    goqueue_core::enqueue_in_setters!();
-
-    async fn run(self) -> Result<Enqueued> {
-        let Self {
-            queue,
-            connection,
-            enqueue,
-        } = self;
-        let Some(driver) = queue.driver().downcast_ref::<MysqlDriver>() else {
-            return Err(refusal(queue.capabilities().driver));
-        };
-        let shared = driver.shared();
-        let job = enqueue.into_new_job()?;
-        let id = job.id;
-        match shared
-            .call("enqueue in a transaction", shared.store_in(connection, job))
-            .await?
-        {
-            PushOutcome::Stored => Ok(Enqueued::Stored(id)),
-            PushOutcome::Duplicate(existing) => Ok(Enqueued::Duplicate(existing)),
-            PushOutcome::Refused(error) => Err(error),
-        }
-    }
-}
-
-fn refusal(driver: &'static str) -> Error {
-    let capability = if driver == NAME {
-        "enqueue_in through a wrapped driver (create the queue on the `MysqlDriver` itself)"
-    } else {
-        "enqueue_in"
-    };
-    Error::Unsupported { driver, capability }
-}
-
-impl<'a> IntoFuture for EnqueueInTransaction<'a> {
-    type Output = Result<Enqueued>;
-    type IntoFuture = BoxFuture<'a, Self::Output>;
-
-    fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run())
-    }
-}
+/// A unique key of a queue.
+type Key = (QueueName, Vec<u8>);
+/// Unique keys and the jobs that hold them. They are locked in this order, to avoid deadlocks.
+type Holders = BTreeMap<Key, Option<JobId>>;
 
 impl Shared {
-    async fn store_in(
+    pub(crate) async fn store_in(
         &self,
-        connection: &mut MySqlConnection,
-        job: NewJob,
-    ) -> Result<PushOutcome, Fault> {
-        if let Some(error) = self.refusal(&job) {
-            return Ok(PushOutcome::Refused(error));
+        connection: &mut Connection<'_>,
+        jobs: &[NewJob],
+    ) -> Result<Vec<PushOutcome>, Fault> {
+        if let Some(error) = jobs.iter().find_map(|job| self.refusal(job)) {
+            return Err(error.into());
         }
-        self.transaction_queues.lock().insert(job.queue.clone());
-        if let Some(outcome) = self.is_taken(&job).await? {
-            return Ok(outcome);
-        }
+        self.transaction_queues
+            .lock()
+            .extend(jobs.iter().map(|job| job.queue.clone()));
+        let holders = self.committed_holders(jobs).await?;
         self.with_timeout(async {
-            let stored = self.insert_in(connection, &job).await;
+            let stored = self.insert_in(connection, jobs, holders).await;
             if stored.as_ref().is_err_and(Fault::is_answer) {
                 // The program may still commit its own changes. After a deadlock there is no
                 // savepoint, and nothing left to roll back.
-                let mut message = Message::new();
-                message.add(BACK_TO_MARK);
-                let _ = send_in_given(connection, message).await;
+                let _ = send(connection, Message::of(BACK_TO_MARK)).await;
             }
             stored.map_err(Fault::in_given)
         })
@@ -165,92 +56,183 @@ impl Shared {
 
     async fn insert_in(
         &self,
-        connection: &mut MySqlConnection,
-        job: &NewJob,
-    ) -> Result<PushOutcome, Fault> {
+        connection: &mut Connection<'_>,
+        jobs: &[NewJob],
+        mut holders: Holders,
+    ) -> Result<Vec<PushOutcome>, Fault> {
         let mut message = Message::new();
-        message.add(MARK);
-        if let Some(found) = unique::take(&mut message, &self.settings.prefix, &[job]) {
-            let answers = send_in_given(connection, mem::take(&mut message)).await?;
-            let holders =
-                unique::holders(&answers[found].rows, &self.settings.prefix, &mut message)?;
-            if let Some(holder) = holders.into_values().find(|holder| !holder.is_new(job.id)) {
-                if !message.is_empty() {
-                    send_in_given(connection, message).await?;
+        // Other clients prepare their statements, which MySQL cannot do with savepoints.
+        if matches!(connection, Connection::Native(_)) {
+            message.add(MARK);
+        }
+        let free: Vec<&Key> = holders
+            .keys()
+            .filter(|key| holders[*key].is_none())
+            .collect();
+        if !free.is_empty() {
+            message.add(self.make_keys(&free));
+            message.add(self.known_keys(&free, "FOR UPDATE"));
+            let rows = send(connection, mem::take(&mut message)).await?;
+            let locked = parse(&rows).filter(|locked| locked.len() == free.len());
+            let unexpected = || Statement::unexpected(NAME, "one row per unique key", &rows);
+            holders.extend(locked.ok_or_else(unexpected)?);
+        }
+
+        let (mut outcomes, mut stored) = (Vec::new(), Vec::new());
+        for job in jobs {
+            match key_of(job).and_then(|key| holders.get_mut(&key)) {
+                Some(Some(holder)) => {
+                    outcomes.push(PushOutcome::Duplicate(*holder));
+                    continue;
                 }
-                return Ok(PushOutcome::Duplicate(holder.id));
+                Some(free) => *free = Some(job.id),
+                None => {}
             }
+            outcomes.push(PushOutcome::Stored);
+            stored.push(job);
         }
-        // Hex literals double the size of a body, so one near the limit takes several statements.
-        let mut parts = job.body.chunks((self.server.max_packet / 4).max(1));
-        let row = format!(
-            "({}, {}, {}, {}, {}, {} + {})",
-            Name(&job.queue),
-            Hex(job.id.as_uuid().as_bytes()),
-            literal(job.ordering_key.as_deref()),
-            literal(job.unique.as_ref().map(|unique| &*unique.key)),
-            Hex(parts.next().unwrap_or_default()),
-            clock::NOW,
-            clock::delay(job.delay)
-        );
-        message.add(sql!("insert_jobs", self.settings.prefix, rows = row));
-        for part in parts {
-            message.add(sql!(
-                "append_to_body",
-                self.settings.prefix,
-                part = Hex(part)
-            ));
+        for some in chunks(&stored, MOST_ROWS, |job| 64 + job.body.len()) {
+            self.add_jobs(&mut message, some);
         }
-        ordering::join(&mut message, &self.settings.prefix, &[job]);
-        send_in_given(connection, message).await?;
-        Ok(PushOutcome::Stored)
+        if !stored.is_empty() {
+            send(connection, message).await?;
+        }
+        Ok(outcomes)
     }
 
-    /// Checks on another connection whether a committed job has the unique key. To be sure, the
-    /// caller's transaction would have to lock the key, and would block that job from finishing
+    /// Adds the statements for a chunk of jobs, whose unique keys are locked and free.
+    fn add_jobs(&self, message: &mut Message, jobs: &[&NewJob]) {
+        let prefix = &*self.settings.prefix;
+        // Hex literals double the size of a body, so one near the limit takes several statements.
+        // Such a job is alone in its chunk.
+        let most = match jobs {
+            [_] => (self.server.max_packet / 4).max(1),
+            _ => usize::MAX,
+        };
+        let rows = joined(jobs, ", ", |text, job| {
+            write!(
+                text,
+                "({}, {}, {}, {}, {}, {} + {})",
+                Name(&job.queue),
+                Hex(job.id.as_uuid().as_bytes()),
+                literal(job.ordering_key.as_deref()),
+                literal(job.unique.as_ref().map(|unique| &*unique.key)),
+                Hex(job.body.chunks(most).next().unwrap_or_default()),
+                clock::NOW,
+                clock::delay(job.delay)
+            )
+        });
+        message.add(sql!("insert_jobs", prefix, rows = rows));
+        for part in jobs.iter().flat_map(|job| job.body.chunks(most).skip(1)) {
+            message.add(sql!("append_to_body", prefix, part = Hex(part)));
+        }
+        ordering::join(message, prefix, jobs);
+        // Last, so that a commit after an interrupted call never leaves a key without its job.
+        unique::take_free(message, prefix, jobs);
+    }
+
+    /// Checks on another connection whether committed jobs have the unique keys. To be sure, the
+    /// caller's transaction would have to lock a key, and would block that job from finishing
     /// until it commits.
     ///
     /// A missing key is created and committed. If it were created in the caller's transaction and
     /// rolled back, all waiting transactions would continue at once, each with a gap lock, and all
     /// but one would fail with a deadlock.
-    async fn is_taken(&self, job: &NewJob) -> Result<Option<PushOutcome>, Fault> {
-        let Some(unique) = &job.unique else {
-            return Ok(None);
-        };
+    async fn committed_holders(&self, jobs: &[NewJob]) -> Result<Holders, Fault> {
+        let mut holders: Holders = jobs
+            .iter()
+            .filter_map(|job| Some((key_of(job)?, None)))
+            .collect();
+        if holders.is_empty() {
+            return Ok(holders);
+        }
         let Some(mut session) = self.pool.spare_session().await else {
-            return Ok(None);
+            return Ok(holders);
         };
-        let (queue, key) = (Name(&job.queue), Hex(unique.key.as_bytes()));
-        let mut message = Message::new();
-        message.add(sql!(
-            "known_key",
-            self.settings.prefix,
-            queue = queue,
-            key = key
-        ));
-        let mut make = Message::new();
-        let id = job.id.as_uuid();
-        make.add(sql!(
-            "make_key",
-            self.settings.prefix,
-            queue = queue,
-            key = key,
-            id = Hex(id.as_bytes())
-        ));
-        self.with_timeout(async {
-            let answers = session.finish(message).await?;
-            let Some(row) = answers[0].rows.first() else {
-                return match session.finish(make).await {
-                    Err(fault) if !fault.is_contention() => Err(fault),
-                    _ => Ok(None),
-                };
-            };
-            let is_taken = row::get::<i64>(row, "taken")? != 0;
-            let holder = row::id(row)?;
-            Ok(is_taken.then_some(PushOutcome::Duplicate(holder)))
-        })
-        .await
+        let mut keys: Vec<&Key> = holders.keys().collect();
+        let known = self.with_timeout(async {
+            let read = Message::of(&self.known_keys(&keys, ""));
+            let known = parse(&values(&session.finish(read).await?)?).unwrap_or_default();
+            keys.retain(|key| !known.contains_key(key));
+            if keys.is_empty() {
+                return Ok(known);
+            }
+            match session.finish(Message::of(&self.make_keys(&keys))).await {
+                Err(fault) if !fault.is_contention() => Err(fault),
+                _ => Ok(known),
+            }
+        });
+        let known = known.await?;
+        holders.extend(known);
+        Ok(holders)
     }
+
+    fn known_keys(&self, keys: &[&Key], lock: &str) -> String {
+        let keys = by_key(
+            "unique_key",
+            keys.iter().map(|(queue, key)| (queue, &key[..])),
+        );
+        sql!("known_keys", self.settings.prefix, keys = keys, lock = lock)
+    }
+
+    fn make_keys(&self, keys: &[&Key]) -> String {
+        let rows = joined(keys, ", ", |text, (queue, key)| {
+            write!(text, "({}, {}, '', 0, 0)", Name(queue), Hex(key))
+        });
+        sql!("make_keys", self.settings.prefix, rows = rows)
+    }
+}
+
+fn key_of(job: &NewJob) -> Option<Key> {
+    Some((job.queue.clone(), job.unique.as_ref()?.key.clone().into()))
+}
+
+/// Parses the rows of `known_keys.sql`.
+fn parse(rows: &[String]) -> Option<Holders> {
+    let entry = |row: &String| {
+        let (queue, rest) = row.split_once(' ')?;
+        let (key, holder) = rest.split_once(' ')?;
+        let key = (QueueName::new(queue).ok()?, hex::decode(key).ok()?);
+        Some((key, Uuid::try_parse(holder).ok().map(JobId::from)))
+    };
+    rows.iter().map(entry).collect()
+}
+
+/// Runs statements in the caller's transaction, and returns the column `value` of all rows.
+async fn send(connection: &mut Connection<'_>, message: Message) -> Result<Vec<String>, Fault> {
+    let Connection::Client(client) = connection else {
+        return values(&send_in_given(connection.native(NAME)?, message).await?);
+    };
+    let mut values = Vec::new();
+    for packet in message.into_packets() {
+        for text in packet.split_terminator(";\n") {
+            values.extend(with_placeholders(text).run(*client, NAME).await?);
+        }
+    }
+    Ok(values)
+}
+
+fn values(answers: &[Answer]) -> Result<Vec<String>, Fault> {
+    let rows = answers.iter().flat_map(|answer| &answer.rows);
+    let value = |row| Ok(String::from_utf8_lossy(row::get(row, "value")?).into_owned());
+    rows.map(value).collect()
+}
+
+/// Turns hexadecimal literals into values, since clients cache and log the text of statements. No
+/// literal contains a quote.
+fn with_placeholders(text: &str) -> Statement {
+    let (mut sql, mut values, mut parts) = (String::new(), Vec::new(), text.split('\''));
+    while let Some(code) = parts.next() {
+        match (code.strip_suffix('x'), parts.next()) {
+            (Some(code), Some(digits)) => {
+                sql.extend([code, "UNHEX(?)"]);
+                values.push(digits.to_owned());
+            }
+            (None, Some(literal)) => sql.extend([code, "'", literal, "'"]),
+            (_, None) => sql.push_str(code),
+        }
+    }
+    Statement::new(sql, values, text.starts_with("SELECT"))
 }
 
 fn literal(key: Option<&str>) -> String {

@@ -33,6 +33,12 @@ impl Holder {
 /// Adds statements to `message` that take the keys of `jobs`, in an open transaction. Returns the
 /// index of the result that lists the holders: a job that does not hold its own key is a duplicate.
 pub(crate) fn take(message: &mut Message, prefix: &str, jobs: &[&NewJob]) -> Option<usize> {
+    take_free(message, prefix, jobs)?;
+    Some(message.add(sql!("key_holders", prefix, keys = keys(jobs))))
+}
+
+/// Adds the statement that takes the free keys of `jobs`, if they have keys, and returns its index.
+pub(crate) fn take_free(message: &mut Message, prefix: &str, jobs: &[&NewJob]) -> Option<usize> {
     // Always in the same order, to avoid deadlocks. The sort is stable: of two jobs with one key,
     // the first gets it.
     let mut keyed: Vec<_> = jobs
@@ -57,8 +63,7 @@ pub(crate) fn take(message: &mut Message, prefix: &str, jobs: &[&NewJob]) -> Opt
             NEVER
         )
     });
-    message.add(sql!("take_keys", prefix, rows = rows, never = NEVER));
-    Some(message.add(sql!("key_holders", prefix, keys = keys(jobs))))
+    Some(message.add(sql!("take_keys", prefix, rows = rows, never = NEVER)))
 }
 
 /// Reads the holders. May add a statement to `message`, which must be sent before the commit.

@@ -124,7 +124,11 @@ impl PostgresDriver {
                         0,
                     );
                 }
-                let longest = self.settings().poll_interval;
+                // The worker may have been woken for the job of a long transaction, before the scan start.
+                let longest = self
+                    .settings()
+                    .poll_interval
+                    .min(scan.until_front().unwrap_or(Duration::MAX));
                 let next = next.and_then(|next| Duration::try_from_secs_f64(next.max(0.0)).ok());
                 Ok(next.unwrap_or(longest).min(longest))
             });

@@ -1,6 +1,6 @@
 //! The database URL and the `[postgres]` table.
 
-use std::{path::PathBuf, str::FromStr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use goqueue_core::{
     Config, Result,
@@ -9,25 +9,25 @@ use goqueue_core::{
 };
 use goqueue_sql::PoolLimits;
 use serde::{Deserialize, Deserializer};
-use sqlx::{
-    ConnectOptions,
-    postgres::{PgConnectOptions, PgSslMode},
+
+use crate::{
+    PostgresDriver,
+    diagnose::diagnose,
+    driver::NAME,
+    migrate::migrate_schema,
+    schema,
+    servers::Servers,
+    url::{self, SCHEMES},
 };
-use url::Url;
-
-use crate::{PostgresDriver, diagnose::diagnose, driver::NAME, migrate::migrate_schema, schema};
-
-const SCHEMES: &[&str] = &[NAME, "postgresql"];
-
-const URL_FORM: &str = "`postgres://[user[:password]@]host[:port]/database`";
 
 /// Settings of the driver's sessions, whatever the defaults of the server. The size of the tables
 /// changes all the time: a plan that was made while they were empty would otherwise scan all of
 /// them later. Compiling a plan takes longer than running it.
-const SESSION: [(&str, &str); 3] = [
+const SESSION: [(&str, &str); 4] = [
     ("default_transaction_isolation", "read committed"),
     ("enable_seqscan", "off"),
     ("jit", "off"),
+    ("goqueue.notify", "off"),
 ];
 
 /// The `[postgres]` table of the configuration.
@@ -174,7 +174,7 @@ fn connect(config: Config) -> ConnectFuture {
 pub(crate) fn listen_options(
     url: &DriverUrl,
     settings: &PostgresConfig,
-) -> Result<Option<PgConnectOptions>, ConfigError> {
+) -> Result<Option<Servers>, ConfigError> {
     match &settings.listen_url {
         Some(url) => parse(url, "postgres.listen_url").map(Some),
         None if settings.pooler => Ok(None),
@@ -186,107 +186,24 @@ pub(crate) fn listen_options(
 pub(crate) fn connect_options(
     url: &DriverUrl,
     settings: &PostgresConfig,
-) -> Result<PgConnectOptions, ConfigError> {
-    let options = parse(url, "driver")?;
+) -> Result<Servers, ConfigError> {
+    let servers = parse(url, "driver")?;
     // Poolers share sessions between clients, and refuse such settings.
-    Ok(if settings.pooler {
-        options.extra_float_digits(None)
-    } else {
-        let path = settings.schema.as_deref().map(schema::quoted);
-        options
-            .options(SESSION)
-            .options([("lock_timeout", settings.lock_timeout())])
-            .options(path.map(|path| ("search_path", path)))
-    })
+    Ok(servers.map(|options| {
+        if settings.pooler {
+            options.extra_float_digits(None)
+        } else {
+            let path = settings.schema.as_deref().map(schema::quoted);
+            options
+                .options(SESSION)
+                .options([("lock_timeout", settings.lock_timeout())])
+                .options(path.map(|path| ("search_path", path)))
+        }
+    }))
 }
 
-/// Errors never quote the URL, since any part may be a misplaced secret.
-fn parse(url: &DriverUrl, key: &str) -> Result<PgConnectOptions, ConfigError> {
-    let refuse = |problem: String| ConfigError::new(key, problem);
-    if !SCHEMES.contains(&url.scheme().as_str()) {
-        let scheme = url.scheme();
-        return Err(refuse(format!(
-            "expected {URL_FORM}, got scheme `{scheme}`"
-        )));
-    }
-    let mut parsed = Url::parse(url.expose())
-        .map_err(|error| refuse(format!("invalid URL: {error}; expected {URL_FORM}")))?;
-    if parsed.fragment().is_some() {
-        let problem = "the URL contains `#`; in a password, write it as `%23`";
-        return Err(refuse(problem.into()));
-    }
-    if parsed.port() == Some(0) {
-        return Err(refuse("expected port 1 to 65535, got 0".into()));
-    }
-    match parsed.path().trim_start_matches('/') {
-        "" => {
-            return Err(refuse(format!(
-                "the URL has no database name; expected {URL_FORM}"
-            )));
-        }
-        name if name.contains('/') => {
-            let problem = format!("the URL's path is not a database name; expected {URL_FORM}");
-            return Err(refuse(problem));
-        }
-        _ => {}
-    }
-    let query: Vec<_> = parsed.query_pairs().into_owned().collect();
-    if parsed.host_str().is_none_or(str::is_empty) && !query.iter().any(|(key, _)| key == "host") {
-        return Err(refuse(format!("the URL has no host; expected {URL_FORM}")));
-    }
-    parsed.set_query(None);
-    let mut options = PgConnectOptions::from_str(parsed.as_str())
-        .map_err(|_| refuse(format!("invalid URL; expected {URL_FORM}")))?
-        .application_name("goqueue")
-        .disable_statement_logging();
-    let has_ca = query.iter().any(|(name, _)| name == "sslrootcert");
-    for (name, value) in query {
-        options = with_option(options, &name, &value).map_err(&refuse)?;
-    }
-    // sqlx ignores the CA file unless the mode asks to verify.
-    let must_verify = match options.get_ssl_mode() {
-        PgSslMode::Require => {
-            has_ca || std::env::var_os("PGSSLROOTCERT").is_some_and(|ca| !ca.is_empty())
-        }
-        PgSslMode::Allow | PgSslMode::Prefer => has_ca,
-        _ => false,
-    };
-    if must_verify {
-        options = options.ssl_mode(PgSslMode::VerifyCa);
-    }
-    Ok(options)
-}
-
-fn with_option(
-    options: PgConnectOptions,
-    name: &str,
-    value: &str,
-) -> Result<PgConnectOptions, String> {
-    let file = || {
-        let path = PathBuf::from(value);
-        let found = path.exists().then_some(path);
-        found.ok_or_else(|| format!("option `{name}`: file `{value}` not found"))
-    };
-    Ok(match name {
-        "sslmode" => options.ssl_mode(PgSslMode::from_str(value).map_err(|_| {
-            format!(
-                "option `sslmode`: expected `disable`, `allow`, `prefer`, `require`, `verify-ca` \
-                 or `verify-full`, got `{value}`"
-            )
-        })?),
-        "sslrootcert" => options.ssl_root_cert(file()?),
-        "sslcert" => options.ssl_client_cert(file()?),
-        "sslkey" => options.ssl_client_key(file()?),
-        "host" => options.socket(file()?),
-        "application_name" => options.application_name(value),
-        _ => {
-            return Err(format!(
-                "unknown option `{name}`: expected `sslmode`, `sslrootcert`, `sslcert`, `sslkey`, \
-                 `host` (the directory of a socket) or `application_name`; other settings belong \
-                 in the `[{NAME}]` table"
-            ));
-        }
-    })
+fn parse(url: &DriverUrl, key: &str) -> Result<Servers, ConfigError> {
+    url::parse(url).map_err(|problem| ConfigError::new(key, problem))
 }
 
 #[cfg(test)]
@@ -294,25 +211,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_whole_url_is_read() {
-        let url = "postgresql://user:p%40ss@db.example:5433/shop?sslmode=require";
-        let options = connect_options(&url.into(), &PostgresConfig::default()).unwrap();
-        assert_eq!(options.get_host(), "db.example");
-        assert_eq!(options.get_port(), 5433);
-        assert_eq!(options.get_username(), "user");
-        assert_eq!(options.get_database(), Some("shop"));
-        let socket = connect_options(
-            &"postgres:///shop?host=/tmp".into(),
-            &PostgresConfig::default(),
-        )
-        .unwrap();
-        assert_eq!(socket.get_socket(), Some(&"/tmp".into()));
-    }
-
-    #[test]
     fn each_wrong_part_of_a_url_is_named_and_no_secret_is() {
         for (url, expected) in [
-            ("postgres:///shop", "no host"),
             (
                 "postgres://user:hunter2@host:99999/shop",
                 "invalid port number",
@@ -321,7 +221,6 @@ mod tests {
                 "postgres://user:hunter2@host:0/shop",
                 "expected port 1 to 65535, got 0",
             ),
-            ("postgres://user:hunter2@host", "has no database name"),
             (
                 "postgres://user:hunter2@host/shop/orders",
                 "not a database name",
@@ -333,7 +232,7 @@ mod tests {
             ),
             (
                 "postgres://user:hunter2@host/shop?ssl=1",
-                "unknown option `ssl`",
+                "unsupported security option `ssl`",
             ),
             (
                 "postgres://user:hunter2@host/shop?sslkey=/no.pem",

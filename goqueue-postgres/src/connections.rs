@@ -5,12 +5,14 @@ use std::time::Duration;
 use goqueue_core::{Error, Result, driver::Gate};
 use goqueue_sql::{Connector, Pool, Pooled};
 use sqlx::{
-    AssertSqlSafe, ConnectOptions, Connection, PgConnection, Postgres,
-    postgres::{PgArguments, PgConnectOptions, PgRow},
+    AssertSqlSafe, Connection, PgConnection, Postgres,
+    postgres::{PgArguments, PgRow},
 };
 use tokio::time::timeout;
 
-use crate::{config::PostgresConfig, driver::NAME, error::Fault, migrate, schema};
+use crate::{
+    config::PostgresConfig, driver::NAME, error::Fault, id_index, migrate, schema, servers::Servers,
+};
 
 /// How often a statement is repeated after a deadlock or another conflict with a concurrent one.
 const MAX_CONFLICTS: usize = 10;
@@ -26,7 +28,7 @@ pub(crate) fn rare(statement: &'static str) -> Query {
 }
 
 struct Dialer {
-    options: PgConnectOptions,
+    servers: Servers,
     wait: Duration,
 }
 
@@ -35,7 +37,7 @@ impl Connector for Dialer {
     type Error = Fault;
 
     async fn connect(&self) -> Result<PgConnection, Fault> {
-        dial(&self.options, self.wait).await
+        self.servers.dial(self.wait).await
     }
 
     async fn ping(connection: &mut PgConnection) -> bool {
@@ -56,10 +58,16 @@ pub(crate) struct Connections {
 
 impl Connections {
     /// Opens the first connection, and checks or migrates the tables.
-    pub(crate) async fn open(options: PgConnectOptions, settings: PostgresConfig) -> Result<Self> {
+    pub(crate) async fn open(servers: Servers, settings: PostgresConfig) -> Result<Self> {
         let wait = settings.acquire_timeout;
         let this = Self {
-            pool: Pool::new(Dialer { options, wait }, settings.pool_limits()),
+            pool: Pool::new(
+                Dialer {
+                    servers: servers.clone(),
+                    wait,
+                },
+                settings.pool_limits(),
+            ),
             gate: Gate::new(NAME),
             settings,
         };
@@ -68,6 +76,7 @@ impl Connections {
             .await
             .map_err(|fault| fault.during("connect"))?;
         migrate::prepare(first.connection(), &this.settings).await?;
+        id_index::start(first.connection(), servers, &this.settings).await;
         this.pool.release(first);
         Ok(this)
     }
@@ -102,7 +111,8 @@ impl Connections {
             let wait = self.settings.lock_timeout();
             // Poolers refuse the settings of a session.
             let begin = AssertSqlSafe(format!(
-                "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = {wait}; {path}"
+                "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = {wait}; \
+                 SET LOCAL goqueue.notify = off; SET LOCAL jit = off; {path}"
             ));
             let mut tx = connection.begin_with(begin).await?;
             let rows = query.persistent(false).fetch_all(&mut *tx).await;
@@ -135,65 +145,6 @@ impl Connections {
     pub(crate) async fn close(&self) {
         self.gate.close().await;
         self.pool.close().await;
-    }
-}
-
-/// Connects to the server.
-pub(crate) async fn dial(
-    options: &PgConnectOptions,
-    wait: Duration,
-) -> Result<PgConnection, Fault> {
-    let address = || match options.get_socket() {
-        Some(socket) => socket.display().to_string(),
-        None => format!("{}:{}", options.get_host(), options.get_port()),
-    };
-    match timeout(wait, options.connect()).await {
-        Ok(Ok(connection)) => Ok(connection),
-        Ok(Err(error)) => Err(Fault::Connect {
-            to: address(),
-            error,
-        }),
-        Err(_) => Err(Fault::ConnectTimeout {
-            to: address(),
-            wait,
-        }),
-    }
-}
-
-/// Where a statement runs.
-#[derive(Debug)]
-pub(crate) enum Runner<'a> {
-    /// In a transaction of its own.
-    Own(&'a Connections),
-    /// In the caller's transaction, with the schema that its search path may lack.
-    Given(&'a mut PgConnection, Option<&'a str>),
-}
-
-impl Runner<'_> {
-    pub(crate) async fn rows(
-        &mut self,
-        operation: &'static str,
-        statement: &'static str,
-        bind: impl Fn(Query) -> Query,
-    ) -> Result<Vec<PgRow>> {
-        match self {
-            Self::Own(connections) => {
-                connections
-                    .rows(operation, || bind(sqlx::query(statement)))
-                    .await
-            }
-            Self::Given(connection, schema) => {
-                let query = bind(match schema {
-                    Some(schema) => {
-                        sqlx::query(AssertSqlSafe(schema::qualified(statement, schema)))
-                    }
-                    None => sqlx::query(statement),
-                });
-                // Not prepared by name, since the connection may lead to a pooler.
-                let rows = query.persistent(false).fetch_all(&mut **connection).await;
-                rows.map_err(|error| Fault::from(error).during(operation))
-            }
-        }
     }
 }
 

@@ -6,16 +6,13 @@ use goqueue_core::{
     Config, Result,
     driver::{DiagnoseFuture, Finding},
 };
-use sqlx::{
-    AssertSqlSafe, Connection, PgConnection, Row,
-    postgres::{PgRow, PgSslMode},
-};
+use sqlx::{AssertSqlSafe, Connection, PgConnection, Row, postgres::PgRow};
 use tokio::time::{Instant, timeout};
 
 use crate::{
     config::{self, PostgresConfig},
-    connections::dial,
     error::Fault,
+    id_index,
     migrate::{self, NO_VERSION, VERSION},
     schema::{self, Location},
 };
@@ -43,10 +40,10 @@ async fn check(config: &Config, findings: &mut Vec<Finding>) -> Result<()> {
     let options = config::connect_options(&config.driver, &settings)?;
     findings.push(lease(config, &settings));
     findings.push(notifications(&settings));
-    if matches!(options.get_ssl_mode(), PgSslMode::VerifyCa) {
+    if options.verifies_only_ca() {
         findings.push(unverified_name());
     }
-    let connected = dial(&options, settings.acquire_timeout).await;
+    let connected = options.dial(settings.acquire_timeout).await;
     let mut connection = connected.map_err(|fault| fault.during("connect"))?;
     let check = timeout(
         settings.answer_timeout,
@@ -95,6 +92,9 @@ async fn check_server(
             }
             version => tables(version?, &location),
         });
+    }
+    if location.found.is_some() && !id_index::exists(connection, settings).await? {
+        findings.push(Finding::warning("index", id_index::MISSING, id_index::FIX));
     }
     findings.push(rights(missing));
     findings.push(persistence(

@@ -6,20 +6,21 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
-        Reserved, Settlement, StateStore, UniqueCapability,
+        Reserved, Settlement, StateStore, Transfer, UniqueCapability,
     },
 };
 use goqueue_sql::ScanStarts;
 use parking_lot::Mutex;
-use sqlx::postgres::PgConnectOptions;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     config::{self, PostgresConfig},
-    connections::{Connections, Runner},
+    connections::Connections,
     notifications,
     notifications::Changes,
-    push,
+    ordering, push,
+    runner::Runner,
+    servers::Servers,
 };
 
 /// The driver's name, URL scheme and Cargo feature.
@@ -76,7 +77,7 @@ struct Inner {
     known_queues: Mutex<HashSet<QueueName>>,
     changes: Arc<Changes>,
     /// Where to listen for notifications, until the first worker waits.
-    listener: Mutex<Option<PgConnectOptions>>,
+    listener: Mutex<Option<Servers>>,
     /// Ends the background tasks.
     closed: CancellationToken,
     _closed_on_drop: DropGuard,
@@ -183,9 +184,21 @@ impl Driver for PostgresDriver {
     async fn push(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
         let queues = || jobs.iter().map(|job| &job.queue);
         self.remember(queues()).await?;
-        let outcomes = push::push(&mut Runner::Own(self.connections()), &jobs).await?;
+        let outcomes = if ordering::applies_to(&jobs) {
+            ordering::push(self.connections(), &jobs).await?
+        } else {
+            push::push(&mut Runner::Own(self.connections()), &jobs).await?
+        };
         self.wake(queues());
         Ok(outcomes)
+    }
+
+    async fn push_in(
+        &self,
+        connection: &mut goqueue_core::transaction::Connection<'_>,
+        jobs: &[NewJob],
+    ) -> Result<Vec<PushOutcome>> {
+        self.store_in(connection, jobs).await
     }
 
     async fn push_leased(&self, job: NewJob, lease: Duration) -> Result<Option<Reserved>> {
@@ -211,6 +224,10 @@ impl Driver for PostgresDriver {
 
     async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance> {
         self.clean_up(queues).await
+    }
+
+    fn transfer(&self) -> Option<&dyn Transfer> {
+        Some(self)
     }
 
     fn inspect(&self) -> Option<&dyn Inspect> {

@@ -21,6 +21,8 @@ pub(crate) enum Fault {
          `postgres.max_connections`"
     )]
     PoolExhausted { max: u32, wait: Duration },
+    #[error("{0} is read-only: connect to the primary")]
+    ReadOnly(String),
     #[error("timed out after {0:?}")]
     Silent(Duration),
     /// The server cannot be used as it is.
@@ -59,9 +61,12 @@ impl Fault {
     }
 
     /// Returns whether the same call may succeed later without a fix.
-    fn is_transient(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         match self {
-            Self::ConnectTimeout { .. } | Self::PoolExhausted { .. } | Self::Silent(_) => true,
+            Self::ConnectTimeout { .. }
+            | Self::PoolExhausted { .. }
+            | Self::ReadOnly(_)
+            | Self::Silent(_) => true,
             Self::Unusable(_) => false,
             // The database does not accept connections for now.
             Self::Connect { .. } if self.code() == Some("55000") => true,

@@ -6,8 +6,8 @@ use goqueue_core::{
     Error, JobId, QueueName, Result,
     dead_letter::DeadReason,
     driver::{
-        DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, Removal,
-        Selection,
+        DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, QuickStats,
+        Removal, Selection,
     },
 };
 use sqlx::postgres::PgRow;
@@ -42,17 +42,14 @@ impl Inspect for PostgresDriver {
     async fn stats(&self, queue: &QueueName) -> Result<QueueStats> {
         let count = || rare(sql!("stats")).bind(queue.as_str());
         let rows = self.connections().rows("count jobs", count).await?;
-        let Some(row) = rows.first() else {
-            return Ok(QueueStats::default());
-        };
-        let count = |name| column::<i64>(row, name).map(i64::unsigned_abs);
-        Ok(QueueStats {
-            ready: count("ready")?,
-            scheduled: count("scheduled")?,
-            running: count("running")?,
-            dead: count("dead")?,
-            oldest_ready: column::<Option<f64>>(row, "oldest_ready")?.map(duration),
-        })
+        stats_of(&rows)
+    }
+
+    async fn quick_stats(&self, queue: &QueueName) -> Result<QuickStats> {
+        match self.estimate(queue).await? {
+            Some(counts) => Ok(counts),
+            None => self.stats(queue).await.map(QuickStats::exact),
+        }
     }
 
     async fn peek(
@@ -216,6 +213,21 @@ impl PostgresDriver {
         }
         Ok(changed)
     }
+}
+
+/// Reads the result of `stats.sql` or `limited_stats.sql`.
+pub(crate) fn stats_of(rows: &[PgRow]) -> Result<QueueStats> {
+    let Some(row) = rows.first() else {
+        return Ok(QueueStats::default());
+    };
+    let count = |name| column::<i64>(row, name).map(i64::unsigned_abs);
+    Ok(QueueStats {
+        ready: count("ready")?,
+        scheduled: count("scheduled")?,
+        running: count("running")?,
+        dead: count("dead")?,
+        oldest_ready: column::<Option<f64>>(row, "oldest_ready")?.map(duration),
+    })
 }
 
 fn job(row: &PgRow, state: JobState) -> Result<JobInfo> {

@@ -4,7 +4,7 @@
 //! changes when a job becomes due or a lease expires, and every call is a single statement.
 //!
 //! Programs use it through the facade crate `goqueue` with the feature `postgres` and a URL such as
-//! `postgres://user@localhost/shop`. [`EnqueueIn`] enqueues jobs in your own transaction;
+//! `postgres://user@localhost/shop`. It can enqueue in your own [transaction](goqueue_core::transaction);
 //! [`PostgresDeadLetters`] stores the dead letters of any driver.
 
 #[cfg(doctest)]
@@ -25,15 +25,22 @@ mod dead_letters;
 mod diagnose;
 mod driver;
 mod error;
+mod estimate;
+mod id_index;
 mod inspect;
 mod maintain;
 mod migrate;
 mod notifications;
+mod ordering;
 mod push;
+mod runner;
 mod schema;
+mod servers;
 mod settle;
 mod state;
 mod transaction;
+mod transfer;
+mod url;
 
 pub use config::PostgresConfig;
 pub use dead_letters::PostgresDeadLetters;

@@ -1,31 +1,37 @@
 //! Checks the server and migrates the tables.
 
+use std::time::Duration;
+
 use goqueue_core::{
     Config, Result,
     driver::{MigrateFuture, SchemaChange},
 };
 use sqlx::{AssertSqlSafe, Connection, PgConnection, Row};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     config::{self, PostgresConfig},
-    connections::dial,
     error::Fault,
+    id_index,
     schema::{self, Location},
 };
 
 /// Each migration sets `version` in `goqueue_schema`. It raises `compatible_with` only if older programs
 /// cannot use the tables any more. From the third on, each must tolerate its own result: see
 /// `restore_version.sql`.
-const MIGRATIONS: [&str; 4] = [
+const MIGRATIONS: [&str; 5] = [
     include_str!("../migrations/0001_jobs.sql"),
     include_str!("../migrations/0002_records.sql"),
     include_str!("../migrations/0003_unblock.sql"),
     include_str!("../migrations/0004_functions.sql"),
+    include_str!("../migrations/0005_commits.sql"),
 ];
 
 /// The schema version of this release.
 pub(crate) const VERSION: i32 = MIGRATIONS.len() as i32;
+
+/// How often a migration tries to lock a table that is in use, and the pause in which others get it.
+const LOCK_TRIES: (u32, Duration) = (20, Duration::from_millis(1_500));
 
 /// Why existing tables have no version.
 pub(crate) const NO_VERSION: &str =
@@ -40,9 +46,10 @@ pub(crate) fn migrate_schema(config: Config) -> MigrateFuture {
         let settings = PostgresConfig::of(&config)?;
         let options = config::connect_options(&config.driver, &settings)?;
         let change = async {
-            let mut connection = dial(&options, settings.acquire_timeout).await?;
+            let mut connection = options.dial(settings.acquire_timeout).await?;
             check_server(&mut connection).await?;
             let from = migrate(&mut connection, &settings).await?;
+            id_index::build(&mut connection, &settings).await?;
             connection.close().await?;
             Ok(SchemaChange {
                 from: from.unsigned_abs(),
@@ -147,6 +154,27 @@ pub(crate) async fn version(
 
 /// Applies missing migrations, and returns the version before.
 async fn migrate(connection: &mut PgConnection, settings: &PostgresConfig) -> Result<i32, Fault> {
+    let (tries, pause) = LOCK_TRIES;
+    for _ in 1..tries {
+        match migrate_once(connection, settings).await {
+            Err(fault) if matches!(fault.code(), Some("55P03" | "40P01")) => {
+                tracing::warn!(
+                    "the migration waits for an open transaction that has changed `goqueue_jobs`"
+                );
+                // Sends the rollback.
+                connection.ping().await?;
+                sleep(pause).await;
+            }
+            done => return done,
+        }
+    }
+    migrate_once(connection, settings).await
+}
+
+async fn migrate_once(
+    connection: &mut PgConnection,
+    settings: &PostgresConfig,
+) -> Result<i32, Fault> {
     // Otherwise the database's default could hide what another program created while this one waited
     // for the lock. Poolers do not accept the driver's session settings.
     let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";

@@ -1,10 +1,11 @@
 //! Wakes the workers of other processes with NOTIFY.
 //!
-//! A transaction with a NOTIFY holds a lock of the whole server during its commit, so storing jobs
-//! and notifying are never one transaction, and one notification stands for all changes of the last
-//! 10 ms. Notifications may get lost: workers poll as well.
+//! A transaction with a NOTIFY holds a lock of the whole server during its commit, so the driver
+//! notifies after it has stored jobs, and one notification stands for all changes of the last 10 ms.
+//! For other transactions, the trigger `goqueue_notify` does it. Notifications may get lost: workers
+//! poll as well.
 
-use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, mem, sync::Arc, time::Duration};
 
 use goqueue_core::{QueueName, driver::Dispatcher, retry::TransientBackoff};
 use parking_lot::Mutex;
@@ -17,7 +18,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::connections::Connections;
+use crate::{connections::Connections, servers::Servers};
 
 const CHANNEL: &str = "goqueue";
 /// The shortest time between two notifications.
@@ -28,6 +29,11 @@ const MAX_TEXT: usize = 7_999;
 const CHECK: Duration = Duration::from_secs(10);
 /// Separates the queues from their schema. Programs that do not know it ignore an invalid queue name.
 const IN_SCHEMA: &str = " @";
+
+/// Stands for the queues of transactions that are committing and do not notify.
+const OTHERS: &str = "*";
+/// The pauses after which workers poll again for the jobs of those transactions, in intervals.
+const FOLLOW_UPS: [u32; 3] = [1, 4, 16];
 
 /// The queues that other processes have to be told about.
 #[derive(Debug, Default)]
@@ -84,19 +90,20 @@ impl Changes {
 }
 
 /// Wakes the waiting workers of this process until the future is dropped. Reconnects after errors.
-pub(crate) async fn listen(
-    options: PgConnectOptions,
-    schema: Option<String>,
-    dispatcher: Arc<Dispatcher>,
-) {
+pub(crate) async fn listen(servers: Servers, schema: Option<String>, dispatcher: Arc<Dispatcher>) {
     let mut backoff = TransientBackoff::new();
-    loop {
-        match subscribe(&options).await {
+    // A replica refuses to listen.
+    for options in servers.in_turn() {
+        match subscribe(options).await {
             Ok(mut listener) => {
                 backoff = TransientBackoff::new();
                 // Notifications may have been lost before.
                 dispatcher.wake_all();
-                let error = forward(&mut listener, schema.as_deref(), &dispatcher).await;
+                let others = Notify::new();
+                let error = tokio::select! {
+                    error = forward(&mut listener, schema.as_deref(), &dispatcher, &others) => error,
+                    never = follow_up(&others, || dispatcher.wake_all()) => match never {},
+                };
                 tracing::debug!(%error, "connection for notifications lost; polling");
             }
             Err(error) => tracing::debug!(%error, "failed to listen for notifications; polling"),
@@ -119,11 +126,27 @@ async fn subscribe(options: &PgConnectOptions) -> Result<PgListener, sqlx::Error
     Ok(listener)
 }
 
+/// Calls `wake` when `others` is notified, at most once per interval, and a few times after that.
+async fn follow_up(others: &Notify, wake: impl Fn()) -> Infallible {
+    let mut pauses = FOLLOW_UPS[..0].iter();
+    loop {
+        let pause = pauses
+            .next()
+            .map_or(Duration::MAX, |pause| INTERVAL * (pause - 1));
+        if timeout(pause, others.notified()).await.is_ok() {
+            pauses = FOLLOW_UPS.iter();
+        }
+        wake();
+        sleep(INTERVAL).await;
+    }
+}
+
 /// Forwards notifications until the connection fails.
 async fn forward(
     listener: &mut PgListener,
     schema: Option<&str>,
     dispatcher: &Dispatcher,
+    others: &Notify,
 ) -> sqlx::Error {
     loop {
         match timeout(CHECK, listener.try_recv()).await {
@@ -131,6 +154,10 @@ async fn forward(
                 if let Some((_, theirs)) = notification.payload().split_once(IN_SCHEMA)
                     && schema.is_some_and(|ours| ours != theirs)
                 {
+                    continue;
+                }
+                if notification.payload().starts_with(OTHERS) {
+                    others.notify_one();
                     continue;
                 }
                 let names = notification.payload().split_whitespace();
@@ -148,5 +175,21 @@ async fn forward(
                 Err(_) => return sqlx::Error::PoolTimedOut,
             },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn workers_poll_a_few_times_after_commits_that_do_not_notify() {
+        let (others, times, began) = (Notify::new(), Mutex::new(Vec::new()), Instant::now());
+        others.notify_one();
+        let wake = || times.lock().push(began.elapsed().as_millis());
+        let _ = timeout(CHECK, follow_up(&others, wake)).await;
+        assert_eq!(*times.lock(), [0, 10, 50, 210]);
     }
 }

@@ -3,13 +3,16 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use goqueue_core::{
     Error, JobId, Result,
     driver::{Lease, NewJob, PushOutcome, Reserved},
+    transaction::Statement,
 };
 use sqlx::postgres::PgRow;
 
 use crate::{
     PostgresDriver,
     claim::{Delivery, FRONT},
-    connections::{Query, Runner, column},
+    connections::column,
+    driver::NAME,
+    runner::{Array, Runner},
 };
 
 /// The longest time that is stored: 1,000 years.
@@ -29,9 +32,7 @@ pub(crate) fn job_id(row: &PgRow) -> Result<JobId> {
 pub(crate) async fn push(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
     if jobs.iter().all(|job| job.unique.is_none()) {
         let jobs: Vec<_> = jobs.iter().collect();
-        runner
-            .rows("push", sql!("push"), |query| with_jobs(query, &jobs))
-            .await?;
+        runner.values(sql!("push"), &arrays(&jobs)).await?;
         return Ok(jobs.iter().map(|_| PushOutcome::Stored).collect());
     }
     let mut outcomes: Vec<Option<PushOutcome>> = jobs.iter().map(|_| None).collect();
@@ -87,14 +88,14 @@ fn refused<T>(jobs: &[T], error: Error) -> Vec<Option<PushOutcome>> {
 
 /// Stores jobs whose unique key is free, and returns their ids.
 async fn push_unique(runner: &mut Runner<'_>, jobs: &[&NewJob]) -> Result<HashSet<JobId>> {
-    let insert = |query| {
-        let unique = || jobs.iter().map(|job| job.unique.as_ref());
-        let keys: Vec<_> = unique().map(|unique| Some(unique?.key.clone())).collect();
-        let holds: Vec<_> = unique().map(|unique| Some(secs(unique?.hold))).collect();
-        with_jobs(query, jobs).bind(keys).bind(holds)
-    };
-    let rows = runner.rows("push", sql!("push_unique"), insert).await?;
-    rows.iter().map(job_id).collect()
+    let hold = |job: &&NewJob| Some(secs(job.unique.as_ref()?.hold));
+    let mut arrays = arrays(jobs);
+    arrays.push(Array::Texts(
+        jobs.iter().map(|job| unique_key(job)).collect(),
+    ));
+    arrays.push(Array::Seconds(jobs.iter().map(hold).collect()));
+    let ids = runner.values(sql!("push_unique"), &arrays).await?;
+    ids.iter().map(|id| id.parse()).collect()
 }
 
 /// Returns for each job the one that has its unique key.
@@ -102,32 +103,35 @@ async fn holders(runner: &mut Runner<'_>, jobs: &[&&NewJob]) -> Result<Vec<Optio
     if jobs.is_empty() {
         return Ok(Vec::new());
     }
-    let find = |query: Query| {
-        let queues: Vec<_> = jobs.iter().map(|job| job.queue.as_str()).collect();
-        let key = |job: &&&NewJob| Some(job.unique.as_ref()?.key.clone());
-        let keys: Vec<_> = jobs.iter().map(key).collect();
-        query.bind(queues).bind(keys)
+    let arrays = [
+        Array::Texts(jobs.iter().map(|job| Some(job.queue.as_str())).collect()),
+        Array::Texts(jobs.iter().map(|job| unique_key(job)).collect()),
+    ];
+    let ids = runner.values(sql!("key_holders"), &arrays).await?;
+    if ids.len() != jobs.len() {
+        // Otherwise a client that drops the rows would make the push repeat itself forever.
+        return Err(Statement::unexpected(NAME, "one row per unique key", &ids));
+    }
+    let holder = |id: &String| match id.as_str() {
+        "" => Ok(None),
+        id => Ok(Some(PushOutcome::Duplicate(id.parse()?))),
     };
-    let holder = |row| match column::<Option<String>>(row, "id")? {
-        Some(id) => Ok(Some(PushOutcome::Duplicate(id.parse()?))),
-        None => Ok(None),
-    };
-    let rows = runner.rows("push", sql!("key_holders"), find).await?;
-    rows.iter().map(holder).collect()
+    ids.iter().map(holder).collect()
 }
 
-fn with_jobs(query: Query, jobs: &[&NewJob]) -> Query {
-    let queues: Vec<_> = jobs.iter().map(|job| job.queue.as_str()).collect();
-    let ids: Vec<_> = jobs.iter().map(|job| job.id.to_string()).collect();
-    let delays: Vec<_> = jobs.iter().map(|job| secs(job.delay)).collect();
-    let keys: Vec<_> = jobs.iter().map(|job| job.ordering_key.as_deref()).collect();
-    let bodies: Vec<_> = jobs.iter().map(|job| &job.body[..]).collect();
-    query
-        .bind(queues)
-        .bind(ids)
-        .bind(delays)
-        .bind(keys)
-        .bind(bodies)
+fn unique_key(job: &NewJob) -> Option<&str> {
+    Some(&job.unique.as_ref()?.key)
+}
+
+/// Returns the parameters of `push.sql`.
+fn arrays<'a>(jobs: &[&'a NewJob]) -> Vec<Array<'a>> {
+    vec![
+        Array::Texts(jobs.iter().map(|job| Some(job.queue.as_str())).collect()),
+        Array::Ids(jobs.iter().map(|job| job.id.to_string()).collect()),
+        Array::Seconds(jobs.iter().map(|job| Some(secs(job.delay))).collect()),
+        Array::Texts(jobs.iter().map(|job| job.ordering_key.as_deref()).collect()),
+        Array::Bytes(jobs.iter().map(|job| &job.body[..]).collect()),
+    ]
 }
 
 impl PostgresDriver {

@@ -10,7 +10,14 @@ use goqueue_core::{
 use redis::{Client, ClientTlsConfig, ConnectionInfo, RedisResult, TlsCertificates};
 use serde::Deserialize;
 
-use crate::{RedisDriver, diagnose::diagnose, driver::NAME, layout::migrate, url::Servers};
+use crate::{
+    RedisDriver,
+    diagnose::diagnose,
+    driver::NAME,
+    layout::migrate,
+    sentinel::{Password, Sentinels, parse_url},
+    url::Servers,
+};
 
 /// The URL schemes of this driver.
 pub const SCHEMES: &[&str] = &[
@@ -19,6 +26,8 @@ pub const SCHEMES: &[&str] = &[
     "redis+unix",
     "redis-cluster",
     "rediss-cluster",
+    "redis-sentinel",
+    "rediss-sentinel",
 ];
 
 /// The longest prefix, in bytes.
@@ -49,6 +58,10 @@ pub struct RedisConfig {
     pub client_cert_file: Option<PathBuf>,
     /// A PEM file with the private key of the client certificate.
     pub client_key_file: Option<PathBuf>,
+    /// The user at the sentinels. Requires the key `sentinel_password`. Without that, sentinels that ask
+    /// for a login get the one of the URL.
+    pub sentinel_username: Option<String>,
+    pub(crate) sentinel_password: Option<Password>,
 }
 
 impl Default for RedisConfig {
@@ -61,6 +74,8 @@ impl Default for RedisConfig {
             ca_file: None,
             client_cert_file: None,
             client_key_file: None,
+            sentinel_username: None,
+            sentinel_password: None,
         }
     }
 }
@@ -72,6 +87,8 @@ pub(crate) struct Settings {
     /// A client for each server in the URL.
     pub(crate) clients: Vec<Client>,
     pub(crate) certificates: Option<TlsCertificates>,
+    /// Set if the servers in the URL are sentinels.
+    pub(crate) sentinels: Option<Arc<Sentinels>>,
     pub(crate) prefix: String,
     pub(crate) response_timeout: Duration,
     pub(crate) connect_timeout: Duration,
@@ -93,11 +110,13 @@ impl Settings {
                 return Err(ConfigError::new(key, problem).into());
             }
         }
-        let servers = Servers::parse(&config.driver)?;
+        let (servers, primary) = parse_url(&config.driver)?;
         let certificates = certificates(&table, &servers)?;
         let client = |node| client(node, certificates.as_ref());
         let clients: RedisResult<_> = servers.nodes.iter().map(client).collect();
+        let sentinels = |name| Sentinels::new(name, &servers, &table, certificates.as_ref());
         Ok(Self {
+            sentinels: primary.as_deref().map(sentinels).transpose()?,
             clients: clients.map_err(|error| ConfigError::new("redis", error.to_string()))?,
             certificates,
             servers,
@@ -162,7 +181,8 @@ fn certificates(
     ];
     let given = files.iter().find(|(_, file)| file.is_some());
     if let (Some((key, _)), false) = (given, servers.has_tls()) {
-        let problem = "requires a URL with TLS: `rediss://` or `rediss-cluster://`";
+        let problem =
+            "requires a URL with TLS: `rediss://`, `rediss-cluster://` or `rediss-sentinel://`";
         return Err(ConfigError::new(*key, problem));
     }
     let [ca, cert, client_key] = files.map(|(key, file)| read(key, file.as_ref()));

@@ -19,8 +19,12 @@ use crate::{
     cluster::{Cluster, Nodes},
     config::Settings,
     driver::NAME,
-    error::{is_rejected, is_temporary, needs_new_connection, to_error},
+    error::{
+        IS_SENTINEL, NO_RESP3, is_rejected, is_temporary, lacks_resp3, needs_new_connection,
+        to_error,
+    },
     scripts::Script,
+    sentinel::{Failover, Sentinels},
     url::form_encoded,
 };
 
@@ -46,6 +50,7 @@ pub(crate) struct Connection {
 #[expect(clippy::large_enum_variant, reason = "a driver has only one")]
 enum AnyClient {
     Server(Client, ConnectionManagerConfig),
+    Sentinels(Arc<Sentinels>, ConnectionManagerConfig),
     Cluster(Arc<Nodes>),
 }
 
@@ -56,6 +61,7 @@ struct Open {
     abandoned: Arc<Notify>,
     /// Ends when the connection will never respond: its server is silent, or its runtime has ended.
     watcher: AbortOnDropHandle<()>,
+    failover: Failover,
 }
 
 /// Reports a call that is dropped. Callers with a short timeout of their own would otherwise never
@@ -88,12 +94,12 @@ impl Connection {
 
     /// Connects without retries.
     async fn open(settings: &Settings) -> Result<Self> {
-        // With several crypto libraries in one program, rustls refuses to choose. Fails if the program
-        // has chosen already.
-        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+        if settings.servers.has_tls() {
+            crate::tls::ensure_provider();
+        }
         let client = AnyClient::new(settings);
         let open = client
-            .connect()
+            .connect(false)
             .await
             .map_err(|error| connect_error(settings, &error))?;
         Ok(Self {
@@ -102,6 +108,14 @@ impl Connection {
             response_timeout: settings.response_timeout,
             gate: Gate::new(NAME),
         })
+    }
+
+    /// Rejects new calls, and waits for those in flight.
+    pub(crate) async fn close(&self) {
+        self.gate.close().await;
+        if let AnyClient::Sentinels(sentinels, _) = &self.client {
+            sentinels.stop();
+        }
     }
 
     /// Runs a script. `operation` is a verb for errors.
@@ -156,9 +170,8 @@ impl Connection {
 
     async fn send_once(&self, command: &Cmd) -> RedisResult<Value> {
         let mut open = Arc::clone(&self.current.read());
-        if open.watcher.is_finished() {
-            open = self.client.connect().await?;
-            *self.current.write() = Arc::clone(&open);
+        if open.watcher.is_finished() || open.failover.has_happened() {
+            open = self.replace(&open).await?;
         }
         let pending = Pending(&open.abandoned);
         let reply = open.to.send(command).await;
@@ -166,21 +179,27 @@ impl Connection {
         // A cluster replaces its connection by itself.
         if let Err(error) = &reply
             && needs_new_connection(error)
-            && let AnyClient::Server(client, config) = &self.client
+            && matches!(open.to, AnyConnection::Server(_))
         {
-            let (client, config) = (client.clone(), config.clone());
-            let new = ConnectionManager::new_lazy_with_config(client, config)?;
-            let mut current = self.current.write();
-            if Arc::ptr_eq(&current, &open) {
-                *current = Open::new(AnyConnection::Server(new));
-            }
+            self.replace(&open).await?;
         }
         reply
+    }
+
+    /// Replaces a connection, unless another call has done so. Returns the current one.
+    async fn replace(&self, old: &Arc<Open>) -> RedisResult<Arc<Open>> {
+        // Boxed, since it would be part of the future of every call.
+        let new = Box::pin(self.client.connect(true)).await?;
+        let mut current = self.current.write();
+        if Arc::ptr_eq(&current, old) {
+            *current = new;
+        }
+        Ok(Arc::clone(&current))
     }
 }
 
 impl Open {
-    fn new(to: AnyConnection) -> Arc<Self> {
+    fn new(to: AnyConnection, failover: Failover) -> Arc<Self> {
         let abandoned = Arc::new(Notify::new());
         let watching = to.clone().watch(Arc::clone(&abandoned));
         let watcher = AbortOnDropHandle::new(tokio::spawn(watching));
@@ -188,6 +207,7 @@ impl Open {
             to,
             abandoned,
             watcher,
+            failover,
         })
     }
 }
@@ -232,23 +252,34 @@ impl AnyClient {
                 .set_connection_timeout(Some(settings.connect_timeout))
                 .set_response_timeout(Some(settings.response_timeout))
                 .set_pipeline_buffer_size(WRITE_BUFFER);
-            return Self::Server(settings.clients[0].clone(), config);
+            return match &settings.sentinels {
+                Some(sentinels) => Self::Sentinels(Arc::clone(sentinels), config),
+                None => Self::Server(settings.clients[0].clone(), config),
+            };
         }
         Self::Cluster(Arc::new(Nodes::new(settings)))
     }
 
-    async fn connect(&self) -> RedisResult<Arc<Open>> {
-        let connection = match self {
-            Self::Server(client, config) => AnyConnection::Server(
-                ConnectionManager::new_with_config(client.clone(), config.clone()).await?,
-            ),
+    /// Connects. If `is_lazy`, a single server is only reached by the first command, so that concurrent
+    /// calls share one try.
+    async fn connect(&self, is_lazy: bool) -> RedisResult<Arc<Open>> {
+        let ((client, failover), config) = match self {
+            Self::Server(client, config) => ((client.clone(), Failover::default()), config),
+            Self::Sentinels(sentinels, config) => (sentinels.primary().await?, config),
             Self::Cluster(nodes) => {
-                // Boxed, since it would be part of the future of every call.
-                let cluster = Box::pin(Cluster::connect(Arc::clone(nodes))).await?;
-                AnyConnection::Cluster(Arc::new(cluster))
+                let cluster = Arc::new(Box::pin(Cluster::connect(Arc::clone(nodes))).await?);
+                return Ok(Open::new(
+                    AnyConnection::Cluster(cluster),
+                    Failover::default(),
+                ));
             }
         };
-        Ok(Open::new(connection))
+        let server = if is_lazy {
+            ConnectionManager::new_lazy_with_config(client, config.clone())?
+        } else {
+            ConnectionManager::new_with_config(client, config.clone()).await?
+        };
+        Ok(Open::new(AnyConnection::Server(server), failover))
     }
 }
 
@@ -258,13 +289,25 @@ fn connect_error(settings: &Settings, error: &RedisError) -> Error {
         let problem = "expected a cluster node, got a single server: use `redis://`";
         return ConfigError::new("driver", problem).into();
     }
-    if error.is_timeout() {
+    if lacks_resp3(error) {
+        return ConfigError::new("driver", NO_RESP3).into();
+    }
+    // A sentinel has no databases.
+    if text.contains("unknown command") && text.contains("SELECT") {
+        return ConfigError::new("driver", IS_SENTINEL).into();
+    }
+    let primary = settings.sentinels.as_ref().and_then(|all| all.address());
+    if error.is_timeout() && primary.is_none() {
         return to_error("connect", error.clone(), settings.connect_timeout);
     }
+    let servers = match primary {
+        Some(address) => format!("primary {address}"),
+        None => settings.servers.to_string(),
+    };
     Error::Backend {
         driver: NAME,
         operation: "connect",
         transient: !is_rejected(error),
-        source: format!("{}: {text}", settings.servers).into(),
+        source: format!("{servers}: {text}").into(),
     }
 }

@@ -18,6 +18,7 @@ use crate::{
     config::Settings,
     connection::Connection,
     driver::Inner,
+    error::{IS_SENTINEL, NO_RESP3},
     info::{self, Info},
     layout,
     scripts::key,
@@ -26,7 +27,8 @@ use crate::{
 /// The queue for a test job.
 const QUEUE: &str = "goqueue-doctor";
 /// The permissions that a user needs, as in the README.
-const PERMISSIONS: &str = "+@read +@write +@scripting +@connection +@pubsub +time +info";
+const PERMISSIONS: &str =
+    "+@read +@write +@scripting +@connection +@pubsub +time +info +cluster|slots +cluster|info";
 /// A larger difference between the clocks is reported.
 const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(1);
 
@@ -47,6 +49,19 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
             Err(error) => return vec![unreachable(&settings, &error)],
         };
         let mut findings = vec![reachable(&connection, &settings).await];
+        if let Some(sentinels) = &settings.sentinels {
+            findings.extend(sentinels.diagnose().await);
+        } else if !settings.servers.is_cluster
+            && Info::of(&connection)
+                .await
+                .is_ok_and(|infos| infos.iter().any(Info::is_sentinel))
+        {
+            return vec![Finding::problem(
+                "reachable",
+                IS_SENTINEL,
+                "correct the URL",
+            )];
+        }
         findings.extend(info::diagnose(&connection).await);
         findings.extend(cluster(&connection, &settings).await);
         findings.push(notifications(&connection, &settings).await);
@@ -61,9 +76,13 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
 
 fn unreachable(settings: &Settings, error: &Error) -> Finding {
     let text = error.to_string();
-    let servers = &settings.servers;
+    let primary = settings.sentinels.as_ref().and_then(|all| all.address());
+    let servers = primary.unwrap_or_else(|| settings.servers.to_string());
     let fix = match error {
+        _ if text.contains(NO_RESP3) => "upgrade the server, or connect without the proxy".into(),
         Error::Config(_) => "correct the URL".into(),
+        _ if text.contains("No such master") || text.contains("expected a sentinel") => "correct the URL".into(),
+        _ if text.contains("redis.sentinel_password") => "correct the login of the sentinels".into(),
         _ if text.contains("WRONGPASS") || text.contains("invalid password") => {
             "correct the user and password in the URL; percent-encode special characters".into()
         }
@@ -197,7 +216,11 @@ async fn notifications(connection: &Connection, settings: &Settings) -> Finding 
     let prefix = &settings.prefix;
     let channel = format!("{prefix}:{QUEUE}");
     let subscribe = async {
-        let nodes = settings.clients.iter();
+        let nodes = match &settings.sentinels {
+            Some(sentinels) => vec![sentinels.primary().await?.0],
+            None => settings.clients.clone(),
+        };
+        let nodes = nodes.iter();
         let (mut subscription, _) =
             select_ok(nodes.map(|node| Box::pin(node.get_async_pubsub()))).await?;
         subscription.subscribe(&channel).await?;

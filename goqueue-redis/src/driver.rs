@@ -6,7 +6,7 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
-        Reserved, Settlement, StateStore, UniqueCapability,
+        Reserved, Settlement, StateStore, Transfer, UniqueCapability,
     },
 };
 use parking_lot::Mutex;
@@ -84,7 +84,8 @@ impl RedisDriver {
     /// Connects to the server or cluster that `config.driver` names.
     ///
     /// The forms of the URL are `redis://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]`,
-    /// `redis-cluster://[USER[:PASSWORD]@]HOST[:PORT][,HOST[:PORT]…]`, both with a second `s` after
+    /// `redis-cluster://[USER[:PASSWORD]@]HOST[:PORT][,HOST[:PORT]…]`,
+    /// `redis-sentinel://[USER[:PASSWORD]@]HOST[:PORT][,HOST[:PORT]…]/NAME[/DATABASE]`, each with a second `s` after
     /// `redis` for TLS, and `redis+unix:///PATH[?db=DATABASE][&user=USER][&pass=PASSWORD]`. Reads
     /// the table `[redis]` ([`RedisConfig`](crate::RedisConfig)) and `dead_letter.retention`.
     ///
@@ -181,6 +182,10 @@ impl Driver for RedisDriver {
         self.0.maintain(queues).await
     }
 
+    fn transfer(&self) -> Option<&dyn Transfer> {
+        Some(self)
+    }
+
     fn inspect(&self) -> Option<&dyn Inspect> {
         Some(self)
     }
@@ -190,7 +195,7 @@ impl Driver for RedisDriver {
     }
 
     async fn close(&self) -> Result<()> {
-        self.0.connection.gate.close().await;
+        self.0.connection.close().await;
         self.0.listener.stop();
         self.0.dispatcher.wake_all();
         Ok(())

@@ -31,7 +31,10 @@ const TRANSIENT_TEXTS: [&str; 3] = [
 ];
 
 /// Parts of errors of connecting that only another configuration fixes. The client loses their codes.
-const REJECTED_TEXTS: [&str; 11] = [
+const REJECTED_TEXTS: [&str; 14] = [
+    NO_RESP3,
+    "No such master",
+    "expected a sentinel",
     "WRONGPASS",
     "NOAUTH",
     "NOPERM",
@@ -44,6 +47,12 @@ const REJECTED_TEXTS: [&str; 11] = [
     "alert: CertificateRequired",
     "alert: UnknownCA",
 ];
+
+pub(crate) const IS_SENTINEL: &str =
+    "expected a server with data, got a sentinel: use `redis-sentinel://HOST:PORT/NAME`";
+
+pub(crate) const NO_RESP3: &str = "expected a server with RESP3, got one that rejects `HELLO 3`: use Redis 6.2 or \
+                                   later or Valkey, and no proxy that has only RESP2";
 
 /// Explains the codes whose text from the server is unclear.
 const EXPLAINED: [(&str, &str); 5] = [
@@ -89,9 +98,24 @@ fn has_text(error: &RedisError, parts: &[&str]) -> bool {
 
 /// Returns whether connecting again would fail in the same way.
 pub(crate) fn is_rejected(error: &RedisError) -> bool {
-    has_text(error, &REJECTED_TEXTS)
-        || error.code() == Some("NOPERM")
-        || error.to_string().contains("doesn't support HELLO")
+    has_text(error, &REJECTED_TEXTS) || error.code() == Some("NOPERM") || lacks_resp3(error)
+}
+
+/// Returns whether the server has rejected the handshake of RESP3. The text of such an error may quote
+/// the password.
+pub(crate) fn lacks_resp3(error: &RedisError) -> bool {
+    let text = error.to_string().to_lowercase();
+    error.kind() == ErrorKind::RESP3NotSupported
+        || text.contains("noproto")
+        || text.contains("doesn't support hello")
+        || ["unknown command", "unsupported command"]
+            .iter()
+            .any(|start| {
+                let command = text.split_once(start).map_or("", |(_, rest)| rest);
+                command
+                    .trim_start_matches([' ', ':', '`', '\'', '"'])
+                    .starts_with("hello")
+            })
 }
 
 /// Returns whether a cluster may have a new master of which its client does not learn by itself.
@@ -127,6 +151,7 @@ pub(crate) fn to_error(operation: &'static str, error: RedisError, timeout: Dura
         operation,
         transient: is_transient(&error),
         source: match explained {
+            _ if lacks_resp3(&error) => NO_RESP3.into(),
             Some((_, text)) => format!("{text} ({error})").into(),
             None => error.into(),
         },

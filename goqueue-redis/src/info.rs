@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use goqueue_core::{Result, config::ConfigError, driver::Finding};
 use redis::{FromRedisValue, ParsingError, Value, cmd};
 
-use crate::{connection::Connection, url::Servers};
+use crate::{connection::Connection, error::IS_SENTINEL, url::Servers};
 
 /// The only `maxmemory-policy` with which a full server rejects writes instead of evicting jobs.
 const SAFE_POLICY: &str = "noeviction";
@@ -36,6 +36,10 @@ impl Info {
             .filter(|(key, _)| *key == name)
             .map(|(_, value)| value.trim())
             .next()
+    }
+
+    pub(crate) fn is_sentinel(&self) -> bool {
+        self.field("sentinel_masters").is_some()
     }
 
     /// Returns the version if it is before 6.2: the scripts use newer commands.
@@ -75,6 +79,9 @@ pub(crate) async fn check_server(
         }
     };
     for info in &infos {
+        if info.is_sentinel() {
+            return Err(ConfigError::new("driver", IS_SENTINEL).into());
+        }
         if !servers.is_cluster && info.field("cluster_enabled") == Some("1") {
             let problem = "expected a single server, got a cluster node: use `redis-cluster://`";
             return Err(ConfigError::new("driver", problem).into());

@@ -18,7 +18,7 @@ use crate::{
     driver::Inner,
     layout::old_key,
     record::Record,
-    scripts::{DEAD_DELETE, DEAD_READ, DEAD_REQUEUE, FIND, PEEK, PURGE, STATS, Script, key},
+    scripts::{DEAD_DELETE, DEAD_READ, DEAD_REQUEUE, FIND, INDEX, PEEK, PURGE, STATS, Script, key},
 };
 
 /// The maximum number of items of a page, and of dead letters per call.
@@ -139,7 +139,7 @@ impl Inspect for RedisDriver {
 
 impl Inner {
     /// Runs maintenance until there is nothing left to do.
-    async fn catch_up(&self, queue: &QueueName) -> Result<()> {
+    pub(crate) async fn catch_up(&self, queue: &QueueName) -> Result<()> {
         while self.maintain_queue(queue).await?.0.next.is_zero() {}
         Ok(())
     }
@@ -147,6 +147,7 @@ impl Inner {
     /// Returns a live job, and deletes it if asked to, unless it is running.
     async fn find(&self, queue: &QueueName, id: JobId, delete: bool) -> Result<Option<JobInfo>> {
         let (mut part, mut cursor) = (1_i8, 0_u64);
+        let mut has_built = false;
         while part > 0 {
             let mut command = FIND.command(&self.prefix, queue);
             command.arg(id.as_uuid()).arg(u8::from(delete));
@@ -169,8 +170,25 @@ impl Inner {
                 let attempts = record.attempts + u32::from(lease.is_some());
                 return Ok(Some(job_info(record, state, attempts, now)));
             }
+            if part > 0 && !has_built {
+                has_built = true;
+                self.build_index(queue).await;
+                (part, cursor) = (1, 0);
+            }
         }
         Ok(None)
+    }
+
+    /// Builds the index of ids, if the queue can have one. Lookups work without it.
+    async fn build_index(&self, queue: &QueueName) {
+        let command = INDEX.command(&self.prefix, queue);
+        loop {
+            match self.connection.run("index jobs", &INDEX, &command).await {
+                Ok(Some(false)) => {}
+                Ok(Some(true) | None) => return,
+                Err(error) => return tracing::debug!(%error, %queue, "failed to index job ids"),
+            }
+        }
     }
 
     async fn dead_page(

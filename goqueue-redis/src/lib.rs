@@ -33,8 +33,11 @@ mod maintain;
 mod push;
 mod record;
 mod scripts;
+mod sentinel;
 mod settle;
 mod state;
+mod tls;
+mod transfer;
 mod url;
 
 pub use config::{MAX_PREFIX, RedisConfig, SCHEMES, check, connect};

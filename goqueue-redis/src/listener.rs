@@ -12,7 +12,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::config::Settings;
+use crate::{config::Settings, sentinel::Sentinels};
 
 /// How long the subscription may be silent before a ping checks it.
 const SILENCE: Duration = Duration::from_secs(15);
@@ -28,6 +28,8 @@ struct Shared {
     dispatcher: Arc<Dispatcher>,
     /// The nodes to subscribe at, in turn. A cluster forwards notifications to all of them.
     nodes: Vec<Client>,
+    /// If set, they name the node.
+    sentinels: Option<Arc<Sentinels>>,
     response_timeout: Duration,
     channels: Mutex<HashMap<String, Channel>>,
     has_new: Notify,
@@ -43,6 +45,7 @@ impl Listener {
         let shared = Shared {
             dispatcher,
             nodes: settings.clients.clone(),
+            sentinels: settings.sentinels.clone(),
             response_timeout: settings.response_timeout,
             channels: Mutex::default(),
             has_new: Notify::new(),
@@ -91,7 +94,10 @@ impl Shared {
         let mut backoff = TransientBackoff::new();
         let mut is_first = true;
         for node in self.nodes.iter().cycle() {
-            let result = self.listen(node, &mut backoff).await;
+            let result = match &self.sentinels {
+                Some(sentinels) => self.listen_at_primary(sentinels, &mut backoff).await,
+                None => self.listen(node, &mut backoff).await,
+            };
             if let Err(error) = result
                 && (self.lost() || is_first)
             {
@@ -99,6 +105,18 @@ impl Shared {
             }
             is_first = false;
             sleep(backoff.next_pause()).await;
+        }
+    }
+
+    async fn listen_at_primary(
+        &self,
+        sentinels: &Sentinels,
+        backoff: &mut TransientBackoff,
+    ) -> Result<(), BoxError> {
+        let (primary, failover) = sentinels.primary().await?;
+        tokio::select! {
+            lost = self.listen(&primary, backoff) => lost,
+            () = failover.wait() => Err("the primary was replaced".into()),
         }
     }
 

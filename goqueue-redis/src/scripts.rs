@@ -23,8 +23,11 @@ macro_rules! scripts {
             pub(crate) static $name: Script = Script {
                 keys: $keys,
                 source: concat!(
+                    // Stays nil in scripts without this key.
+                    "local ids\n",
                     "local ", $keys, " = unpack(KEYS)\n",
                     include_str!("lua/common.lua"),
+                    include_str!("lua/ids.lua"),
                     $(include_str!(concat!("lua/", $file, ".lua"))),+
                 ),
                 hash: LazyLock::new(|| redis::Script::new($name.source).get_hash().into()),
@@ -34,26 +37,26 @@ macro_rules! scripts {
 }
 
 scripts! {
-    PUSH: "ready, waiting", "push";
-    PUSH_LEASED: "ready, running, leases, waiting", "push_leased";
+    PUSH: "ready, waiting, ids", "push";
+    PUSH_LEASED: "ready, running, leases, waiting, ids", "push_leased";
     PUSH_ANY:
         "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held, \
-         old_ordering, old_blocked, old_blocked_due, old_unique, old_unique_held",
+         old_ordering, old_blocked, old_blocked_due, old_unique, old_unique_held, ids",
         "record" "keys" "old_keys" "push_any";
     CLAIM:
-        "ready, scheduled, running, leases, waiting, moving, old_ready, old_scheduled, old_leases",
+        "ready, scheduled, running, leases, waiting, moving, old_ready, old_scheduled, old_leases, ids",
         "record" "due" "claim";
     EXTEND: "leases, waiting", "extend";
-    ACK: "running, leases", "ack";
+    ACK: "running, leases, waiting, ids", "ack";
     SETTLE:
         "ready, scheduled, running, leases, waiting, ordering, blocked, blocked_due, unique, \
-         unique_held, dead, dead_ids, dead_times",
+         unique_held, dead, dead_ids, dead_times, ids",
         "record" "keys" "dead" "settle";
     MAINTAIN:
         "ready, scheduled, running, leases, waiting, unique, unique_held, dead, dead_ids, \
          dead_times, moving, old_ready, old_scheduled, old_leases, old_unique_held, \
-         old_dead_times",
-        "record" "due" "dead" "maintain";
+         old_dead_times, blocked, ordering, ids",
+        "record" "due" "dead" "locate" "maintain";
     STATS:
         "ready, scheduled, leases, blocked, blocked_due, dead_ids, old_ready, old_scheduled, \
          old_leases, old_blocked, old_blocked_due, old_dead_ids",
@@ -65,11 +68,15 @@ scripts! {
     FIND:
         "ready, scheduled, running, leases, waiting, ordering, blocked, blocked_due, unique, \
          unique_held, old_ready, old_scheduled, old_running, old_leases, old_blocked, \
-         old_blocked_due, old_unique",
-        "record" "old_record" "keys" "old_keys" "find";
+         old_blocked_due, old_unique, ids",
+        "record" "old_record" "keys" "old_keys" "locate" "find";
+    INDEX:
+        "ready, scheduled, leases, waiting, ordering, blocked, ids, old_ready, old_scheduled, \
+         old_leases, old_blocked",
+        "record" "locate" "index";
     PURGE:
         "ready, scheduled, ordering, blocked, blocked_due, unique, unique_held, old_blocked, \
-         old_blocked_due, old_unique",
+         old_blocked_due, old_unique, waiting, ids",
         "record" "old_record" "keys" "old_keys" "purge";
     DEAD_READ: "dead, old_dead", "record" "old_record" "dead_read";
     DEAD_STORE: "dead, dead_ids, dead_times", "record" "dead" "dead_store";
@@ -77,18 +84,22 @@ scripts! {
     DEAD_REQUEUE:
         "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held, dead, \
          dead_ids, dead_times, old_ordering, old_blocked, old_blocked_due, old_unique, \
-         old_unique_held",
+         old_unique_held, ids",
         "record" "keys" "old_keys" "dead" "dead_requeue";
     MIGRATE:
         "ready, scheduled, waiting, moving, ordering, blocked, blocked_due, unique, unique_held, \
          dead, dead_ids, dead_times, old_ready, old_scheduled, old_running, old_leases, \
          old_ordering, old_blocked, old_blocked_due, old_unique, old_unique_held, old_dead, \
-         old_dead_ids, old_dead_times",
+         old_dead_ids, old_dead_times, ids",
         "record" "old_record" "keys" "old_keys" "dead" "migrate";
     FORMATS:
         "ready, scheduled, old_ready, old_scheduled, old_leases, old_blocked, old_unique_held, \
          old_dead_times",
         "record" "formats";
+    EXPORT: "ready, scheduled, ordering, blocked", "record" "export";
+    EXPORT_REMOVE:
+        "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held",
+        "record" "keys" "export_remove";
     // These take any number of keys.
     STATE_WRITE: "_", "state_write";
     STATE_DUE: "_", "state_due";

@@ -65,6 +65,17 @@ impl StateStore for RedisDriver {
         Ok(are_done.into_iter().flatten().map(outcome).collect())
     }
 
+    async fn forget(&self, keys: Vec<RecordKey>) -> Result<()> {
+        let calls = keys.iter().map(async |key| {
+            let (mut delete, mut unlist) = (cmd("DEL"), cmd("ZREM"));
+            delete.arg(self.0.record_key(key));
+            unlist.arg(self.0.lasting_key(key.kind)).arg(&key.id);
+            let () = self.0.connection.send("write records", &delete).await?;
+            self.0.connection.send("write records", &unlist).await
+        });
+        join_all(calls).await.into_iter().collect()
+    }
+
     async fn due(&self, keys: Vec<RecordKey>, hold: Duration) -> Result<DueRecords> {
         let add_hold = |command: &mut Cmd, _: &RecordKey| {
             command.arg(millis(hold));

@@ -1,8 +1,12 @@
-//! The connection pool and the scan start that the PostgreSQL and MySQL drivers of goqueue share.
+//! The connection pool, the scan start, and the URL and TLS code that the PostgreSQL and MySQL drivers of goqueue share.
 //! Programs do not use this crate directly.
 
+mod enqueue_in;
 mod pool;
 mod scan_start;
+pub mod tls;
+mod url;
 
 pub use pool::{Connector, Pool, PoolLimits, Pooled};
 pub use scan_start::{Scan, ScanStarts};
+pub use url::{DatabaseUrl, UrlOption};

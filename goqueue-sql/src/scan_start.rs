@@ -40,12 +40,18 @@ pub struct Scan<P> {
     start: Option<P>,
     version: u64,
     began: Instant,
+    next_from_front: Instant,
 }
 
 impl<P: Copy> Scan<P> {
     /// Returns where to start; `None` for the front.
     pub fn start(&self) -> Option<P> {
         self.start
+    }
+
+    /// Returns the time until a scan will see the jobs before the start of this one, if it has a start.
+    pub fn until_front(&self) -> Option<Duration> {
+        self.start.map(|_| self.next_from_front - self.began)
     }
 }
 
@@ -76,6 +82,7 @@ impl<P: Copy> ScanStarts<P> {
             start,
             version: known.version,
             began,
+            next_from_front: known.last_from_front + known.interval,
         }
     }
 
@@ -145,6 +152,15 @@ mod tests {
         starts.forget(&queue());
         assert_eq!(scan(&starts, 51, 1).await, None);
         assert_eq!(scan(&starts, 52, 1).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_scan_knows_when_the_next_one_starts_at_the_front() {
+        let starts = ScanStarts::default();
+        scan(&starts, 50, MANY).await;
+        advance(starts.begin(&queue()).until_front().unwrap()).await;
+        let next = starts.begin(&queue());
+        assert_eq!((next.start(), next.until_front()), (None, None));
     }
 
     #[tokio::test(start_paused = true)]

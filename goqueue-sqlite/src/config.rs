@@ -1,10 +1,14 @@
 //! The URL of the file and the `[sqlite]` table.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use goqueue_core::{
     Config, Result,
-    config::{ConfigError, deserialize_duration},
+    config::{ConfigError, deserialize_duration, unexpanded},
     driver::{ConnectFuture, Driver, DriverEntry, DriverUrl},
 };
 use percent_encoding::percent_decode_str;
@@ -13,6 +17,7 @@ use serde::Deserialize;
 use crate::{SqliteDriver, diagnose::diagnose, driver::NAME, migrate::migrate_schema};
 
 const URL_FORM: &str = "`sqlite://jobs.db` or `sqlite:///absolute/path/jobs.db`";
+const IN_MEMORY: &str = "for jobs in memory, use `memory://`";
 
 /// The `[sqlite]` table of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -93,6 +98,18 @@ fn connect(config: Config) -> ConnectFuture {
     })
 }
 
+/// Warns about a file whose name has a line end too. Earlier versions kept it as part of the URL.
+pub(crate) fn warn_of_stray_file(path: &Path) {
+    let path = path.display();
+    for (end, encoded) in [('\r', "%0D"), ('\n', "%0A"), (' ', "%20")] {
+        if Path::new(&format!("{path}{end}")).exists() {
+            tracing::warn!(
+                "another database has {end:?} at the end of its name; its jobs are at `sqlite://{path}{encoded}`"
+            );
+        }
+    }
+}
+
 /// Returns the path in a URL.
 pub(crate) fn path_of(url: &DriverUrl) -> Result<PathBuf, ConfigError> {
     let refuse = |problem: String| Err(ConfigError::new("driver", problem));
@@ -102,19 +119,39 @@ pub(crate) fn path_of(url: &DriverUrl) -> Result<PathBuf, ConfigError> {
     if !scheme.eq_ignore_ascii_case(NAME) {
         return refuse(format!("expected {URL_FORM}, got scheme `{scheme}`"));
     }
-    if path.contains('?') {
-        return refuse(format!(
-            "the URL has options: settings belong in the `[{NAME}]` table; in a file name, write \
-             `?` as `%3F`"
-        ));
+    let (path, _) = path.split_once('?').unwrap_or((path, ""));
+    for option in url.options() {
+        match option {
+            // The cache concerns the program's own connections.
+            ("mode", "rw" | "rwc")
+            | ("cache", "shared" | "private")
+            | ("immutable", "false" | "0") => {}
+            ("mode", "memory") => return refuse(IN_MEMORY.into()),
+            ("mode", "ro") | ("immutable", _) => {
+                return refuse("the URL is read-only, but a queue writes: use `mode=rwc`".into());
+            }
+            (name, _) => {
+                return refuse(format!(
+                    "unsupported option `{name}`: expected `mode=rwc` or `mode=rw`; settings belong in \
+                     the `[{NAME}]` table; in a file name, write `?` as `%3F`"
+                ));
+            }
+        }
     }
     let Ok(path) = percent_decode_str(path).decode_utf8() else {
         return refuse("the file name is not valid UTF-8".into());
     };
+    if let Some(problem) = unexpanded(Path::new(&*path)) {
+        return refuse(format!("{problem}, as in `sqlite:///home/me/jobs.db`"));
+    }
+    let may_create = url.options().get("mode") != Some(&"rw");
     match &*path {
         "" => refuse(format!("the URL has no file name; expected {URL_FORM}")),
-        ":memory:" => refuse("for jobs in memory, use `memory://`".into()),
+        ":memory:" => refuse(IN_MEMORY.into()),
         path if path.ends_with('/') => refuse(format!("expected a file, got directory `{path}`")),
+        path if !may_create && !Path::new(path).exists() => refuse(format!(
+            "there is no database at `{path}`: use `mode=rwc` to create it"
+        )),
         path => Ok(path.into()),
     }
 }
@@ -127,6 +164,11 @@ mod tests {
     fn a_url_names_a_relative_or_an_absolute_path() {
         for (url, path) in [
             ("sqlite://jobs.db", "jobs.db"),
+            ("sqlite:app.db", "app.db"),
+            ("sqlite:/var/app.db", "/var/app.db"),
+            ("sqlite://app.db?mode=rwc&cache=shared\r", "app.db"),
+            ("sqlite:Cargo.toml?mode=rw", "Cargo.toml"),
+            ("sqlite://~jobs.db", "~jobs.db"),
             ("SQLite://./data/jobs.db", "./data/jobs.db"),
             ("sqlite:///var/lib/app/jobs.db", "/var/lib/app/jobs.db"),
             ("sqlite://my%20jobs%3F.db", "my jobs?.db"),
@@ -141,7 +183,16 @@ mod tests {
             ("sqlite://", "no file name; expected `sqlite://jobs.db`"),
             ("sqlite://:memory:", "use `memory://`"),
             ("sqlite:///var/lib/", "got directory `/var/lib/`"),
-            ("sqlite://jobs.db?mode=ro", "`[sqlite]` table"),
+            ("sqlite://jobs.db?synchronous=off", "`[sqlite]` table"),
+            ("sqlite://jobs.db?mode=ro", "read-only"),
+            ("sqlite://missing.db?mode=rw", "no database at `missing.db`"),
+            ("sqlite::memory:", "use `memory://`"),
+            ("sqlite://?mode=memory", "use `memory://`"),
+            ("sqlite://~/jobs.db", "only a shell expands `~`"),
+            (
+                "sqlite:///$HOME/app/jobs.db",
+                "only a shell expands `$HOME`",
+            ),
             ("mysql://host/db", "got scheme `mysql`"),
             ("sqlite://%ff.db", "not valid UTF-8"),
         ] {

@@ -11,7 +11,7 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
-        Reserved, Settlement, StateStore, UniqueCapability,
+        Reserved, Settlement, StateStore, Transfer, UniqueCapability,
     },
 };
 use rusqlite::Connection;
@@ -86,6 +86,7 @@ impl SqliteDriver {
     pub async fn connect(config: &Config) -> Result<Self> {
         let settings = SqliteConfig::of(config)?;
         let path = config::path_of(&config.driver)?;
+        config::warn_of_stray_file(&path);
         let connection = blocking(move || migrate::open(&path, settings.synchronous)).await??;
         // `goqueue doctor` only sees the library that the command itself contains.
         let library = library(rusqlite::version_number());
@@ -155,6 +156,14 @@ impl Driver for SqliteDriver {
             .await
     }
 
+    async fn push_in(
+        &self,
+        connection: &mut goqueue_core::transaction::Connection<'_>,
+        jobs: &[NewJob],
+    ) -> Result<Vec<PushOutcome>> {
+        crate::client::push_in(self.path(), connection, jobs).await
+    }
+
     async fn push_leased(&self, job: NewJob, lease: Duration) -> Result<Option<Reserved>> {
         self.writer()
             .run("push", move |tx| push::push_leased(tx, &job, lease))
@@ -186,6 +195,10 @@ impl Driver for SqliteDriver {
                 maintain::maintain(tx, &queues, retention)
             })
             .await
+    }
+
+    fn transfer(&self) -> Option<&dyn Transfer> {
+        Some(self)
     }
 
     fn inspect(&self) -> Option<&dyn Inspect> {

@@ -4,8 +4,8 @@ use goqueue_core::{
     Error, JobId, QueueName, Result,
     dead_letter::DeadReason,
     driver::{
-        DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, Removal,
-        Selection,
+        DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, QuickStats,
+        Removal, Selection,
     },
 };
 use rusqlite::{Connection, OptionalExtension, Row, params, types::Type};
@@ -13,6 +13,7 @@ use rusqlite::{Connection, OptionalExtension, Row, params, types::Type};
 use crate::{
     SqliteDriver,
     column::{count, text},
+    estimate::estimate,
     push::job_id,
     time,
     writer::Tx,
@@ -31,6 +32,15 @@ impl Inspect for SqliteDriver {
         let queue = queue.clone();
         self.read("count jobs", move |connection| stats(connection, &queue))
             .await
+    }
+
+    async fn quick_stats(&self, queue: &QueueName) -> Result<QuickStats> {
+        let name = queue.clone();
+        let estimate = self.read("count jobs", move |connection| estimate(connection, &name));
+        match estimate.await? {
+            Some(counts) => Ok(counts),
+            None => self.stats(queue).await.map(QuickStats::exact),
+        }
     }
 
     async fn peek(

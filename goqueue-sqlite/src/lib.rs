@@ -21,14 +21,18 @@ macro_rules! sql {
 }
 
 mod claim;
+mod client;
 mod column;
 mod config;
 mod dead_letters;
 mod diagnose;
 mod driver;
 mod error;
+mod estimate;
 mod file;
 mod folder;
+#[cfg(test)]
+mod growth;
 mod inspect;
 mod maintain;
 mod migrate;
@@ -37,6 +41,7 @@ mod settle;
 mod state;
 mod time;
 mod transaction;
+mod transfer;
 mod writer;
 
 pub use config::{SqliteConfig, Synchronous};

@@ -16,10 +16,11 @@ use crate::{
     file, folder,
 };
 
-const MIGRATIONS: [&str; 3] = [
+const MIGRATIONS: [&str; 4] = [
     include_str!("../migrations/0001_jobs.sql"),
     include_str!("../migrations/0002_records.sql"),
     include_str!("../migrations/0003_format.sql"),
+    include_str!("../migrations/0004_ids.sql"),
 ];
 
 /// The schema version of this release.
@@ -63,7 +64,7 @@ fn open_and_migrate(path: &Path, synchronous: Synchronous) -> Result<(Connection
 }
 
 /// Applies missing migrations, and returns the schema before.
-fn migrate(connection: &mut Connection) -> rusqlite::Result<Schema> {
+pub(crate) fn migrate(connection: &mut Connection) -> rusqlite::Result<Schema> {
     let from = Schema::read(&*connection.transaction()?)?;
     if !from.needs_migration() {
         return Ok(from);

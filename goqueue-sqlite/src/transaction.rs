@@ -1,15 +1,14 @@
 //! Enqueues jobs in the caller's own transaction.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
-use goqueue_core::{
-    Enqueued, Error, Job, Queue, Result, config::ConfigError, driver::PushOutcome, queue::Enqueue,
-};
+use goqueue_core::{Enqueued, Error, Job, Queue, Result, driver::PushOutcome, queue::Enqueue};
 use rusqlite::{Connection, Transaction};
 
-use crate::{SqliteDriver, driver::NAME, error::during, push};
+use crate::{SqliteDriver, client, driver::NAME, error::during, push};
 
-/// Enqueues in the caller's own transaction, on a [`Queue`] of this driver.
+/// Enqueues in a transaction of `rusqlite` without `await`, on a [`Queue`] of this driver. For other
+/// clients, see [`goqueue_core::transaction`].
 ///
 /// The job is stored if and only if the transaction commits, and workers do not see it before. So
 /// no job refers to data that was rolled back, and no job is missing after a commit.
@@ -86,14 +85,7 @@ impl EnqueueInTransaction<'_> {
         let Some(driver) = queue.driver().downcast_ref::<SqliteDriver>() else {
             return Err(refusal(queue.capabilities().driver));
         };
-        let file = connection.path().unwrap_or_default();
-        if Path::new(file) != driver.path() {
-            let problem = format!(
-                "the transaction is on `{file}`, but the jobs of this queue are in `{}`",
-                driver.path().display()
-            );
-            return Err(ConfigError::new("driver", problem).into());
-        }
+        client::check_file(connection.path().unwrap_or_default(), driver.path())?;
         let job = enqueue.into_new_job()?;
         let stored = push::push_one(connection, &job);
         match stored.map_err(|error| during("enqueue in a transaction", Arc::new(error)))? {

@@ -181,10 +181,9 @@ fn region_and_prefix(url: &DriverUrl) -> Result<(Option<String>, String), Config
 }
 
 fn set(table: &mut SqsConfig, key: &str, value: String) -> Result<(), ConfigError> {
-    let flag = || match &*value {
-        "true" => Ok(true),
-        "false" => Ok(false),
-        _ => Err(invalid(format!(
+    let flag = || match goqueue_core::config::parse_flag(&value) {
+        Some(flag) => Ok(flag),
+        None => Err(invalid(format!(
             "option `{key}`: expected `true` or `false`, got `{value}`"
         ))),
     };
@@ -341,9 +340,9 @@ mod tests {
                 "unknown option `nonsense`: expected `fifo`",
             ),
             (
-                "sqs://r/?fifo=yes",
+                "sqs://r/?fifo=maybe",
                 "",
-                "option `fifo`: expected `true` or `false`, got `yes`",
+                "option `fifo`: expected `true` or `false`, got `maybe`",
             ),
             (
                 "sqs://r/?access_key_id=a",

@@ -29,6 +29,10 @@ pub(crate) async fn client(settings: &Settings) -> Result<(Client, String)> {
     let mut loader = aws_config::defaults(BehaviorVersion::latest())
         .timeout_config(timeouts)
         .retry_config(RetryConfig::standard().with_max_attempts(TRIES));
+    #[cfg(goqueue_ring)]
+    {
+        loader = loader.http_client(ring_client());
+    }
     if let Some(region) = &settings.region {
         loader = loader.region(Region::new(region.clone()));
     }
@@ -63,6 +67,25 @@ pub(crate) async fn client(settings: &Settings) -> Result<(Client, String)> {
         config = config.credentials_provider(provider.build().await);
     }
     Ok((Client::from_conf(config.build()), region))
+}
+
+/// Returns an HTTP client like the SDK's own, but with ring. `build_https` would ignore `HTTPS_PROXY`.
+#[cfg(goqueue_ring)]
+fn ring_client() -> aws_sdk_sqs::config::SharedHttpClient {
+    use aws_smithy_http_client::{
+        Builder, Connector,
+        proxy::ProxyConfig,
+        tls::{Provider, rustls_provider::CryptoMode},
+    };
+
+    Builder::new().build_with_connector_fn(|settings, runtime| {
+        let mut connector = Connector::builder().proxy_config(ProxyConfig::from_env());
+        connector.set_connector_settings(settings.cloned());
+        connector.set_sleep_impl(runtime.and_then(|runtime| runtime.sleep_impl()));
+        connector
+            .tls_provider(Provider::Rustls(CryptoMode::Ring))
+            .build()
+    })
 }
 
 /// The configuration of calls that must not be retried after a timeout.

@@ -60,15 +60,21 @@ impl fmt::Debug for SqsDeadLetters {
 #[async_trait]
 impl DeadLetters for SqsDeadLetters {
     async fn store(&self, dead: DeadLetter) -> Result<(), BoxError> {
-        let inner = &self.0.0;
+        self.0.store_dead(&dead, &dead.died_at.to_string()).await
+    }
+}
+
+impl SqsDriver {
+    /// Stores a dead letter. A FIFO queue drops another one with the same id and `source`.
+    pub(crate) async fn store_dead(&self, dead: &DeadLetter, source: &str) -> Result<(), BoxError> {
+        let inner = &self.0;
         let _pass = inner.gate.enter()?;
         let queue = inner.queue(&dead.queue, Kind::DeadLetters, STORE).await?;
         // The ordering key is needed when the dead letter is requeued on SQS.
         let envelope = Envelope::decode(&dead.body).ok();
         let group = envelope.and_then(|envelope| envelope.ordering_key);
         let group = group.map(|key| keys::fitted(&key));
-        let died_at = dead.died_at.to_string();
-        let message = inner.dead_letter(&queue, &dead, &[], group.as_deref(), &died_at)?;
+        let message = inner.dead_letter(&queue, dead, &[], group.as_deref(), source)?;
         for result in inner.send(vec![(queue, message)], STORE).await {
             result.map_err(goqueue_core::Error::from)?;
         }

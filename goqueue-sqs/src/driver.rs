@@ -7,7 +7,7 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Gate, Inspect, InspectCapability, Lease, LeaseOutcome, LongPoll, Maintenance, NewJob,
-        PushOutcome, ReserveRequest, Reserved, Settlement, UniqueCapability,
+        PushOutcome, ReserveRequest, Reserved, Settlement, Transfer, UniqueCapability,
     },
 };
 use tokio_util::task::TaskTracker;
@@ -197,6 +197,10 @@ impl Driver for SqsDriver {
             next: Duration::from_secs(60),
             ..Maintenance::default()
         })
+    }
+
+    fn transfer(&self) -> Option<&dyn Transfer> {
+        Some(self)
     }
 
     fn inspect(&self) -> Option<&dyn Inspect> {

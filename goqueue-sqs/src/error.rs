@@ -153,7 +153,14 @@ impl Fault {
             // The call was not sent because of an invalid setting.
             _ => Meaning::Permanent,
         };
-        Self::new(meaning, operation, text)
+        let advice = if says(&["enabled: sso", "enabled: credentials-process"]) {
+            "; enable the feature `sqs-profiles` of goqueue"
+        } else if says(&["SSO token", "sso/cache", "Session token not found"]) {
+            "; run `aws sso login`"
+        } else {
+            ""
+        };
+        Self::new(meaning, operation, text + advice)
     }
 
     /// The fault of one entry in the response to a batch call.

@@ -209,7 +209,11 @@ impl SqsDriver {
 }
 
 impl Inner {
-    async fn existing(&self, queue: &QueueName, kind: Kind) -> Result<Option<Arc<SqsQueue>>> {
+    pub(crate) async fn existing(
+        &self,
+        queue: &QueueName,
+        kind: Kind,
+    ) -> Result<Option<Arc<SqsQueue>>> {
         self.find(queue, kind, false, INSPECT).await
     }
 

@@ -40,6 +40,7 @@ mod queues;
 mod scan;
 mod settle;
 mod sweep;
+mod transfer;
 
 pub use config::{SCHEMES, SqsConfig, check, connect};
 pub use dead_letters::SqsDeadLetters;

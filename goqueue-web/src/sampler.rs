@@ -17,10 +17,10 @@ use tokio::{
 };
 
 use crate::report::{
-    counts,
     history::History,
     human::now,
     json::{StatsUpdate, WatchedQueue},
+    quick_counts,
 };
 
 /// The shortest time between two readings.
@@ -117,7 +117,7 @@ impl Sampler {
         let result: Result<_, String> = async {
             let mut lines = Vec::new();
             for name in in_time(async { self.queue.inspect()?.queues().await }).await? {
-                lines.extend(in_time(counts(&self.queue, &[name])).await?);
+                lines.extend(in_time(quick_counts(&self.queue, &[name])).await?);
             }
             Ok(lines)
         }

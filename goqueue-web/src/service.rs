@@ -50,6 +50,14 @@ const FILES: [(&str, &str, &str); 2] = [
 /// With `Accept: application/json`, returns the objects that `goqueue … --json` prints.
 ///
 /// The first request starts a task that reads the job counts every 15 seconds. It ends with the last clone.
+///
+/// ```
+/// # use goqueue_web::{Access, Dashboard};
+/// # async fn example(queue: goqueue_core::Queue, password: String) -> Result<(), goqueue_core::BoxError> {
+/// let dashboard = Dashboard::new(&queue, Access::password(password));
+/// let app: axum::Router = axum::Router::new().nest_service("/jobs", dashboard);
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 pub struct Dashboard(Arc<Shared>);
 

@@ -10,7 +10,7 @@ inventory::submit! { DriverEntry::disabled(&["memory"], "memory") }
 #[cfg(not(feature = "redis"))]
 inventory::submit! {
     DriverEntry::disabled(
-        &["redis", "rediss", "redis+unix", "redis-cluster", "rediss-cluster"],
+        &["redis", "rediss", "redis+unix", "redis-cluster", "rediss-cluster", "redis-sentinel", "rediss-sentinel"],
         "redis",
     )
 }

@@ -48,14 +48,16 @@
 //! | URL | Cargo feature |
 //! | --- | --- |
 //! | `memory://` | `memory` (default) |
-//! | `redis://`, `rediss://`, `redis+unix://`, `redis-cluster://`, `rediss-cluster://` | `redis` |
+//! | `redis://`, `rediss://`, `redis+unix://`, `redis-cluster://`, `rediss-cluster://`, `redis-sentinel://`, `rediss-sentinel://` | `redis` |
 //! | `mysql://` | `mysql` |
 //! | `postgres://`, `postgresql://` | `postgres` |
 //! | `sqlite://` | `sqlite` |
-//! | `sqs://` | `sqs` |
+//! | `sqs://` | `sqs`, or `sqs-profiles` to add AWS profiles with SSO or `credential_process` |
 //!
 //! If a driver is not compiled in, connecting to its URL returns an error that names the feature.
 //! [`Queue::new`] accepts your own driver.
+//!
+//! TLS uses rustls with aws-lc. For ring instead, build with `RUSTFLAGS="--cfg goqueue_ring"`.
 //!
 //! # Overview
 //!
@@ -64,7 +66,10 @@
 //! - [`JobError`]: retry, snooze, discard and the other results of a handler besides `Ok(())`.
 //! - [`derive@Job`]: the attributes of a job type.
 //! - [`schedule`]: jobs at regular times.
+//! - [`batch`], [`workflow`] and [`step`]: work that consists of several jobs, or of several parts.
 //! - [`JobRef`]: the status, the progress and the result of one job, and how to cancel it.
+//! - [`transaction`]: enqueueing in your own SQL transaction.
+//! - [`Mover`]: an outbox, and moving a backlog to another backend.
 //! - [`config`]: the configuration file and its variables.
 //! - [`middleware`]: layers around every job.
 //! - [`driver`]: the traits that a backend implements.
@@ -84,7 +89,20 @@ pub use goqueue_core::{
     dead_letter, driver, error, job, queue, registry, retry, schedule, shutdown_signal, state,
     telemetry, worker,
 };
+/// Makes a type a job:
+///
+/// ```
+/// #[derive(serde::Serialize, serde::Deserialize, goqueue::Job)]
+/// #[job(name = "video.render", queue = "videos", unique_by = "self.id", register = false)]
+/// struct Render { id: u64 }
+/// ```
+///
 pub use goqueue_macros::Job;
+
+pub use goqueue_core::mover::{self, Mover};
+pub use goqueue_core::transaction;
+#[doc(inline)]
+pub use goqueue_core::{Batch, BatchId, BatchState, BatchStatus, Workflow, batch, step, workflow};
 
 /// The message log: publish and subscribe with partitions and consumer groups.
 #[doc(inline)]
@@ -132,8 +150,3 @@ pub mod __private {
     pub use inventory;
     pub use serde::{Serialize, de::DeserializeOwned};
 }
-
-/// Compiles the README's code.
-#[cfg(all(doctest, feature = "memory"))]
-#[doc = include_str!("../../README.md")]
-pub struct Readme;

@@ -88,7 +88,7 @@ pub(crate) fn first_program(workspace: &Metadata) -> Result<Step, Box<dyn Error>
     let blocks = block("toml").zip(block("rust,no_run,standalone_crate"));
     let (dependencies, program) = blocks.ok_or(format!("{GUIDE} has no first program"))?;
     let ours = format!("goqueue = {{ path = \"{root}/goqueue\"");
-    let dependencies = dependencies.replace("goqueue = { version = \"0.1\"", &ours);
+    let dependencies = dependencies.replace("goqueue = { path = \"../goqueue/goqueue\"", &ours);
     // The macro of inventory 0.3.26 names a `target_os` that older compilers do not know.
     let program = format!("#![deny(warnings)]\n#![allow(unexpected_cfgs)]\n\n{program}");
     let manifest = package(workspace, "first-program", &dependencies, &program)?;

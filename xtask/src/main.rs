@@ -3,6 +3,8 @@
 mod check;
 mod compat;
 mod group;
+mod package;
+mod recipes;
 mod services;
 mod session;
 mod test;
@@ -79,6 +81,10 @@ enum Task {
     },
     /// Write the fixtures in `goqueue-compat` again, with programs built from the releases
     Fixtures,
+    /// Test the recipes for sqlx, SeaORM, Diesel and tokio-postgres
+    Recipes,
+    /// Package the crates, and use them outside the checkout: from the archives and from a git URL
+    Package(package::Options),
 }
 
 #[derive(Debug, Args)]
@@ -121,6 +127,8 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
         }
         Task::Compat { only } => Ok(compat::check(&only, &workspace).await),
         Task::Fixtures => compat::fixtures(&workspace).await,
+        Task::Recipes => recipes::test(&workspace).await,
+        Task::Package(options) => package::check(&options, &workspace).map(|()| 0),
         Task::Check(args) => {
             check::run(&check::steps(&workspace, args.advisories), &workspace).await
         }

@@ -52,7 +52,7 @@ pub(crate) const ALL: &[Service] = &[
     },
     Service {
         name: "redis-cluster",
-        crates: &["goqueue-cli", "goqueue-redis"],
+        crates: &["goqueue", "goqueue-cli", "goqueue-redis"],
         install: REDIS,
         ready: ("CLUSTER INFO\r\n", "cluster_state:ok"),
         variables: &[(

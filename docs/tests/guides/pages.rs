@@ -65,6 +65,26 @@ fn the_driver_of_the_guide_is_the_one_that_is_tested() {
     assert_eq!(shown, tested);
 }
 
+/// The blocks are marked `rs`, so that rustdoc leaves them to `cargo xtask recipes`.
+#[test]
+fn the_recipes_of_the_guide_are_those_that_are_tested() {
+    let guide = fs::read_to_string(guides().join("sql-clients.md")).unwrap();
+    let blocks = guide.split("```rs\n").skip(1);
+    let shown: BTreeSet<_> = blocks
+        .map(|rest| rest.split_once("```").unwrap().0.to_owned())
+        .collect();
+    let files = fs::read_dir(guides().join("../../recipes/src"))
+        .unwrap()
+        .flatten();
+    let recipes = files.filter(|file| file.file_name().to_string_lossy().starts_with("with_"));
+    assert_eq!(
+        shown,
+        recipes
+            .map(|file| fs::read_to_string(file.path()).unwrap())
+            .collect()
+    );
+}
+
 #[test]
 fn links_within_the_repository_lead_somewhere() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");

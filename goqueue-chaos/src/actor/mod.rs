@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 use tokio_util::sync::CancellationToken;
 
-use crate::{ledger::Ledger, scenario::Scenario};
+use crate::{batches, ledger::Ledger, scenario::Scenario};
 
 pub use planted::Planted;
-pub(crate) use worker::steady;
+pub(crate) use worker::{steady, with_batches};
 
 /// The shortest lease.
 pub const LEASE: Duration = Duration::from_secs(2);
@@ -60,8 +60,13 @@ pub async fn play(part: Part, stop: CancellationToken) -> Result<(), BoxError> {
         queue = part.queue() => queue?,
         () = stop.cancelled() => return Ok(()),
     };
+    let has_batches =
+        part.scenario == Scenario::Mixed && part.planted.is_none() && queue.state_store().is_some();
     match part.role {
-        Role::Producer => producer::produce(&part, &queue, &ledger, &stop).await,
+        Role::Producer => tokio::select! {
+            () = producer::produce(&part, &queue, &ledger, &stop) => {}
+            () = batches::produce(&part.name, part.pace, &queue, &ledger), if has_batches => {}
+        },
         Role::Worker => worker::work(&part, &queue, &ledger, &stop).await?,
     }
     Ok(())

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{LEASE, Part};
 use crate::{
+    batches::{self, Piece},
     ledger::{Event, Ledger},
     scenario::Scenario,
     task::{INTERVAL, QUEUES, SCHEDULE, Task},
@@ -115,7 +116,14 @@ fn any(queue: &Queue, ledger: &Ledger, rng: &mut Rng) -> Result<Worker> {
         .concurrency(rng.usize(1..12))
         .lease(LEASE * rng.u32(1..4))
         .shutdown_grace(Duration::from_secs(rng.u64(0..3)));
-    with_schedule(worker, queue, ledger)
+    with_schedule(with_batches(worker, queue), queue, ledger)
+}
+
+pub(crate) fn with_batches(worker: WorkerBuilder, queue: &Queue) -> WorkerBuilder {
+    match queue.state_store() {
+        Some(_) => worker.queue(batches::QUEUE, 1),
+        None => worker,
+    }
 }
 
 fn with_schedule(worker: WorkerBuilder, queue: &Queue, ledger: &Ledger) -> Result<Worker> {
@@ -141,10 +149,14 @@ pub(crate) fn steady(queue: &Queue, ledger: &Ledger, queues: &[&str]) -> WorkerB
     let builder = Worker::builder(queue)
         .only_registered()
         .register::<Task>()
+        .register::<Piece>()
         .lease(LEASE)
         .retry(RetryPolicy::constant(Duration::from_millis(100)))
         .state(ledger.clone())
         .on_job_complete(move |run| {
+            if run.queue.as_str() == batches::QUEUE {
+                return;
+            }
             settled.note(Event::Settled {
                 id: run.id.to_string(),
                 attempt: run.attempt,

@@ -155,6 +155,7 @@ impl History {
                     pause.since = *at;
                 }
             }
+            Event::Batch { .. } | Event::Piece { .. } => {}
             Event::Beat => self.beats.entry(who.clone()).or_default().push(*at),
             Event::Dead(letter) => self.add_letter(letter),
             Event::Left { queue, live } => self.left.push((queue.clone(), *live)),

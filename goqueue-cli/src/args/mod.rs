@@ -1,17 +1,19 @@
 //! The command line.
 
+pub(crate) mod batch;
 pub(crate) mod control;
 pub(crate) mod dead;
 pub(crate) mod log;
+pub(crate) mod moving;
 pub(crate) mod values;
 pub(crate) mod web;
 
-use std::{io::IsTerminal, path::PathBuf, time::Duration};
+use std::{io::IsTerminal, path::PathBuf, sync::OnceLock, time::Duration};
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 use goqueue::{
-    QueueName,
+    Config, QueueName,
     driver::{DriverUrl, JobState},
 };
 
@@ -57,6 +59,9 @@ pub(crate) struct Global {
     /// Print the driver's debug log to standard error
     #[arg(long, short, global = true)]
     pub(crate) verbose: bool,
+    /// The settings, so that they are read and warned about once.
+    #[arg(skip)]
+    pub(crate) loaded: OnceLock<Config>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -87,7 +92,14 @@ pub(crate) enum Command {
     /// List, run and pause schedules
     #[command(subcommand, after_help = control::SCHEDULES)]
     Schedule(control::Schedule),
+    /// List, show and cancel batches
+    #[command(subcommand, after_help = batch::BATCHES)]
+    Batch(batch::Batch),
+    /// List, show and cancel workflows
+    #[command(subcommand, after_help = batch::WORKFLOWS)]
+    Workflow(batch::Workflow),
     Purge(Purge),
+    Move(moving::Move),
     /// Inspect and manage the message log: topics, messages, groups, dead letters, leases
     #[command(subcommand, after_help = log::EXAMPLES)]
     Log(log::Log),
@@ -154,6 +166,9 @@ pub(crate) struct Stats {
     /// Time between updates, at least 100ms
     #[arg(long, requires = "watch", default_value = "2s", value_parser = interval)]
     pub(crate) interval: Duration,
+    /// Count every job for each update, instead of estimating large backlogs (marked with ~)
+    #[arg(long, requires = "watch")]
+    pub(crate) exact: bool,
     /// Exit after N updates
     #[arg(long, requires = "watch", value_name = "N")]
     pub(crate) count: Option<u64>,
@@ -201,13 +216,17 @@ pub(crate) struct PageArgs {
 #[command(after_help = "Examples:
   goqueue enqueue mail.welcome '{\"user_id\": 1}' --queue mail
   goqueue enqueue report.nightly null --delay 5m
-  goqueue enqueue mail.welcome - --queue mail --unique-key welcome-1 < job.json")]
+  goqueue enqueue mail.welcome - --queue mail --unique-key welcome-1 < job.json
+  goqueue enqueue mail.welcome --queue mail --lines users.jsonl")]
 pub(crate) struct Enqueue {
     /// Job name, as declared on the job's type
     pub(crate) name: String,
-    /// Payload; `-` reads it from standard input
-    #[arg(value_name = "JSON")]
-    pub(crate) payload: String,
+    /// Payload; `-` reads it from standard input. With --lines, the file to read
+    #[arg(value_name = "JSON", required_unless_present = "lines")]
+    pub(crate) payload: Option<String>,
+    /// Enqueue one job per line of a file or of standard input; stop at the first invalid line
+    #[arg(long, conflicts_with = "unique_key")]
+    pub(crate) lines: bool,
     /// Target queue; the queue declared on the job's type is not known here
     #[arg(long, default_value = "default", value_parser = queue_name)]
     pub(crate) queue: QueueName,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use goqueue::{
     Error, JobId, QueueName,
+    config::{duration_warning, parse_duration},
     dead_letter::DeadReason,
     driver::{DriverUrl, JobState},
     log::{GroupName, MAX_STORED_ID, MessageId, PartitionKey, TopicName},
@@ -47,6 +48,10 @@ pub(super) fn job_id(text: &str) -> Result<JobId, String> {
     text.parse().map_err(expected)
 }
 
+pub(super) fn batch_id(text: &str) -> Result<goqueue::BatchId, String> {
+    text.parse().map_err(expected)
+}
+
 pub(super) fn job_state(text: &str) -> Result<JobState, String> {
     text.parse().map_err(expected)
 }
@@ -69,8 +74,15 @@ pub(super) fn url(text: &str) -> Result<DriverUrl, String> {
 }
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text)
-        .map_err(|_| "expected a duration with a unit, such as 500ms, 30s, 5m or 2h".into())
+    let warning = duration_warning(text);
+    let Some(duration) = parse_duration(text) else {
+        let expected = "expected a duration with a unit, such as 500ms, 30s, 5m or 2h";
+        return Err(warning.unwrap_or_else(|| expected.into()));
+    };
+    if let Some(warning) = warning {
+        say!("warning: {warning}");
+    }
+    Ok(duration)
 }
 
 pub(super) fn interval(text: &str) -> Result<Duration, String> {

@@ -33,6 +33,11 @@ impl Web {
     pub(crate) fn password() -> Option<String> {
         env::var(PASSWORD)
             .ok()
+            .map(|password| match password.trim_end_matches(['\r', '\n']) {
+                // A line end alone must not turn the password off.
+                "" => password,
+                line => line.to_owned(),
+            })
             .filter(|password| !password.is_empty())
     }
 

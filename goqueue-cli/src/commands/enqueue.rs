@@ -1,5 +1,3 @@
-use std::io::{Read, stdin};
-
 use goqueue::{Enqueued, job::DEFAULT_QUEUE};
 
 use crate::{
@@ -9,36 +7,49 @@ use crate::{
     output::{self, json},
 };
 
+/// Applies the options of the command line to one job or to many.
+macro_rules! with_options {
+    ($enqueue:expr, $args:expr) => {{
+        let mut enqueue = $enqueue.queue($args.queue.as_str());
+        if let Some(delay) = $args.delay {
+            enqueue = enqueue.delay(delay);
+        }
+        if let Some(key) = &$args.ordering_key {
+            enqueue = enqueue.ordering_key(key);
+        }
+        if let Some(attempts) = $args.max_attempts {
+            enqueue = enqueue.max_attempts(attempts);
+        }
+        if let Some(timeout) = $args.timeout {
+            enqueue = enqueue.timeout(timeout);
+        }
+        for (name, value) in &$args.headers {
+            enqueue = enqueue.header(name, value);
+        }
+        enqueue
+    }};
+}
+
+mod input;
+mod lines;
+
 pub(super) async fn run(backend: &Backend, args: Enqueue) -> Result {
-    let payload = if args.payload == "-" {
-        let mut text = String::new();
-        let read = stdin().lock().read_to_string(&mut text);
-        read.map_err(|error| Failure::new(format!("failed to read standard input: {error}")))?;
-        text.trim().to_owned()
-    } else {
-        args.payload
-    };
-    let mut enqueue = backend
-        .queue()
-        .enqueue_raw(args.name, payload)
-        .queue(args.queue.as_str());
-    if let Some(delay) = args.delay {
-        enqueue = enqueue.delay(delay);
+    let queue = backend.queue();
+    let given = args.payload.as_deref().filter(|given| *given != "-");
+    if args.lines {
+        return lines::run(queue, given, &args).await;
     }
+    let payload = match given {
+        Some(json) => json.to_owned(),
+        None => input::read_all(queue.capabilities())?,
+    };
+    if input::has_several_values(&payload) {
+        let failure = Failure::new("expected one JSON value, got several");
+        return Err(failure.help("use `--lines` to enqueue one job per line"));
+    }
+    let mut enqueue = with_options!(queue.enqueue_raw(&args.name, payload), args);
     if let Some(key) = args.unique_key {
         enqueue = enqueue.unique_key(key);
-    }
-    if let Some(key) = args.ordering_key {
-        enqueue = enqueue.ordering_key(key);
-    }
-    if let Some(attempts) = args.max_attempts {
-        enqueue = enqueue.max_attempts(attempts);
-    }
-    if let Some(timeout) = args.timeout {
-        enqueue = enqueue.timeout(timeout);
-    }
-    for (name, value) in args.headers {
-        enqueue = enqueue.header(name, value);
     }
     let enqueued = enqueue.await.map_err(|error| {
         Failure::from(error).instead(

@@ -1,11 +1,13 @@
 //! The commands.
 
+mod batch;
 mod config;
 mod control;
 mod dead;
 mod doctor;
 mod enqueue;
 mod log;
+mod moving;
 mod peek;
 mod purge;
 mod queues;
@@ -65,11 +67,14 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
         Command::Peek(args) => peek::run(backend, &args).await,
         Command::Enqueue(args) => enqueue::run(backend, args).await,
         Command::Purge(args) => purge::run(backend, &args).await,
+        Command::Move(args) => moving::run(backend, &args).await,
         Command::Show(args) => show::run(backend, &args).await,
         Command::Pause(args) => control::pause(backend, args).await,
         Command::Resume(args) => control::resume(backend, &args).await,
         Command::Cancel(args) => control::cancel(backend, &args).await,
         Command::Schedule(command) => schedule::run(backend, command).await,
+        Command::Batch(command) => batch::batch(backend, command).await,
+        Command::Workflow(command) => batch::workflow(backend, command).await,
         Command::Dead(Dead::List(args)) => dead::list::run(backend, &args).await,
         Command::Dead(Dead::Show(args)) => dead::show::run(backend, &args).await,
         Command::Dead(Dead::Retry(args)) => dead::change::retry(backend, args).await,

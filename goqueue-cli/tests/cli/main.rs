@@ -6,6 +6,9 @@
 )]
 
 mod away;
+#[cfg(unix)]
+mod aws_profiles;
+mod batches;
 mod control;
 mod dead;
 mod doctor;
@@ -13,10 +16,12 @@ mod escapes;
 #[cfg(unix)]
 mod gate;
 mod golden;
+mod input;
 #[cfg(unix)]
 mod interrupt;
 mod jobs;
 mod log;
+mod moving;
 mod no_database;
 mod places;
 mod program;

@@ -242,8 +242,8 @@ fn the_configuration_is_checked_without_a_connection() {
         ),
         (
             "option",
-            "driver = \"sqs://eu-west-1/?fifo=yes\"\n",
-            "option `fifo`: expected `true` or `false`, got `yes`",
+            "driver = \"sqs://eu-west-1/?fifo=maybe\"\n",
+            "option `fifo`: expected `true` or `false`, got `maybe`",
         ),
         (
             "credentials",

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use goqueue::Worker;
+use goqueue::{JobId, QueueName, Worker, driver::NewJob};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -207,5 +207,43 @@ async fn the_counts_of_a_slow_backend_are_late_and_not_missing() {
     tokio::spawn(gate.delay(Duration::from_millis(200)));
     let shown = Web::of(command).current("?").await;
     assert_eq!(shown["queues"].as_array().unwrap().len(), QUEUES);
+    place.leave().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_estimate_is_marked_and_exact_counts_are_available() {
+    let place = Place::new(Kind::Sqlite).await;
+    let queue = place.queue().await;
+    let job = |_| NewJob {
+        id: JobId::new(),
+        queue: QueueName::new("mail").unwrap(),
+        body: "x".into(),
+        delay: Duration::ZERO,
+        ordering_key: None,
+        unique: None,
+    };
+    for _ in 0..11 {
+        queue
+            .driver()
+            .push((0..1_000).map(job).collect())
+            .await
+            .unwrap();
+    }
+    let watch = |more: &[&str]| {
+        let watch = ["stats", "--watch", "--count=2", "--interval=100ms"];
+        place.run(&[&watch, more].concat()).out()
+    };
+    assert_eq!(
+        watch(&[])
+            .matches("ready ~11000 (-/s)  scheduled 0")
+            .count(),
+        2
+    );
+    assert!(watch(&["--exact"]).contains("ready 11000 (0/s)"));
+    let web = Web::start(&place, &[]);
+    assert_eq!(
+        web.current("").await["queues"][0]["estimated"],
+        serde_json::json!(["ready"])
+    );
     place.leave().await;
 }

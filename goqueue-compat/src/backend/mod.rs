@@ -116,6 +116,16 @@ impl Store {
         Ok(fs::write(self.backend.fixture(release), dump)?)
     }
 
+    /// Runs statements on a SQL backend.
+    pub async fn execute(&self, statements: String) -> Result {
+        sql::run(&self.url, statements).await
+    }
+
+    /// Returns a client for SQS, and the prefix of the store's queues.
+    pub fn sqs(&self) -> Result<(aws_sdk_sqs::Client, &str)> {
+        Ok((sqs::client(self)?, &self.name))
+    }
+
     /// Returns the settings with which a program connects, as TOML.
     #[must_use]
     pub fn settings(&self) -> String {

@@ -22,7 +22,7 @@ struct Line {
     body: Option<String>,
 }
 
-fn client(store: &Store) -> Result<Client> {
+pub(super) fn client(store: &Store) -> Result<Client> {
     let options: BTreeMap<_, _> = store.url.query_pairs().into_owned().collect();
     let option = |name: &str| {
         options

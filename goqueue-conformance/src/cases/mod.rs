@@ -4,6 +4,7 @@
 //! feature, the case checks that it is refused.
 
 pub(crate) mod c01_at_least_once;
+pub(crate) mod c01_quick_counts;
 pub(crate) mod c02_one_holder;
 pub(crate) mod c03_attempts;
 pub(crate) mod c04_retry_schedule;
@@ -12,6 +13,7 @@ pub(crate) mod c06_dead_letters;
 pub(crate) mod c07_answers;
 pub(crate) mod c08_long_jobs;
 pub(crate) mod c09_shutdown;
+pub(crate) mod c10_next_of_key;
 pub(crate) mod c10_order;
 pub(crate) mod c11_unique;
 pub(crate) mod c12_bulk;
@@ -23,4 +25,6 @@ pub(crate) mod c17_schedules;
 pub(crate) mod c18_cancel_races;
 pub(crate) mod c18_pause_and_cancel;
 pub(crate) mod c19_one_outcome;
+pub(crate) mod c20_batches;
+pub(crate) mod c21_workflows;
 pub(crate) mod state_store;

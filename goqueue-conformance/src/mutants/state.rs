@@ -35,7 +35,10 @@ pub const STATE_MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "never_wakes_for_a_record",
-        cases: &[(C17, "each_time_has_one_job")],
+        cases: &[
+            (C17, "each_time_has_one_job"),
+            (State, "a_batch_ends_at_its_deadline_and_is_deleted_later"),
+        ],
         fault: |_, step| change_records(step, |write| write.wakes_in = None),
     },
     Mutant {
@@ -44,6 +47,7 @@ pub const STATE_MUTANTS: &[Mutant] = &[
             (C18, "a_paused_queue_starts_no_job"),
             (C18, "a_running_job_is_cancelled"),
             (C19, "a_stored_outcome_is_final"),
+            (State, "a_killed_handler_continues_after_its_last_step"),
         ],
         fault: |_, step| {
             if let ReadRecords(records) = step {
@@ -71,6 +75,43 @@ pub const STATE_MUTANTS: &[Mutant] = &[
                 job.body = body.replace("requires", "required").into();
             });
         },
+    },
+    Mutant {
+        name: "loses_changes_of_records",
+        cases: &[
+            (State, "a_batch_waits_for_the_members_that_members_add"),
+            (State, "a_job_runs_once_with_the_outputs_that_it_waited_for"),
+        ],
+        fault: |_, step| {
+            change_records(step, |write| {
+                if matches!(write.condition, WriteCondition::Version(_)) {
+                    write.record = None;
+                }
+            });
+        },
+    },
+    Mutant {
+        name: "drops_the_batch_of_a_job",
+        cases: &[
+            (State, "every_end_of_the_last_member_ends_its_batch"),
+            (State, "purged_members_end_their_batch"),
+            (State, "a_retried_dead_letter_continues_its_workflow"),
+            (State, "a_waiting_job_is_in_no_queue"),
+        ],
+        fault: |_, step| {
+            if let Push(jobs) = step {
+                for job in jobs {
+                    job.body = String::from_utf8_lossy(&job.body)
+                        .replace("member_of", "other")
+                        .into();
+                }
+            }
+        },
+    },
+    Mutant {
+        name: "reports_every_delivery_as_the_first",
+        cases: &[(State, "a_redelivered_member_counts_and_runs_once")],
+        fault: |_, step| change_claimed(step, |job| job.attempt = 1),
     },
 ];
 

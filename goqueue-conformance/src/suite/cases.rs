@@ -33,6 +33,9 @@ macro_rules! for_each_case {
                 random_faults_lose_nothing,
                 random_histories_match_the_model,
             }
+            C1 c01_quick_counts {
+                quick_counts_of_a_short_queue_are_exact,
+            }
             C2 c02_one_holder {
                 a_leased_job_is_not_delivered_again,
                 a_stale_ack_changes_nothing,
@@ -165,6 +168,9 @@ macro_rules! for_each_case {
                 a_released_job_goes_to_the_front,
                 workers_keep_the_order_of_each_key,
             }
+            C10 c10_next_of_key {
+                the_next_job_of_a_key_runs_before_later_jobs,
+            }
             C11 c11_unique {
                 a_key_is_taken_in_every_state,
                 a_done_job_frees_its_key,
@@ -249,6 +255,19 @@ macro_rules! for_each_case {
                 a_stored_outcome_is_final,
                 a_requeued_dead_letter_gets_a_new_outcome,
                 the_first_outcome_wins,
+            }
+            State c20_batches {
+                a_redelivered_member_counts_and_runs_once,
+                a_batch_waits_for_the_members_that_members_add,
+                every_end_of_the_last_member_ends_its_batch,
+                purged_members_end_their_batch,
+                a_batch_ends_at_its_deadline_and_is_deleted_later,
+            }
+            State c21_workflows {
+                a_job_runs_once_with_the_outputs_that_it_waited_for,
+                a_retried_dead_letter_continues_its_workflow,
+                a_waiting_job_is_in_no_queue,
+                a_killed_handler_continues_after_its_last_step,
             }
             State state_store {
                 records_are_read_as_written,

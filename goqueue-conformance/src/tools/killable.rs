@@ -21,6 +21,14 @@ pub(crate) struct KillableWorker {
 impl Bench<'_> {
     /// Starts a worker that can be killed.
     pub(crate) fn killable_worker(&self) -> KillableWorker {
+        self.killable(|driver| self.worker_on(driver, |w| w))
+    }
+
+    /// Lets `start` start a worker on a driver through which it can be killed.
+    pub(crate) fn killable(
+        &self,
+        start: impl FnOnce(Arc<dyn Driver>) -> TestWorker,
+    ) -> KillableWorker {
         let claimed = Arc::new(Wrapped(Claimed {
             inner: Arc::clone(&self.driver),
             jobs: Mutex::new(Some(Vec::new())),
@@ -28,7 +36,7 @@ impl Bench<'_> {
         let line = FaultyDriver::new(claimed.clone());
         KillableWorker {
             line: line.faults(),
-            worker: self.worker_on(Arc::new(line), |w| w),
+            worker: start(Arc::new(line)),
             claimed,
             client: self.client(),
         }

@@ -4,6 +4,7 @@ mod bench;
 mod client;
 mod killable;
 mod logs;
+pub(crate) mod parts;
 mod probe;
 mod records;
 mod worker;

@@ -11,7 +11,7 @@ use goqueue_core::{
     QueueName, Result,
     driver::{
         Capabilities, Claim, ClaimRequest, Dispatcher, Driver, Inspect, Lease, LeaseOutcome,
-        LongPoll, Maintenance, NewJob, PushOutcome, Reserved, Settlement, StateStore,
+        LongPoll, Maintenance, NewJob, PushOutcome, Reserved, Settlement, StateStore, Transfer,
     },
 };
 
@@ -145,6 +145,10 @@ impl<A: Around> Driver for Wrapped<A> {
 
     fn state(&self) -> Option<&dyn StateStore> {
         self.0.state()
+    }
+
+    fn transfer(&self) -> Option<&dyn Transfer> {
+        self.0.inner().transfer()
     }
 
     fn long_poll(&self) -> Option<&dyn LongPoll> {

@@ -7,6 +7,35 @@ use serde::{
     de::{Error, Visitor},
 };
 
+/// Parses a duration with its units, such as `30s` or `1h 30m`. Units may be in capitals, except that `M` means months.
+/// Returns `None` for anything else, also for the ambiguous `1H30M`.
+#[must_use]
+pub fn parse(text: &str) -> Option<Duration> {
+    match humantime::parse_duration(text) {
+        Err(_) if !has_capital_m(text) => {
+            let text = text.to_ascii_lowercase().replace("milliseconds", "ms");
+            humantime::parse_duration(&text).ok()
+        }
+        parsed => parsed.ok(),
+    }
+}
+
+/// Returns a warning if `text` is a duration with the unit `M`, which is easily taken for minutes.
+#[must_use]
+pub fn warning(text: &str) -> Option<String> {
+    let minutes = text.to_ascii_lowercase();
+    (has_capital_m(text) && parse(&minutes).is_some()).then(|| {
+        format!(
+            "`M` in `{text}` means months; write `{minutes}` for minutes, or spell out `months`"
+        )
+    })
+}
+
+fn has_capital_m(text: &str) -> bool {
+    text.split(|c: char| !c.is_alphabetic())
+        .any(|unit| unit == "M")
+}
+
 struct Text;
 
 impl Visitor<'_> for Text {
@@ -17,8 +46,10 @@ impl Visitor<'_> for Text {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Duration, E> {
-        humantime::parse_duration(text)
-            .map_err(|_| E::invalid_value(serde::de::Unexpected::Str(text), &self))
+        parse(text).ok_or_else(|| match warning(text) {
+            Some(warning) => E::custom(warning),
+            None => E::invalid_value(serde::de::Unexpected::Str(text), &self),
+        })
     }
 }
 

@@ -1,6 +1,14 @@
 //! Loads the configuration from a file and environment variables.
 
-use std::{collections::BTreeMap, env, ffi::OsString, fmt::Write, path::Path};
+use std::{
+    collections::BTreeMap,
+    env,
+    ffi::OsString,
+    fmt::Write,
+    fs,
+    io::{self, Read},
+    path::Path,
+};
 
 use config::{Environment, File, FileFormat};
 use serde::de::DeserializeOwned;
@@ -8,8 +16,12 @@ use serde_json::{Number, Value};
 use serde_path_to_error::Segment;
 
 use super::{
-    Config, ConfigError, DEFAULT_FILE, DriverTables, FILE_VARIABLE, raw::RawConfig,
-    secrets::is_secret, settings::Sources,
+    Config, ConfigError, DEFAULT_FILE, DriverTables, FILE_VARIABLE, bare, duration_warning,
+    parse_flag,
+    raw::RawConfig,
+    secrets::is_secret,
+    settings::{Sources, leaves},
+    unexpanded,
 };
 use crate::{driver, error::Result};
 
@@ -21,6 +33,8 @@ const TABLES: [&str; 5] = ["worker", "worker.queues", "retry", "dead_letter", "s
 /// The maximum nesting of a variable. No setting is nested as deeply, and the `config` crate
 /// recurses once per level.
 const DEEPEST: usize = 16;
+/// The maximum size of the file, in MiB.
+const LARGEST: u64 = 4;
 
 /// Looks up where a key was set.
 type Origin<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -38,6 +52,12 @@ pub(super) fn from_environment(
             let problem = format!("expected at most {DEEPEST} `__` separators in a variable name");
             return Err(ConfigError::new("", problem).into());
         }
+        // Left by a `.env` file with CRLF, or by a secret that was stored with its line end.
+        let value = match value.to_str() {
+            Some(text) if is_service_link(name, text) => continue,
+            Some(text) => text.trim_end_matches(['\r', '\n']).into(),
+            None => value,
+        };
         if name == FILE_VARIABLE {
             named = Some(value);
         } else if !OTHERS.iter().any(|prefix| name.starts_with(prefix)) {
@@ -102,6 +122,20 @@ pub(super) fn from_toml(text: &str) -> Result<Config> {
     )
 }
 
+/// Returns whether Kubernetes sets this variable for a service such as `goqueue` or `goqueue-redis`.
+fn is_service_link(name: &str, value: &str) -> bool {
+    let words: Vec<_> = name.split('_').collect();
+    let is_address = |words: &[&str]| matches!(words, ["SERVICE", "HOST" | "PORT"]);
+    let is_port = |words: &[&str]| matches!(words, ["PORT", _, "TCP" | "UDP" | "SCTP"]);
+    // `GOQUEUE_REDIS_PORT=6379` is a mistaken setting.
+    let is_link = matches!(value.split_once("://"), Some(("tcp" | "udp" | "sctp", _)));
+    !name.contains("__")
+        && (name == "GOQUEUE_PORT"
+            || (name.ends_with("_PORT") && is_link)
+            || words.windows(2).any(is_address)
+            || words.windows(3).any(is_port))
+}
+
 /// Converts `GOQUEUE_WORKER__LEASE` to `worker.lease`.
 fn key_of(variable: &str) -> String {
     variable[PREFIX.len()..]
@@ -116,7 +150,7 @@ fn file_source(path: &Path) -> Result<File<config::FileSourceString, FileFormat>
         origin: Some(path.display().to_string()),
         problem,
     };
-    let text = std::fs::read_to_string(path).map_err(|error| {
+    let text = read_text(path).map_err(|error| {
         let base = match env::current_dir() {
             Ok(directory) if path.is_relative() => {
                 format!(" (relative to {})", directory.display())
@@ -126,6 +160,22 @@ fn file_source(path: &Path) -> Result<File<config::FileSourceString, FileFormat>
         fail(format!("failed to read file{base}: {error}"))
     })?;
     Ok(File::from_str(&text, FileFormat::Toml))
+}
+
+fn read_text(path: &Path) -> io::Result<String> {
+    if let Some(problem) = unexpanded(path) {
+        return Err(io::Error::other(problem));
+    }
+    let mut bytes = Vec::new();
+    let mut file = fs::File::open(path)?.take((LARGEST << 20) + 1);
+    file.read_to_end(&mut bytes)?;
+    if file.limit() == 0 {
+        return Err(io::Error::other(format!("expected at most {LARGEST} MiB")));
+    }
+    if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = *bytes {
+        return Err(io::Error::other("expected UTF-8, got UTF-16"));
+    }
+    String::from_utf8(bytes).map_err(io::Error::other)
 }
 
 fn finish(
@@ -146,6 +196,12 @@ fn finish(
             check_table(table, given, origin)?;
         }
     }
+    leaves("", &value, &mut |key, value| {
+        let text = value.as_str().filter(|_| !is_secret(key));
+        if let Some(warning) = text.map(bare).and_then(duration_warning) {
+            tracing::warn!("config key `{key}`: {warning}");
+        }
+    });
     let mut sources = Sources::default();
     sources.add_all(&value, origin);
     let drivers = take_driver_tables(&mut value, origin)?;
@@ -247,7 +303,7 @@ pub(super) fn read<T: DeserializeOwned>(
         // Variables are text. Only the target type tells whether `2024` is a number or a string.
         let is_variable = || origin(&key).is_some_and(|origin| origin.starts_with(PREFIX));
         if let Some(text) = at(&mut value, error.path()).filter(|_| is_variable())
-            && let Some(meant) = text.as_str().and_then(number_or_boolean)
+            && let Some(meant) = text.as_str().and_then(|text| reread(text, error.inner()))
         {
             *text = meant;
             continue;
@@ -275,6 +331,20 @@ fn at<'a>(value: &'a mut Value, path: &serde_path_to_error::Path) -> Option<&'a 
         Segment::Map { key } => value.get_mut(key),
         _ => None,
     })
+}
+
+/// Returns another reading of a variable that its setting has refused.
+fn reread(text: &str, error: &serde_json::Error) -> Option<Value> {
+    let (error, lower) = (error.to_string(), text.to_ascii_lowercase());
+    if bare(text) != text {
+        Some(bare(text).into())
+    } else if error.ends_with("expected a boolean") {
+        parse_flag(text).map(Value::from)
+    } else if error.starts_with("unknown variant") && lower != text {
+        Some(lower.into())
+    } else {
+        number_or_boolean(text)
+    }
 }
 
 fn number_or_boolean(text: &str) -> Option<Value> {
@@ -316,5 +386,7 @@ fn in_words(message: String) -> String {
 
 #[cfg(test)]
 mod mistakes;
+#[cfg(test)]
+mod spellings;
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,7 @@ mod load;
 mod raw;
 mod secrets;
 mod settings;
+mod text;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,10 +21,15 @@ use crate::{
     retry::RetryPolicy,
 };
 
-pub use duration::{deserialize as deserialize_duration, option as deserialize_duration_opt};
+pub use duration::{
+    deserialize as deserialize_duration, option as deserialize_duration_opt,
+    parse as parse_duration, warning as duration_warning,
+};
 pub use error::ConfigError;
 pub use secrets::redact;
 pub use settings::Setting;
+pub(crate) use text::bare;
+pub use text::{parse_flag, unexpanded};
 
 /// The file that [`Config::load`] reads unless `GOQUEUE_CONFIG` names another one.
 pub const DEFAULT_FILE: &str = "goqueue.toml";
@@ -174,7 +180,8 @@ impl Config {
     ///
     /// A missing `goqueue.toml` is not an error; a missing file named by `GOQUEUE_CONFIG` is. Every
     /// key is also a variable: `worker.concurrency` is `GOQUEUE_WORKER__CONCURRENCY`. Variables
-    /// that begin with `GOQUEUE_TEST_` or `GOQUEUE_WEB_` are ignored.
+    /// that begin with `GOQUEUE_TEST_` or `GOQUEUE_WEB_` are ignored, and so are those that
+    /// Kubernetes sets for services.
     ///
     /// # Errors
     /// A [`ConfigError`] with the key, where it was set, the expected and the given value.

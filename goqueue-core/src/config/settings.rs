@@ -146,7 +146,7 @@ fn written(duration: Duration) -> humantime::FormattedDuration {
 }
 
 /// Calls `visit` with the key and value of every leaf of `value`.
-fn leaves(key: &str, value: &Value, visit: &mut dyn FnMut(&str, &Value)) {
+pub(super) fn leaves(key: &str, value: &Value, visit: &mut dyn FnMut(&str, &Value)) {
     let Value::Object(entries) = value else {
         return visit(key, value);
     };

@@ -14,8 +14,8 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 use crate::{
     error::Result,
     job::{Envelope, Headers, JobError, JobId},
+    outcome::{Progress, StoredValue},
     queue::Queue,
-    state::Progress,
     worker::RunningJob,
 };
 
@@ -25,6 +25,14 @@ pub(crate) use state::StateMap;
 /// The context of one run of a job: its envelope, its lease, and the worker's shared state.
 ///
 /// Cheap to clone.
+///
+/// ```
+/// # use goqueue_core::{Job, JobContext};
+/// # async fn example(cx: JobContext, next: impl Job) -> Result<(), goqueue_core::BoxError> {
+/// println!("job {}, attempt {} of {}", cx.id(), cx.attempt(), cx.max_attempts());
+/// cx.queue_handle().enqueue(next).await?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct JobContext(Arc<Inner>);
 
@@ -52,6 +60,10 @@ impl JobContext {
             state,
             queue,
         }))
+    }
+
+    pub(crate) fn running(&self) -> &RunningJob {
+        &self.0.running
     }
 
     pub(crate) fn envelope(&self) -> &Envelope {
@@ -133,11 +145,20 @@ impl JobContext {
 
     /// Stores a value as the result of the job, up to [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) bytes as JSON. It is kept if the job is
     /// [`tracked`](crate::queue::Enqueue::tracked) and succeeds; see [`JobRef::result`](crate::JobRef::result).
+    /// In a workflow, later jobs get it from [`output_of`](Self::output_of).
     /// A later value replaces it.
     ///
     /// # Errors
     /// A permanent error if the value cannot be serialized or is too large.
     pub fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
+        if let Some(member) = self
+            .0
+            .running
+            .member()
+            .filter(|member| member.keeps_output())
+        {
+            *member.output.lock() = Some(StoredValue::new("output", output)?.value);
+        }
         match self.0.running.tracked() {
             Some(tracked) => tracked.output(output),
             None => Ok(()),

@@ -48,6 +48,15 @@ pub struct UniqueKey {
     pub hold: Duration,
 }
 
+impl UniqueKey {
+    /// Creates a key that is freed with its job.
+    #[must_use]
+    pub fn new(key: String) -> Self {
+        let hold = Duration::ZERO;
+        Self { key, hold }
+    }
+}
+
 /// The result of pushing one job.
 #[derive(Debug)]
 pub enum PushOutcome {

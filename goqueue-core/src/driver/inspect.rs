@@ -3,6 +3,7 @@ use std::{fmt, str::FromStr, time::Duration};
 use async_trait::async_trait;
 use bytes::Bytes;
 
+use super::QuickStats;
 use crate::{
     dead_letter::DeadReason,
     error::{Error, Result},
@@ -22,6 +23,13 @@ pub trait Inspect: Send + Sync {
 
     /// Returns the number of jobs per state.
     async fn stats(&self, queue: &QueueName) -> Result<QueueStats>;
+
+    /// Returns the number of jobs per state, for callers that ask again and again. Where counting a
+    /// large backlog takes long, the result is an estimate, and says so. The default returns
+    /// [`stats`](Inspect::stats).
+    async fn quick_stats(&self, queue: &QueueName) -> Result<QuickStats> {
+        self.stats(queue).await.map(QuickStats::exact)
+    }
 
     /// Returns jobs in one state in the order they will run, or running jobs in the order their
     /// leases expire.

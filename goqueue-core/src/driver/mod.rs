@@ -10,7 +10,10 @@ mod capabilities;
 mod gate;
 mod inspect;
 mod lease;
+mod quick_stats;
 mod state;
+pub(crate) mod transaction;
+mod transfer;
 mod url;
 
 use std::{any::Any, fmt, time::Duration};
@@ -33,10 +36,12 @@ pub use inspect::{
     DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, Removal, Selection,
 };
 pub use lease::{Lease, LeaseToken, Reserved};
+pub use quick_stats::{QuickStats, StateSample};
 pub use state::{
     DueRecords, MAX_RECORD, Record, RecordKey, RecordWrite, StateStore, WriteCondition,
     WriteOutcome,
 };
+pub use transfer::{Export, ExportedJob, Transfer};
 pub(crate) use url::tables;
 pub use url::{ConnectFuture, DriverEntry, DriverUrl};
 
@@ -83,6 +88,25 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
             Some(PushOutcome::Refused(error)) => Err(error),
             _ => Ok(None),
         }
+    }
+
+    /// Stores jobs as [`push`](Driver::push) does, but in the program's open transaction. For drivers
+    /// with the capability [`transactional_enqueue`](Capabilities::transactional_enqueue).
+    ///
+    /// # Errors
+    /// As for [`push`](Driver::push). The default returns [`Unsupported`](crate::Error::Unsupported).
+    async fn push_in(
+        &self,
+        _connection: &mut transaction::Connection<'_>,
+        _jobs: &[NewJob],
+    ) -> Result<Vec<PushOutcome>> {
+        let driver = self.capabilities().driver;
+        let capability = if self.capabilities().transactional_enqueue {
+            "enqueue_in through a wrapped driver (forward `Driver::push_in` in the wrapper)"
+        } else {
+            "enqueue_in"
+        };
+        Err(crate::Error::Unsupported { driver, capability })
     }
 
     /// Takes ready jobs of each queue, up to its limit, under a lease, and increments their
@@ -134,6 +158,11 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
 
     /// Returns the store for state that processes share, if the backend has one.
     fn state(&self) -> Option<&dyn StateStore> {
+        None
+    }
+
+    /// Returns the calls that move jobs to another backend, if the backend has them.
+    fn transfer(&self) -> Option<&dyn Transfer> {
         None
     }
 

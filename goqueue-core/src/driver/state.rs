@@ -30,6 +30,15 @@ pub trait StateStore: Send + Sync {
 
     /// Lists the records of a kind that never expire, sorted by id.
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>>;
+
+    /// Deletes records whose keys are never written again. A store that keeps a separate list for
+    /// [`list`](StateStore::list) can then remove them from it without a race.
+    async fn forget(&self, keys: Vec<RecordKey>) -> Result<()> {
+        let delete = |key| RecordWrite::new(key, WriteCondition::Always, None);
+        self.write(keys.into_iter().map(delete).collect())
+            .await
+            .map(drop)
+    }
 }
 
 /// Identifies a record.

@@ -10,7 +10,7 @@ use std::{
 
 use super::{DiagnoseFuture, Driver, MigrateFuture};
 use crate::{
-    config::Config,
+    config::{Config, bare},
     error::{Error, Result},
 };
 
@@ -27,8 +27,18 @@ pub struct DriverUrl(Arc<str>);
 
 impl DriverUrl {
     /// Creates a URL from any text. It is validated when connecting.
+    ///
+    /// Removes white space and quotes around it. As in sqlx, `sqlite:FILE` stands for `sqlite://FILE`, and
+    /// `mariadb://` for `mysql://`.
     pub fn new(url: impl AsRef<str>) -> Self {
-        Self(url.as_ref().into())
+        let url = bare(url.as_ref());
+        let (scheme, rest) = url.split_once(':').unwrap_or_default();
+        let has_driver = |scheme| entries().any(|entry| entry.schemes.contains(&scheme));
+        Self(match &*scheme.to_ascii_lowercase() {
+            "sqlite" if !rest.starts_with("//") => format!("sqlite://{rest}").into(),
+            "mariadb" if !has_driver("mariadb") => format!("mysql:{rest}").into(),
+            _ => url.into(),
+        })
     }
 
     /// Returns the scheme in lower case, which names the driver. Empty if there is no valid scheme

@@ -2,7 +2,13 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use crate::{config::ConfigError, job::JobId, queue::BulkError, state::JobStatus};
+use crate::{
+    batch::{BatchId, BatchStatus},
+    config::ConfigError,
+    job::JobId,
+    queue::BulkError,
+    state::JobStatus,
+};
 
 /// Any boxed error, as used by tower and many other libraries.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync + 'static>;
@@ -236,6 +242,23 @@ pub enum Error {
         /// The driver's name.
         driver: &'static str,
     },
+
+    /// There is no such batch or workflow.
+    #[error("no {kind} {id}: it has not been created, or is no longer kept")]
+    UnknownBatch {
+        /// `batch` or `workflow`.
+        kind: &'static str,
+        /// The id that was given.
+        id: BatchId,
+    },
+
+    /// The batch or workflow has not ended in time. It continues.
+    #[error("`{}` has not ended: {} of {} jobs are pending", .0.name, .0.pending, .0.total)]
+    BatchNotEnded(Box<BatchStatus>),
+
+    /// The job was not added to the batch.
+    #[error("cannot add to batch {0}: only its members can, and only until it has ended")]
+    BatchClosed(BatchId),
 }
 
 impl Error {
@@ -262,7 +285,9 @@ impl Error {
 }
 
 /// The features that any backend supports if it is given a store.
-const NEED_STATE: [&str; 6] = [
+const NEED_STATE: [&str; 8] = [
+    "batches and workflows",
+    "steps",
     "pause",
     "cancel",
     "results",

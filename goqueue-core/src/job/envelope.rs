@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::{JobId, QueueName};
+use super::{JobId, QueueName, membership::Membership};
 use crate::retry::RetryPolicy;
 
 /// The envelope version that this program writes. It reads all versions up to this one.
@@ -84,13 +84,19 @@ pub struct Envelope {
         with = "crate::retry::millis_opt"
     )]
     pub tracked_for: Option<Duration>,
+    /// The batch or workflow of the job.
+    #[serde(rename = "member_of", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) batch: Option<Box<Membership>>,
 }
 
 /// The word in [`Envelope::requires`] for jobs whose outcome is kept.
 pub(crate) const TRACKED: &str = "tracked";
 
+/// The word for the jobs of batches and workflows.
+pub(crate) const BATCH: &str = "batch";
+
 /// All words in [`Envelope::requires`] that this version understands.
-const UNDERSTOOD: [&str; 1] = [TRACKED];
+const UNDERSTOOD: [&str; 2] = [TRACKED, BATCH];
 
 impl Envelope {
     /// Returns the first requirement that this version does not understand.
@@ -123,6 +129,7 @@ impl Envelope {
             unique_for: None,
             requires: Vec::new(),
             tracked_for: None,
+            batch: None,
         }
     }
 

@@ -4,6 +4,7 @@ mod envelope;
 mod error;
 mod id;
 mod json;
+pub(crate) mod membership;
 mod names;
 mod options;
 mod unique;
@@ -14,8 +15,8 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{context::JobContext, schedule::Declared};
 
+pub(crate) use envelope::{BATCH, TRACKED, name_in, requirement_in};
 pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARENT};
-pub(crate) use envelope::{TRACKED, name_in, requirement_in};
 pub use error::{JobError, JobErrorKind, JobResult};
 pub use id::JobId;
 pub(crate) use json::to_json;
@@ -81,6 +82,20 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
 ///
 /// Delivery is at least once: the handler may be called more than once for one job, so it should be
 /// idempotent.
+///
+/// ```
+/// # use goqueue_core::{Handler, Job, JobContext, JobResult};
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # struct Resize { width: String }
+/// # impl Job for Resize { const NAME: &'static str = "resize"; }
+/// impl Handler for Resize {
+///     async fn handle(self, _cx: JobContext) -> JobResult {
+///         let width: u32 = self.width.parse()?; // any error is retried
+///         println!("resizing to {width}");
+///         Ok(())
+///     }
+/// }
+/// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no `Handler`",
     label = "this job type cannot be run",

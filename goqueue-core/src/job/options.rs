@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use super::{QueueName, membership::Membership};
 use crate::{
     error::{Error, Result},
     retry::RetryPolicy,
@@ -29,6 +30,9 @@ pub struct JobOptions {
     pub unique_for: Option<Duration>,
     /// How long to keep the outcome of the job. `None` keeps none.
     pub tracked_for: Option<Duration>,
+    /// Replaces the default queue of the type.
+    pub(crate) queue: Option<QueueName>,
+    pub(crate) batch: Option<Box<Membership>>,
 }
 
 impl JobOptions {
@@ -42,6 +46,7 @@ impl JobOptions {
             unique_key: over.unique_key.or(self.unique_key),
             unique_for: over.unique_for.or(self.unique_for),
             tracked_for: over.tracked_for.or(self.tracked_for),
+            ..self
         }
     }
 }

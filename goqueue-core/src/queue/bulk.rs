@@ -9,14 +9,14 @@ use std::{
 use futures_util::future::{BoxFuture, join};
 
 use super::{
-    Enqueued, EnqueuedJob, Queue,
+    Enqueued, EnqueuedJob, Queue, RawPayload,
     enqueue::{answer, setters},
     request::{Draft, Due, Overrides, Prepared, prepare},
 };
 use crate::{
     driver::{BatchLimits, NewJob},
     error::{Error, Result},
-    job::{Job, JobId},
+    job::{DEFAULT_QUEUE, Job, JobId, JobOptions},
     retry::RetryPolicy,
 };
 
@@ -37,6 +37,29 @@ pub struct EnqueueAll {
 
 setters!(EnqueueAll);
 
+impl Queue {
+    /// Enqueues any number of jobs of one name, as [`enqueue_raw`](Self::enqueue_raw) does for one. See
+    /// [`EnqueueAll`] for the result.
+    #[must_use = "the jobs are enqueued when this is awaited"]
+    pub fn enqueue_all_raw(
+        &self,
+        name: &str,
+        payloads: impl IntoIterator<Item: Into<RawPayload>>,
+    ) -> EnqueueAll {
+        let drafts = payloads.into_iter().map(|json| Draft {
+            name: name.into(),
+            queue: DEFAULT_QUEUE,
+            payload: json.into().0,
+            options: JobOptions::default(),
+        });
+        EnqueueAll {
+            queue: self.clone(),
+            drafts: drafts.collect(),
+            over: Overrides::default(),
+        }
+    }
+}
+
 impl EnqueueAll {
     pub(super) fn new<J: Job>(queue: Queue, jobs: impl IntoIterator<Item = J>) -> Self {
         let drafts = jobs.into_iter().map(Draft::of).collect();
@@ -45,6 +68,13 @@ impl EnqueueAll {
             drafts,
             over: Overrides::default(),
         }
+    }
+
+    /// Validates and encodes all jobs without storing them.
+    pub(crate) fn into_new_jobs(self) -> Result<(Queue, Vec<NewJob>)> {
+        let encode = |draft| Ok(prepare(&self.queue, draft, &self.over)?.job);
+        let jobs = self.drafts.into_iter().map(encode).collect::<Result<_>>()?;
+        Ok((self.queue, jobs))
     }
 
     async fn run(self) -> Result<Vec<Enqueued>> {

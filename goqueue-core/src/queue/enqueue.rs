@@ -52,8 +52,8 @@ impl Enqueued {
 #[derive(Debug)]
 pub struct Enqueue {
     queue: Queue,
-    draft: Draft,
-    over: Overrides,
+    pub(super) draft: Draft,
+    pub(crate) over: Overrides,
 }
 
 impl Enqueue {
@@ -63,6 +63,11 @@ impl Enqueue {
             draft: Draft::of(job),
             over: Overrides::default(),
         }
+    }
+
+    /// Returns the queue handle that made this builder.
+    pub(crate) fn handle(&self) -> &Queue {
+        &self.queue
     }
 
     pub(super) fn raw(queue: Queue, name: String, payload: RawPayload) -> Self {
@@ -84,6 +89,7 @@ impl Enqueue {
 /// Setters shared by [`Enqueue`] and `EnqueueAll`.
 macro_rules! setters {
     ($builder:ty) => {
+        #[allow(unused_mut, reason = "`over` may be a reference")]
         impl $builder {
             /// Sets the queue, instead of the default of the job type.
             pub fn queue(mut self, name: impl Into<String>) -> Self {
@@ -151,7 +157,7 @@ macro_rules! setters {
         }
     };
 }
-pub(super) use setters;
+pub(crate) use setters;
 
 setters!(Enqueue);
 
@@ -301,7 +307,7 @@ fn store(queue: &Queue, job: NewJob) -> impl Future<Output = Result<Enqueued>> {
     async move { answer(id, queue.within_deadline("enqueue", push).await?) }
 }
 
-pub(super) fn answer(id: JobId, outcome: PushOutcome) -> Result<Enqueued> {
+pub(crate) fn answer(id: JobId, outcome: PushOutcome) -> Result<Enqueued> {
     match outcome {
         PushOutcome::Stored => Ok(Enqueued::Stored(id)),
         PushOutcome::Duplicate(existing) => Ok(Enqueued::Duplicate(existing)),

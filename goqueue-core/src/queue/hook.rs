@@ -4,13 +4,14 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use serde_json::value::RawValue;
 
-use super::Enqueued;
+use super::{Enqueued, Queue};
 use crate::{
+    batch::BatchEnd,
     error::{BoxError, Error, Result},
     job::{Headers, JobId, JobOptions, QueueName},
 };
 
-/// A hook that sees every job enqueued through a [`Queue`](crate::Queue) handle, for example to add
+/// A hook that sees every job enqueued through a [`Queue`] handle, for example to add
 /// headers, validate jobs or count them.
 ///
 /// Added with [`Queue::with_hook`](crate::Queue::with_hook). Hooks run in the task that enqueues,
@@ -32,6 +33,12 @@ pub trait EnqueueHook: Send + Sync + 'static {
     /// the enqueuing future is dropped.
     fn after(&self, job: &EnqueuedJob, answer: &Result<Enqueued>) {
         let _ = (job, answer);
+    }
+
+    /// Called when a batch or workflow has ended, on the handle that stored the end: usually that of a worker. For
+    /// metrics only, since a crash loses the call.
+    fn batch_ended(&self, end: &BatchEnd) {
+        let _ = end;
     }
 }
 
@@ -208,6 +215,14 @@ impl Hooks {
         let Some(job) = noted else { return };
         for hook in &self.0 {
             hook.after(job, answer);
+        }
+    }
+}
+
+impl Queue {
+    pub(crate) fn report_batch_end(&self, end: &BatchEnd) {
+        for hook in &self.hooks().0 {
+            hook.batch_ended(end);
         }
     }
 }

@@ -1,19 +1,26 @@
-//! The administrative calls of a queue: those of its driver, and what requeueing changes in the state store.
+//! The administrative calls of a queue: those of its driver, and what they change in the state store.
+
+use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use super::Inner;
+use super::{Inner, Queue};
 use crate::{
+    batch::removal,
+    control::lift_cancellations,
     driver::{
         DeadLetterInfo, Inspect, InspectCapability, JobInfo, JobState, Page, PageRequest,
-        QueueStats, Removal, Selection,
+        QueueStats, QuickStats, Removal, Selection,
     },
     error::{Error, Result},
     job::{JobId, QueueName},
-    state::lift_cancellations,
 };
 
 impl Inner {
+    fn to_queue(&self) -> Queue {
+        Queue::of(Arc::new(self.clone()))
+    }
+
     pub(super) fn of_driver(&self) -> Result<&dyn Inspect> {
         self.driver.inspect().ok_or_else(|| Error::Unsupported {
             driver: self.driver.capabilities().driver,
@@ -45,6 +52,10 @@ impl Inspect for Inner {
         self.of_driver()?.stats(queue).await
     }
 
+    async fn quick_stats(&self, queue: &QueueName) -> Result<QuickStats> {
+        self.of_driver()?.quick_stats(queue).await
+    }
+
     async fn peek(
         &self,
         queue: &QueueName,
@@ -59,7 +70,11 @@ impl Inspect for Inner {
     }
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
-        self.of_driver()?.remove(queue, id).await
+        let removed = self.of_driver()?.remove(queue, id).await?;
+        if let Removal::Removed(body) = &removed {
+            removal::removed(&self.to_queue(), body).await?;
+        }
+        Ok(removed)
     }
 
     async fn dead_letters(
@@ -87,6 +102,6 @@ impl Inspect for Inner {
     }
 
     async fn purge(&self, queue: &QueueName) -> Result<u64> {
-        self.of_driver()?.purge(queue).await
+        removal::purge(&self.to_queue(), self.of_driver()?, queue).await
     }
 }

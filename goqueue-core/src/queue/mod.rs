@@ -2,9 +2,11 @@
 
 mod bulk;
 mod enqueue;
+pub(crate) mod handle;
 mod health;
 mod hook;
 mod inspect;
+mod members;
 mod payload;
 mod reads;
 mod request;
@@ -15,27 +17,39 @@ use tokio::runtime::Handle;
 
 use crate::{
     config::Config,
+    control::Cancelling,
     driver::{Capabilities, Driver, DriverUrl, Inspect, StateStore},
     error::{Error, Result},
     job::Job,
-    state::Cancelling,
 };
 
 pub use bulk::{BulkError, EnqueueAll};
+pub(crate) use enqueue::setters;
 pub use enqueue::{Enqueue, Enqueued};
 pub use health::QueueHealth;
 pub use hook::{EnqueueHook, EnqueuedJob, HookFn, IncomingJob, hook_fn};
+pub use members::IntoEnqueue;
 pub use payload::RawPayload;
 
-pub(crate) use enqueue::push;
+pub(crate) use enqueue::{answer, push};
 use hook::Hooks;
-pub(crate) use request::Prepared;
+pub(crate) use request::{Due, Overrides, Prepared};
 
 /// A handle to a backend. Cheap to clone and to share.
+///
+/// ```
+/// # use goqueue_core::{Job, Queue};
+/// # async fn example(job: impl Job) -> Result<(), goqueue_core::BoxError> {
+/// let queue = Queue::connect_url("sqlite://jobs.db").await?;
+/// let id = queue.enqueue(job).max_attempts(5).await?.id();
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug)]
-pub struct Queue(Arc<Inner>);
+pub struct Queue {
+    handle: handle::Transactional,
+}
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Inner {
     driver: Arc<dyn Driver>,
     /// The backend with the state store, if it is another one.
@@ -61,7 +75,7 @@ impl Queue {
                     .await?,
             ),
         };
-        Ok(Self(Arc::new(Inner {
+        Ok(Self::of(Arc::new(Inner {
             driver,
             state,
             config: config.clone(),
@@ -87,7 +101,7 @@ impl Queue {
     /// Creates a queue with a shared driver and default settings.
     #[must_use]
     pub fn from_shared(driver: Arc<dyn Driver>) -> Self {
-        Self(Arc::new(Inner {
+        Self::of(Arc::new(Inner {
             driver,
             state: None,
             config: Config::default(),
@@ -101,7 +115,7 @@ impl Queue {
     /// ignored.
     #[must_use]
     pub fn with_config(&self, config: Config) -> Self {
-        Self(Arc::new(Inner {
+        Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
             cancelling: Arc::clone(&self.0.cancelling),
@@ -117,7 +131,7 @@ impl Queue {
     /// with the handle passes it to its handlers.
     #[must_use]
     pub fn with_hook(&self, hook: impl EnqueueHook) -> Self {
-        Self(Arc::new(Inner {
+        Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
             cancelling: Arc::clone(&self.0.cancelling),
@@ -191,7 +205,7 @@ impl Queue {
     /// Returns a handle to the same backend that keeps shared state in another one.
     #[must_use]
     pub fn with_state(&self, driver: Arc<dyn Driver>) -> Self {
-        Self(Arc::new(Inner {
+        Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: Some(driver),
             cancelling: Arc::default(),

@@ -2,7 +2,8 @@ use serde_json::{Value, value::RawValue};
 
 /// An untyped payload: JSON as a [`Value`] or as text.
 ///
-/// Text is parsed as JSON, not stored as a JSON string. Enqueuing invalid JSON is an error.
+/// Text is parsed as JSON, not stored as a JSON string. Enqueuing invalid JSON is an error. A
+/// byte-order mark is ignored.
 #[derive(Debug)]
 pub struct RawPayload(pub(super) Result<Box<RawValue>, serde_json::Error>);
 
@@ -19,7 +20,10 @@ impl From<Box<RawValue>> for RawPayload {
 }
 
 impl From<String> for RawPayload {
-    fn from(json: String) -> Self {
+    fn from(mut json: String) -> Self {
+        if json.starts_with('\u{feff}') {
+            json.remove(0);
+        }
         Self(RawValue::from_string(json))
     }
 }

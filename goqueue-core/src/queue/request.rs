@@ -9,7 +9,7 @@ use crate::{
     driver::{NewJob, UniqueCapability, UniqueKey},
     error::{Error, Result},
     job::{
-        Envelope, Headers, Job, JobId, JobOptions, QueueName, TRACKED, check_header,
+        BATCH, Envelope, Headers, Job, JobId, JobOptions, QueueName, TRACKED, check_header,
         check_job_name, check_key, check_whole_millis, note_shared_key, to_json,
     },
 };
@@ -41,16 +41,16 @@ impl Draft {
 
 /// The options of one call, which override those of the job type.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Overrides {
-    pub(super) id: Option<JobId>,
-    pub(super) queue: Option<String>,
-    pub(super) due: Due,
-    pub(super) headers: Headers,
-    pub(super) options: JobOptions,
+pub(crate) struct Overrides {
+    pub(crate) id: Option<JobId>,
+    pub(crate) queue: Option<String>,
+    pub(crate) due: Due,
+    pub(crate) headers: Headers,
+    pub(crate) options: JobOptions,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) enum Due {
+pub(crate) enum Due {
     #[default]
     Now,
     In(Duration),
@@ -75,9 +75,16 @@ pub(crate) struct Prepared {
 }
 
 /// Runs the hooks, validates the job and encodes it.
-pub(super) fn prepare(queue: &Queue, draft: Draft, over: &Overrides) -> Result<Prepared> {
+pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Result<Prepared> {
     check_job_name(&draft.name)?;
-    let to = QueueName::new(over.queue.as_deref().unwrap_or(draft.queue))?;
+    let default = draft
+        .options
+        .queue
+        .as_ref()
+        .map_or(draft.queue, QueueName::as_str);
+    let to = QueueName::new(over.queue.as_deref().unwrap_or(default))?;
+    // Taken first, since a hook may replace the options.
+    let batch = draft.options.batch.take();
     let payload = match draft.payload {
         Ok(payload) => payload,
         Err(source) => {
@@ -102,18 +109,13 @@ pub(super) fn prepare(queue: &Queue, draft: Draft, over: &Overrides) -> Result<P
         check_header(name)?;
     }
     check_options(queue, &job.options, job.delay)?;
+    job.options.batch = batch;
     encode(queue, job)
 }
 
 fn encode(queue: &Queue, job: IncomingJob) -> Result<Prepared> {
     let options = job.options;
-    let unique = options.unique_key.clone().map(|key| UniqueKey {
-        key,
-        hold: options.unique_for.unwrap_or_default(),
-    });
-    let ordering_key = options.ordering_key.clone();
-
-    let mut envelope = Envelope::new(job.id, job.name, job.queue.clone(), job.payload);
+    let mut envelope = Envelope::new(job.id, job.name, job.queue, job.payload);
     envelope.headers = job.headers;
     envelope.max_attempts = options.max_attempts;
     envelope.retry = options.retry;
@@ -125,7 +127,15 @@ fn encode(queue: &Queue, job: IncomingJob) -> Result<Prepared> {
     if options.tracked_for.is_some() {
         envelope.requires.push(TRACKED.into());
     }
+    if options.batch.is_some() {
+        envelope.requires.push(BATCH.into());
+    }
+    envelope.batch = options.batch;
+    wrap(queue, envelope, job.delay)
+}
 
+/// Encodes a complete envelope as a job for the driver.
+pub(super) fn wrap(queue: &Queue, envelope: Envelope, delay: Duration) -> Result<Prepared> {
     let body = envelope.encode();
     let can = queue.capabilities();
     if body.len() > can.max_payload {
@@ -136,14 +146,19 @@ fn encode(queue: &Queue, job: IncomingJob) -> Result<Prepared> {
             limit: can.max_payload,
         });
     }
-    let noted = queue.hooks().note(job.id, &envelope.name, &job.queue);
+    let noted = queue
+        .hooks()
+        .note(envelope.id, &envelope.name, &envelope.queue);
     let job = NewJob {
-        id: job.id,
-        queue: job.queue,
+        id: envelope.id,
+        queue: envelope.queue,
         body,
-        delay: job.delay,
-        ordering_key,
-        unique,
+        delay,
+        ordering_key: envelope.ordering_key,
+        unique: envelope.unique_key.map(|key| UniqueKey {
+            key,
+            hold: envelope.unique_for.unwrap_or_default(),
+        }),
     };
     Ok(Prepared { job, noted })
 }

@@ -4,8 +4,10 @@ mod admin;
 #[cfg(test)]
 mod clock_tests;
 mod declarations;
+mod expression;
 mod hold;
 mod record;
+pub(crate) mod scheduler;
 #[cfg(test)]
 mod tests;
 mod timetable;
@@ -233,6 +235,11 @@ impl Declared {
             return Err(queue.unsupported("ordering_key"));
         }
         queue.state("schedules")?;
+        if let Rule::Cron(cron) = &self.schedule.rule
+            && let Some(warning) = expression::warning(cron)
+        {
+            tracing::warn!(schedule = self.name, "{warning}");
+        }
         self.schedule.timetable().map(drop).map_err(|problem| {
             let (given, allowed) = problem;
             invalid(given, allowed)

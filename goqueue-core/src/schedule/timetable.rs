@@ -1,12 +1,9 @@
 //! The times of a schedule.
 
-use croner::{
-    Cron, Direction, JobType,
-    parser::{CronParser, FixedTimeRule},
-};
+use croner::{Cron, Direction, JobType};
 use jiff::{Timestamp, ZonedDateTime, civil::DateTime, tz::TimeZone};
 
-use super::{CatchUp, Rule, Schedule, Slot};
+use super::{CatchUp, Rule, Schedule, Slot, expression};
 
 /// Times that are late by less than this do not count as missed: another worker takes over when the one that fires a
 /// schedule is lost. In milliseconds.
@@ -44,14 +41,10 @@ impl Schedule {
             Rule::Every(interval) => return Ok(Timetable::Every(*interval)),
             Rule::Cron(expression) => expression,
         };
-        let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard);
-        let cron = parser.build().parse(expression).map_err(|error| {
-            let given = format!("`{expression}` ({error})");
-            (given, "a cron expression such as `0 3 * * *`")
-        })?;
+        let cron = expression::parse(expression)?;
         let zone = match &self.timezone {
             None => TimeZone::UTC,
-            Some(name) => TimeZone::get(name).map_err(|_| {
+            Some(name) => expression::zone(jiff::tz::db(), name).ok_or_else(|| {
                 let given = format!("time zone `{name}`");
                 (given, "an IANA name such as `Europe/Berlin`")
             })?,

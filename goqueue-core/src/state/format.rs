@@ -57,7 +57,7 @@ impl<T: DeserializeOwned> Versioned<T> {
 }
 
 /// Returns the format that a record needs, if this program is too old for it.
-pub(super) fn newer_format(record: &Record) -> Option<u64> {
+pub(crate) fn newer_format(record: &Record) -> Option<u64> {
     #[derive(Deserialize)]
     struct Head {
         v: u64,

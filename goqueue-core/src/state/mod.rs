@@ -1,12 +1,7 @@
 //! What processes share besides jobs: paused queues, cancelled jobs, outcomes and schedules. All of it is
 //! stored as records of a [`StateStore`], which is the backend itself, or another one (`state.url`).
 
-mod cancel;
 mod format;
-mod job_ref;
-mod outcome;
-mod pause;
-mod requeue;
 mod workers;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -20,15 +15,11 @@ use crate::{
     retry::TransientBackoff,
 };
 
-pub use cancel::MAX_CANCELLED;
-pub(crate) use cancel::{Cancellations, Cancelling, cancellations_key};
-pub(crate) use format::{Versioned, encode, replace};
-pub use job_ref::{Cancelled, JobRef, JobStatus};
-pub(crate) use outcome::{JobRecord, Outcome, Tracked, outcome_key};
-pub use outcome::{MAX_OUTPUT, Progress};
-pub(crate) use pause::pause_key;
-pub use pause::{Pause, PauseInfo};
-pub(crate) use requeue::{is_requeued, lift_cancellations};
+pub use crate::{
+    control::{MAX_CANCELLED, Pause, PauseInfo},
+    outcome::{Cancelled, JobRef, JobStatus, MAX_OUTPUT, Progress},
+};
+pub(crate) use format::{Versioned, encode, newer_format, replace};
 pub use workers::WorkerInfo;
 pub(crate) use workers::{REPORT_INTERVAL, reports, store_time, worker_key};
 

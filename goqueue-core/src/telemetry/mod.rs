@@ -12,6 +12,10 @@ pub mod span {
     pub const JOB: &str = "goqueue.job";
     /// Enqueuing one job.
     pub const ENQUEUE: &str = "goqueue.enqueue";
+    /// Creating a batch. The parent of the spans of its jobs.
+    pub const BATCH: &str = "goqueue.batch";
+    /// Creating a workflow. The parent of the spans of its jobs.
+    pub const WORKFLOW: &str = "goqueue.workflow";
 
     /// Belongs to the message log.
     #[deprecated(note = "use `goqueue::log::telemetry::span::PUBLISH`")]
@@ -77,6 +81,8 @@ pub mod metric {
     pub const IN_FLIGHT: &str = "goqueue_jobs_in_flight";
     /// Gauge: jobs in a queue, by queue and state.
     pub const DEPTH: &str = "goqueue_queue_depth";
+    /// Gauge: whether [`DEPTH`] is an estimate, 0 or 1, by queue and state.
+    pub const ESTIMATED: &str = "goqueue_queue_estimated";
     /// Gauge: how long the oldest ready job has been due, by queue.
     pub const OLDEST_AGE: &str = "goqueue_queue_oldest_age_seconds";
     /// Gauge: whether a queue is paused, 0 or 1, by queue.
@@ -93,7 +99,13 @@ pub mod metric {
     pub const RESERVE_LATENCY: &str = "goqueue_worker_reserve_seconds";
     /// Gauge: latency of settling jobs, as a moving average.
     pub const SETTLE_LATENCY: &str = "goqueue_worker_settle_seconds";
+    /// Counter: batches and workflows that have ended, by kind and outcome.
+    pub const BATCHES_ENDED: &str = "goqueue_batches_ended_total";
+    /// Histogram: time from the creation of a batch or workflow to its end, by kind and outcome.
+    pub const BATCH_DURATION: &str = "goqueue_batch_duration_seconds";
 
+    /// Label: `batch` or `workflow`.
+    pub const KIND_LABEL: &str = "kind";
     /// Label: the queue.
     pub const QUEUE_LABEL: &str = "queue";
     /// Label: the name of the schedule.

@@ -6,25 +6,24 @@ use tower::{Layer, Service};
 
 use super::{
     Worker,
-    controls::Controls,
-    health::HealthCell,
-    recorder::Recorder,
-    runner::ReadyJobs,
-    running::RunningSet,
+    fetch::slots::Slots,
+    lease::running::RunningSet,
+    monitor::{health::HealthCell, stats::StatsCell},
+    run::{ReadyJobs, unknown::Unknown},
     settings::Settings,
-    settler::Settler,
+    settle::{Settlements, Settler},
     shared::{OnComplete, Shared},
-    slots::Slots,
-    stats::StatsCell,
-    unknown::Unknown,
 };
 use crate::{
+    batch::{self, member::Batches},
     config::{MAX_CONCURRENCY, MAX_LEASE, MAX_WEIGHT, MIN_LEASE},
     context::StateMap,
+    control::watch::Controls,
     dead_letter::{DeadLetterMode, DeadLetters},
     error::{Error, Result},
     job::{DEFAULT_QUEUE, Handler, Job, JobError, QueueName, check_whole_millis},
     middleware::{JobRequest, JobService},
+    outcome::recorder::Recorder,
     queue::Queue,
     registry::{Registration, Registry},
     retry::RetryPolicy,
@@ -36,6 +35,14 @@ type Wrap = Box<dyn FnOnce(JobService) -> JobService + Send>;
 
 /// A builder for a [`Worker`]. Starts with the configuration of the queue; each setter overrides
 /// it.
+///
+/// ```
+/// # use goqueue_core::{Queue, Worker};
+/// # async fn example(queue: Queue) -> Result<(), goqueue_core::BoxError> {
+/// // While both queues have jobs, three of four are from `mail`.
+/// let worker = Worker::builder(&queue).queue("mail", 3).queue("reports", 1).build()?;
+/// # Ok(()) }
+/// ```
 #[must_use = "call `build` to create the worker"]
 pub struct WorkerBuilder {
     queue: Queue,
@@ -266,10 +273,13 @@ impl WorkerBuilder {
             .fold(handlers, |inner, wrap| wrap(inner));
         let (settlements, settler) = Settler::new(settings.concurrency);
         let (outcomes, recorder) = Recorder::new();
+        let (member_ends, ended_members) = Settlements::channel(batch::recorder::CHANNEL);
         let (abort, ended) = (CancellationToken::new(), CancellationToken::new());
         let stop = abort.child_token();
         let end = ended.clone().drop_guard();
         let shared = Shared {
+            batches: Batches::new(&self.queue),
+            member_ends,
             queue: self.queue,
             service,
             registry,
@@ -299,6 +309,7 @@ impl WorkerBuilder {
             shared: Arc::new(shared),
             settler,
             recorder,
+            ended_members,
             end,
         })
     }

@@ -1,45 +1,26 @@
 //! Workers, which reserve, run and settle jobs.
 //!
-//! A worker consists of several tasks. The *fetcher* reserves a job for each free slot. The *runners*
-//! start the jobs; those that wait continue in a task of their own. The *recorder* stores the outcomes
-//! of tracked jobs. The *settler* sends verdicts to the backend in batches. The *keeper* extends the
-//! leases of running jobs. The *controls* tell which queues are paused and which jobs cancelled.
-//! The *scheduler* enqueues the jobs of schedules. *Upkeep* runs the maintenance of the driver. *Presence*
-//! reports the worker, so that it can be listed.
+//! A job passes three stages. `fetch` reserves a job for each free slot, `run` admits it and calls its
+//! handler, and `settle` sends the verdicts to the backend in batches. Beside them, `lease` extends the leases
+//! of running jobs, `upkeep` runs the maintenance of the driver, and `monitor` reports on the worker.
 
-mod admission;
 mod builder;
-mod controls;
-mod dead_letter;
-mod executor;
-mod fetcher;
+pub(crate) mod fetch;
 mod handle;
-mod health;
-mod keeper;
-mod latency;
-mod load;
-mod presence;
-mod recorder;
-mod report;
-mod runner;
-mod running;
-mod scheduler;
+pub(crate) mod lease;
+mod monitor;
+pub(crate) mod run;
 mod settings;
-mod settler;
-mod shared;
+pub(crate) mod settle;
+pub(crate) mod shared;
 mod signal;
-mod slots;
-mod stats;
-mod suspects;
-mod unknown;
 mod upkeep;
-mod verdict;
-mod weights;
 
 use std::{future::Future, sync::Arc, time::Duration};
 
 use tokio::{
     runtime::Handle,
+    sync::mpsc,
     task::JoinError,
     time::{sleep, timeout, timeout_at},
 };
@@ -49,21 +30,25 @@ use tokio_util::{
 };
 use tracing::Instrument;
 
-use crate::{error::Result, queue::Queue};
+use crate::{
+    batch, control, error::Result, outcome::recorder::Recorder, queue::Queue, schedule::scheduler,
+};
 
 pub use builder::WorkerBuilder;
 pub use handle::WorkerHandle;
-pub use health::{Health, HealthStatus};
-pub use latency::Latency;
-pub use report::Report;
-pub(crate) use running::RunningJob;
+pub(crate) use lease::running::RunningJob;
+pub use monitor::{
+    health::{Health, HealthStatus},
+    latency::Latency,
+    report::Report,
+    stats::{OVERLOADED, WorkerStats},
+};
 pub use signal::shutdown_signal;
-pub use stats::{OVERLOADED, WorkerStats};
 
-use fetcher::Mode;
-use recorder::Recorder;
-use running::from_now;
-use settler::Settler;
+use fetch::Mode;
+use lease::running::from_now;
+use monitor::presence;
+use settle::{Run, Settler};
 use shared::Shared;
 
 /// How long a cancelled handler may continue before its future is dropped.
@@ -81,11 +66,21 @@ const ABORT_GRACE: Duration = Duration::from_millis(500);
 ///
 /// Only configuration and schema errors stop a worker. While the backend is unreachable, it retries
 /// with backoff and then resumes.
+///
+/// ```
+/// # use goqueue_core::{Queue, Worker, shutdown_signal};
+/// # async fn example(queue: Queue) -> Result<(), goqueue_core::BoxError> {
+/// let worker = Worker::builder(&queue).concurrency(32).build()?;
+/// let report = worker.run_until(shutdown_signal()).await?;
+/// println!("{} jobs finished", report.finished);
+/// # Ok(()) }
+/// ```
 #[derive(Debug)]
 pub struct Worker {
     shared: Arc<Shared>,
     settler: Settler,
     recorder: Recorder,
+    ended_members: mpsc::Receiver<Run>,
     /// Signals that all tasks of the worker have ended.
     end: DropGuard,
 }
@@ -177,6 +172,7 @@ impl Worker {
             shared,
             settler,
             recorder,
+            ended_members,
             end: _end,
         } = self;
         shared.announce();
@@ -188,17 +184,18 @@ impl Worker {
             TaskTracker::new(),
         );
         let own = || Arc::clone(&shared);
-        let fetcher = part(&shared, &callers, fetcher::run(own(), mode));
+        let fetcher = part(&shared, &callers, fetch::run(own(), mode));
         let mut parts = vec![
             part(&shared, &callers, upkeep::run(own())),
             part(&shared, &callers, scheduler::run(own(), mode)),
-            part(&shared, &recorders, recorder.run(own())),
+            part(&shared, &recorders, record(own(), recorder, ended_members)),
             part(&shared, &writers, settler.run(own())),
-            part(&shared, &others, keeper::run(own())),
-            part(&shared, &others, controls::run(own())),
+            part(&shared, &others, lease::run(own())),
+            part(&shared, &others, control::watch::run(own())),
+            part(&shared, &others, watch_batches(own())),
         ];
         let presence = part(&shared, &others, presence::run(own()));
-        let runner = |_| part(&shared, &others, runner::run(own()));
+        let runner = |_| part(&shared, &others, run::run(own()));
         parts.extend((0..Handle::current().metrics().num_workers()).map(runner));
 
         shared.stop.cancelled().await;
@@ -239,6 +236,25 @@ impl Worker {
         }
         Ok(report)
     }
+}
+
+/// Runs the recorders of outcomes and of batches. The first passes jobs to the second, so they end in this order.
+async fn record(shared: Arc<Shared>, outcomes: Recorder, members: mpsc::Receiver<Run>) {
+    let outcomes = async {
+        outcomes.run(Arc::clone(&shared)).await;
+        shared.member_ends.close();
+    };
+    tokio::join!(
+        outcomes,
+        batch::recorder::run(members, &shared.running, &shared.settlements)
+    );
+}
+
+async fn watch_batches(shared: Arc<Shared>) {
+    tokio::join!(
+        shared.batches.watch(&shared.running),
+        batch::timers::run(&shared.batches.queue)
+    );
 }
 
 /// Resumes the panic of a task. Otherwise it was cancelled because the runtime is shutting down.

@@ -8,23 +8,23 @@ use crate::{
 
 /// The validated settings of a worker.
 #[derive(Clone, Debug)]
-pub(super) struct Settings {
-    pub(super) concurrency: usize,
+pub(crate) struct Settings {
+    pub(crate) concurrency: usize,
     /// The queues with their weights, in order of preference.
-    pub(super) queues: Vec<(QueueName, u32)>,
-    pub(super) strict: bool,
-    pub(super) lease: Duration,
-    pub(super) shutdown_grace: Duration,
-    pub(super) timeout: Option<Duration>,
-    pub(super) max_lost_workers: u32,
-    pub(super) unknown_job_timeout: Duration,
-    pub(super) retry: RetryPolicy,
-    pub(super) dead_letter: DeadLetterMode,
+    pub(crate) queues: Vec<(QueueName, u32)>,
+    pub(crate) strict: bool,
+    pub(crate) lease: Duration,
+    pub(crate) shutdown_grace: Duration,
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) max_lost_workers: u32,
+    pub(crate) unknown_job_timeout: Duration,
+    pub(crate) retry: RetryPolicy,
+    pub(crate) dead_letter: DeadLetterMode,
 }
 
 impl Settings {
     /// Returns the retry policy and the maximum attempts of a job, given its own options.
-    pub(super) fn retry_of(
+    pub(crate) fn retry_of(
         &self,
         policy: Option<RetryPolicy>,
         max_attempts: Option<u32>,
@@ -37,7 +37,7 @@ impl Settings {
         (policy_of_job, max_attempts.max(1))
     }
 
-    pub(super) fn queue_names(&self) -> Vec<QueueName> {
+    pub(crate) fn queue_names(&self) -> Vec<QueueName> {
         self.queues.iter().map(|(name, _)| name.clone()).collect()
     }
 }

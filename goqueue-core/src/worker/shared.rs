@@ -5,16 +5,24 @@ use tokio::{sync::watch, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    Report, controls::Controls, health::HealthCell, presence::Place, recorder::Outcomes,
-    runner::ReadyJobs, running::RunningSet, settings::Settings, settler::Settlements,
-    signal::second_signal, slots::Slots, stats::StatsCell, unknown::Unknown,
+    Report,
+    fetch::slots::Slots,
+    lease::running::RunningSet,
+    monitor::{health::HealthCell, presence::Place, stats::StatsCell},
+    run::{ReadyJobs, unknown::Unknown},
+    settings::Settings,
+    settle::Settlements,
+    signal::second_signal,
 };
 use crate::{
+    batch::member::Batches,
     context::StateMap,
+    control::watch::Controls,
     dead_letter::DeadLetters,
     driver::Driver,
     error::{Error, Result},
     middleware::JobService,
+    outcome::recorder::Outcomes,
     queue::Queue,
     registry::Registry,
     schedule::Declared,
@@ -22,57 +30,60 @@ use crate::{
 };
 
 /// The time after which a call to the state store counts as hanging, unless `enqueue_timeout` is longer.
-const HANGING: Duration = Duration::from_secs(10);
+pub(crate) const HANGING: Duration = Duration::from_secs(10);
 
 /// A callback for the metrics of settled runs.
-pub(super) type OnComplete = Box<dyn Fn(&JobMetrics) + Send + Sync>;
+pub(crate) type OnComplete = Box<dyn Fn(&JobMetrics) + Send + Sync>;
 
 /// The state shared by the tasks of a worker.
-pub(super) struct Shared {
-    pub(super) queue: Queue,
-    pub(super) settings: Settings,
-    pub(super) service: JobService,
-    pub(super) registry: Arc<Registry>,
+pub(crate) struct Shared {
+    pub(crate) queue: Queue,
+    pub(crate) settings: Settings,
+    pub(crate) service: JobService,
+    pub(crate) registry: Arc<Registry>,
     /// Sorted.
-    pub(super) job_names: Vec<&'static str>,
-    pub(super) state: Arc<StateMap>,
-    pub(super) sink: Option<Arc<dyn DeadLetters>>,
-    pub(super) on_complete: Vec<OnComplete>,
-    pub(super) schedules: Vec<Declared>,
-    pub(super) slots: Slots,
-    pub(super) ready: ReadyJobs,
-    pub(super) running: RunningSet,
-    pub(super) unknown: Unknown,
-    pub(super) tasks: TaskTracker,
-    pub(super) settlements: Settlements,
-    pub(super) outcomes: Outcomes,
-    pub(super) controls: Controls,
-    pub(super) stats: StatsCell,
-    pub(super) health: HealthCell,
+    pub(crate) job_names: Vec<&'static str>,
+    pub(crate) state: Arc<StateMap>,
+    pub(crate) sink: Option<Arc<dyn DeadLetters>>,
+    pub(crate) on_complete: Vec<OnComplete>,
+    pub(crate) schedules: Vec<Declared>,
+    pub(crate) slots: Slots,
+    pub(crate) ready: ReadyJobs,
+    pub(crate) running: RunningSet,
+    pub(crate) unknown: Unknown,
+    pub(crate) tasks: TaskTracker,
+    pub(crate) settlements: Settlements,
+    pub(crate) outcomes: Outcomes,
+    pub(crate) batches: Batches,
+    /// The final results of the jobs of batches and workflows.
+    pub(crate) member_ends: Settlements,
+    pub(crate) controls: Controls,
+    pub(crate) stats: StatsCell,
+    pub(crate) health: HealthCell,
     /// Where the worker is listed.
-    pub(super) place: Mutex<Option<Place>>,
+    pub(crate) place: Mutex<Option<Place>>,
     /// Notifies the settler when reserving works again after a failure.
-    pub(super) reached: watch::Sender<()>,
+    pub(crate) reached: watch::Sender<()>,
     /// Stops reserving jobs. A child of `abort`, so that aborting also stops.
-    pub(super) stop: CancellationToken,
+    pub(crate) stop: CancellationToken,
     /// Drops all handlers and releases their jobs.
-    pub(super) abort: CancellationToken,
+    pub(crate) abort: CancellationToken,
     /// Cancelled when all tasks of the worker have ended.
-    pub(super) ended: CancellationToken,
+    pub(crate) ended: CancellationToken,
 }
 
 impl Shared {
-    pub(super) fn driver(&self) -> &dyn Driver {
+    pub(crate) fn driver(&self) -> &dyn Driver {
         &**self.queue.driver()
     }
 
-    pub(super) fn has_handler(&self, name: &str) -> bool {
+    pub(crate) fn has_handler(&self, name: &str) -> bool {
         self.job_names.binary_search(&name).is_ok()
     }
 
     /// Awaits a call that is repeated regularly. It may take much longer than its interval, or it would never succeed on
     /// a slow backend.
-    pub(super) async fn unless_hanging<T>(
+    pub(crate) async fn unless_hanging<T>(
         &self,
         operation: &'static str,
         call: impl Future<Output = Result<T>>,
@@ -88,7 +99,7 @@ impl Shared {
     }
 
     /// Waits until the worker is aborted. A second signal aborts only while the worker is stopping.
-    pub(super) async fn aborted(&self) {
+    pub(crate) async fn aborted(&self) {
         let second = async {
             self.stop.cancelled().await;
             second_signal().await;
@@ -100,7 +111,7 @@ impl Shared {
     }
 
     /// Logs the settings of the worker, so that a missing job type is visible.
-    pub(super) fn announce(&self) {
+    pub(crate) fn announce(&self) {
         let queues: Vec<_> = self
             .settings
             .queues
@@ -121,7 +132,7 @@ impl Shared {
         }
     }
 
-    pub(super) fn report(&self) -> Report {
+    pub(crate) fn report(&self) -> Report {
         let abandoned = self.running.len() as u64;
         let stats = self.stats.read(abandoned);
         Report {

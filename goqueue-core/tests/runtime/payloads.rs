@@ -95,3 +95,38 @@ async fn a_number_that_is_not_finite_is_an_error_that_names_its_field() {
     let error = round_trip(&rig, Echo::ReturnNan).await.unwrap_err();
     assert!(error.to_string().ends_with("`[0]`, got NaN"), "{error}");
 }
+
+#[derive(Serialize, Deserialize)]
+struct Nested(Vec<Nested>);
+
+impl Job for Nested {
+    const NAME: &'static str = "nested";
+}
+
+impl Handler for Nested {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        cx.output(&true)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_payload_may_have_a_byte_order_mark_and_127_levels() {
+    let (rig, minute) = (Rig::new(), Duration::from_secs(60));
+    rig.start(|w| w.register::<Nested>());
+    let payloads = [127, 128].map(|n| format!("\u{feff}{}{}", "[".repeat(n), "]".repeat(n)));
+    let jobs = rig
+        .queue
+        .enqueue_all_raw("nested", payloads)
+        .tracked(minute)
+        .await
+        .unwrap();
+    let result = async |at: usize| {
+        rig.queue
+            .job("default", jobs[at].id())
+            .result::<bool>(minute)
+            .await
+    };
+    assert!(result(0).await.unwrap());
+    let error = result(1).await.unwrap_err().to_string();
+    assert!(error.contains("recursion limit exceeded"), "{error}");
+}

@@ -25,4 +25,12 @@ struct ZeroHold;
 #[job(timeout = "1500us")]
 struct TooFine;
 
+#[derive(Serialize, Deserialize, Job)]
+#[job(timeout = "1H30M")]
+struct Ambiguous;
+
+#[derive(Serialize, Deserialize, Job)]
+#[job(timeout = "5M", initial_delay = "30S", register = false)]
+struct Months;
+
 fn main() {}

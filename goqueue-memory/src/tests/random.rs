@@ -57,7 +57,7 @@ fn check(queue: &Queue) {
     first.sort_unstable();
     assert!(first.into_iter().eq(queue.ordering_keys.keys()));
 
-    let live = [&queue.waiting, &queue.blocked, &queue.running].map(BTreeMap::values);
+    let live = [&queue.waiting, &queue.blocked, &queue.running].map(|jobs| jobs.values());
     let unique = live
         .into_iter()
         .flatten()

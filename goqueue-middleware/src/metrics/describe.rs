@@ -10,6 +10,15 @@ pub fn describe() {
         "Jobs not enqueued because their unique key was taken"
     );
     describe_counter!(metric::ENQUEUE_ERRORS, "Jobs that failed to be enqueued");
+    describe_counter!(
+        metric::BATCHES_ENDED,
+        "Batches and workflows ended, by outcome"
+    );
+    describe_histogram!(
+        metric::BATCH_DURATION,
+        Unit::Seconds,
+        "Time from creating a batch or workflow to its end"
+    );
     describe_counter!(metric::STARTED, "Runs started");
     describe_counter!(metric::FINISHED, "Runs ended, by outcome");
     describe_histogram!(metric::DURATION, Unit::Seconds, "Duration of runs");
@@ -21,6 +30,10 @@ pub fn describe() {
     describe_histogram!(metric::ATTEMPTS, "Deliveries of a job until it ended");
     describe_gauge!(metric::IN_FLIGHT, "Jobs running");
     describe_gauge!(metric::DEPTH, "Jobs in a queue, by state");
+    describe_gauge!(
+        metric::ESTIMATED,
+        "Whether the number of jobs in a state is an estimate"
+    );
     describe_gauge!(
         metric::OLDEST_AGE,
         Unit::Seconds,

@@ -1,13 +1,17 @@
 use goqueue_core::{
     EnqueueHook, Enqueued, Result,
+    batch::BatchEnd,
     queue::EnqueuedJob,
-    telemetry::metric::{DUPLICATES, ENQUEUE_ERRORS, ENQUEUED},
+    telemetry::metric::{
+        BATCH_DURATION, BATCHES_ENDED, DUPLICATES, ENQUEUE_ERRORS, ENQUEUED, KIND_LABEL,
+        OUTCOME_LABEL,
+    },
 };
-use metrics::counter;
+use metrics::{counter, histogram};
 
 use super::labels;
 
-/// Counts the jobs that are enqueued through a queue handle, for
+/// Counts the jobs that are enqueued through a queue handle, and the batches and workflows that it ends, for
 /// [`Queue::with_hook`](goqueue_core::Queue::with_hook).
 ///
 /// Does not count jobs that were refused before the call of the backend, or that were enqueued in the
@@ -33,5 +37,11 @@ impl EnqueueHook for MetricsHook {
         };
         let labels = labels(job.queue.as_str(), &job.name);
         counter!(counted, &labels).increment(1);
+    }
+
+    fn batch_ended(&self, end: &BatchEnd) {
+        let labels = [(KIND_LABEL, end.kind), (OUTCOME_LABEL, end.state.as_str())];
+        counter!(BATCHES_ENDED, &labels).increment(1);
+        histogram!(BATCH_DURATION, &labels).record(end.duration);
     }
 }

@@ -9,6 +9,8 @@
 //! | `goqueue_jobs_enqueued_total` | counter | `queue`, `name` | [`MetricsHook`] |
 //! | `goqueue_jobs_duplicate_total` | counter | `queue`, `name` | [`MetricsHook`] |
 //! | `goqueue_enqueue_errors_total` | counter | `queue`, `name` | [`MetricsHook`] |
+//! | `goqueue_batches_ended_total` | counter | `kind`, `outcome` | [`MetricsHook`] |
+//! | `goqueue_batch_duration_seconds` | histogram | `kind`, `outcome` | [`MetricsHook`] |
 //! | `goqueue_jobs_started_total` | counter | `queue`, `name` | [`MetricsLayer`] |
 //! | `goqueue_jobs_in_flight` | gauge | `queue`, `name` | [`MetricsLayer`] |
 //! | `goqueue_jobs_finished_total` | counter | `queue`, `name`, `outcome` | [`record`] |
@@ -16,6 +18,7 @@
 //! | `goqueue_job_wait_seconds` | histogram | `queue`, `name` | [`record`] |
 //! | `goqueue_job_attempts` | histogram | `queue`, `name` | [`record`] |
 //! | `goqueue_queue_depth` | gauge | `queue`, `state` | [`Sampler`] |
+//! | `goqueue_queue_estimated` | gauge | `queue`, `state` | [`Sampler`] |
 //! | `goqueue_queue_oldest_age_seconds` | gauge | `queue` | [`Sampler`] |
 //! | `goqueue_queue_paused` | gauge | `queue` | [`Sampler`] |
 //! | `goqueue_schedule_overdue_seconds` | gauge | `schedule` | [`Sampler`] |

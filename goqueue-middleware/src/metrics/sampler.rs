@@ -2,9 +2,9 @@ use std::time::Duration;
 
 use goqueue_core::{
     Queue, QueueName, Result, WorkerHandle,
-    driver::{JobState, QueueStats},
+    driver::{JobState, QuickStats},
     telemetry::metric::{
-        DEPTH, OLDEST_AGE, OVERDUE, PAUSED, QUEUE_LABEL, RESERVE_LATENCY, SAMPLE_ERRORS,
+        DEPTH, ESTIMATED, OLDEST_AGE, OVERDUE, PAUSED, QUEUE_LABEL, RESERVE_LATENCY, SAMPLE_ERRORS,
         SATURATION, SCHEDULE_LABEL, SETTLE_LATENCY, SKIPPED, STATE_LABEL,
     },
 };
@@ -32,6 +32,7 @@ pub struct Sampler {
     names: Option<Vec<QueueName>>,
     worker: Option<WorkerHandle>,
     every: Duration,
+    is_exact: bool,
 }
 
 impl Sampler {
@@ -42,6 +43,7 @@ impl Sampler {
             names: None,
             worker: None,
             every: Duration::from_secs(15),
+            is_exact: false,
         }
     }
 
@@ -60,6 +62,12 @@ impl Sampler {
     /// Sets the interval, at least 1 ms.
     pub fn every(mut self, time: Duration) -> Self {
         self.every = time.max(Duration::from_millis(1));
+        self
+    }
+
+    /// Counts every job. By default, large backlogs on SQL databases are estimated.
+    pub fn exact(mut self) -> Self {
+        self.is_exact = true;
         self
     }
 
@@ -95,7 +103,12 @@ impl Sampler {
             }
         };
         for name in names {
-            tell(name, &inspect.stats(name).await?);
+            let counts = if self.is_exact {
+                QuickStats::exact(inspect.stats(name).await?)
+            } else {
+                inspect.quick_stats(name).await?
+            };
+            tell(name, &counts);
         }
         if self.queue.state_store().is_some() {
             self.sample_state(names).await?;
@@ -117,7 +130,15 @@ impl Sampler {
     }
 }
 
-fn tell(queue: &QueueName, stats: &QueueStats) {
+fn tell(queue: &QueueName, counts: &QuickStats) {
+    for state in [JobState::Ready, JobState::Scheduled, JobState::Running] {
+        let labels = [
+            (QUEUE_LABEL, queue.to_string()),
+            (STATE_LABEL, state.to_string()),
+        ];
+        gauge!(ESTIMATED, &labels).set(u8::from(counts.estimated.contains(&state)));
+    }
+    let stats = &counts.stats;
     let depth = |state: String, jobs: u64| {
         let labels = [(QUEUE_LABEL, queue.to_string()), (STATE_LABEL, state)];
         // Exact up to 2^53.

@@ -35,6 +35,8 @@
 //! [`TraceLayer`] makes it the parent of the run's span, or a link of it with `TraceLayer::linked`. The
 //! spans are named `enqueue QUEUE` and `process QUEUE` and have the kinds producer and consumer. Failed
 //! runs have the status error. All attempts of a job have the same parent.
+//!
+//! If the program has set a global text map propagator, its headers are written too, and read first.
 
 mod hook;
 mod layer;

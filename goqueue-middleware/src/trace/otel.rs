@@ -1,8 +1,12 @@
-//! W3C Trace Context in the headers of jobs.
+//! The trace context in the headers of jobs: in the format of the program's propagator, and as W3C Trace Context for
+//! workers that have none.
 
-use goqueue_core::job::{Headers, TRACEPARENT};
+use goqueue_core::job::{Headers, MAX_HEADER_NAME, TRACEPARENT};
 use opentelemetry::{
     Context,
+    baggage::{Baggage, BaggageExt},
+    global::get_text_map_propagator,
+    propagation::{Extractor, Injector},
     trace::{SpanContext, SpanId, Status, TraceContextExt, TraceFlags, TraceId, TraceState},
 };
 use tracing::Span;
@@ -11,14 +15,43 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 /// The W3C Trace Context header with vendor-specific data.
 const TRACESTATE: &str = "tracestate";
 
+/// The headers of a job, for a propagator.
+struct Carrier<H>(H);
+
+impl Injector for Carrier<&mut Headers> {
+    fn set(&mut self, name: &str, value: String) {
+        // Some formats put the keys of baggage into names. An invalid name would fail the job.
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
+        let is_valid = (1..=MAX_HEADER_NAME).contains(&name.len()) && name.chars().all(is_plain);
+        if is_valid && !value.is_empty() && Carrier(&*self.0).get(name).is_none() {
+            self.0.insert(name.to_ascii_lowercase(), value);
+        }
+    }
+}
+
+impl Extractor for Carrier<&Headers> {
+    fn get(&self, name: &str) -> Option<&str> {
+        let found = self
+            .0
+            .iter()
+            .find(|(key, _)| key.eq_ignore_ascii_case(name));
+        found.map(|(_, value)| value.as_str())
+    }
+
+    fn keys(&self) -> Vec<&str> {
+        self.0.keys().map(String::as_str).collect()
+    }
+}
+
 /// Adds the span's context to the headers, unless they already have one or no subscriber collects spans.
 pub(super) fn inject(span: &Span, headers: &mut Headers) {
     if headers.contains_key(TRACEPARENT) {
         return;
     }
     let context = span.context();
+    get_text_map_propagator(|own| own.inject_context(&context, &mut Carrier(&mut *headers)));
     let context = context.span().span_context().clone();
-    if !context.is_valid() {
+    if !context.is_valid() || headers.contains_key(TRACEPARENT) {
         return;
     }
     headers.insert(TRACEPARENT.into(), written(&context));
@@ -30,20 +63,38 @@ pub(super) fn inject(span: &Span, headers: &mut Headers) {
 
 /// Makes the context in the headers the parent or a link of the span.
 pub(super) fn continue_from(headers: &Headers, span: &Span, links: bool) {
-    let Some(parent) = headers.get(TRACEPARENT) else {
-        return;
-    };
-    let state = headers.get(TRACESTATE).map_or("", String::as_str);
-    let Some(context) = read(parent, state) else {
-        tracing::debug!(traceparent = parent, "ignored invalid W3C trace context");
-        return;
-    };
-    if links {
-        span.add_link(context);
-    } else if let Err(error) = span.set_parent(Context::new().with_remote_span_context(context)) {
+    let mut context = extract(headers);
+    let sent = context.span().span_context().clone();
+    if links || !sent.is_valid() {
+        span.add_link(sent);
+        if context.baggage().is_empty() {
+            return;
+        }
+        let baggage = context
+            .baggage()
+            .iter()
+            .map(|(key, value)| (key.clone(), value.clone()));
+        context = Context::current_with_baggage(baggage.collect::<Baggage>());
+    }
+    if let Err(error) = span.set_parent(context) {
         // Expected if the subscriber has no OpenTelemetry layer.
         tracing::trace!(%error, "failed to set the enqueuer's span as parent");
     }
+}
+
+/// Reads the headers. What the program's propagator finds takes precedence.
+fn extract(headers: &Headers) -> Context {
+    let context =
+        get_text_map_propagator(|own| own.extract_with_context(&Context::new(), &Carrier(headers)));
+    if !context.span().span_context().is_valid()
+        && let Some(parent) = headers.get(TRACEPARENT)
+    {
+        match read(parent, headers.get(TRACESTATE).map_or("", String::as_str)) {
+            Some(sent) => return context.with_remote_span_context(sent),
+            None => tracing::debug!(traceparent = parent, "ignored invalid W3C trace context"),
+        }
+    }
+    context
 }
 
 pub(super) fn failed(span: &Span, message: &str) {

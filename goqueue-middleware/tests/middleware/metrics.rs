@@ -96,6 +96,37 @@ async fn runs_are_counted_by_their_outcome_and_timed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_ends_of_batches_and_workflows_are_counted() {
+    let (recorder, handle) = recorder();
+    let _guard = metrics::set_default_local_recorder(recorder);
+    let queue = memory().with_hook(MetricsHook::new());
+    queue
+        .batch("b")
+        .on_end(Act::Succeed)
+        .enqueue_all([Act::Permanent, Act::Succeed])
+        .await
+        .unwrap();
+    let mut flow = queue.workflow("w");
+    flow.add("only", Act::Sleep(3));
+    flow.enqueue().await.unwrap();
+    serve(&queue, 10, with_metrics).await;
+
+    let ends = [
+        r#"{kind="batch",outcome="failed"} 1"#,
+        r#"{kind="workflow",outcome="succeeded"} 1"#,
+    ];
+    assert_eq!(samples(&handle, "goqueue_batches_ended_total"), ends);
+    assert_eq!(
+        samples(&handle, "goqueue_batch_duration_seconds_count"),
+        ends
+    );
+    assert_eq!(
+        samples(&handle, "goqueue_jobs_enqueued_total"),
+        [format!("{{{LABELS}}} 4")]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn names_that_nobody_knows_are_one() {
     let (recorder, handle) = recorder();
     let _guard = metrics::set_default_local_recorder(recorder);
@@ -195,6 +226,8 @@ async fn queues_are_sampled() {
             in_state("mail", "scheduled", 3),
         ]
     );
+    let estimated = samples(&handle, "goqueue_queue_estimated");
+    assert_eq!(estimated[0], in_state("default", "ready", 0));
     let [waiting, none] = samples(&handle, "goqueue_queue_oldest_age_seconds")
         .try_into()
         .unwrap();

@@ -2,12 +2,27 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
+use std::collections::HashMap;
+
 use crate::common::{Act, memory, serve};
-use goqueue_core::{Envelope, Queue};
+use goqueue_core::{
+    Envelope, Queue,
+    middleware::{JobRequest, Next, from_fn},
+};
 use goqueue_middleware::{TraceHook, TraceLayer};
-use opentelemetry::trace::{SpanKind, Status, TracerProvider as _};
+use opentelemetry::{
+    Context, KeyValue,
+    baggage::BaggageExt,
+    propagation::{
+        Extractor, Injector, TextMapCompositePropagator, TextMapPropagator,
+        text_map_propagator::FieldIter,
+    },
+    trace::{SpanKind, Status, TracerProvider as _},
+};
+use opentelemetry_sdk::propagation::{BaggagePropagator, TraceContextPropagator};
 use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider, SpanData};
 use tracing::{Instrument as _, subscriber::DefaultGuard};
+use tracing_opentelemetry::OpenTelemetrySpanExt;
 use tracing_subscriber::{layer::SubscriberExt as _, util::SubscriberInitExt as _};
 
 /// The spans that were exported while it lived.
@@ -82,6 +97,24 @@ async fn the_enqueueing_is_the_parent_of_every_run() {
         assert_eq!(run.span_context.trace_id(), request.span_context.trace_id());
         assert_eq!(attribute(run, "job.attempt").unwrap(), attempt);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_workflow_is_one_trace() {
+    let exported = Exported::start();
+    let queue = memory().with_hook(TraceHook::new());
+    let mut flow = queue.workflow("order").on_end(Act::Succeed);
+    let first = flow.add("first", Act::Succeed).id();
+    flow.add("second", Act::Succeed).after(first);
+    flow.enqueue().await.unwrap();
+    serve(&queue, 10, |worker| worker.layer(TraceLayer::new())).await;
+
+    let runs = exported.named("process default");
+    let traces: Vec<_> = runs.iter().map(|run| run.span_context.trace_id()).collect();
+    assert_eq!(
+        traces,
+        [exported.only("goqueue.workflow").span_context.trace_id(); 3]
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -185,4 +218,66 @@ async fn nothing_is_sent_along_when_nobody_collects_spans() {
     let queue = memory().with_hook(TraceHook::new());
     let job = queue.enqueue(Act::Succeed).into_new_job().unwrap();
     assert!(Envelope::decode(&job.body).unwrap().headers.is_empty());
+}
+
+/// Reads the trace context from the header `X-Trace`, and writes a header that a job cannot have.
+#[derive(Debug)]
+struct OwnFormat;
+
+impl TextMapPropagator for OwnFormat {
+    fn inject_context(&self, _: &Context, headers: &mut dyn Injector) {
+        headers.set("no name", "x".into());
+    }
+
+    fn extract_with_context(&self, cx: &Context, headers: &dyn Extractor) -> Context {
+        let parent = headers.get("x-trace").unwrap_or_default();
+        let renamed = HashMap::from([("traceparent".to_owned(), parent.to_owned())]);
+        TraceContextPropagator::new().extract_with_context(cx, &renamed)
+    }
+
+    fn fields(&self) -> FieldIter<'_> {
+        FieldIter::new(&[])
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_propagator_of_the_program_is_used() {
+    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+    // It changes nothing for the jobs of other tests.
+    let own = TextMapCompositePropagator::new(vec![
+        Box::new(OwnFormat),
+        Box::new(BaggagePropagator::new()),
+    ]);
+    opentelemetry::global::set_text_map_propagator(own);
+    for (layer, is_parent) in [
+        (TraceLayer::new(), true),
+        (TraceLayer::new().linked(), false),
+    ] {
+        let exported = Exported::start();
+        let queue = memory().with_hook(TraceHook::new());
+        let request = tracing::info_span!("request");
+        request
+            .set_parent(Context::new().with_baggage([KeyValue::new("tenant", "acme")]))
+            .unwrap();
+        let job = queue
+            .enqueue(Act::Succeed)
+            .header("X-Trace", format!("00-{TRACE}-00f067aa0ba902b7-01"));
+        async { job.await.unwrap() }.instrument(request).await;
+        let check = from_fn(|request: JobRequest, next: Next| async {
+            let baggage = tracing::Span::current().context().baggage().to_string();
+            assert_eq!(baggage, "tenant=acme");
+            assert!(request.headers().contains_key("traceparent"));
+            next.run(request).await
+        });
+        let seen = serve(&queue, 10, |worker| worker.layer(layer).layer(check)).await;
+        assert_eq!(seen.count("succeeded"), 1, "{:?}", seen.ends());
+
+        let run = exported.only("process default");
+        assert_eq!(run.span_context.trace_id().to_string() == TRACE, is_parent);
+        let is_link = run
+            .links
+            .iter()
+            .any(|link| link.span_context.trace_id().to_string() == TRACE);
+        assert_eq!(is_link, !is_parent);
+    }
 }

@@ -8,6 +8,7 @@ use super::log;
 use crate::{
     config::MysqlConfig,
     error::Fault,
+    id_index,
     migrate::{OURS, State, state},
     row,
     session::send,
@@ -63,6 +64,13 @@ pub(super) async fn look(
         findings.push(engine(connection, settings, &OF_JOBS).await?);
         findings.push(rights(connection, settings, &OF_JOBS).await?);
         findings.push(plan_of_jobs(connection, settings).await?);
+        if let Ok((false, _)) = id_index::state(connection, &settings.prefix).await {
+            findings.push(Finding::warning(
+                "index",
+                id_index::MISSING,
+                "run `goqueue migrate`",
+            ));
+        }
     }
     if state.version >= RECORDS_SINCE {
         findings.push(engine(connection, settings, &OF_RECORDS).await?);

@@ -16,7 +16,7 @@ use crate::{
     error::Fault,
     ordering::{self, OrderedJob, OrderingKey},
     row,
-    session::Session,
+    session::{Answer, Session},
     sql::{BEGIN, COMMIT, Hex, Message, Name, list, sql},
     unique::{self, Key},
 };
@@ -39,16 +39,7 @@ impl Shared {
                 message
             })
             .await?;
-        let mut stats = QueueStats::default();
-        for row in answers.iter().flat_map(|answer| &answer.rows) {
-            stats.ready += count(row, "ready")?;
-            stats.scheduled += count(row, "scheduled")?;
-            stats.running += count(row, "running")?;
-            let waited: Option<i64> = row::get(row, "waited")?;
-            stats.oldest_ready = stats.oldest_ready.max(waited.map(clock::duration));
-            stats.dead += count(row, "dead")?;
-        }
-        Ok(stats)
+        stats_of(&answers)
     }
 
     pub(super) async fn peek(
@@ -249,7 +240,7 @@ impl Shared {
     }
 
     /// Deletes jobs whose `rows` the open transaction has locked, frees their keys, and commits.
-    async fn delete_and_commit(
+    pub(super) async fn delete_and_commit(
         &self,
         mut session: Session<'_>,
         queue: &QueueName,
@@ -339,12 +330,26 @@ struct Purged {
     is_last: bool,
 }
 
-struct Deleted {
-    count: u64,
+pub(super) struct Deleted {
+    pub(super) count: u64,
     /// Jobs whose ordering keys are locked by other transactions.
     skipped: u64,
     /// Queues with jobs that were blocked by a deleted one.
     unblocked: BTreeSet<QueueName>,
+}
+
+/// Adds up the rows of `stats.sql` or `limited_stats.sql`.
+pub(super) fn stats_of(answers: &[Answer]) -> Result<QueueStats, Fault> {
+    let mut stats = QueueStats::default();
+    for row in answers.iter().flat_map(|answer| &answer.rows) {
+        stats.ready += count(row, "ready")?;
+        stats.scheduled += count(row, "scheduled")?;
+        stats.running += count(row, "running")?;
+        let waited: Option<i64> = row::get(row, "waited")?;
+        stats.oldest_ready = stats.oldest_ready.max(waited.map(clock::duration));
+        stats.dead += count(row, "dead")?;
+    }
+    Ok(stats)
 }
 
 fn count(row: &MySqlRow, column: &str) -> Result<u64, Fault> {

@@ -1,4 +1,4 @@
--- Returns one job. The subquery reads the queue without locks.
+-- Returns one job. The subquery takes no locks. It uses `by_id`, or reads the queue until that is built.
 -- `lock`: nothing, or FOR UPDATE.
 SELECT seq, id, queue, attempt, ordering_key, unique_key, last_error, body,
     leased = 1 AND visible_after > {now} AND visible_after < {held_from} AS running,

@@ -1,4 +1,4 @@
--- Returns the first job of each ordering key. Scans a range of the primary key.
--- `lanes`: (queue = 'queue' AND ordering_key IN (x'key', …)) OR …
-SELECT queue, ordering_key, MIN(seq) AS seq FROM {prefix}_lane_jobs WHERE {lanes}
-GROUP BY queue, ordering_key;
+-- Returns the first job of an ordering key, or no row. Reads one entry of the primary key. For several
+-- keys, these are joined by UNION ALL: with GROUP BY, servers may read all jobs of the keys.
+(SELECT queue, ordering_key, seq FROM {prefix}_lane_jobs
+WHERE queue = {queue} AND ordering_key = {key} ORDER BY seq LIMIT 1)

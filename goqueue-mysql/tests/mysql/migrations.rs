@@ -1,7 +1,10 @@
 //! Migrates tables while other programs use them.
 
 use crate::support::*;
-use goqueue_core::Error;
+use goqueue_core::{
+    Error,
+    driver::{Inspect, diagnose},
+};
 use goqueue_mysql::{
     MysqlDriver, migrate,
     sqlx::{self, mysql::MySqlPoolOptions},
@@ -102,5 +105,32 @@ async fn a_newer_program_may_share_its_tables_until_it_says_otherwise() {
         error.to_string().contains("supports up to 8: upgrade it"),
         "{error}"
     );
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn no_program_waits_for_the_index_of_ids() {
+    let database = Database::new().await;
+    database.driver().await;
+    let drop_index = "ALTER TABLE goqueue_jobs DROP INDEX by_id";
+    database.run(drop_index).await;
+    let is_missing = async || {
+        let findings = diagnose(&database.config()).await.unwrap();
+        findings.iter().any(|finding| finding.check == "index")
+    };
+    assert!(is_missing().await);
+    migrate(&database.config()).await.unwrap();
+    assert!(!is_missing().await);
+
+    // An open transaction makes the first build fail, and delays the next one.
+    database.run(drop_index).await;
+    let mut open = database.connect().await;
+    let read = sqlx::raw_sql("BEGIN; SELECT COUNT(*) FROM goqueue_jobs");
+    read.execute(&mut open).await.unwrap();
+    let (driver, job) = (database.driver().await, job("q", "meanwhile"));
+    push(&driver, vec![job.clone()]).await;
+    assert!(driver.job(&job.queue, job.id).await.unwrap().is_some());
+    drop(open);
+    until("the index is built", async || !is_missing().await).await;
     database.drop().await;
 }

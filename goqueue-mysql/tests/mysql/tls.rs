@@ -49,6 +49,9 @@ async fn is_refused(url: &str, because: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_has_to_prove_who_it_is() {
+    if let Ok(url) = std::env::var(CHILD_URL) {
+        return with_system_roots(&url).await;
+    }
     let (right, wrong) = (Certificates::for_localhost(), Certificates::for_localhost());
     let (_server, database) = secure(&right).await;
     let with = |host: &str, mode: &str, ca: &Certificates| {
@@ -82,6 +85,30 @@ async fn a_server_has_to_prove_who_it_is() {
     // Its certificate is for another name.
     let elsewhere = with("127.0.0.1", "verify_identity", &right);
     is_refused(&elsewhere, &["certificate", "not valid for"]).await;
+
+    let base = url(&database, "safe:hunter2", "localhost", "charset=utf8mb4");
+    is_refused(&format!("{base}&ssl-ca=system"), &["certificate"]).await;
+    // The variable belongs to a process.
+    let child = tokio::process::Command::new(std::env::current_exe().unwrap())
+        .args(["--exact", "tls::a_server_has_to_prove_who_it_is"])
+        .env(CHILD_URL, base)
+        .env("SSL_CERT_FILE", right.ca())
+        .output()
+        .await
+        .unwrap();
+    assert!(
+        String::from_utf8_lossy(&child.stdout).contains("1 passed"),
+        "{child:?}"
+    );
+}
+
+/// Set in the process that has the server's authority among the system's roots.
+const CHILD_URL: &str = "GOQUEUE_TEST_TRUSTED_URL";
+
+async fn with_system_roots(url: &str) {
+    for options in ["ssl-ca=system", "ssl-mode=verify_identity"] {
+        connect(&format!("{url}&{options}")).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,8 @@ FROM (
         WHEN token IS NULL THEN 'scheduled'
         ELSE 'running'
     END AS state
-    FROM goqueue_jobs WHERE queue = $1 AND id = $2::text::uuid
+    -- IS TRUE keeps the planner from reading the queue, which outdated statistics may show as empty.
+    FROM goqueue_jobs WHERE id = $2::text::uuid AND (queue = $1) IS TRUE
 ) AS jobs
 ORDER BY state = 'running' DESC
 LIMIT 1

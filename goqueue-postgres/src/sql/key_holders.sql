@@ -1,11 +1,12 @@
 -- Returns, for each unique key, the job that has it, because it is live or because the key is still held.
+-- Empty if there is none.
 SELECT coalesce((
-    SELECT id FROM goqueue_jobs AS job
+    SELECT id::text FROM goqueue_jobs AS job
     WHERE job.queue = key.queue AND job.unique_key = key.unique_key
 ), (
-    SELECT id FROM goqueue_held_keys AS held
+    SELECT id::text FROM goqueue_held_keys AS held
     WHERE held.queue = key.queue AND held.unique_key = key.unique_key
         AND held_until > statement_timestamp()
-))::text AS id
+), '') AS value
 FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS key (queue, unique_key, place)
 ORDER BY place

@@ -23,4 +23,4 @@ WITH new AS MATERIALIZED (
     LEFT JOIN (SELECT id, max(hold) AS hold FROM new WHERE hold > 0 GROUP BY id) AS holds USING (id)
     WHERE unique_key IS NOT NULL
 )
-SELECT id::text FROM stored WHERE seq <> ALL (ARRAY(SELECT seq FROM duplicates))
+SELECT id::text AS value FROM stored WHERE seq <> ALL (ARRAY(SELECT seq FROM duplicates))

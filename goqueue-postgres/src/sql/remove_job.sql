@@ -2,7 +2,8 @@
 -- row if there is no such job.
 WITH found AS MATERIALIZED (
     SELECT seq, visible_after > statement_timestamp() AND token IS NOT NULL AS is_running
-    FROM goqueue_jobs WHERE queue = $1 AND id = $2::text::uuid
+    -- IS TRUE keeps the planner from reading the queue, which outdated statistics may show as empty.
+    FROM goqueue_jobs WHERE id = $2::text::uuid AND (queue = $1) IS TRUE
     FOR UPDATE
 ), removed AS (
     DELETE FROM goqueue_jobs

@@ -9,8 +9,10 @@ WITH claimed AS MATERIALIZED (
         SELECT seq FROM goqueue_jobs
         WHERE queue = job.queue AND ordering_key = job.ordering_key AND has_key
     ), (
-        SELECT min(seq) FROM goqueue_jobs
-        WHERE queue = job.queue AND ordering_key = job.ordering_key
+        -- A range, for the reason given at `goqueue_unblock`.
+        SELECT seq FROM goqueue_jobs
+        WHERE queue = job.queue AND ordering_key BETWEEN job.ordering_key AND job.ordering_key
+        ORDER BY ordering_key, seq LIMIT 1
     )) AS first
     FROM goqueue_jobs AS job
     WHERE seq = ANY ($1) AND token = $2

@@ -4,6 +4,10 @@ use crate::support::*;
 use goqueue_core::driver::{Driver, Verdict};
 use goqueue_postgres::sqlx::{self, Connection, Executor};
 
+/// Stores jobs as a caller's transaction does, which leaves it to a claim to block the second one.
+const NOT_BLOCKED_YET: &str = "INSERT INTO goqueue_jobs (queue, ordering_key, body, visible_after)
+    VALUES ('q', 'k', 'first', '2020-01-01'), ('q', 'k', 'second', '2020-01-02'), ('q', NULL, 'plain', '2020-01-03')";
+
 /// The server cannot remove the rows of finished jobs that an old transaction might still read.
 #[tokio::test]
 async fn a_scan_start_skips_the_entries_that_an_old_snapshot_keeps() {
@@ -69,11 +73,7 @@ async fn a_claim_takes_no_more_than_its_limit_with_wrong_statistics() {
 async fn a_job_that_is_claimed_with_the_first_of_its_key_keeps_its_place() {
     let database = Database::new().await;
     let driver = database.driver().await;
-    push(
-        &driver,
-        vec![ordered("k", "first"), ordered("k", "second"), job("plain")],
-    )
-    .await;
+    database.run(NOT_BLOCKED_YET).await;
     let first = claim(&driver, 2).await;
     assert_eq!(bodies_of(&first), ["first"]);
     settle(&driver, &first, Verdict::Ack).await;
@@ -85,11 +85,7 @@ async fn a_job_that_is_claimed_with_the_first_of_its_key_keeps_its_place() {
 async fn a_job_stays_ready_and_hides_no_other_while_the_first_of_its_key_is_being_deleted() {
     let database = Database::new().await;
     let driver = database.driver().await;
-    push(
-        &driver,
-        vec![ordered("k", "first"), ordered("k", "second"), job("plain")],
-    )
-    .await;
+    database.run(NOT_BLOCKED_YET).await;
     assert_eq!(bodies_of(&take(&driver, 1).await), ["first"]);
     let mut other = database.connection().await;
     other

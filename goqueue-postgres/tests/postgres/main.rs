@@ -1,9 +1,13 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
 mod claims;
+mod clients;
+mod commits;
 mod conformance;
 mod connections;
 mod errors;
+mod growth;
+mod id_index;
 mod migrations;
 mod notifications;
 mod schemas;
@@ -12,3 +16,4 @@ mod support;
 mod tls;
 mod transactions;
 mod unique_keys;
+mod urls;

@@ -4,14 +4,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::support::*;
+use crate::{commits::committing, support::*};
 use async_trait::async_trait;
 use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
     Result,
     driver::{Claim, ClaimRequest, Driver, QueueShare, ReserveRequest},
 };
-use goqueue_postgres::PostgresDriver;
+use goqueue_postgres::{PostgresDriver, sqlx::Executor};
 use tokio::{sync::Notify, time::timeout};
 
 /// A driver that is only asked again when it is woken.
@@ -70,6 +70,36 @@ async fn a_cut_listener_recovers() {
             })
             .await;
         }
+    }
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn the_commit_of_any_client_wakes_a_worker() {
+    let database = Database::new().await;
+    let consumer = Wrapped(NeverPolled {
+        inner: Arc::new(database.driver().await),
+        claimed: Notify::new(),
+    });
+    // Starting to listen wakes once. The last commit happens beside another one.
+    for is_alone in [true, true, false] {
+        let _other = if is_alone {
+            None
+        } else {
+            Some(committing(&database, "other").await)
+        };
+        let mut tx = database.connection().await;
+        let insert = "BEGIN; INSERT INTO goqueue_jobs (queue, body) VALUES ('q', 'x')";
+        tx.execute(insert).await.unwrap();
+        let mut request = ReserveRequest::new(vec![QueueShare::new(queue("q"), 1)], 1, LEASE);
+        request.wait = Duration::from_secs(3_600);
+        let claimed = consumer.0.claimed.notified();
+        let reserve = timeout(HANG, <dyn Driver>::reserve(&consumer, request));
+        let (jobs, ()) = tokio::join!(reserve, async {
+            claimed.await;
+            tx.execute("COMMIT").await.unwrap();
+        });
+        assert_eq!(jobs.unwrap().unwrap().len(), 1);
     }
     database.drop().await;
 }

@@ -26,7 +26,11 @@ if redis.call('LLEN', ready) == 0 then
     next_due = math.min(next_due, redis.call('ZRANGE', key, 0, 0, 'WITHSCORES')[2] or math.huge)
   end
   -- See `notify`. Expires if the worker is gone.
-  redis.call('SET', waiting, next_due, 'PX', ARGV[4])
+  if has_seal() then
+    redis.call('SET', waiting, string.format('%d', math.min(next_due, 2 ^ 48)) .. SEAL, 'KEEPTTL')
+  else
+    redis.call('SET', waiting, next_due, 'PX', ARGV[4])
+  end
   return { next_due < math.huge and next_due - now, false, {}, 0 }
 end
 
@@ -48,7 +52,7 @@ local expiry = string.format('%.0f', now + duration + 1)
 for _, record in ipairs(records) do
   if string.byte(record, 1) ~= 1 and is_newer(record) then
     -- For a worker that can read it.
-    redis.call('ZADD', scheduled, now + 30000, record)
+    schedule(record, now + 30000)
   else
     record = valid(record, now)
     local i = #jobs + 1
@@ -62,6 +66,13 @@ end
 if #jobs > 0 then
   redis.call('HSET', running, unpack(held))
   redis.call('ZADD', leases, unpack(expiries))
+  if is_indexed() then
+    local places = {}
+    for i = 1, #held, 2 do
+      places[i], places[i + 1] = string.sub(held[i], 1, 16), 'l' .. held[i]
+    end
+    redis.call('HSET', ids, unpack(places))
+  end
 end
 -- Removed last: if the script fails, no job is lost.
 redis.call('LTRIM', ready, #records, -1)

@@ -5,7 +5,7 @@ local MOST = 500
 local function promote(now)
   local due = redis.call('ZRANGEBYSCORE', scheduled, '-inf', now, 'LIMIT', 0, MOST)
   if #due > 0 then
-    redis.call('RPUSH', ready, unpack(due))
+    push_back(due)
     redis.call('ZREMRANGEBYRANK', scheduled, 0, #due - 1)
   end
   return #due
@@ -19,7 +19,7 @@ local function recover(now)
     if record then
       local job = decode(record, now)
       job.due, job.attempts, job.lost = now, job.attempts + 1, math.min(job.lost + 1, 255)
-      redis.call('RPUSH', ready, encode(job))
+      push_back({ encode(job) })
       redis.call('HDEL', running, lease)
     end
     redis.call('ZREM', leases, lease)

@@ -1,5 +1,5 @@
--- Finds a job that is waiting or running, and deletes it if asked to, unless it is running. There is no index of
--- ids: this reads the queue, a bounded part of it per call.
+-- Finds a job that is waiting or running, and deletes it if asked to, unless it is running. Without an index of
+-- ids, this reads the queue, a bounded part of it per call.
 --
 -- ARGV: the id, 1 to delete the job, and where to continue: the number of a part, from 1, and its cursor.
 -- Returns where to continue, or part 0 at the end, and, if the job was found, the time, the end of its lease if it
@@ -62,8 +62,14 @@ local parts = {
   -- Again, since the job may have started or failed meanwhile.
   members(leases, 0), members(scheduled, 7),
 }
-local key, member
-for _ = 1, #parts do
+local is_known, key, member, position
+if redis.call('EXISTS', old_ready, old_scheduled, old_leases, old_blocked) == 0 then
+  is_known, key, member, position = locate(id)
+end
+if is_known then
+  part = 0
+end
+for _ = 1, is_known and 0 or #parts do
   key, member = parts[part]()
   if tonumber(cursor) == 0 then
     part = (part + 1) % (#parts + 1)
@@ -98,12 +104,19 @@ elseif delete and is_old then
   return { -1, 0, false }
 elseif delete then
   if key == ready then
-    redis.call('LREM', ready, -1, member)
+    -- From the nearer end.
+    redis.call('LREM', ready, position and position < redis.call('LLEN', ready) / 2 and 1 or -1, member)
+    -- A build counts its position from the end of the list.
+    local number = not is_known and is_indexed() and tonumber(redis.call('HGET', ids, id))
+    if number and number > tonumber(redis.call('HGET', ids, 'built') or 0) then
+      redis.call('HINCRBY', ids, 'seen', -1)
+    end
   else
     redis.call('ZREM', key, member)
     redis.call('ZREM', blocked_due, member)
     redis.call('HDEL', running, member)
   end
+  unindex(id)
   local job = decode(record)
   drop_unique(job, now)
   -- A blocked job blocks no other.

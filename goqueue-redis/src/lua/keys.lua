@@ -16,9 +16,9 @@ local first_due = math.huge
 local function store(job, now)
   first_due = math.min(first_due, job.due)
   if job.due > now then
-    redis.call('ZADD', scheduled, job.due, encode(job))
+    schedule(encode(job), job.due)
   else
-    redis.call('RPUSH', ready, encode(job))
+    push_back({ encode(job) })
   end
 end
 
@@ -29,15 +29,42 @@ local function add(job, now)
   end
   local key_number = redis.call('HGET', ordering, job.ordering_key)
   local number = redis.call('HINCRBY', ordering, '', 1)
+  if is_indexed() then
+    if number == 1 then
+      redis.call('HSET', ids, 'ordered', 1)
+    elseif redis.call('HINCRBY', ids, 'ordered', 1) ~= number then
+      drop_index()
+    end
+  end
   if not key_number then
     redis.call('HSET', ordering, job.ordering_key, number)
     return store(job, now)
   end
   local member = struct.pack('>I6', number) .. encode(job)
   redis.call('ZADD', blocked, key_number, member)
+  index_member('b', member, key_number)
   if job.due > now then
     redis.call('ZADD', blocked_due, job.due, member)
   end
+end
+
+-- Returns whether the place of a job in `ready` is in the front half and among the first 500. Comparing it with the
+-- first job is not enough: that may be the next job of another key.
+local function belongs_in_front(job)
+  local other = redis.call('LINDEX', ready, math.min(500, math.floor(redis.call('LLEN', ready) / 2)))
+  if not other or #other < 23 then
+    return false
+  end
+  local due = struct.unpack('>I6', other, 2)
+  if job.due ~= due then
+    return job.due < due
+  end
+  -- Within a millisecond, the ids have the order.
+  local at = 1
+  while at < 16 and string.byte(job.id, at) == string.byte(other, 7 + at) do
+    at = at + 1
+  end
+  return string.byte(job.id, at) < string.byte(other, 7 + at)
 end
 
 -- Stores the next job of an ordering key after the first one has ended.
@@ -49,11 +76,10 @@ local function unblock_next(ordering_key, now)
   local member = redis.call('ZRANGEBYSCORE', blocked, key_number, key_number, 'LIMIT', 0, 1)[1]
   if member then
     local job = decode(string.sub(member, 7), now)
-    local first = redis.call('LINDEX', ready, 0)
-    if job.due <= now and first and #first > 6 and job.due < struct.unpack('>I6', first, 2) then
+    if job.due <= now and belongs_in_front(job) then
       -- It goes to the front, so that the jobs of one key do not wait for the whole queue one after the
       -- other.
-      redis.call('LPUSH', ready, encode(job))
+      push_front(encode(job))
       first_due = job.due
     else
       store(job, now)

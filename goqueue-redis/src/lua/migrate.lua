@@ -125,6 +125,9 @@ local function move_ready()
   end
   -- The list is rotated meanwhile, so that later jobs stay at its end.
   local later = created_after(newest)
+  if later > 0 and is_indexed() then
+    drop_index()
+  end
   for _ = 1, later do
     redis.call('LMOVE', ready, ready, 'RIGHT', 'LEFT')
   end

@@ -22,6 +22,7 @@ for _, member in ipairs(members) do
   end
   redis.call('ZREM', blocked, member)
   redis.call('ZREM', blocked_due, member)
+  unindex(job.id)
   drop_unique(job, now)
 end
 if #members > 0 then
@@ -41,6 +42,7 @@ redis.call('LTRIM', ready, MOST, -1)
 redis.call('ZREMRANGEBYRANK', scheduled, 0, MOST - 1)
 for _, record in ipairs(records) do
   local job = decode(record, now)
+  unindex(job.id)
   drop_unique(job, now)
   finish(job, now)
 end

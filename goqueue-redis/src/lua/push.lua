@@ -12,5 +12,5 @@ if math.abs(now - struct.unpack('>I6', ARGV[1], 2)) > 100 then
     ARGV[i] = head .. string.sub(record, 8)
   end
 end
-redis.call('RPUSH', ready, unpack(ARGV))
+push_back(ARGV)
 notify(now)

@@ -6,11 +6,12 @@
 local now = clock()
 local record = struct.pack('>BI6', 1, now) .. string.sub(ARGV[1], 8)
 if redis.call('LLEN', ready) > 0 then
-  redis.call('RPUSH', ready, record)
+  push_back({ record })
   notify(now)
   return false
 end
 local lease = string.sub(record, 8, 23) .. ARGV[2]
 redis.call('HSET', running, lease, record)
 redis.call('ZADD', leases, now + ARGV[3] + 1, lease)
+index_member('l', lease)
 return true

@@ -20,7 +20,7 @@ local verdicts = {
       job.due = due
       store(job, now)
     else
-      redis.call('LPUSH', ready, encode(job))
+      push_front(encode(job))
       first_due = now
     end
   end,
@@ -38,6 +38,7 @@ for i = #ARGV - 3, 1, -4 do
   local record = redis.call('HGET', running, lease)
   if record then
     local due = tonumber(delay) > 0 and now + delay + 1 or now
+    unindex(lease)
     verdicts[verdict](decode(record, now), due, error)
     redis.call('HDEL', running, lease)
     redis.call('ZREM', leases, lease)

@@ -2,6 +2,7 @@
 
 mod admin;
 mod backlog;
+mod batches;
 mod bounded;
 mod cluster;
 mod conformance;
@@ -11,11 +12,16 @@ mod faults;
 mod footprint;
 mod foreign;
 mod hand_over;
+mod id_index;
 mod idle;
 mod keys;
 mod newer;
 mod old_layout;
+mod permissions;
+mod provider;
+mod resp2;
 mod runtimes;
+mod sentinel;
 mod silent;
 mod sink;
 mod support;

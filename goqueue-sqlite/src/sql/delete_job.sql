@@ -1,1 +1,1 @@
-DELETE FROM goqueue_jobs WHERE queue = ?1 AND id = ?2
+DELETE FROM goqueue_jobs INDEXED BY goqueue_ids WHERE queue = ?1 AND id = ?2

@@ -1,3 +1,3 @@
 DELETE FROM goqueue_held_keys WHERE queue = ?1 AND id = ?2 AND unique_key IN (
-    SELECT unique_key FROM goqueue_jobs WHERE queue = ?1 AND id = ?2
+    SELECT unique_key FROM goqueue_jobs INDEXED BY goqueue_ids WHERE queue = ?1 AND id = ?2
 )

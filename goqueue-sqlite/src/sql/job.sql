@@ -4,6 +4,6 @@ SELECT visible_after % 4000000000000000000 AS due, id, attempt, last_error, body
     WHEN token = 0 THEN 'scheduled'
     ELSE 'running'
 END AS state
-FROM goqueue_jobs WHERE queue = ?1 AND id = ?3
+FROM goqueue_jobs INDEXED BY goqueue_ids WHERE queue = ?1 AND id = ?3
 ORDER BY state = 'running' DESC
 LIMIT 1

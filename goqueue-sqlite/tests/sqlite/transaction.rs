@@ -39,6 +39,37 @@ fn worker(queue: &Queue) -> goqueue_core::WorkerBuilder {
 }
 
 #[tokio::test]
+async fn a_batch_exists_if_the_transaction_commits() {
+    let folder = Folder::new();
+    let queue = folder.queue().await;
+    let mut connection = Connection::open(folder.file()).unwrap();
+    connection.busy_timeout(HANG).unwrap();
+    for commits in [false, true] {
+        let start = queue
+            .batch("orders")
+            .into_job([1, 2].map(|order| Ship { order }))
+            .unwrap();
+        let batch = queue.batch_by_id(start.id());
+        let tx = connection
+            .transaction_with_behavior(TransactionBehavior::Immediate)
+            .unwrap();
+        queue.enqueue_in(&tx, start).store().unwrap();
+        if commits { tx.commit() } else { tx.rollback() }.unwrap();
+        worker(&queue)
+            .queue("q", 1)
+            .build()
+            .unwrap()
+            .drain()
+            .await
+            .unwrap();
+        assert_eq!(
+            batch.status().await.ok().map(|status| status.succeeded),
+            commits.then_some(2)
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_job_is_stored_if_the_transaction_commits() {
     let folder = Folder::new();
     let queue = folder.queue().await;

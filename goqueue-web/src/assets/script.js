@@ -30,7 +30,8 @@ function show(stats) {
     const { queue, count } = element.dataset;
     const all = queue === undefined ? stats.queues : [queues.get(queue)].filter(Boolean);
     if (all.length || queue === undefined) {
-      element.textContent = number.format(all.reduce((sum, one) => sum + one[count], 0));
+      const sign = all.some((one) => one.estimated?.includes(count)) ? '~' : '';
+      element.textContent = sign + number.format(all.reduce((sum, one) => sum + one[count], 0));
     }
   }
   say(stats.error && `Counts are from ${local.format(new Date(stats.at))}: ${stats.error}`);

@@ -81,7 +81,7 @@ fn trend(cx: &RequestContext<'_>, queue: &str) -> Markup {
     let found = cx.sample.queue(queue);
     html! {
         @if let Some(found) = found && found.line.ready > 0 { p {
-            (counted(found.line.ready, "job")) " ready "
+            (found.sign("ready")) (counted(found.line.ready, "job")) " ready "
             @if let Some(points) = cx.sample.lines.get(queue) { (line(points)) " " }
             @if let Some(rate) = found.ready_per_second { (format!("{rate:+.1} per second")) }
             @if let Some(oldest) = found.line.oldest_ready_ms { ", the oldest for " (age(oldest)) }
@@ -98,6 +98,7 @@ fn tabs(cx: &RequestContext<'_>, queue: &str, current: &str) -> Markup {
                 a href=(link(&[("queue", queue), ("state", state)])) aria-current=[(state == current).then_some("page")] {
                     (mark(state)) " " (state) " "
                     span data-queue=(queue) data-count=(state) {
+                        (cx.sample.queue(queue).map_or("", |found| found.sign(state)))
                         @if let Some(counts) = counts { (count(counts[at])) } @else { "–" }
                     }
                 }

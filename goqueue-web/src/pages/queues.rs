@@ -39,6 +39,9 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         @if !queues.is_empty() {
             @if is_quiet { p { "No problems found." } }
             (table(cx, &queues))
+            @if queues.iter().any(|queue| !queue.estimated.is_empty()) {
+                p.faint { "~ marks an estimate. " code { "goqueue stats" } " counts every job." }
+            }
         } @else if stats.error.is_none() {
             p {
                 "No queue has been used yet. " code { "goqueue enqueue mail.welcome '{}' --queue mail" }
@@ -56,7 +59,8 @@ fn table(cx: &RequestContext<'_>, queues: &[&WatchedQueue]) -> Markup {
                 th { "Queue" } th.number { "○ Ready" } th.wide {} th.number { "Oldest" }
                 th.number.wide { "◔ Scheduled" } th.number { "● Running" } th.number { "✕ Dead" }
             }
-            @for WatchedQueue { line: counts, .. } in queues {
+            @for queue in queues {
+                @let counts = &queue.line;
                 @let name = counts.queue.as_str();
                 @let open = |state: &str| link(&[("queue", name), ("state", state)]);
                 tr data-row {
@@ -66,23 +70,25 @@ fn table(cx: &RequestContext<'_>, queues: &[&WatchedQueue]) -> Markup {
                             " " span.faint { "paused" @if let Some(reason) = &pause.reason { ": " (cell(reason)) } }
                         }
                     }
-                    (number(name, "ready", counts.ready, &open("ready")))
+                    (number(queue, "ready", counts.ready, &open("ready")))
                     td.wide { (line(cx.sample.lines.get(name).unwrap_or(&none))) }
                     td.number { (counts.oldest_ready_ms.map_or_else(|| "–".into(), age)) }
-                    (number(name, "scheduled", counts.scheduled, &open("scheduled")))
-                    (number(name, "running", counts.running, &open("running")))
-                    (number(name, "dead", counts.dead, &open("dead")))
+                    (number(queue, "scheduled", counts.scheduled, &open("scheduled")))
+                    (number(queue, "running", counts.running, &open("running")))
+                    (number(queue, "dead", counts.dead, &open("dead")))
                 }
             }
         } }
     }
 }
 
-fn number(queue: &str, state: &str, number: u64, open: &str) -> Markup {
+fn number(queue: &WatchedQueue, state: &str, number: u64, open: &str) -> Markup {
     let is_bad = state == "dead" && number > 0;
     html! {
         td.number.wide[state == "scheduled"] {
-            a href=(open) data-queue=(queue) data-count=(state) class=[is_bad.then_some("bad")] { (count(number)) }
+            a href=(open) data-queue=(queue.line.queue) data-count=(state) class=[is_bad.then_some("bad")] {
+                (queue.sign(state)) (count(number))
+            }
         }
     }
 }
@@ -130,7 +136,8 @@ async fn waiting(cx: &RequestContext<'_>) -> Vec<Markup> {
     let describe = |queue: &WatchedQueue| {
         let line = &queue.line;
         html! {
-            (counted(line.ready, "job")) " of " b { (line.queue) } " ready, none running; the oldest has waited for "
+            (queue.sign("ready")) (counted(line.ready, "job")) " of " b { (line.queue) }
+            " ready, none running; the oldest has waited for "
             (age(line.oldest_ready_ms.unwrap_or_default()))
             @if !is_served(&line.queue) { ". " a href="?view=workers" { "No worker" } " has this queue." }
         }

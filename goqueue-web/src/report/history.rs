@@ -7,53 +7,50 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::json::{QueueLine, WatchedQueue};
+use super::json::WatchedQueue;
 
 /// The period that a rate covers: long enough that a single burst does not look like a trend.
 const WINDOW: Duration = Duration::from_secs(30);
 
-/// The recent counts of each queue.
+/// The recent counts of each queue: ready jobs unless they were estimated, and dead letters.
 #[derive(Debug, Default)]
-pub struct History(BTreeMap<String, VecDeque<(Instant, u64, u64)>>);
+pub struct History(BTreeMap<String, VecDeque<(Instant, Option<u64>, u64)>>);
 
 impl History {
     /// Records the current counts and returns them with their rates of change.
-    pub fn add(&mut self, now: Instant, lines: Vec<QueueLine>) -> Vec<WatchedQueue> {
+    pub fn add(&mut self, now: Instant, lines: Vec<impl Into<WatchedQueue>>) -> Vec<WatchedQueue> {
+        let mut queues: Vec<WatchedQueue> = lines.into_iter().map(Into::into).collect();
         self.0
-            .retain(|name, _| lines.iter().any(|line| line.queue == *name));
-        lines
-            .into_iter()
-            .map(|line| self.add_one(now, line))
-            .collect()
+            .retain(|name, _| queues.iter().any(|queue| queue.line.queue == *name));
+        for queue in &mut queues {
+            self.add_one(now, queue);
+        }
+        queues
     }
 
-    fn add_one(&mut self, now: Instant, line: QueueLine) -> WatchedQueue {
+    fn add_one(&mut self, now: Instant, queue: &mut WatchedQueue) {
+        let line = &queue.line;
         let seen = self.0.entry(line.queue.clone()).or_default();
         // One sample is kept, however long the interval.
         while seen.len() > 1 && now.duration_since(seen[0].0) > WINDOW {
             seen.pop_front();
         }
-        let rates = seen.front().and_then(|(at, ready, dead)| {
+        // The difference of two estimates is mostly their error.
+        let ready = (!queue.is_estimated("ready")).then_some(line.ready);
+        if let Some((at, was_ready, was_dead)) = seen.front().filter(|(at, ..)| *at < now) {
             let seconds = now.duration_since(*at).as_secs_f64();
-            let per_second = |now: u64, then: u64| (now as f64 - then as f64) / seconds;
-            let rates = (
-                per_second(line.ready, *ready),
-                60.0 * per_second(line.dead, *dead),
-            );
-            (seconds > 0.0).then_some(rates)
-        });
-        seen.push_back((now, line.ready, line.dead));
-        WatchedQueue {
-            line,
-            ready_per_second: rates.map(|(ready, _)| ready),
-            dead_per_minute: rates.map(|(_, dead)| dead),
+            let per_second = |(now, then): (u64, u64)| (now as f64 - then as f64) / seconds;
+            queue.ready_per_second = ready.zip(*was_ready).map(per_second);
+            queue.dead_per_minute = Some(60.0 * per_second((line.dead, *was_dead)));
         }
+        seen.push_back((now, ready, line.dead));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::report::json::QueueLine;
 
     fn line(ready: u64, dead: u64) -> Vec<QueueLine> {
         vec![QueueLine {
@@ -88,7 +85,7 @@ mod tests {
         let mut history = History::default();
         let now = Instant::now();
         history.add(now, line(1, 0));
-        history.add(now, Vec::new());
+        history.add(now, Vec::<QueueLine>::new());
         assert!(history.0.is_empty());
     }
 }

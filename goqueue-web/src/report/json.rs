@@ -55,6 +55,29 @@ pub struct WatchedQueue {
     pub line: QueueLine,
     pub ready_per_second: Option<f64>,
     pub dead_per_minute: Option<f64>,
+    pub estimated: Vec<String>,
+}
+
+impl WatchedQueue {
+    pub fn is_estimated(&self, state: &str) -> bool {
+        self.estimated.iter().any(|estimated| estimated == state)
+    }
+
+    /// Returns what to print before the count of a state: `~` for an estimate.
+    pub fn sign(&self, state: &str) -> &'static str {
+        if self.is_estimated(state) { "~" } else { "" }
+    }
+}
+
+impl From<QueueLine> for WatchedQueue {
+    fn from(line: QueueLine) -> Self {
+        Self {
+            line,
+            ready_per_second: None,
+            dead_per_minute: None,
+            estimated: Vec::new(),
+        }
+    }
 }
 
 /// The content of an envelope, or the reason why it cannot be read.

@@ -7,10 +7,10 @@ pub mod json;
 
 use goqueue_core::{
     Config, Queue, QueueName, Result,
-    driver::{self, Finding, FindingStatus, InspectCapability},
+    driver::{self, Finding, FindingStatus, InspectCapability, QueueStats},
 };
 
-use json::QueueLine;
+use json::{QueueLine, WatchedQueue};
 
 /// Returns whether reading a page of dead letters costs only that page, and not a scan of all of them.
 pub fn can_page(queue: &Queue) -> bool {
@@ -23,13 +23,31 @@ pub async fn counts(queue: &Queue, names: &[QueueName]) -> Result<Vec<QueueLine>
     let mut lines = Vec::with_capacity(names.len());
     for name in names {
         let stats = inspect.stats(name).await?;
-        let paused = match queue.state_store() {
-            Some(_) => queue.paused(name).await?,
-            None => None,
-        };
-        lines.push(QueueLine::new(name.as_str(), &stats, paused));
+        lines.push(line(queue, name, &stats).await?);
     }
     Ok(lines)
+}
+
+/// Returns the counts of each queue, with estimates for large backlogs.
+pub async fn quick_counts(queue: &Queue, names: &[QueueName]) -> Result<Vec<WatchedQueue>> {
+    let inspect = queue.inspect()?;
+    let mut queues = Vec::with_capacity(names.len());
+    for name in names {
+        let counts = inspect.quick_stats(name).await?;
+        queues.push(WatchedQueue {
+            estimated: counts.estimated.iter().map(ToString::to_string).collect(),
+            ..line(queue, name, &counts.stats).await?.into()
+        });
+    }
+    Ok(queues)
+}
+
+async fn line(queue: &Queue, name: &QueueName, stats: &QueueStats) -> Result<QueueLine> {
+    let paused = match queue.state_store() {
+        Some(_) => queue.paused(name).await?,
+        None => None,
+    };
+    Ok(QueueLine::new(name.as_str(), stats, paused))
 }
 
 /// Returns the configuration of the backend that `state.url` names.

@@ -194,8 +194,8 @@ async fn a_driver_that_nobody_knows_is_named() {
     let said = String::from_utf8(output.stderr).unwrap();
     let expected = format!(
         "error: unknown driver `rabbit` ({}): expected one of memory://, mysql://, \
-         postgres://, postgresql://, redis://, redis+unix://, redis-cluster://, rediss://, \
-         rediss-cluster://, sqlite://, sqs://\n",
+         postgres://, postgresql://, redis://, redis+unix://, redis-cluster://, redis-sentinel://, rediss://, \
+         rediss-cluster://, rediss-sentinel://, sqlite://, sqs://\n",
         file.display()
     );
     assert!(said.ends_with(&expected), "{said}");

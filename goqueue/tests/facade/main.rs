@@ -4,6 +4,7 @@ mod driver_swap;
 #[cfg(feature = "memory")]
 mod former_names;
 mod log;
+mod moving;
 mod refusals;
 mod retry_trace;
 mod scale;

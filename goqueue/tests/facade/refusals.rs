@@ -20,7 +20,7 @@ async fn refused(url: &str) -> String {
 #[tokio::test]
 async fn a_driver_that_does_not_exist() {
     let allowed = "memory://, mysql://, postgres://, postgresql://, redis://, redis+unix://, \
-                   redis-cluster://, rediss://, rediss-cluster://, sqlite://, sqs://";
+                   redis-cluster://, redis-sentinel://, rediss://, rediss-cluster://, rediss-sentinel://, sqlite://, sqs://";
     assert_eq!(
         refused("rabbit://user:hunter2@localhost").await,
         format!("unknown driver `rabbit`: expected one of {allowed}"),

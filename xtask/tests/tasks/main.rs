@@ -1,6 +1,8 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
+mod archives;
 mod arrows;
+mod crypto;
 mod files;
 mod readme;
 mod session;

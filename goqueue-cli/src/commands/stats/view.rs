@@ -110,9 +110,9 @@ fn row(queue: &WatchedQueue, width: usize) -> String {
     let mut text = format!("{name:<width$}");
     let since = line.oldest_ready_ms.map(Duration::from_millis);
     let cells = [
-        short(line.ready),
-        short(line.scheduled),
-        short(line.running),
+        queue.sign("ready").to_owned() + &short(line.ready),
+        queue.sign("scheduled").to_owned() + &short(line.scheduled),
+        queue.sign("running").to_owned() + &short(line.running),
         short(line.dead),
         since.map_or_else(|| "-".into(), age),
         queue.ready_per_second.map_or_else(|| "-".into(), signed),
@@ -143,8 +143,13 @@ fn total(queues: &[WatchedQueue]) -> WatchedQueue {
                 .max(),
             paused: None,
         },
-        ready_per_second: rate(|queue| queue.ready_per_second),
+        ready_per_second: rate(|queue| queue.ready_per_second)
+            .filter(|_| !queues.iter().any(|queue| queue.is_estimated("ready"))),
         dead_per_minute: rate(|queue| queue.dead_per_minute),
+        estimated: queues
+            .iter()
+            .flat_map(|queue| queue.estimated.clone())
+            .collect(),
     }
 }
 
@@ -191,6 +196,7 @@ mod tests {
             },
             ready_per_second: Some(-12.34),
             dead_per_minute: None,
+            estimated: Vec::new(),
         }
     }
 
@@ -222,6 +228,16 @@ mod tests {
         ];
         assert_eq!(lines, expected);
         assert!(lines.iter().all(|line| line.chars().count() <= 80));
+    }
+
+    #[test]
+    fn an_estimate_is_marked_also_in_the_total() {
+        let mut queues = [queue("large", 999_000, 0), queue("small", 1, 0)];
+        queues[0].estimated.push("ready".into());
+        let lines = view(&queues, None).lines(80, 24, false);
+        assert!(lines[3].contains(" ~999,000    12,000 "), "{lines:?}");
+        assert!(!lines[4].contains('~'), "{lines:?}");
+        assert!(lines[6].contains(" ~999,001 "), "{lines:?}");
     }
 
     #[test]

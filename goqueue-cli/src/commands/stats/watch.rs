@@ -2,7 +2,10 @@
 
 use crossterm::event::EventStream;
 use futures_util::StreamExt;
-use goqueue::{QueueName, web::report::history::History};
+use goqueue::{
+    QueueName,
+    web::report::{history::History, quick_counts},
+};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::{
@@ -46,12 +49,17 @@ struct Watch<'a> {
 impl Watch<'_> {
     async fn look(&mut self) -> Result<Vec<WatchedQueue>> {
         self.looks += 1;
+        let inspect = self.backend.inspect()?;
         let names: Vec<QueueName> = if self.args.queues.is_empty() {
-            self.backend.inspect()?.queues().await?
+            inspect.queues().await?
         } else {
             self.args.queues.clone()
         };
-        let lines = counts(self.backend, &names).await?;
+        if self.args.exact {
+            let lines = counts(self.backend, &names).await?;
+            return Ok(self.history.add(Instant::now(), lines));
+        }
+        let lines = quick_counts(self.backend.queue(), &names).await?;
         Ok(self.history.add(Instant::now(), lines))
     }
 
@@ -166,12 +174,15 @@ fn lines(at: u64, queues: &[WatchedQueue]) -> String {
     for queue in queues {
         let line = &queue.line;
         text += &format!(
-            "{}  {}  ready {} ({}/s)  scheduled {}  running {}  dead {} ({}/min)  oldest {}\n",
+            "{}  {}  ready {}{} ({}/s)  scheduled {}{}  running {}{}  dead {} ({}/min)  oldest {}\n",
             time(at),
             line.queue,
+            queue.sign("ready"),
             line.ready,
             rate(queue.ready_per_second),
+            queue.sign("scheduled"),
             line.scheduled,
+            queue.sign("running"),
             line.running,
             line.dead,
             rate(queue.dead_per_minute),

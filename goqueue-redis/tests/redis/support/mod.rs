@@ -33,7 +33,7 @@ pub use dead_letter::{Hopeless, letter};
 pub use goqueue_conformance::server::{Proxy, free_port};
 pub use harness::RedisHarness;
 pub use old::Old;
-pub use server::{Server, line_to, shared_url, url_of, url_through};
+pub use server::{Server, line_to, program, shared_url, url_of, url_through};
 pub use wait::{GUARD, guarded, persist, until, waits};
 
 pub const HOUR: Duration = Duration::from_secs(3_600);

@@ -16,7 +16,7 @@ pub fn url_of(variable: &str) -> String {
     })
 }
 
-pub(super) fn program() -> String {
+pub fn program() -> String {
     std::env::var("GOQUEUE_TEST_REDIS_SERVER").unwrap_or_else(|_| "redis-server".into())
 }
 

@@ -1,0 +1,171 @@
+//! Batches compared with plain jobs, the latency of a chain, and the cost of waiting workflows.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use goqueue::{BatchState, prelude::*};
+use tokio::{sync::mpsc, time::Instant};
+
+use crate::{
+    child, measures,
+    process::peak_resident_mb,
+    report::{self, Figure, Target},
+    sample::{Failure, percentile},
+    servers,
+    work::{Noop, Timed, Told},
+};
+
+const PROCESSES: usize = 4;
+const PAYLOAD: usize = 100;
+const LINKS: u32 = 100;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The backend
+    #[arg(value_parser = ["redis", "postgres"])]
+    backend: String,
+    /// The number of members
+    #[arg(long, default_value_t = 1_000_000)]
+    jobs: usize,
+    /// The number of workflows that wait beside plain jobs
+    #[arg(long, default_value_t = 100_000)]
+    waiting: usize,
+    /// The number of rounds; the result is their median
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+}
+
+impl Options {
+    pub(crate) fn service(&self) -> &'static str {
+        if self.backend == "redis" {
+            "redis"
+        } else {
+            "postgres"
+        }
+    }
+}
+
+pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
+    let Options {
+        backend,
+        jobs,
+        waiting,
+        rounds,
+    } = options;
+    let url = if backend == "redis" {
+        servers::redis().await?.0
+    } else {
+        servers::postgres().await?
+    };
+    let queue = Queue::connect_url(&url).await?;
+    let (mut links, mut plains, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..rounds {
+        links.push(link(&queue).await?);
+    }
+    for _ in 0..rounds {
+        let (plain, members) = (
+            plain(&queue, &url, jobs).await?,
+            members(&queue, &url, jobs).await?,
+        );
+        println!(
+            "{jobs} jobs, enqueued and drained: {plain:.2} s plain, {members:.2} s as a batch"
+        );
+        plains.push(plain);
+        ratios.push(members / plain);
+    }
+    let mut figures = vec![
+        Figure::with_target(
+            format!("{backend}: a link of a chain"),
+            "ms",
+            percentile(&links, 0.5),
+            Target::AtMost(10.0),
+        ),
+        Figure::with_target(
+            format!("{backend}: time of a batch"),
+            "x plain jobs",
+            percentile(&ratios, 0.5),
+            Target::AtMost(1.5),
+        ),
+        Figure::plain(
+            format!("{backend}: peak memory of the producer"),
+            "MB",
+            peak_resident_mb().unwrap_or(f64::NAN),
+        ),
+    ];
+    figures.last().into_iter().for_each(report::print);
+    batch(&queue, jobs).await?;
+    figures.extend(child::resident(&backend, &url).await?);
+
+    let flows = stream::iter(0..waiting).map(|_| {
+        let mut flow = queue.workflow("waiting");
+        let first = flow.add("first", Noop::of(PAYLOAD)).queue("unserved").id();
+        flow.add("second", Noop::of(PAYLOAD)).after(first);
+        flow.enqueue()
+    });
+    flows
+        .buffer_unordered(32)
+        .map_ok(drop)
+        .try_collect::<()>()
+        .await?;
+    let beside = plain(&queue, &url, jobs).await? / percentile(&plains, 0.5);
+    figures.push(Figure::plain(
+        format!("{backend}: time of plain jobs beside {waiting} workflows"),
+        "x before",
+        beside,
+    ));
+    figures.last().into_iter().for_each(report::print);
+    Ok(figures)
+}
+
+async fn batch(queue: &Queue, jobs: usize) -> goqueue::Result<goqueue::Batch> {
+    queue
+        .batch("bench")
+        .enqueue_all((0..jobs).map(|_| Noop::of(PAYLOAD)))
+        .await
+}
+
+/// Returns the seconds for enqueueing and draining plain jobs.
+async fn plain(queue: &Queue, url: &str, jobs: usize) -> Result<f64, Failure> {
+    let began = Instant::now();
+    measures::bulk(queue, jobs, PAYLOAD).await?;
+    child::drain(url, PROCESSES).await?;
+    Ok(began.elapsed().as_secs_f64())
+}
+
+/// Returns the seconds for enqueueing and draining a batch.
+async fn members(queue: &Queue, url: &str, jobs: usize) -> Result<f64, Failure> {
+    let began = Instant::now();
+    let batch = batch(queue, jobs).await?;
+    child::drain(url, PROCESSES).await?;
+    let (took, status) = (began.elapsed(), batch.status().await?);
+    if (status.state, status.succeeded) != (BatchState::Succeeded, jobs as u64) {
+        return Err(format!("expected {jobs} members to succeed, got {status:?}").into());
+    }
+    Ok(took.as_secs_f64())
+}
+
+/// Returns the milliseconds from the start of one job of a chain to that of the next.
+async fn link(queue: &Queue) -> Result<f64, Failure> {
+    let mut flow = queue.workflow("chain");
+    let mut last = flow.add("0", Timed::of(PAYLOAD)).id();
+    for number in 1..=LINKS {
+        last = flow
+            .add(number.to_string(), Timed::of(PAYLOAD))
+            .after(last)
+            .id();
+    }
+    let flow = flow.enqueue().await?;
+    let ((told, mut starts), mut times) = (mpsc::unbounded_channel(), Vec::new());
+    let all_started = async {
+        for _ in 0..=LINKS {
+            times.extend(starts.recv().await);
+        }
+    };
+    Worker::builder(queue)
+        .state::<Told>(told)
+        .build()?
+        .run_until(all_started)
+        .await?;
+    flow.wait(Duration::ZERO).await?;
+    Ok(((times[LINKS as usize] - times[0]) / LINKS).as_secs_f64() * 1e3)
+}

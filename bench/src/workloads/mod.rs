@@ -1,0 +1,142 @@
+//! Work other than plain jobs: ordering keys, lookups, counts, transactions, results and schedules.
+
+mod backlog;
+mod drains;
+mod schedules;
+mod transactions;
+
+use std::fs;
+
+use clap::{Args, Subcommand, ValueEnum};
+use goqueue::Queue;
+
+use crate::{
+    report::Figure,
+    sample::Failure,
+    servers::{self, ServerKind},
+};
+
+/// The size of a payload, in bytes of JSON.
+const PAYLOAD: usize = 100;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Workload {
+    /// Drain jobs with ordering keys in several layouts, compared with plain jobs
+    Ordered {
+        #[command(flatten)]
+        setup: Setup,
+        /// The number of jobs per enqueue call
+        #[arg(long, default_value = "1000")]
+        batch: std::num::NonZeroUsize,
+        /// Also compare the rate at this backlog with that at a tenth of it
+        #[arg(long)]
+        backlog: Option<usize>,
+    },
+    /// Drain tracked jobs, compared with plain jobs
+    Tracked(Setup),
+    /// Measure `status` and `cancel` beside a backlog, and beside a tenth of it
+    Lookups(Setup),
+    /// Measure quick and exact counts of a backlog
+    Counts(Setup),
+    /// Measure pick-up and commit rate of jobs in transactions (PostgreSQL)
+    Transactions(Setup),
+    /// Measure how late the jobs of schedules start that are due together
+    Schedules(Setup),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Setup {
+    /// The backend, on a private server
+    #[arg(long, value_enum, default_value = "postgres")]
+    backend: Kind,
+    /// The number of jobs
+    #[arg(long, default_value_t = 20_000)]
+    jobs: usize,
+    /// The number of rounds; the result is their median
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Kind {
+    Memory,
+    Redis,
+    Postgres,
+    Mariadb,
+    Mysql,
+    Sqlite,
+}
+
+impl Workload {
+    fn setup(&self) -> &Setup {
+        let (Self::Ordered { setup, .. }
+        | Self::Tracked(setup)
+        | Self::Lookups(setup)
+        | Self::Counts(setup)
+        | Self::Transactions(setup)
+        | Self::Schedules(setup)) = self;
+        setup
+    }
+
+    pub(crate) fn services(&self) -> Vec<&'static str> {
+        match self.setup().backend {
+            Kind::Memory | Kind::Sqlite => vec![],
+            Kind::Redis => vec!["redis"],
+            Kind::Postgres => vec!["postgres"],
+            Kind::Mariadb => vec![ServerKind::Mariadb.service()],
+            Kind::Mysql => vec![ServerKind::Mysql.service()],
+        }
+    }
+
+    pub(crate) async fn run(&self) -> Result<Vec<Figure>, Failure> {
+        if self.setup().jobs < 100 || self.setup().rounds == 0 {
+            return Err("expected at least 100 jobs and 1 round".into());
+        }
+        match self {
+            Self::Ordered {
+                setup,
+                batch,
+                backlog,
+            } => drains::ordered(setup, batch.get(), *backlog).await,
+            Self::Tracked(setup) => drains::tracked(setup).await,
+            Self::Lookups(setup) => backlog::lookups(setup).await,
+            Self::Counts(setup) => backlog::counts(setup).await,
+            Self::Transactions(setup) => transactions::run(setup).await,
+            Self::Schedules(setup) => schedules::run(setup).await,
+        }
+    }
+}
+
+impl Setup {
+    /// Empties the backend and returns its URL. Earlier connections must be closed.
+    async fn empty_url(&self) -> Result<String, Failure> {
+        match self.backend {
+            Kind::Memory => Ok("memory://".into()),
+            Kind::Redis => {
+                let (url, _) = servers::redis().await?;
+                let client = redis::Client::open(&*url)?;
+                let mut connection = client.get_multiplexed_async_connection().await?;
+                redis::cmd("FLUSHALL")
+                    .arg("ASYNC")
+                    .exec_async(&mut connection)
+                    .await?;
+                Ok(url)
+            }
+            Kind::Postgres => servers::postgres().await,
+            Kind::Mariadb => servers::mysql(ServerKind::Mariadb).await,
+            Kind::Mysql => servers::mysql(ServerKind::Mysql).await,
+            Kind::Sqlite => {
+                let folder = servers::target()?.join("bench-workloads");
+                if folder.exists() {
+                    fs::remove_dir_all(&folder)?;
+                }
+                fs::create_dir_all(&folder)?;
+                Ok(format!("sqlite://{}", folder.join("jobs.db").display()))
+            }
+        }
+    }
+
+    async fn empty_queue(&self) -> Result<Queue, Failure> {
+        Ok(Queue::connect_url(&self.empty_url().await?).await?)
+    }
+}

@@ -1,0 +1,177 @@
+//! `goqueue batch …` and `goqueue workflow …`
+
+use goqueue::{
+    BatchStatus,
+    driver::{Page, PageRequest},
+    workflow::NodeStatus,
+};
+use serde_json::{Value, json};
+
+use crate::{
+    args::batch::{Batch, List, One, Workflow},
+    backend::Backend,
+    failure::Result,
+    output::{
+        self,
+        human::{count, time},
+        table::Table,
+    },
+};
+
+pub(super) async fn batch(backend: &Backend, command: Batch) -> Result {
+    let queue = backend.queue();
+    match command {
+        Batch::List(args) => list("batches", &args, async |page| queue.batches(page).await).await,
+        Batch::Show(args) => show(&args, &queue.batch_by_id(args.id).status().await?, None),
+        Batch::Cancel(args) => {
+            cancelled("batch", &args, queue.batch_by_id(args.id).cancel().await?)
+        }
+    }
+}
+
+pub(super) async fn workflow(backend: &Backend, command: Workflow) -> Result {
+    let queue = backend.queue();
+    match command {
+        Workflow::List(args) => {
+            list("workflows", &args, async |page| queue.workflows(page).await).await
+        }
+        Workflow::Show(args) => {
+            let flow = queue.workflow_by_id(args.id);
+            show(&args, &flow.status().await?, Some(&flow.jobs().await?))
+        }
+        Workflow::Cancel(args) => cancelled(
+            "workflow",
+            &args,
+            queue.workflow_by_id(args.id).cancel().await?,
+        ),
+    }
+}
+
+async fn list(
+    what: &str,
+    args: &List,
+    read: impl AsyncFn(PageRequest) -> goqueue::Result<Page<BatchStatus>>,
+) -> Result {
+    let (limit, mut all, mut after) = (args.limit as usize, Vec::new(), None);
+    // One more shows whether the list is complete.
+    while all.len() <= limit {
+        let page = read(PageRequest {
+            limit: (limit + 1 - all.len()).min(100),
+            after,
+        })
+        .await?;
+        all.extend(page.items);
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    let more = all.len() > limit;
+    all.truncate(limit);
+    if args.output.json {
+        return output::json(
+            &json!({ what: Vec::from_iter(all.iter().map(status_json)), "more": more }),
+        );
+    }
+    let mut table = Table::new(&[
+        "ID", "STATE", ">TOTAL", ">PENDING", ">DEAD", "CREATED", "NAME",
+    ]);
+    for one in &all {
+        table.plain_row(&[
+            &one.id.to_string(),
+            one.state.as_str(),
+            &count(one.total),
+            &count(one.pending),
+            &count(one.dead),
+            &time(one.created_at),
+            &one.name,
+        ]);
+    }
+    table.print()?;
+    if more {
+        say!("note: there are more {what}; raise --limit to list them");
+    }
+    Ok(())
+}
+
+fn show(args: &One, status: &BatchStatus, jobs: Option<&[NodeStatus]>) -> Result {
+    if args.output.json {
+        let mut shown = status_json(status);
+        if let Some(jobs) = jobs {
+            shown["jobs"] = jobs.iter().map(job_json).collect();
+        }
+        return output::json(&shown);
+    }
+    let lines = [
+        ("id", status.id.to_string()),
+        ("name", status.name.clone()),
+        ("state", status.state.to_string()),
+        ("created", time(status.created_at)),
+        ("ended", status.ended_at.map_or_else(|| "-".into(), time)),
+        ("total", count(status.total)),
+        ("pending", count(status.pending)),
+        ("succeeded", count(status.succeeded)),
+        ("dead", count(status.dead)),
+        ("cancelled", count(status.cancelled)),
+    ];
+    output::text(
+        &lines
+            .map(|(name, value)| format!("{name:<11}{value}\n"))
+            .concat(),
+    )?;
+    let Some(jobs) = jobs else { return Ok(()) };
+    output::text(&format!("skipped    {}\n\n", count(status.skipped)))?;
+    let mut table = Table::new(&["JOB", "STATE", "QUEUE", "ID", "AFTER"]);
+    for job in jobs {
+        let ends = job.after_end.iter().map(|name| format!("end of {name}"));
+        let after = Vec::from_iter(job.after.iter().cloned().chain(ends)).join(", ");
+        table.plain_row(&[
+            &job.name,
+            &job.state.to_string(),
+            job.queue.as_str(),
+            &job.id.to_string(),
+            &after,
+        ]);
+        if let Some(batch) = job.batch {
+            table.note(&format!("fanned out into batch {batch}"));
+        }
+    }
+    table.print()
+}
+
+fn cancelled(kind: &str, args: &One, is_cancelled: bool) -> Result {
+    let id = args.id;
+    match (args.output.json, is_cancelled) {
+        (true, _) => output::json(&json!({ "id": id, "cancelled": is_cancelled })),
+        (false, true) => output::text(&format!("cancelled {kind} {id}\n")),
+        (false, false) => output::text(&format!("{kind} {id} has already ended\n")),
+    }
+}
+
+fn status_json(status: &BatchStatus) -> Value {
+    json!({
+        "id": status.id,
+        "name": status.name,
+        "state": status.state,
+        "total": status.total,
+        "pending": status.pending,
+        "succeeded": status.succeeded,
+        "dead": status.dead,
+        "cancelled": status.cancelled,
+        "skipped": status.skipped,
+        "created_at": status.created_at,
+        "ended_at": status.ended_at,
+    })
+}
+
+fn job_json(job: &NodeStatus) -> Value {
+    json!({
+        "name": job.name,
+        "id": job.id,
+        "queue": job.queue,
+        "state": job.state.to_string(),
+        "after": job.after,
+        "after_end": job.after_end,
+        "batch": job.batch,
+    })
+}

@@ -1,0 +1,196 @@
+//! `goqueue move`.
+
+use goqueue::{Config, Mover, Queue, QueueName, driver, mover::MoveReport};
+use serde::Serialize;
+use tokio::sync::watch;
+
+use crate::{
+    args::moving::Move,
+    backend::{Backend, Guess},
+    confirm::confirm,
+    failure::{Failure, Result},
+    output::{self, human::counted},
+    progress::{Interrupt, Progress},
+};
+
+#[derive(Serialize)]
+struct Moved<'a> {
+    #[serde(flatten)]
+    report: &'a MoveReport,
+    interrupted: bool,
+}
+
+pub(super) async fn run(backend: &Backend, args: &Move) -> Result {
+    let target = connect(backend.queue(), args).await;
+    let target = target.map_err(|error| Failure::new(format!("target: {error}")))?;
+    let done = move_to(backend, &target, args).await;
+    // Everything is stored by now, so an error changes nothing.
+    let _ = target.close().await;
+    done
+}
+
+async fn connect(source: &Queue, args: &Move) -> goqueue::Result<Queue> {
+    let mut config = match &args.to_config {
+        Some(file) => Config::from_file(file)?,
+        None => source.config().clone(),
+    };
+    if let Some(url) = &args.to {
+        config = config.with_driver(url.clone());
+    }
+    if driver::check(&config).is_ok() && driver::check_exists(&config).is_err() {
+        say!(
+            "note: there is no database at `{}`; creating it",
+            config.driver
+        );
+    }
+    Queue::connect(&config).await
+}
+
+async fn move_to(backend: &Backend, target: &Queue, args: &Move) -> Result {
+    let url = &target.config().driver;
+    if !target.capabilities().durable {
+        return Err(Failure::new(format!(
+            "target `{url}` would lose the jobs when this command ends"
+        )));
+    }
+    let all = announce(backend, target, args).await?;
+    let (steps, mut latest) = watch::channel(MoveReport::default());
+    let mut mover = Mover::new(backend.queue(), target)
+        .on_progress(move |report| drop(steps.send_replace(report.clone())));
+    if !args.queues.is_empty() {
+        mover = mover.queues(args.queues.iter().map(QueueName::as_str));
+    }
+    let interrupt = Interrupt::listen();
+    let work = async {
+        if args.follow {
+            mover.forward_until(interrupt.pressed()).await
+        } else {
+            mover.run_until(interrupt.pressed()).await
+        }
+    };
+    let show = async {
+        let mut progress = Progress::new("moving");
+        while latest.changed().await.is_ok() {
+            let done = latest.borrow();
+            progress.at(
+                done.jobs + done.dead_letters + done.duplicates + done.cancelled,
+                all,
+            );
+        }
+    };
+    let report = tokio::join!(work, show).0.map_err(|error| {
+        let done = moved(&latest.borrow());
+        Failure::from(error).help(format!("{done}; fix the cause and repeat the command"))
+    })?;
+    let interrupted = interrupt.is_on() && !args.follow;
+    if args.output.json {
+        output::json(&Moved {
+            report: &report,
+            interrupted,
+        })?;
+    } else {
+        output::text(&text(&report))?;
+    }
+    if interrupted {
+        return Err(Failure::new("interrupted").help("the same command continues with the rest"));
+    }
+    if !report.left.is_empty() && !args.follow {
+        return Err(Failure::said());
+    }
+    Ok(())
+}
+
+/// Asks for confirmation. Returns the number of jobs and dead letters, if the move has an end.
+async fn announce(backend: &Backend, target: &Queue, args: &Move) -> Result<Option<u64>> {
+    let (inspect, mut queues) = (backend.inspect()?, args.queues.clone());
+    for queue in &queues {
+        backend.note_unknown(queue, Guess::Nearest).await?;
+    }
+    if queues.is_empty() {
+        queues = inspect.queues().await?;
+    }
+    let (mut jobs, mut dead) = (0, 0);
+    for queue in &queues {
+        let stats = inspect.stats(queue).await?;
+        jobs += stats.ready + stats.scheduled;
+        dead += stats.dead;
+    }
+    note_state(backend.queue(), target, &queues).await?;
+    let more = if args.follow {
+        "all later ones".into()
+    } else {
+        counted(dead, "dead letter")
+    };
+    let (waiting, url) = (counted(jobs, "job"), &target.config().driver);
+    confirm(
+        &format!("this moves {waiting} and {more} to `{url}`"),
+        args.confirm.yes,
+    )?;
+    Ok((!args.follow).then_some(jobs + dead))
+}
+
+/// Prints notes about workers of the source, and about the records that stay there.
+async fn note_state(source: &Queue, target: &Queue, queues: &[QueueName]) -> Result {
+    let state_url = &source.config().state;
+    let is_shared = state_url.is_some() && *state_url == target.config().state;
+    if source.state_store().is_none() || is_shared {
+        return Ok(());
+    }
+    let workers = source.workers().await?;
+    for queue in queues {
+        if source.paused(queue.as_str()).await?.is_some() {
+            if target.state_store().is_none() || target.paused(queue.as_str()).await?.is_none() {
+                say!(
+                    "note: queue `{queue}` is paused only in the source; the target will run its jobs"
+                );
+            }
+        } else if workers.iter().any(|worker| worker.queues.contains(queue)) {
+            say!(
+                "note: queue `{queue}` has workers in the source; stop or pause them, or jobs may run twice"
+            );
+        }
+    }
+    for schedule in source.schedules().await? {
+        if schedule.is_paused {
+            say!(
+                "note: the pause of schedule `{}` stays in the source",
+                schedule.name
+            );
+        }
+    }
+    say!("note: schedules and the results of tracked jobs stay in the source");
+    Ok(())
+}
+
+fn moved(report: &MoveReport) -> String {
+    let dead = counted(report.dead_letters, "dead letter");
+    format!("moved {} and {dead}", counted(report.jobs, "job"))
+}
+
+fn text(report: &MoveReport) -> String {
+    let mut text = moved(report) + "\n";
+    for (count, verb, why) in [
+        (report.restarted, "reset the attempts of", ""),
+        (
+            report.duplicates,
+            "dropped",
+            ": unique key is taken in the target",
+        ),
+        (report.cancelled, "dropped", ": cancelled"),
+    ] {
+        if count > 0 {
+            text += &format!("{verb} {}{why}\n", counted(count, "job"));
+        }
+    }
+    for left in &report.left {
+        let what = counted(left.count, if left.dead { "dead letter" } else { "job" });
+        let example = left
+            .example
+            .map_or_else(String::new, |id| format!(" (such as {id})"));
+        text += &format!(
+            "left {what} in queue `{}`{example}: {}\n",
+            left.queue, left.reason
+        );
+    }
+    text
+}

@@ -1,0 +1,78 @@
+//! Listing, showing and cancelling batches and workflows.
+
+use serde_json::json;
+
+use super::{
+    jobs::{Receipt, work},
+    places::{Kind, Place, on_backends},
+    schema::compare_fields,
+};
+
+on_backends!(batches_and_workflows_are_listed_shown_and_cancelled: sqlite);
+async fn batches_and_workflows_are_listed_shown_and_cancelled(kind: Kind) {
+    let place = Place::new(kind).await;
+    let queue = place.queue().await;
+    let receipt = |order: &str| Receipt {
+        order: order.into(),
+    };
+    let mut flow = queue.workflow("order 7");
+    let first = flow.add("charge", receipt("")).id();
+    flow.add("ship", receipt("7")).after(first);
+    let flow = flow.enqueue().await.unwrap().id().to_string();
+    queue
+        .batch("older")
+        .enqueue_all([receipt("1")])
+        .await
+        .unwrap();
+    work(&queue, true).await;
+    let batch = queue
+        .batch("newer")
+        .enqueue_all([receipt("2")])
+        .await
+        .unwrap()
+        .id()
+        .to_string();
+
+    let run = |args: &[&str]| {
+        let answer = place.run(&[args, &["--json"]].concat()).json();
+        compare_fields(&format!("goqueue {} {} --json", args[0], args[1]), &answer);
+        answer
+    };
+    let listed = run(&["batch", "list", "--limit", "1"]);
+    assert_eq!(
+        listed,
+        json!({ "batches": [run(&["batch", "show", &batch])], "more": true })
+    );
+    assert_eq!(
+        run(&["workflow", "list"])["workflows"][0]["state"],
+        "failed"
+    );
+    assert_eq!(
+        run(&["workflow", "show", &flow])["jobs"][1]["state"],
+        "skipped"
+    );
+    assert_eq!(run(&["workflow", "cancel", &flow])["cancelled"], false);
+    assert_eq!(run(&["batch", "cancel", &batch])["cancelled"], true);
+    work(&queue, true).await;
+
+    let listed = place.run(&["batch", "list"]).out();
+    assert!(
+        listed.contains(&format!("{batch}  cancelled")) && listed.contains("older"),
+        "{listed}"
+    );
+    let shown = place.run(&["workflow", "show", &flow]).out();
+    assert!(shown.contains("ship    skipped  mail"), "{shown}");
+    assert!(
+        place
+            .run(&["batch", "cancel", &flow])
+            .refused(1)
+            .contains(&format!("no batch {flow}"))
+    );
+    assert!(
+        place
+            .run(&["batch", "show", "7"])
+            .refused(2)
+            .contains("a UUID")
+    );
+    place.leave().await;
+}

@@ -1,0 +1,67 @@
+//! A batch and a workflow in a queue that a former release drains. It has their handler, and must leave them alone.
+
+use std::time::Duration;
+
+use goqueue::{BatchState, Queue, Worker};
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use crate::scenario::{Result, config};
+
+/// The scenario asserts which jobs of this queue run.
+const QUEUE: &str = "paused";
+const PATIENCE: Duration = Duration::from_secs(180);
+
+/// Stores them, calls `read` to let the release read the scenario, and then runs them.
+///
+/// # Errors
+/// If a call fails.
+///
+/// # Panics
+/// If a job is missing or has spent an attempt.
+pub async fn beside_batches(settings: &str, read: impl FnOnce() -> Result) -> Result {
+    let queue = Queue::connect(&config(settings)?).await?;
+    if queue.state_store().is_none() {
+        return read();
+    }
+    let job = |name| {
+        queue
+            .enqueue_raw("compat.step", json!({ "name": name }))
+            .queue(QUEUE)
+    };
+    let batch = queue.batch("batch").enqueue_all([job("member")]).await?;
+    let mut flow = queue.workflow("workflow");
+    flow.add("first", job("first"));
+    let flow = flow.enqueue().await?;
+    let start = queue.batch("packed").into_job([job("packed")])?;
+    let packed = queue.batch_by_id(start.id());
+    queue.enqueue(start).await?;
+
+    read()?;
+
+    let (sender, mut runs) = mpsc::unbounded_channel::<(String, u32)>();
+    let mut ends = Vec::new();
+    let ended = async {
+        ends.extend([
+            batch.wait(PATIENCE).await,
+            flow.wait(PATIENCE).await,
+            packed.wait(PATIENCE).await,
+        ]);
+    };
+    Worker::builder(&queue)
+        .queue(QUEUE, 1)
+        .state(sender)
+        .build()?
+        .run_until(ended)
+        .await?;
+    for end in ends {
+        assert_eq!(end?.state, BatchState::Succeeded);
+    }
+    let mut runs = Vec::from_iter(std::iter::from_fn(|| runs.try_recv().ok()));
+    runs.sort();
+    assert_eq!(
+        runs,
+        ["first", "member", "packed"].map(|name| (name.into(), 1))
+    );
+    Ok(queue.close().await?)
+}

@@ -1,0 +1,42 @@
+//! When a job ends, the next one with its ordering key does not wait for the backlog behind it.
+
+use goqueue_core::driver::InspectCapability;
+
+use super::c10_order::is_refused;
+use crate::{
+    check::{not_applicable, promise},
+    harness::Harness,
+    tools::{Bench, listed},
+};
+
+pub(crate) async fn the_next_job_of_a_key_runs_before_later_jobs(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    if !b.can().ordering {
+        return is_refused(&b).await;
+    }
+    if b.can().inspect != InspectCapability::Full {
+        return not_applicable("the backend has no order among different keys");
+    }
+    let client = b.client();
+    // One job follows in the same call, and one in a later call.
+    client.store(client.keyed("first", "a")).await;
+    let mut jobs = vec![
+        client.keyed("first", "b"),
+        client.keyed("next", "a"),
+        client.keyed("next", "b"),
+    ];
+    jobs.extend((0..6).map(|_| client.job("later")));
+    for jobs in jobs.chunks(b.can().batch.jobs) {
+        client.push_all(jobs.to_vec()).await;
+    }
+    // This reservation has to pass the blocked jobs.
+    for job in client.take(3).await {
+        client.ack(&job.lease).await;
+    }
+    let next = client.take(2).await;
+    promise!(
+        next.iter().all(|job| job.body == "next"),
+        "the next job of each key is delivered before jobs that were pushed later";
+        "{}", listed(&next)
+    );
+}

@@ -1,0 +1,157 @@
+//! Checks a driver and a SQL client together: enqueueing in the client's transaction.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use goqueue_core::{
+    BoxError, Enqueued, Error, Handler, Job, JobContext, JobError, JobOptions, JobResult, Queue,
+    QueueName, Worker, transaction::Transaction,
+};
+use serde::{Deserialize, Serialize};
+
+const DAY: Duration = Duration::from_secs(86_400);
+/// Has the special characters of SQL, of its placeholders and of arrays.
+const ODD: &str = r#"x'7' "NULL", {\} ?1 $1:: goqueue_ é🚀;"#;
+/// More jobs than MySQL stores with one statement.
+const BULK: std::ops::Range<u32> = 100..210;
+
+/// The numbers of the jobs that have run.
+type Runs = Arc<Mutex<Vec<u32>>>;
+
+#[derive(Serialize, Deserialize)]
+struct Parcel(u32, String);
+
+fn parcel(number: u32) -> Parcel {
+    Parcel(number, ODD.into())
+}
+
+impl Job for Parcel {
+    const NAME: &'static str = "transactions.parcel";
+    const QUEUE: &'static str = "outbox";
+
+    fn options(&self) -> JobOptions {
+        let mut options = JobOptions::default();
+        options.unique_key = BULK.contains(&self.0).then(|| self.0.to_string());
+        options
+    }
+}
+
+impl Handler for Parcel {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        assert_eq!(self.1, ODD);
+        cx.state::<Runs>()?
+            .lock()
+            .expect("not poisoned")
+            .push(self.0);
+        // Keeps the ordering key.
+        if self.0 == 5 {
+            Err(JobError::snooze(DAY))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Enqueues jobs of every kind in `tx`, for [`check`].
+///
+/// # Errors
+/// If a call fails.
+///
+/// # Panics
+/// If a result is wrong.
+pub async fn enqueue<Kind>(queue: &Queue, tx: &mut impl Transaction<Kind>) -> Result<(), BoxError> {
+    queue.enqueue_in(tx, parcel(0)).await?;
+    queue.enqueue_in(tx, parcel(1)).delay(DAY).await?;
+    let first = queue
+        .enqueue_in(tx, parcel(2))
+        .unique_key(ODD)
+        .unique_for(DAY)
+        .await?;
+    let again = queue.enqueue_in(tx, parcel(3)).unique_key(ODD).await?;
+    assert_eq!(again, Enqueued::Duplicate(first.id()));
+    queue
+        .enqueue_all([4, 5, 6].map(parcel))
+        .ordering_key(ODD)
+        .store_in(tx)
+        .await?;
+
+    let jobs = [BULK.start].into_iter().chain(BULK).chain([7]).map(parcel);
+    let all = queue.enqueue_all(jobs).store_in(tx).await?;
+    assert_eq!(all[1], Enqueued::Duplicate(all[0].id()));
+    assert_eq!(
+        all.iter().filter(|one| !one.is_duplicate()).count(),
+        BULK.len() + 1
+    );
+
+    // The second job has no key to hold.
+    let invalid = queue
+        .enqueue_all([BULK.start, 8].map(parcel))
+        .queue("invalid");
+    let invalid = invalid.unique_for(DAY).store_in(tx).await;
+    assert!(
+        matches!(invalid, Err(Error::InvalidSetting { .. })),
+        "{invalid:?}"
+    );
+    assert_eq!(live(queue, Parcel::QUEUE).await?, 0, "before the commit");
+    Ok(())
+}
+
+/// Checks that a rollback leaves no job and no key, and that a commit leaves each job once.
+///
+/// `transact` begins a transaction and calls [`enqueue`]. It then commits if its argument is true, and otherwise rolls
+/// back.
+///
+/// # Errors
+/// If a call fails.
+///
+/// # Panics
+/// If the check fails.
+pub async fn check(
+    queue: &Queue,
+    mut transact: impl AsyncFnMut(bool) -> Result<(), BoxError>,
+) -> Result<(), BoxError> {
+    transact(false).await?;
+    assert_eq!(live(queue, Parcel::QUEUE).await?, 0, "after the rollback");
+    transact(true).await?;
+    assert_eq!(live(queue, "invalid").await?, 0);
+    assert!(queue.enqueue(parcel(BULK.end - 1)).await?.is_duplicate());
+
+    let runs = Runs::default();
+    let worker = Worker::builder(queue)
+        .only_registered()
+        .register::<Parcel>();
+    worker
+        .state(Arc::clone(&runs))
+        .lease(DAY / 24)
+        .concurrency(64)
+        .build()?
+        .drain()
+        .await?;
+    let mut runs = runs.lock().expect("not poisoned").clone();
+    runs.sort_unstable();
+    assert_eq!(
+        runs,
+        Vec::from_iter([0, 2, 4, 5, 7].into_iter().chain(BULK))
+    );
+    assert_eq!(
+        live(queue, Parcel::QUEUE).await?,
+        3,
+        "delayed, snoozed and blocked"
+    );
+    assert!(
+        queue
+            .enqueue(parcel(9))
+            .unique_key(ODD)
+            .await?
+            .is_duplicate()
+    );
+    assert!(!queue.enqueue(parcel(BULK.start)).await?.is_duplicate());
+    Ok(())
+}
+
+async fn live(queue: &Queue, name: &str) -> Result<u64, Error> {
+    let stats = queue.inspect()?.stats(&QueueName::new(name)?).await?;
+    Ok(stats.ready + stats.scheduled + stats.running)
+}

@@ -1,0 +1,251 @@
+//! The protocol: record an end, release what waited for it, push that, and only then settle the job.
+//!
+//! The caller whose write releases a job pushes it. If that caller is lost, its own job is delivered again and finds its end
+//! recorded. Such a caller *repairs*: it pushes all that is released and not known to be queued.
+
+use std::time::Duration;
+
+use super::{
+    BatchEnd, BatchState,
+    definition::StoredJob,
+    head::{CANCEL_WAIT, Head, Kind},
+    ledger::{CHUNK, Ledger, random},
+    marks::Mark,
+};
+use crate::{error::Result, job::membership::Role};
+
+/// Changes a head, and returns whether to repair. Called again after a conflict.
+type Change<'a> = &'a (dyn Fn(&mut Head) -> bool + Sync);
+
+/// The time after which a timer repeats a failed push, in milliseconds.
+const PUSH_AGAIN: u64 = 1_000;
+/// The time after which a timer takes over a push from another caller.
+const OTHER_SENDER: u64 = 10_000;
+
+impl Ledger {
+    /// Records the ends of jobs, and enqueues what they release.
+    pub(super) async fn record(&self, ends: &[(Role, Mark)], repairs: bool) -> Result<()> {
+        let (mut members, mut dependents) = (Vec::new(), Vec::new());
+        for (role, mark) in ends {
+            match *role {
+                Role::Member(number) => members.push((number, *mark)),
+                Role::Dependent(at) => dependents.push((at, *mark)),
+                Role::Start => {}
+            }
+        }
+        self.record_members(&members, repairs).await?;
+        if dependents.is_empty() {
+            return Ok(());
+        }
+        let change = |head: &mut Head| {
+            let mut repairs = repairs;
+            for (at, mark) in &dependents {
+                if head
+                    .dependents
+                    .0
+                    .get(*at)
+                    .is_some_and(|mark| !mark.has_fanned_out())
+                {
+                    repairs |= head.dependents.record(*at, *mark);
+                }
+            }
+            repairs
+        };
+        let Some(head) = self.change_and_push(&change).await? else {
+            return Ok(());
+        };
+        for (at, mark) in dependents {
+            if head.dependents.get(at).has_fanned_out() {
+                self.fan(at).record_members(&[(0, mark)], repairs).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn record_members(&self, ends: &[(u64, Mark)], repairs: bool) -> Result<()> {
+        if ends.is_empty() {
+            return Ok(());
+        }
+        let Some(head) = self.recent_head().await? else {
+            return Ok(());
+        };
+        let marked = self.mark(&head, ends).await?;
+        let repairs = repairs || marked.is_repeated;
+        let has_failure = !head.has_failure && ends.iter().any(|(_, mark)| *mark == Mark::Dead);
+        if repairs || has_failure || !marked.has_pending {
+            self.advance(repairs, |head| head.has_failure |= has_failure)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Changes the head, enqueues what is then due, and tells the workflow that waits for this batch.
+    pub(super) async fn advance(
+        &self,
+        repairs: bool,
+        change: impl Fn(&mut Head) + Sync,
+    ) -> Result<Option<Head>> {
+        let change = |head: &mut Head| {
+            change(head);
+            repairs
+        };
+        let head = self.change_and_push(&change).await?;
+        if let Some(Head {
+            parent: Some((workflow, at)),
+            state,
+            ..
+        }) = head
+        {
+            let mark = match state {
+                BatchState::Running => return Ok(head),
+                BatchState::Succeeded => Mark::Succeeded,
+                BatchState::Cancelled => Mark::Cancelled,
+                BatchState::Failed | BatchState::Expired => Mark::FanFailed,
+            };
+            let report = |head: &mut Head| {
+                if head.dependents.get(at).has_fanned_out() {
+                    head.dependents.record(at, mark);
+                }
+                repairs
+            };
+            self.other(workflow).change_and_push(&report).await?;
+        }
+        Ok(head)
+    }
+
+    async fn change_and_push(&self, change: Change<'_>) -> Result<Option<Head>> {
+        let token = random();
+        let (mut head, mut released) = self.decide(token, change).await?;
+        while !released.is_empty() {
+            let marks = match self.push_dependents(&released).await {
+                Ok(marks) => marks,
+                Err(error) => {
+                    // The caller does not wait: its own jobs may be what fills the queue.
+                    tracing::warn!(%error, batch = %self.id, "failed to enqueue released jobs; retrying");
+                    self.check_at(self.now().await? + PUSH_AGAIN).await?;
+                    break;
+                }
+            };
+            let pushed = |head: &mut Head| {
+                for (at, mark) in released.iter().zip(&marks) {
+                    head.dependents.change(*at, Mark::Released, *mark);
+                }
+                head.senders.retain(|sender| *sender != token);
+                false
+            };
+            (head, released) = self.decide(random(), &pushed).await?;
+        }
+        Ok(head)
+    }
+
+    /// Stores a change with all that follows from it. Returns the dependents that this caller has to push.
+    async fn decide(&self, token: u64, change: Change<'_>) -> Result<(Option<Head>, Vec<usize>)> {
+        let mut conflicts = 0;
+        loop {
+            let now = self.now().await?;
+            let Some(found) = self.read::<Head>(self.head_key()).await? else {
+                return Ok((None, Vec::new()));
+            };
+            let (before, mut head) = (&found.value, found.value.clone());
+            // A driver that repeats a write reports a conflict if another write has followed the first try.
+            let repairs = change(&mut head) || head.senders.contains(&token);
+            let ended = match head.kind {
+                _ if head.is_final() || !head.is_sealed => None,
+                Kind::Batch => self.counts_at_end(&head).await?,
+                Kind::Workflow => Some(self.graph().await?.release(&mut head))
+                    .filter(|counts| counts.pending == 0),
+            };
+            head.conclude(ended, now);
+            let mut released = head.dependents.positions(Mark::Released);
+            let is_new = |at: &usize| before.dependents.get(*at) != Mark::Released;
+            if released.is_empty() {
+                head.senders.clear();
+            } else if released.iter().any(is_new) {
+                head.add_sender(token);
+            }
+            if !repairs
+                && !released.iter().all(is_new)
+                && (head.kind == Kind::Batch || head == *before)
+            {
+                // Another caller has acted on this one's end, and may have no job left that would be delivered again.
+                self.check_at(now + OTHER_SENDER).await?;
+            }
+            released.retain(|at| repairs || is_new(at));
+            if head == *before {
+                return Ok((Some(head), released));
+            }
+            head.changed_at = now;
+            if head.state != before.state {
+                head.ended_at = (head.state != BatchState::Running).then_some(now);
+            }
+            if self
+                .swap(self.head_key(), Some(&found.stored), &head, &mut conflicts)
+                .await?
+            {
+                if head.state != before.state && head.ended_at.is_some() {
+                    self.report_end(&head);
+                }
+                return Ok((Some(head), released));
+            }
+        }
+    }
+
+    /// Pushes dependents, and returns their new marks.
+    async fn push_dependents(&self, dependents: &[usize]) -> Result<Vec<Mark>> {
+        let mut marks = Vec::with_capacity(dependents.len());
+        for chunk in dependents.chunks(CHUNK) {
+            let keys: Vec<_> = chunk.iter().map(|at| self.job_key(*at)).collect();
+            let jobs = self.read_documents::<StoredJob>(&keys).await?;
+            marks.extend(self.push_stored(jobs).await?);
+        }
+        Ok(marks)
+    }
+
+    fn report_end(&self, head: &Head) {
+        let end = BatchEnd {
+            id: self.id,
+            kind: head.kind.as_str(),
+            state: head.state,
+            duration: Duration::from_millis(head.changed_at.saturating_sub(head.created_at)),
+        };
+        if end.state == BatchState::Expired {
+            tracing::warn!(id = %end.id, name = head.name, "{} made no progress until its deadline", end.kind);
+        } else {
+            tracing::debug!(id = %end.id, name = head.name, state = %end.state, "{} ended", end.kind);
+        }
+        self.queue.report_batch_end(&end);
+    }
+
+    /// Cancels the batch unless all of its jobs have ended. Returns whether it is cancelled.
+    pub(super) async fn cancel(&self) -> Result<bool> {
+        let Some(head) = self.cancel_only().await? else {
+            return Ok(false);
+        };
+        self.cancel_fans(&head).await?;
+        Ok(head.cancelled_at.is_some())
+    }
+
+    async fn cancel_only(&self) -> Result<Option<Head>> {
+        let now = self.now().await?;
+        // First, so that workers finish what this caller begins.
+        self.check_at(now + CANCEL_WAIT).await?;
+        let cancel = |head: &mut Head| {
+            if matches!(head.state, BatchState::Running | BatchState::Expired) {
+                head.cancelled_at.get_or_insert(now);
+            }
+        };
+        self.advance(false, cancel).await
+    }
+
+    /// Cancels the batches of a cancelled workflow.
+    pub(super) async fn cancel_fans(&self, head: &Head) -> Result<()> {
+        if head.cancelled_at.is_some() {
+            for at in 0..head.dependents.0.len() {
+                if head.dependents.get(at).has_fanned_out() {
+                    self.fan(at).cancel_only().await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

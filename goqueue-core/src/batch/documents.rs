@@ -1,0 +1,78 @@
+//! Values that never change and may be larger than a record: waiting jobs, and the graph of a workflow.
+
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, Error as _},
+};
+
+use super::ledger::{CHUNK, Ledger, insert};
+use crate::{
+    driver::{RecordKey, RecordWrite},
+    error::{Error, Result},
+};
+
+/// The bytes of JSON per record. Escaping at most doubles them.
+const PART: usize = 30 * 1024;
+
+#[derive(Serialize, Deserialize)]
+struct Part {
+    parts: usize,
+    text: String,
+}
+
+fn part_key(key: &RecordKey, part: usize) -> RecordKey {
+    match part {
+        0 => key.clone(),
+        _ => RecordKey::new(key.kind, format!("{}/{part}", key.id)),
+    }
+}
+
+/// Returns the writes of a document. The types of documents have nothing that cannot be encoded.
+pub(super) fn document(key: &RecordKey, value: &impl Serialize) -> Vec<RecordWrite> {
+    let json = serde_json::to_string(value).unwrap_or_default();
+    let (parts, start) = (json.len().div_ceil(PART), |part| {
+        json.floor_char_boundary(part * PART)
+    });
+    let write = |part| {
+        let text = json[start(part)..start(part + 1)].into();
+        insert(part_key(key, part), &Part { parts, text })
+    };
+    (0..parts).map(write).collect()
+}
+
+impl Ledger {
+    pub(super) async fn read_documents<T: DeserializeOwned>(
+        &self,
+        keys: &[RecordKey],
+    ) -> Result<Vec<T>> {
+        let mut documents = Vec::with_capacity(keys.len());
+        let firsts = self.read_all::<Part>(keys).await?;
+        for (key, first) in keys.iter().zip(firsts) {
+            let damaged = |source| Error::Record {
+                record: format!("{} {}", key.kind, key.id),
+                source,
+            };
+            let missing = || damaged(serde_json::Error::custom("the record is missing"));
+            let Part { parts, mut text } = first.ok_or_else(missing)?.value;
+            let rest: Vec<_> = (1..parts).map(|part| part_key(key, part)).collect();
+            for part in self.read_all::<Part>(&rest).await? {
+                text.push_str(&part.ok_or_else(missing)?.value.text);
+            }
+            documents.push(serde_json::from_str(&text).map_err(damaged)?);
+        }
+        Ok(documents)
+    }
+
+    pub(super) async fn delete_documents(&self, keys: &[RecordKey]) -> Result<()> {
+        for keys in keys.chunks(CHUNK) {
+            let (firsts, mut all) = (self.read_all::<Part>(keys).await?, Vec::new());
+            for (key, first) in keys.iter().zip(firsts) {
+                // The first part goes last, since it tells of the others.
+                let parts = first.map_or(0, |first| first.value.parts);
+                all.extend((0..parts).rev().map(|part| part_key(key, part)));
+            }
+            self.delete(all).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,30 @@
+//! Batches: any number of jobs, and callbacks that run when they have ended. See [`Queue::batch`](crate::Queue::batch).
+//!
+//! A [workflow](crate::workflow) is a batch whose jobs wait for each other, so both have the same ids and status.
+
+mod add;
+mod advance;
+mod builder;
+mod combiner;
+mod copies;
+pub(crate) mod definition;
+mod documents;
+pub(crate) mod graph;
+mod handle;
+pub(crate) mod head;
+pub(crate) mod ledger;
+pub(crate) mod marks;
+pub(crate) mod member;
+mod pages;
+pub(crate) mod recorder;
+pub(crate) mod removal;
+mod start;
+mod status;
+pub(crate) mod timers;
+
+pub use crate::job::membership::BatchId;
+pub use add::CurrentBatch;
+pub use builder::BatchBuilder;
+pub use handle::Batch;
+pub use start::BatchStart;
+pub use status::{BatchEnd, BatchState, BatchStatus};

@@ -1,0 +1,125 @@
+//! Records the end of members that are removed from their queue, which no worker sees.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use super::{BatchId, ledger::Ledger, marks::Mark, timers::TIMER};
+use crate::{
+    driver::{
+        Inspect, InspectCapability, JobState, PageRequest, QueueShare, ReserveRequest, Settlement,
+        Verdict,
+    },
+    error::Result,
+    job::{Envelope, QueueName, membership::Role},
+    queue::Queue,
+};
+
+/// The number of jobs per call.
+const CHUNK: usize = 500;
+
+type Members = BTreeSet<(BatchId, Role)>;
+
+fn member_in(body: &[u8]) -> Option<(BatchId, Role)> {
+    Envelope::decode(body)
+        .ok()?
+        .batch
+        .map(|of| (of.id, of.role))
+}
+
+/// Records the end of a job that was removed, if it belongs to a batch.
+pub(crate) async fn removed(queue: &Queue, body: &[u8]) -> Result<()> {
+    record(queue, member_in(body).into_iter().collect()).await
+}
+
+/// Purges a queue. The ends are recorded afterwards, so that the callbacks are not purged as well.
+pub(crate) async fn purge(queue: &Queue, inspect: &dyn Inspect, name: &QueueName) -> Result<u64> {
+    let Some(store) = queue.state_store() else {
+        return inspect.purge(name).await;
+    };
+    // Every batch has a timer.
+    let timers = store.list(TIMER, PageRequest::first(1)).await?;
+    if timers.items.is_empty() && timers.next.is_none() {
+        return inspect.purge(name).await;
+    }
+    let mut members = Members::new();
+    let purged = if queue.capabilities().inspect == InspectCapability::Full {
+        members = live_members(inspect, name).await?;
+        let purged = inspect.purge(name).await;
+        // Those that have ended in the meantime keep their marks.
+        for member in live_members(inspect, name).await? {
+            members.remove(&member);
+        }
+        purged
+    } else {
+        purge_by_reserving(queue, inspect, name, &mut members).await
+    };
+    record(queue, members).await?;
+    purged
+}
+
+async fn live_members(inspect: &dyn Inspect, name: &QueueName) -> Result<Members> {
+    let mut members = Members::new();
+    // In the order in which jobs move, so that few are missed.
+    for state in [JobState::Scheduled, JobState::Ready, JobState::Running] {
+        let mut request = PageRequest::first(CHUNK);
+        loop {
+            let page = inspect.peek(name, state, request.clone()).await?;
+            members.extend(page.items.iter().filter_map(|job| member_in(&job.body)));
+            request.after = page.next;
+            if request.after.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(members)
+}
+
+/// Purges a backend that shows jobs only to the caller that reserves them.
+async fn purge_by_reserving(
+    queue: &Queue,
+    inspect: &dyn Inspect,
+    name: &QueueName,
+    members: &mut Members,
+) -> Result<u64> {
+    let (stats, mut purged) = (inspect.stats(name).await?, 0);
+    // SQS refuses to purge a queue with delayed jobs, which must then stay whole.
+    while stats.scheduled == 0 && purged < stats.ready {
+        let request = ReserveRequest::new(
+            vec![QueueShare::new(name.clone(), CHUNK)],
+            CHUNK,
+            Duration::from_secs(60),
+        );
+        let jobs = queue.driver().reserve(request).await?;
+        if jobs.is_empty() {
+            break;
+        }
+        purged += jobs.len() as u64;
+        members.extend(jobs.iter().filter_map(|job| member_in(&job.body)));
+        let acks = jobs
+            .into_iter()
+            .map(|job| Settlement {
+                lease: job.lease,
+                verdict: Verdict::Ack,
+            })
+            .collect();
+        queue.driver().settle(acks).await?;
+    }
+    Ok(purged + inspect.purge(name).await?)
+}
+
+async fn record(queue: &Queue, members: Members) -> Result<()> {
+    let mut batches = BTreeMap::<_, Vec<_>>::new();
+    for (batch, role) in members {
+        batches
+            .entry(batch)
+            .or_default()
+            .push((role, Mark::Cancelled));
+    }
+    let mut recorded = Ok(());
+    for (batch, ends) in batches {
+        recorded = recorded.and(Ledger::new(queue, batch).record(&ends, false).await);
+    }
+    recorded
+}

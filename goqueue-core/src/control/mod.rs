@@ -1,0 +1,12 @@
+//! Pausing queues and cancelling jobs. The public types are exported by [`state`](crate::state).
+
+mod cancel;
+mod pause;
+mod requeue;
+pub(crate) mod watch;
+
+pub use cancel::MAX_CANCELLED;
+pub(crate) use cancel::{Cancellations, Cancelling, cancel_running, cancellations_key};
+use pause::pause_key;
+pub use pause::{Pause, PauseInfo};
+pub(crate) use requeue::{is_requeued, lift_cancellations};

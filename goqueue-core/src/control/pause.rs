@@ -1,0 +1,146 @@
+use std::{future::IntoFuture, time::Duration};
+
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    driver::{RecordKey, RecordWrite, WriteCondition},
+    error::{Error, Result},
+    job::QueueName,
+    queue::Queue,
+    state::{encode, now, read},
+};
+
+pub(crate) fn pause_key(queue: &QueueName) -> RecordKey {
+    RecordKey::new("pause", queue.as_str())
+}
+
+/// The pause of a queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PauseInfo {
+    /// When it began, in milliseconds since the Unix epoch.
+    pub since: u64,
+    /// When it ends, in milliseconds since the Unix epoch. `None` if only
+    /// [`resume`](Queue::resume) ends it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<u64>,
+    /// The reason that was given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// Who paused the queue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+}
+
+/// A builder for pausing a queue. Awaiting it pauses the queue.
+///
+/// # Errors
+/// An invalid queue name, [`Error::Unsupported`] if there is no store for the
+/// pause, or the error of the backend.
+#[must_use = "the queue is paused when this is awaited"]
+#[derive(Debug)]
+pub struct Pause {
+    queue: Queue,
+    name: String,
+    info: PauseInfo,
+    resume_after: Option<Duration>,
+}
+
+impl Pause {
+    /// Resumes the queue automatically after this time.
+    pub fn resume_after(mut self, pause: Duration) -> Self {
+        self.resume_after = Some(pause);
+        self
+    }
+
+    /// Sets a reason, which `goqueue queues` shows.
+    pub fn reason(mut self, reason: impl Into<String>) -> Self {
+        self.info.reason = Some(reason.into());
+        self
+    }
+
+    /// Sets who paused the queue.
+    pub fn by(mut self, author: impl Into<String>) -> Self {
+        self.info.by = Some(author.into());
+        self
+    }
+
+    async fn store(mut self) -> Result<()> {
+        let key = pause_key(&QueueName::new(self.name)?);
+        self.info.since = now();
+        self.info.until = self
+            .resume_after
+            .and_then(|pause| u64::try_from(pause.as_millis()).ok())
+            .map(|pause| self.info.since.saturating_add(pause));
+        let write = RecordWrite {
+            expires_in: self.resume_after,
+            ..RecordWrite::new(key, WriteCondition::Always, Some(encode(&self.info)))
+        };
+        let store = self.queue.state("pause")?;
+        let write = store.write(vec![write]);
+        self.queue.within_deadline("pause", write).await.map(drop)
+    }
+}
+
+impl IntoFuture for Pause {
+    type Output = Result<()>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.store())
+    }
+}
+
+impl Queue {
+    /// Pauses a queue: within two seconds, no worker starts another of its jobs. Running jobs continue, and
+    /// jobs can be enqueued. The pause survives restarts.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use goqueue_core::{Queue, Result};
+    /// # async fn example(queue: Queue) -> Result<()> {
+    /// queue.pause("mail").reason("provider is down").resume_after(Duration::from_secs(3600)).await?;
+    /// queue.resume("mail").await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn pause(&self, name: impl Into<String>) -> Pause {
+        Pause {
+            queue: self.clone(),
+            name: name.into(),
+            info: PauseInfo::default(),
+            resume_after: None,
+        }
+    }
+
+    /// Resumes a paused queue. Workers start its jobs within two seconds. Does nothing if the queue is not
+    /// paused.
+    ///
+    /// # Errors
+    /// As for [`pause`](Queue::pause).
+    pub async fn resume(&self, name: impl AsRef<str>) -> Result<()> {
+        let key = pause_key(&QueueName::new(name)?);
+        let delete = RecordWrite::new(key, WriteCondition::Always, None);
+        let write = self.state("pause")?.write(vec![delete]);
+        self.within_deadline("resume", write).await.map(drop)
+    }
+
+    /// Returns the pause of a queue, or `None` if it is not paused. If this program cannot read the details, the reason
+    /// says why.
+    ///
+    /// # Errors
+    /// As for [`pause`](Queue::pause).
+    pub async fn paused(&self, name: impl AsRef<str>) -> Result<Option<PauseInfo>> {
+        let key = pause_key(&QueueName::new(name)?);
+        let found = read(self.state("pause")?, &key);
+        match self.within_deadline("read a pause", found).await {
+            // Workers only check that the record exists.
+            Err(error @ Error::Record { .. }) => Ok(Some(PauseInfo {
+                since: now(),
+                reason: Some(error.to_string()),
+                ..PauseInfo::default()
+            })),
+            found => Ok(found?.map(|found| found.value)),
+        }
+    }
+}

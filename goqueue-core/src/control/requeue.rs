@@ -1,0 +1,124 @@
+//! Lifts the cancellations of dead letters that are requeued. Otherwise a worker would drop them.
+//!
+//! An id is removed from the list. A name still applies to other jobs, so the dead letter gets a record of its own.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Cancellations, cancel::FORGET_NAME, cancellations_key};
+use crate::{
+    driver::{
+        DeadLetterInfo, Inspect, PageRequest, RecordKey, RecordWrite, Selection, StateStore,
+        WriteCondition,
+    },
+    error::Result,
+    job::{JobId, QueueName},
+    state::{Versioned, encode, newer_format, read, update},
+};
+
+/// The maximum number of dead letters or records per call.
+const CHUNK: usize = 200;
+
+#[derive(Serialize, Deserialize)]
+struct Requeued {
+    /// The time of the cancellation by name that no longer applies. A later one does.
+    after: u64,
+}
+
+fn requeued_key(id: JobId) -> RecordKey {
+    RecordKey::new("requeued", id.to_string())
+}
+
+/// Returns whether a job was requeued after the cancellation of its name at this time.
+pub(crate) async fn is_requeued(
+    store: &dyn StateStore,
+    id: JobId,
+    cancelled_at: u64,
+) -> Result<bool> {
+    let found = read::<Requeued>(store, &requeued_key(id)).await?;
+    Ok(found.is_some_and(|found| found.value.after == cancelled_at))
+}
+
+/// Lifts the cancellations of dead letters, before they are requeued. Without `can_look_up`, each call of `inspect` goes
+/// through all dead letters.
+pub(crate) async fn lift_cancellations(
+    store: &dyn StateStore,
+    inspect: &dyn Inspect,
+    can_look_up: bool,
+    queue: &QueueName,
+    which: &Selection,
+) -> Result<()> {
+    let key = cancellations_key(queue);
+    let Some(stored) = store.read(vec![key.clone()]).await?.pop().flatten() else {
+        return Ok(());
+    };
+    let list = match Versioned::<Cancellations>::decode(&key, &stored) {
+        Ok(list) if !list.value.is_empty() => list.value,
+        Err(error) if newer_format(&stored).is_some() => return Err(error),
+        // No worker applies a damaged list.
+        _ => return Ok(()),
+    };
+    let (mut ids, mut writes) = (Vec::new(), Vec::new());
+    let mut lift = |letter: DeadLetterInfo| {
+        ids.extend(list.has_job(letter.id).then_some(letter.id));
+        if let Some(after) = list.by_name_in(&letter.body) {
+            let record = Some(encode(&Requeued { after }));
+            writes.push(RecordWrite {
+                expires_in: Some(Duration::from_millis(FORGET_NAME)),
+                ..RecordWrite::new(requeued_key(letter.id), WriteCondition::Always, record)
+            });
+        }
+    };
+    // Only dead letters count: a live job stays cancelled, even if it is selected.
+    match which {
+        Selection::Ids(selected) => {
+            let mut selected: BTreeSet<_> = selected.iter().copied().collect();
+            selected.retain(|id| list.has_names() || list.has_job(*id));
+            if can_look_up || selected.len() < 2 {
+                for id in selected {
+                    if let Some(letter) = inspect.dead_letter(queue, id).await? {
+                        lift(letter);
+                    }
+                }
+            } else {
+                let lift_selected = |letter: DeadLetterInfo| {
+                    if selected.contains(&letter.id) {
+                        lift(letter);
+                    }
+                };
+                each_dead_letter(inspect, can_look_up, queue, lift_selected).await?;
+            }
+        }
+        Selection::All => each_dead_letter(inspect, can_look_up, queue, lift).await?,
+    }
+    if ids.is_empty() && writes.is_empty() {
+        return Ok(());
+    }
+    for chunk in writes.chunks(CHUNK) {
+        store.write(chunk.to_vec()).await?;
+    }
+    let change = |mut list: Cancellations| {
+        list.remove_jobs(&ids);
+        list.has_requeued |= !writes.is_empty();
+        Ok(Some(list))
+    };
+    update(store, key, change).await
+}
+
+async fn each_dead_letter(
+    inspect: &dyn Inspect,
+    can_look_up: bool,
+    queue: &QueueName,
+    mut visit: impl FnMut(DeadLetterInfo),
+) -> Result<()> {
+    let mut request = PageRequest::first(if can_look_up { CHUNK } else { 100_000 });
+    loop {
+        let page = inspect.dead_letters(queue, request.clone()).await?;
+        page.items.into_iter().for_each(&mut visit);
+        request.after = page.next;
+        if request.after.is_none() {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! What a stored job says about its batch or workflow.
+
+use std::{fmt, str::FromStr};
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::error::Error;
+
+/// The id of a batch or workflow. A UUIDv7, so that ids sort by creation time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct BatchId(pub(crate) Uuid);
+
+impl FromStr for BatchId {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        text.parse().map(Self).map_err(|_| Error::Invalid {
+            what: "id of a batch or workflow",
+            given: text.into(),
+            allowed: "a UUID such as `0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e`",
+        })
+    }
+}
+
+impl fmt::Display for BatchId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
+    }
+}
+
+/// The field `member_of` of an envelope.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Membership {
+    pub(crate) id: BatchId,
+    pub(crate) role: Role,
+    /// Set if the job may have been pushed more than once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) copy: Option<JobCopy>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Role {
+    /// The member of a batch with this number.
+    Member(u64),
+    /// A job that waited in the state store: a callback, or a job of a workflow.
+    Dependent(usize),
+    /// The job that creates the batch.
+    Start,
+}
+
+/// Tells the pushes of one job apart. Of all copies with the same key, only one runs.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct JobCopy {
+    pub(crate) key: String,
+    pub(crate) token: u64,
+}

@@ -1,0 +1,234 @@
+//! One pass over the jobs of a queue.
+
+use std::{collections::HashSet, mem};
+
+use tokio::time::Instant;
+
+use super::{
+    Mode, Mover, Reasons,
+    prepare::{Needs, is_remembered},
+};
+use crate::{
+    control::{Cancellations, cancellations_key, is_requeued},
+    driver::{Export, ExportedJob, InspectCapability, NewJob, PushOutcome},
+    error::Result,
+    job::QueueName,
+    state::read,
+};
+
+/// A job for the target, and its position in the page.
+type Pending = (usize, NewJob);
+
+pub(super) struct Pass<'a> {
+    mover: &'a Mover,
+    queue: &'a QueueName,
+    mode: Mode,
+    /// The ordering keys of jobs that stay.
+    blocked: HashSet<String>,
+    /// Whether a job could not be removed. The pass ends, so that no later one overtakes it.
+    is_outdated: bool,
+    pub(super) removed: u64,
+    pub(super) left: Reasons,
+}
+
+impl Mover {
+    pub(super) async fn pass<'a>(&'a self, queue: &'a QueueName, mode: Mode) -> Result<Pass<'a>> {
+        let mut pass = Pass {
+            mover: self,
+            queue,
+            mode,
+            blocked: HashSet::new(),
+            is_outdated: false,
+            removed: 0,
+            left: Reasons::default(),
+        };
+        if !pass.is_over()
+            && let Some(mut export) = self.transfer()?.export(queue).await?
+        {
+            let done = pass.run(&mut *export).await;
+            export.end().await;
+            done?;
+        }
+        Ok(pass)
+    }
+}
+
+impl Pass<'_> {
+    fn is_over(&self) -> bool {
+        self.is_outdated || self.mover.stop.is_cancelled()
+    }
+
+    async fn run(&mut self, export: &mut dyn Export) -> Result<()> {
+        while !self.is_over() {
+            let page = export.next().await?;
+            if page.is_empty() {
+                break;
+            }
+            let read_at = Instant::now();
+            let cancelled = self.drop_cancelled(export, &page).await?;
+            let mut pending = self.movable(&page, &cancelled);
+            while !pending.is_empty() && !self.is_over() {
+                let mut chunk = self.next_chunk(&mut pending);
+                let elapsed = read_at.elapsed();
+                for (_, job) in &mut chunk {
+                    job.delay = job.delay.saturating_sub(elapsed);
+                }
+                let refused = self.push(export, &page, chunk).await?;
+                pending.retain(|(_, job)| !has_key(job, &refused));
+                self.blocked.extend(refused);
+            }
+            // A backend in memory never waits, and would starve the lock and the other queues.
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Removes the jobs that a worker of the source would drop. Returns their positions.
+    async fn drop_cancelled(
+        &mut self,
+        export: &mut dyn Export,
+        page: &[ExportedJob],
+    ) -> Result<Vec<usize>> {
+        let (source, mut cancelled) = (&self.mover.source, Vec::new());
+        let Some(store) = source.state_store() else {
+            return Ok(cancelled);
+        };
+        let list = read::<Cancellations>(store, &cancellations_key(self.queue)).await?;
+        let list = list.map(|list| list.value).unwrap_or_default();
+        let mut plain = Vec::new();
+        for (at, ExportedJob { job, must_stay, .. }) in page.iter().enumerate() {
+            let by_name = match list.by_name_in(&job.body) {
+                Some(time) if list.has_requeued => !is_requeued(store, job.id, time).await?,
+                time => time.is_some(),
+            };
+            if *must_stay || !(by_name || list.has_job(job.id)) {
+                continue;
+            }
+            cancelled.push(at);
+            if source.capabilities().inspect == InspectCapability::Full
+                && !Needs::of(&job.body).requires.is_empty()
+            {
+                // This also updates its records.
+                source.job(self.queue.as_str(), job.id).cancel().await?;
+                self.removed += 1;
+            } else {
+                plain.push(at);
+            }
+        }
+        if !cancelled.is_empty() {
+            self.remove(export, &plain).await?;
+            self.mover
+                .count(|report| report.cancelled += cancelled.len() as u64);
+        }
+        Ok(cancelled)
+    }
+
+    fn movable(&mut self, page: &[ExportedJob], cancelled: &[usize]) -> Vec<Pending> {
+        let mut pending = Vec::with_capacity(page.len());
+        for (at, exported) in page.iter().enumerate() {
+            let job = &exported.job;
+            if cancelled.binary_search(&at).is_ok() || has_key(job, &self.blocked) {
+                continue;
+            }
+            if !exported.must_stay {
+                match self.mover.prepare(exported, self.mode) {
+                    Ok(job) => {
+                        pending.push((at, job));
+                        continue;
+                    }
+                    Err(reason) => self.left.add(job.id, reason),
+                }
+            }
+            // Otherwise all jobs with an ordering key stay anyway.
+            if self.mover.target.capabilities().ordering {
+                self.blocked.extend(job.ordering_key.clone());
+            }
+        }
+        pending
+    }
+
+    /// Takes the jobs of the next push. A job that a crash could repeat is the last one of its ordering
+    /// key, so that it has left the source before the next one can run.
+    fn next_chunk(&self, pending: &mut Vec<Pending>) -> Vec<Pending> {
+        let limits = self.mover.target.capabilities().batch;
+        let (mut chunk, mut bytes, mut ended) = (Vec::new(), 0, HashSet::new());
+        for (at, job) in mem::take(pending) {
+            if has_key(&job, &ended) {
+                pending.push((at, job));
+                continue;
+            }
+            bytes += job.body.len();
+            if !chunk.is_empty() && (chunk.len() >= limits.jobs || bytes > limits.bytes) {
+                pending.push((at, job));
+                continue;
+            }
+            if !is_remembered(&job) {
+                ended.extend(job.ordering_key.clone());
+            }
+            chunk.push((at, job));
+        }
+        chunk
+    }
+
+    /// Stores jobs in the target and removes them from the source. Returns the ordering keys of those
+    /// that were refused.
+    async fn push(
+        &mut self,
+        export: &mut dyn Export,
+        page: &[ExportedJob],
+        chunk: Vec<Pending>,
+    ) -> Result<HashSet<String>> {
+        let (positions, jobs): (Vec<_>, Vec<_>) = chunk.into_iter().unzip();
+        let outcomes = self.mover.target.driver().push(jobs).await?;
+        let (mut done, mut refused, mut failed) = (Vec::new(), HashSet::new(), None);
+        let (mut duplicates, mut restarted) = (0, 0);
+        for (at, outcome) in positions.into_iter().zip(outcomes) {
+            let job = &page[at].job;
+            match outcome {
+                PushOutcome::Duplicate(holder) if holder != job.id => {
+                    tracing::info!(queue = %job.queue, job = %job.id, %holder, "duplicate job dropped");
+                    duplicates += 1;
+                    done.push(at);
+                }
+                PushOutcome::Stored | PushOutcome::Duplicate(_) => {
+                    restarted += u64::from(page[at].has_attempts);
+                    done.push(at);
+                }
+                PushOutcome::Refused(error) if error.is_transient() => failed = Some(error),
+                PushOutcome::Refused(error) => {
+                    self.left.add(job.id, error.to_string());
+                    refused.extend(job.ordering_key.clone());
+                }
+            }
+        }
+        let removed = self.remove(export, &done).await?;
+        self.mover.count(|report| {
+            report.jobs += removed.saturating_sub(duplicates);
+            report.duplicates += duplicates;
+            report.restarted += restarted;
+        });
+        failed.map_or(Ok(refused), Err)
+    }
+
+    async fn remove(&mut self, export: &mut dyn Export, positions: &[usize]) -> Result<u64> {
+        if positions.is_empty() {
+            return Ok(0);
+        }
+        let removed = export.remove(positions).await?;
+        if removed < positions.len() {
+            tracing::warn!(
+                queue = %self.queue, jobs = positions.len() - removed,
+                "jobs were started or removed in the source while they moved; the target has them too"
+            );
+            self.is_outdated = true;
+        }
+        self.removed += removed as u64;
+        Ok(removed as u64)
+    }
+}
+
+fn has_key(job: &NewJob, keys: &HashSet<String>) -> bool {
+    job.ordering_key
+        .as_ref()
+        .is_some_and(|key| keys.contains(key))
+}

@@ -1,0 +1,182 @@
+//! One mover per queue, and none in a circle.
+//!
+//! The records are in the backends themselves and not in that of `state.url`, which both may share.
+//! SQS has no records, and needs no lock: it hides the messages that one mover has read.
+
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::Mover;
+use crate::{
+    config::ConfigError,
+    driver::{Record, RecordKey, RecordWrite, StateStore, WriteCondition, WriteOutcome},
+    error::{Error, Result},
+    job::{JobId, QueueName},
+};
+
+/// A record that this process owns until it expires.
+struct Lock<'a> {
+    store: &'a dyn StateStore,
+    key: RecordKey,
+    lease: Duration,
+    condition: WriteCondition,
+    until: Instant,
+}
+
+impl<'a> Lock<'a> {
+    fn new(store: &'a dyn StateStore, key: RecordKey, lease: Duration) -> Self {
+        let (condition, until) = (WriteCondition::Absent, Instant::now());
+        Self {
+            store,
+            key,
+            lease,
+            condition,
+            until,
+        }
+    }
+
+    /// Takes or renews the lock. Returns false if another mover has it.
+    async fn take(&mut self) -> Result<bool> {
+        let (record, until) = (Record::new("{}"), Instant::now() + self.lease);
+        let version = record.version;
+        let write = RecordWrite {
+            expires_in: Some(self.lease),
+            ..RecordWrite::new(self.key.clone(), self.condition, Some(record))
+        };
+        let is_ours = self.store.write(vec![write]).await? == [WriteOutcome::Done];
+        if is_ours {
+            (self.condition, self.until) = (WriteCondition::Version(version), until);
+        }
+        Ok(is_ours)
+    }
+
+    /// Renews the lock until it is lost.
+    async fn keep(&mut self) {
+        while Instant::now() < self.until {
+            let until = self.until;
+            let renew = async {
+                sleep(self.lease / 4).await;
+                // After an error, the next try may still be in time.
+                self.take().await.unwrap_or(true)
+            };
+            if timeout_at(until, renew).await != Ok(true) {
+                return;
+            }
+        }
+    }
+
+    async fn release(self) {
+        let delete = RecordWrite::new(self.key, self.condition, None);
+        // Otherwise it expires.
+        let _ = timeout_at(self.until, self.store.write(vec![delete])).await;
+    }
+}
+
+async fn has(store: Option<&dyn StateStore>, key: &RecordKey) -> Result<bool> {
+    let Some(store) = store else { return Ok(false) };
+    Ok(store
+        .read(vec![key.clone()])
+        .await?
+        .pop()
+        .flatten()
+        .is_some())
+}
+
+/// Returns whether a record that is written to one store appears in the other.
+async fn is_same(store: &dyn StateStore, other: &dyn StateStore) -> Result<bool> {
+    let key = RecordKey::new("moveprobe", JobId::new().to_string());
+    let mut probe = Lock::new(store, key, Duration::from_secs(86_400));
+    probe.take().await?;
+    let is_same = has(Some(other), &probe.key).await;
+    probe.release().await;
+    is_same
+}
+
+fn invalid_target(problem: &str) -> Error {
+    ConfigError::new("", problem).into()
+}
+
+impl Mover {
+    pub(super) async fn compare_backends(&self) -> Result<()> {
+        self.check_distinct().await?;
+        if let (Some(store), Some(other)) = (self.source.state_store(), self.target.state_store()) {
+            self.shares_state
+                .store(is_same(store, other).await?, Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Checks that the target is another backend, whatever the URLs are. Otherwise a job with a unique
+    /// key would be found in the target, and deleted.
+    async fn check_distinct(&self) -> Result<()> {
+        let (source, target) = (self.source.driver(), self.target.driver());
+        let (Some(store), Some(other)) = (source.state(), target.state()) else {
+            if source.capabilities() == target.capabilities() {
+                return Err(invalid_target(
+                    "cannot verify that source and target differ: move the jobs through another \
+                     backend, such as a SQLite file",
+                ));
+            }
+            return Ok(());
+        };
+        if is_same(store, other).await? {
+            return Err(invalid_target("source and target are the same backend"));
+        }
+        Ok(())
+    }
+
+    /// Runs `work` while no other mover takes jobs from this queue, in the source or in the target.
+    /// Starts over if the lock is lost.
+    pub(super) async fn locked<F: Future<Output = Result<()>>>(
+        &self,
+        queue: &QueueName,
+        work: impl Fn() -> F,
+    ) -> Result<()> {
+        let key = RecordKey::new("mover", queue.as_str());
+        // Two movers in opposite directions could each delete the job that the other has found.
+        let unless_opposed = || async {
+            if has(self.target.driver().state(), &key).await? {
+                return Ok(Some("another mover takes its jobs from the target"));
+            }
+            work().await.map(|()| None)
+        };
+        let mut logged = None;
+        while !self.stop.is_cancelled() {
+            let reason = match self.source.driver().state() {
+                Some(store) => {
+                    with(Lock::new(store, key.clone(), self.lease), unless_opposed()).await?
+                }
+                None => unless_opposed().await?,
+            };
+            let Some(reason) = reason else { break };
+            if logged.replace(reason) != Some(reason) {
+                tracing::info!(%queue, reason, "waiting for the queue");
+            }
+            self.sleep((self.lease / 10).min(Duration::from_secs(1)))
+                .await;
+        }
+        Ok(())
+    }
+}
+
+/// Runs `work` under a lock. Both return the reason to try again, if there is one.
+async fn with(
+    mut lock: Lock<'_>,
+    work: impl Future<Output = Result<Option<&'static str>>>,
+) -> Result<Option<&'static str>> {
+    if !lock.take().await? {
+        return Ok(Some("another mover has it, or was killed a moment ago"));
+    }
+    let done = tokio::select! {
+        // First, so that a process that was suspended takes no further step.
+        biased;
+        () = lock.keep() => {
+            tracing::warn!(queue = lock.key.id, "lease of the mover expired; starting over");
+            Ok(Some("the lease has expired"))
+        }
+        done = work => done,
+    };
+    lock.release().await;
+    done
+}

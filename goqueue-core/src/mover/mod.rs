@@ -1,0 +1,254 @@
+//! Moving jobs to another backend: a backlog once, or an outbox continuously.
+//!
+//! A [`Mover`] reads a page of jobs, stores them in the target, and then deletes them from the
+//! source. So it can be killed at any moment, and started again.
+
+mod dead_letters;
+mod jobs;
+mod lock;
+mod outbox;
+mod prepare;
+mod report;
+
+use std::{fmt, future::pending, pin::pin, sync::atomic::AtomicBool, time::Duration};
+
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    driver::Transfer,
+    error::{Error, Result},
+    job::QueueName,
+    queue::Queue,
+};
+
+use report::Reasons;
+pub use report::{Left, MoveReport};
+
+type OnProgress = Box<dyn Fn(&MoveReport) + Send + Sync>;
+
+/// Moves jobs to another backend, at least once, with their ids, due times and keys.
+///
+/// Attempts start over in the target. Running jobs stay in the source, and so do those that the
+/// target cannot hold, each with the later jobs of its ordering key. Stop or pause the workers of
+/// the source: a job that they start while it moves runs on both backends.
+///
+/// ```
+/// # use goqueue_core::{Queue, Result, mover::Mover};
+/// # async fn example(old: Queue, new: Queue) -> Result<()> {
+/// let report = Mover::new(&old, &new).queues(["mail"]).run().await?;
+/// println!("moved {} jobs; left: {:?}", report.jobs, report.left);
+/// # Ok(()) }
+/// ```
+#[must_use = "a mover does nothing until it is run"]
+pub struct Mover {
+    source: Queue,
+    target: Queue,
+    queues: Option<Vec<String>>,
+    lease: Duration,
+    poll_interval: Duration,
+    remember_for: Duration,
+    on_progress: OnProgress,
+    report: Mutex<MoveReport>,
+    /// Whether source and target have the same state store.
+    shares_state: AtomicBool,
+    stop: CancellationToken,
+}
+
+impl Mover {
+    /// Creates a mover for all queues of `source`. The enqueue hooks of `target` do not run.
+    pub fn new(source: &Queue, target: &Queue) -> Self {
+        Self {
+            source: source.clone(),
+            target: target.clone(),
+            queues: None,
+            lease: Duration::from_secs(10),
+            poll_interval: Duration::from_millis(100),
+            remember_for: Duration::from_secs(3_600),
+            on_progress: Box::new(|_| {}),
+            report: Mutex::default(),
+            shares_state: AtomicBool::new(false),
+            stop: CancellationToken::new(),
+        }
+    }
+
+    /// Moves only these queues.
+    pub fn queues(mut self, queues: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.queues = Some(queues.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// Sets how long other movers wait for a queue after this one was killed. Defaults to 10 seconds.
+    pub fn lease(mut self, lease: Duration) -> Self {
+        self.lease = lease;
+        self
+    }
+
+    /// Sets how often [`forward_until`](Self::forward_until) polls an empty queue. Defaults to 100 ms.
+    pub fn poll_interval(mut self, interval: Duration) -> Self {
+        self.poll_interval = interval;
+        self
+    }
+
+    /// Sets how long the target recognizes a job with an ordering key, even after it has run. A
+    /// mover that resumes later than this may repeat the last jobs of a key. Defaults to one hour,
+    /// and takes one unique key per job in the target.
+    pub fn remember_for(mut self, time: Duration) -> Self {
+        self.remember_for = time;
+        self
+    }
+
+    /// Calls a function with the totals after each step.
+    pub fn on_progress(mut self, call: impl Fn(&MoveReport) + Send + Sync + 'static) -> Self {
+        self.on_progress = Box::new(call);
+        self
+    }
+
+    /// Moves the waiting jobs and the dead letters. Waits while another mover has one of the queues.
+    ///
+    /// # Errors
+    /// An invalid setting, a target that is the source, [`Error::Unsupported`] if the source cannot
+    /// export jobs, or the first error of a backend. Running it again continues the move.
+    pub async fn run(self) -> Result<MoveReport> {
+        self.run_until(pending()).await
+    }
+
+    /// Like [`run`](Self::run), but ends after the current step when `stop` completes.
+    ///
+    /// # Errors
+    /// As for [`run`](Self::run).
+    pub async fn run_until(self, stop: impl Future<Output = ()>) -> Result<MoveReport> {
+        self.until(stop, self.move_all()).await
+    }
+
+    /// Forwards jobs as they arrive, until `stop` completes: the source is an outbox. Dead letters
+    /// stay. Errors of the backends are logged and retried. Any number of processes may do this; one
+    /// at a time serves each queue.
+    ///
+    /// # Errors
+    /// An invalid setting, a target that is the source, or an error that [is fatal](Error::is_fatal).
+    pub async fn forward_until(self, stop: impl Future<Output = ()>) -> Result<MoveReport> {
+        self.until(stop, self.forward_all()).await
+    }
+
+    async fn until(
+        &self,
+        stop: impl Future<Output = ()>,
+        work: impl Future<Output = Result<()>>,
+    ) -> Result<MoveReport> {
+        self.check()?;
+        let mut work = pin!(work);
+        tokio::select! {
+            biased;
+            () = stop => {
+                self.stop.cancel();
+                work.await?;
+            }
+            done = &mut work => done?,
+        }
+        Ok(self.report.lock().clone())
+    }
+
+    fn check(&self) -> Result<()> {
+        let range = Duration::from_millis(1)..=Duration::from_secs(30 * 86_400);
+        for (setting, given) in [
+            ("lease", self.lease),
+            ("poll_interval", self.poll_interval),
+            ("remember_for", self.remember_for),
+        ] {
+            if !range.contains(&given) {
+                let (given, allowed) = (format!("{given:?}"), "1 ms to 30 days");
+                return Err(Error::InvalidSetting {
+                    setting,
+                    given,
+                    allowed,
+                });
+            }
+        }
+        for name in self.queues.iter().flatten() {
+            QueueName::new(name)?;
+        }
+        self.transfer().map(drop)
+    }
+
+    fn transfer(&self) -> Result<&dyn Transfer> {
+        let transfer = self.source.driver().transfer();
+        transfer.ok_or_else(|| self.source.unsupported("moving jobs to another backend"))
+    }
+
+    async fn selected(&self) -> Result<Vec<QueueName>> {
+        match &self.queues {
+            Some(names) => names.iter().map(QueueName::new).collect(),
+            None => self.source.inspect()?.queues().await,
+        }
+    }
+
+    async fn move_all(&self) -> Result<()> {
+        self.compare_backends().await?;
+        for queue in self.selected().await? {
+            self.locked(&queue, || self.move_queue(&queue)).await?;
+        }
+        Ok(())
+    }
+
+    async fn move_queue(&self, queue: &QueueName) -> Result<()> {
+        let inspect = self.source.inspect()?;
+        let before = inspect.stats(queue).await?;
+        let mut removed = 0;
+        let mut jobs = loop {
+            let pass = self.pass(queue, Mode::Backlog).await?;
+            removed += pass.removed;
+            // Producers must not keep the move from ending.
+            if pass.removed == 0 || removed > 2 * (before.ready + before.scheduled) {
+                break pass.left;
+            }
+        };
+        let mut dead = self.move_dead_letters(queue).await?;
+        if !self.stop.is_cancelled() {
+            let after = inspect.stats(queue).await?;
+            jobs.add_rest(
+                after.ready + after.scheduled + after.running,
+                "running, hidden, just enqueued, or behind a job that stays",
+            );
+            dead.add_rest(after.dead, "hidden, or just dead-lettered");
+        }
+        self.set_left(queue, jobs, dead);
+        Ok(())
+    }
+
+    fn set_left(&self, queue: &QueueName, jobs: Reasons, dead: Reasons) {
+        let left = &mut self.report.lock().left;
+        left.retain(|left| left.queue != *queue);
+        left.extend(jobs.into_left(queue, false));
+        left.extend(dead.into_left(queue, true));
+    }
+
+    fn count(&self, change: impl FnOnce(&mut MoveReport)) {
+        let mut report = self.report.lock();
+        change(&mut report);
+        (self.on_progress)(&report);
+    }
+
+    /// Sleeps, at most until the mover is stopped.
+    async fn sleep(&self, time: Duration) {
+        self.stop
+            .run_until_cancelled(tokio::time::sleep(time))
+            .await;
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Backlog,
+    Outbox,
+}
+
+impl fmt::Debug for Mover {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Mover")
+            .field("source", self.source.driver())
+            .field("target", self.target.driver())
+            .field("queues", &self.queues)
+            .finish_non_exhaustive()
+    }
+}

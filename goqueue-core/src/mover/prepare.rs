@@ -1,0 +1,130 @@
+//! Fits a job to the target.
+//!
+//! A job without a unique key gets one, its *receipt*, so that the target recognizes the job if a
+//! mover repeats a push. The envelope stays unchanged.
+
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+
+use serde::Deserialize;
+
+use super::{Mode, Mover};
+use crate::{
+    driver::{ExportedJob, NewJob, UniqueCapability, UniqueKey},
+    job::{Envelope, TRACKED, check_key},
+    state::now,
+};
+
+const RECEIPT: &str = "goqueue.moved:";
+
+fn is_receipt(unique: &UniqueKey) -> bool {
+    unique.key.starts_with(RECEIPT)
+}
+
+/// Returns whether the target drops a repeated push of a job even after the job has run.
+pub(super) fn is_remembered(job: &NewJob) -> bool {
+    let unique = job.unique.as_ref();
+    unique.is_some_and(|unique| is_receipt(unique) && !unique.hold.is_zero())
+}
+
+/// The requirements of a job, which are readable in envelopes of any version.
+#[derive(Default, Deserialize)]
+pub(super) struct Needs {
+    name: String,
+    #[serde(default)]
+    pub(super) requires: Vec<String>,
+}
+
+impl Needs {
+    pub(super) fn of(body: &[u8]) -> Self {
+        serde_json::from_slice(body).unwrap_or_default()
+    }
+
+    /// Returns a requirement that may refer to existing records, such as that of a member of a batch.
+    fn of_records(&self) -> Option<&String> {
+        // This job creates the records of its batch.
+        let mut words = self
+            .requires
+            .iter()
+            .filter(|_| self.name != "goqueue.batch.start");
+        words.find(|word| *word != TRACKED)
+    }
+}
+
+/// Returns the rest of the job's `unique_for`.
+fn hold_left(job: &NewJob) -> Option<Duration> {
+    let envelope = Envelope::decode(&job.body).ok()?;
+    let age = Duration::from_millis(now().saturating_sub(envelope.enqueued_at));
+    envelope.unique_for?.checked_sub(age)
+}
+
+impl Mover {
+    /// Returns the job to push, or the reason why the target cannot hold it.
+    pub(super) fn prepare(&self, exported: &ExportedJob, mode: Mode) -> Result<NewJob, String> {
+        let mut job = exported.job.clone();
+        // The receipt of an earlier move.
+        let own = job.unique.take().filter(|unique| !is_receipt(unique));
+        job.unique = own.map(|UniqueKey { key, .. }| {
+            let hold = hold_left(&job).unwrap_or_default();
+            UniqueKey { key, hold }
+        });
+        self.check_fits(&job)?;
+        let hold = match (self.target.capabilities().unique, &job.unique) {
+            (UniqueCapability::Exact, None) if job.ordering_key.is_some() => self.remember_for,
+            (UniqueCapability::Exact | UniqueCapability::Window(_), None) => Duration::ZERO,
+            // A job that is moved back within the window would be dropped as its own duplicate.
+            (UniqueCapability::Window(_), Some(_)) if mode == Mode::Backlog => Duration::ZERO,
+            _ => return Ok(job),
+        };
+        let key = format!(
+            "{RECEIPT}{}:{:x}",
+            job.id.as_uuid().simple(),
+            exported.stamp
+        );
+        job.unique = Some(UniqueKey { key, hold });
+        Ok(job)
+    }
+
+    fn check_fits(&self, job: &NewJob) -> Result<(), String> {
+        let can = self.target.capabilities();
+        let unsupported = |what| Err(self.target.unsupported(what).to_string());
+        self.check_body(&job.body)?;
+        if let Some(limit) = can.delay.max.filter(|limit| job.delay > *limit) {
+            return Err(format!("delayed beyond the target's limit of {limit:?}"));
+        }
+        // Other programs can store any key.
+        let unique_key = job.unique.as_ref().map(|unique| &unique.key);
+        for key in job.ordering_key.iter().chain(unique_key) {
+            check_key("key", key).map_err(|error| error.to_string())?;
+        }
+        if job.ordering_key.is_some() && !can.ordering {
+            return unsupported("ordering_key");
+        }
+        match (can.unique, &job.unique) {
+            (UniqueCapability::None, Some(_)) => unsupported("unique_key"),
+            (UniqueCapability::Window(window), Some(unique)) if unique.hold > window => {
+                unsupported("unique_for beyond its deduplication window")
+            }
+            _ if self.target.state_store().is_none()
+                && !Needs::of(&job.body).requires.is_empty() =>
+            {
+                unsupported("tracked")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn check_body(&self, body: &[u8]) -> Result<(), String> {
+        let limit = self.target.capabilities().max_payload;
+        if body.len() > limit {
+            return Err(format!("larger than the target's limit of {limit} bytes"));
+        }
+        if !self.shares_state.load(Relaxed)
+            && let Some(word) = Needs::of(body).of_records()
+        {
+            return Err(format!(
+                "requires `{word}`, whose records do not move: set `state.url` of the target to the store of the source"
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,319 @@
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep};
+
+use super::{JobRecord, Outcome, Progress, outcome_key};
+use crate::{
+    control::cancel_running,
+    dead_letter::DeadReason,
+    driver::{InspectCapability, JobInfo, JobState, RecordWrite, Removal, WriteCondition},
+    error::{Error, Result},
+    job::{Envelope, JobId, QueueName},
+    queue::Queue,
+    state::{Versioned, encode},
+};
+
+/// The first and the longest pause between two looks for a result.
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// A reference to one job, from [`Queue::job`].
+///
+/// ```
+/// # use {goqueue_core::{Job, Queue}, std::time::Duration};
+/// # async fn example(queue: Queue, job: impl Job) -> Result<(), goqueue_core::BoxError> {
+/// let hour = Duration::from_secs(3600);
+/// let id = queue.enqueue(job).queue("reports").tracked(hour).await?.id();
+/// let pages: u32 = queue.job("reports", id).result(Duration::from_secs(30)).await?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug)]
+pub struct JobRef {
+    queue: Queue,
+    name: String,
+    id: JobId,
+}
+
+/// The status of a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum JobStatus {
+    /// Waiting for a worker, a retry, or its time.
+    Waiting,
+    /// Running, with the last progress that its handler reported. Only tracked jobs have one.
+    Running(Option<Progress>),
+    /// The handler succeeded. Only known of tracked jobs.
+    Done,
+    /// The handler discarded the job for this reason. Only known of tracked jobs.
+    Discarded(String),
+    /// Cancelled. Only known of tracked jobs.
+    Cancelled,
+    /// A dead letter.
+    Dead {
+        /// The reason.
+        reason: DeadReason,
+        /// The last error.
+        error: String,
+    },
+    /// There is no such job: it has ended and was not tracked, its outcome is no longer kept, or it never
+    /// existed.
+    Gone,
+    /// The backend cannot look up jobs, and there is no outcome yet. Only on SQS.
+    Unknown,
+}
+
+impl JobStatus {
+    /// Returns whether the job will not run again.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        !matches!(self, Self::Waiting | Self::Running(_) | Self::Unknown)
+    }
+}
+
+impl std::fmt::Display for JobStatus {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Waiting => f.write_str("waiting"),
+            Self::Running(_) => f.write_str("running"),
+            Self::Done => f.write_str("done"),
+            Self::Discarded(reason) => write!(f, "discarded: {reason}"),
+            Self::Cancelled => f.write_str("cancelled"),
+            Self::Dead { error, .. } => write!(f, "dead: {error}"),
+            Self::Gone => f.write_str("gone"),
+            Self::Unknown => f.write_str("not finished"),
+        }
+    }
+}
+
+/// What cancelling a job did.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cancelled {
+    /// The job was waiting. It does not run, and its keys are free.
+    Cancelled,
+    /// The job is running. Its handler is told within two seconds and dropped shortly afterwards. On a backend
+    /// that cannot look up jobs, the job may also be waiting, and then does not start.
+    Stopping,
+    /// The job has ended already.
+    Ended(JobStatus),
+    /// There is no such job.
+    Gone,
+}
+
+impl Queue {
+    /// Returns a reference to a job, by its queue and its id as returned by `enqueue`.
+    #[must_use]
+    pub fn job(&self, queue: impl Into<String>, id: JobId) -> JobRef {
+        JobRef {
+            queue: self.clone(),
+            name: queue.into(),
+            id,
+        }
+    }
+}
+
+impl JobRef {
+    /// Returns the id of the job.
+    #[must_use]
+    pub fn id(&self) -> JobId {
+        self.id
+    }
+
+    /// Returns the job as it is stored, if it is waiting or running.
+    ///
+    /// # Errors
+    /// An invalid queue name, [`Error::Unsupported`] if the backend cannot look up jobs, or its error.
+    pub async fn info(&self) -> Result<Option<JobInfo>> {
+        let name = QueueName::new(&self.name)?;
+        if self.queue.capabilities().inspect != InspectCapability::Full {
+            return Err(self.queue.unsupported("looking up a job"));
+        }
+        let job = self.queue.inspect()?.job(&name, self.id);
+        self.queue.within_deadline("look up a job", job).await
+    }
+
+    /// Cancels the job.
+    ///
+    /// # Errors
+    /// An invalid queue name, [`Error::Unsupported`] if there is no store to tell other workers, or the error of
+    /// the backend.
+    pub async fn cancel(&self) -> Result<Cancelled> {
+        let name = QueueName::new(&self.name)?;
+        let can_remove = self.queue.capabilities().inspect == InspectCapability::Full;
+        if can_remove {
+            match self.remove(&name).await? {
+                Removal::Removed(_) => return Ok(Cancelled::Cancelled),
+                Removal::Missing => {
+                    return Ok(match self.status().await? {
+                        JobStatus::Gone => Cancelled::Gone,
+                        ended => Cancelled::Ended(ended),
+                    });
+                }
+                Removal::Running => {}
+            }
+        } else if let Some(ended) = self.outcome().await? {
+            return Ok(Cancelled::Ended(ended));
+        }
+        cancel_running(&self.queue, &name, self.id).await?;
+        // The job may have failed before its worker could know. After an error, the list still keeps it from running.
+        if can_remove && matches!(self.remove(&name).await, Ok(Removal::Removed(_))) {
+            return Ok(Cancelled::Cancelled);
+        }
+        Ok(Cancelled::Stopping)
+    }
+
+    /// Cancels the job if it is waiting.
+    pub(crate) async fn remove(&self, name: &QueueName) -> Result<Removal> {
+        let remove = self.queue.inspect()?.remove(name, self.id);
+        let removal = self.queue.within_deadline("cancel", remove).await?;
+        if let Removal::Removed(body) = &removal {
+            let note = self.note_cancelled(body);
+            self.queue.within_deadline("cancel", note).await?;
+        }
+        Ok(removal)
+    }
+
+    /// Stores the outcome of a job that was removed, if it is tracked.
+    async fn note_cancelled(&self, body: &[u8]) -> Result<()> {
+        let envelope = Envelope::decode(body).ok();
+        let Some(keep) = envelope.and_then(|envelope| envelope.tracked_for) else {
+            return Ok(());
+        };
+        let outcome = Some(Outcome::Cancelled);
+        let record = encode(&JobRecord {
+            outcome,
+            ..JobRecord::default()
+        });
+        let write = RecordWrite {
+            expires_in: Some(keep),
+            ..RecordWrite::new(outcome_key(self.id), WriteCondition::Always, Some(record))
+        };
+        self.queue
+            .state("tracked")?
+            .write(vec![write])
+            .await
+            .map(drop)
+    }
+
+    /// Returns the status of the job.
+    ///
+    /// # Errors
+    /// An invalid queue name, or the error of the backend.
+    pub async fn status(&self) -> Result<JobStatus> {
+        let name = QueueName::new(&self.name)?;
+        if self.queue.capabilities().inspect != InspectCapability::Full {
+            return Ok(self.outcome().await?.unwrap_or(JobStatus::Unknown));
+        }
+        // A dead letter may have been requeued.
+        if let Some(ended) = self.outcome().await?
+            && !matches!(ended, JobStatus::Dead { .. })
+        {
+            return Ok(ended);
+        }
+        if let Some(job) = self.info().await? {
+            return Ok(match job.state {
+                JobState::Running => JobStatus::Running(self.progress().await?),
+                JobState::Ready | JobState::Scheduled => JobStatus::Waiting,
+            });
+        }
+        // Read again: the outcome of a job that has run is stored before the job leaves its queue.
+        if let Some(ended) = self.outcome().await? {
+            return Ok(ended);
+        }
+        let dead = self.queue.inspect()?.dead_letter(&name, self.id);
+        let dead = self.queue.within_deadline("read the status", dead).await?;
+        Ok(dead.map_or(JobStatus::Gone, |dead| JobStatus::Dead {
+            reason: dead.reason,
+            error: dead.error,
+        }))
+    }
+
+    async fn record(&self) -> Result<Option<JobRecord>> {
+        let key = outcome_key(self.id);
+        let record = self.queue.read_shared(&key);
+        let record = self
+            .queue
+            .within_deadline("read the status", record)
+            .await?;
+        let record = record.map(|record| Versioned::<JobRecord>::decode(&key, &record));
+        Ok(record.transpose()?.map(|record| record.value))
+    }
+
+    async fn progress(&self) -> Result<Option<Progress>> {
+        Ok(self.record().await?.and_then(|record| record.progress))
+    }
+
+    async fn outcome(&self) -> Result<Option<JobStatus>> {
+        let outcome = self.record().await?.and_then(|record| record.outcome);
+        Ok(outcome.map(JobStatus::from))
+    }
+
+    /// Waits for the result of a tracked job: the value that its handler passed to
+    /// [`JobContext::output`](crate::JobContext::output), or `null` if it passed none. Returns after `wait` at
+    /// the latest, and immediately if the outcome is stored. A job without one, because it is not tracked or its outcome has
+    /// expired, is only looked for at the end.
+    ///
+    /// # Errors
+    /// [`Error::NoResult`] with the status of the job if it has not ended in time, did not succeed, or is gone;
+    /// [`Error::Record`] if the output is not a `T`; or the error of the backend.
+    pub async fn result<T: DeserializeOwned>(&self, wait: Duration) -> Result<T> {
+        self.queue.state("results")?;
+        let (began, mut pause) = (Instant::now(), FIRST_PAUSE);
+        loop {
+            let left = wait.saturating_sub(began.elapsed());
+            let status = if left.is_zero() {
+                self.status().await
+            } else {
+                self.outcome_so_far().await
+            };
+            match status {
+                Ok(JobStatus::Done) => match self.output().await {
+                    Err(error) if error.is_transient() && !left.is_zero() => {}
+                    output => return output,
+                },
+                Ok(status) if left.is_zero() || status.has_ended() => {
+                    return Err(Error::NoResult {
+                        id: self.id,
+                        status: Box::new(status),
+                    });
+                }
+                Err(error) if left.is_zero() || !error.is_transient() => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
+            sleep(pause.min(left)).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
+        }
+    }
+
+    /// Returns the stored outcome, if any. Looks for the job itself only if it was a dead letter, which may have been
+    /// requeued: some backends have to go through the whole queue.
+    async fn outcome_so_far(&self) -> Result<JobStatus> {
+        match self.outcome().await? {
+            Some(JobStatus::Dead { .. }) => self.status().await,
+            outcome => Ok(outcome.unwrap_or(JobStatus::Unknown)),
+        }
+    }
+
+    async fn output<T: DeserializeOwned>(&self) -> Result<T> {
+        let record = self.record().await?.ok_or_else(|| Error::NoResult {
+            id: self.id,
+            status: Box::new(JobStatus::Gone),
+        })?;
+        let output = record.output.as_ref().map_or("null", |output| output.get());
+        serde_json::from_str(output).map_err(|source| Error::Record {
+            record: format!("output of job {}", self.id),
+            source,
+        })
+    }
+}
+
+impl From<Outcome> for JobStatus {
+    fn from(outcome: Outcome) -> Self {
+        match outcome {
+            Outcome::Done => Self::Done,
+            Outcome::Discarded { reason } => Self::Discarded(reason),
+            Outcome::Cancelled => Self::Cancelled,
+            Outcome::Dead { reason, error, .. } => Self::Dead { reason, error },
+        }
+    }
+}

@@ -1,0 +1,217 @@
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use tokio::sync::Notify;
+
+use super::StoredValue;
+use crate::{
+    dead_letter::DeadReason,
+    driver::{Record, RecordKey, RecordWrite},
+    job::{JobError, JobId},
+    state::{Versioned, replace},
+};
+
+/// The maximum size of an output as JSON, in bytes: 48 KiB.
+pub const MAX_OUTPUT: usize = 48 * 1024;
+
+/// The maximum length of the text of a [`Progress`] in bytes.
+const MAX_TEXT: usize = 1024;
+
+/// How long the progress of a job is kept if its worker reports no more, beyond the time for its outcome.
+const KEEP_PROGRESS: Duration = Duration::from_secs(24 * 3600);
+
+pub(crate) fn outcome_key(id: JobId) -> RecordKey {
+    RecordKey::new("job", id.to_string())
+}
+
+/// How far a running job has come, as its handler reported it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The completed steps.
+    pub done: u64,
+    /// The total number of steps.
+    pub total: u64,
+    /// What the job is doing.
+    pub text: String,
+}
+
+/// The final outcome of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Outcome {
+    Done,
+    Discarded {
+        reason: String,
+    },
+    Cancelled,
+    /// Also has the number of the delivery: if the dead letter is requeued, the job starts over.
+    Dead {
+        reason: DeadReason,
+        error: String,
+        attempt: u32,
+    },
+}
+
+/// The record of a tracked job.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct JobRecord {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) outcome: Option<Outcome>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) progress: Option<Progress>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) output: Option<Box<RawValue>>,
+}
+
+impl Outcome {
+    /// Returns whether the job was requeued after this outcome, given the number of a later delivery.
+    pub(crate) fn is_former(&self, delivery: u32) -> bool {
+        matches!(self, Self::Dead { attempt, .. } if delivery <= *attempt)
+    }
+}
+
+/// What a run of a tracked job reports.
+#[derive(Debug)]
+pub(crate) struct Tracked {
+    /// How long to keep the outcome.
+    keep: Duration,
+    /// Notified about new progress.
+    reported: Arc<Notify>,
+    report: Mutex<Report>,
+}
+
+#[derive(Debug, Default)]
+struct Report {
+    /// The stored record, as last known.
+    stored: Option<Record>,
+    /// Whether an outcome is stored or being stored. Progress must not replace it.
+    has_outcome: bool,
+    /// Whether the job does not run because of the stored outcome.
+    keeps_outcome: bool,
+    /// Whether there is progress that was not stored yet.
+    is_new: bool,
+    progress: Option<Progress>,
+    output: Option<Box<RawValue>>,
+}
+
+impl Tracked {
+    pub(crate) fn new(keep: Duration, reported: Arc<Notify>) -> Self {
+        Self {
+            keep,
+            reported,
+            report: Mutex::default(),
+        }
+    }
+
+    /// Continues from the record in the store. Returns its outcome.
+    pub(crate) fn found(&self, record: Option<Versioned<JobRecord>>) -> Option<Outcome> {
+        let (stored, outcome) = match record {
+            Some(record) => (Some(record.stored), record.value.outcome),
+            None => (None, None),
+        };
+        let mut report = self.report.lock();
+        report.stored = stored;
+        report.has_outcome = outcome.is_some();
+        outcome
+    }
+
+    /// Notes that a write of the record took effect.
+    pub(crate) fn stored(&self, write: &RecordWrite) {
+        self.report.lock().stored.clone_from(&write.record);
+    }
+
+    /// Returns the write that removes the outcome from before the job was requeued.
+    pub(crate) fn start_over(&self, id: JobId) -> RecordWrite {
+        self.report.lock().has_outcome = false;
+        self.write(id, None)
+    }
+
+    /// Notes that the job does not run because of the stored outcome.
+    pub(crate) fn keep_outcome(&self) {
+        self.report.lock().keeps_outcome = true;
+    }
+
+    /// Returns whether the stored outcome is kept. It must not be written again, since that would replace the output.
+    pub(crate) fn keeps_outcome(&self) -> bool {
+        self.report.lock().keeps_outcome
+    }
+
+    pub(crate) fn progress(&self, progress: Progress) {
+        let mut report = self.report.lock();
+        report.progress = Some(progress);
+        if !std::mem::replace(&mut report.is_new, true) {
+            self.reported.notify_one();
+        }
+    }
+
+    pub(crate) fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
+        self.report.lock().output = Some(StoredValue::new("output", output)?.value);
+        Ok(())
+    }
+
+    /// Returns the write of new progress, if there is any.
+    pub(crate) fn take_progress(&self, id: JobId) -> Option<RecordWrite> {
+        let mut report = self.report.lock();
+        let is_new = std::mem::take(&mut report.is_new) && !report.has_outcome;
+        drop(report);
+        is_new.then(|| self.write(id, None))
+    }
+
+    /// Returns the write of the outcome.
+    pub(crate) fn end(&self, id: JobId, outcome: Outcome) -> RecordWrite {
+        self.report.lock().has_outcome = true;
+        self.write(id, Some(outcome))
+    }
+
+    fn write(&self, id: JobId, outcome: Option<Outcome>) -> RecordWrite {
+        let report = self.report.lock();
+        let has_ended = outcome.is_some();
+        let (condition, record) = replace(
+            report.stored.as_ref(),
+            &JobRecord {
+                output: report
+                    .output
+                    .clone()
+                    .filter(|_| outcome == Some(Outcome::Done)),
+                outcome,
+                progress: report.progress.clone(),
+            },
+        );
+        let keep = if has_ended {
+            Duration::ZERO
+        } else {
+            KEEP_PROGRESS
+        };
+        RecordWrite {
+            expires_in: Some(self.keep.saturating_add(keep)),
+            ..RecordWrite::new(outcome_key(id), condition, Some(record))
+        }
+    }
+}
+
+impl Progress {
+    pub(crate) fn new(done: u64, total: u64, text: impl Into<String>) -> Self {
+        let mut text: String = text.into();
+        if text.len() > MAX_TEXT {
+            text.truncate(text.floor_char_boundary(MAX_TEXT));
+        }
+        Self { done, total, text }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_progress_does_not_replace_the_outcome() {
+        let (tracked, id) = (Tracked::new(KEEP_PROGRESS, Arc::default()), JobId::new());
+        tracked.progress(Progress::new(1, 2, "first"));
+        assert!(tracked.take_progress(id).is_some());
+        tracked.end(id, Outcome::Done);
+        tracked.progress(Progress::new(2, 2, "late"));
+        assert!(tracked.take_progress(id).is_none());
+    }
+}

@@ -1,0 +1,134 @@
+//! Enqueues jobs in the program's own transaction on PostgreSQL, MySQL or SQLite.
+//!
+//! A job is stored if and only if the transaction commits, and workers do not see it before.
+//! Transactions of sqlx 0.9 on PostgreSQL and MySQL work as they are. For any other client,
+//! implement [`SqlClient`].
+//!
+//! ```
+//! # use goqueue_core::{Job, Queue, Result, transaction::SqlClient};
+//! # async fn example<J: Job>(queue: Queue, mut tx: impl SqlClient, job: J, jobs: Vec<J>) -> Result<()> {
+//! queue.enqueue_in(&mut tx, job).unique_by(7).await?;
+//! queue.enqueue_all(jobs).ordering_key("customer-3").store_in(&mut tx).await?;
+//! # Ok(()) }
+//! ```
+
+use std::future::IntoFuture;
+
+use futures_util::future::BoxFuture;
+
+pub use crate::driver::transaction::{Connection, Pointer, SqlClient, Statement, Transaction};
+pub use crate::queue::handle::Transactional;
+use crate::{
+    driver::NewJob,
+    error::Result,
+    job::Job,
+    queue::{Enqueue, EnqueueAll, Enqueued, Queue, answer},
+};
+
+impl Transactional {
+    /// Enqueues a job in `tx`, which must use the queue's database. Set the same options as for
+    /// [`Queue::enqueue`], then await it. See [`transaction`](crate::transaction) for an example.
+    ///
+    /// If another open transaction has just taken the job's unique key, the call waits until that
+    /// transaction ends.
+    ///
+    /// # Errors
+    /// As for [`Queue::enqueue`], and [`Error::Unsupported`](crate::Error::Unsupported) if the queue
+    /// is not on the transaction's kind of database. Roll the transaction back after an error of the
+    /// database, and if the future is dropped before it completes.
+    pub fn enqueue_in<'a, J: Job, Kind>(
+        &self,
+        tx: &'a mut impl Transaction<Kind>,
+        job: J,
+    ) -> EnqueueInTransaction<'a> {
+        self.to_queue().enqueue(job).store_in(tx)
+    }
+}
+
+impl Enqueue {
+    /// Stores the job in `tx` when awaited, as [`enqueue_in`](Transactional::enqueue_in) does.
+    pub fn store_in<Kind>(self, tx: &mut impl Transaction<Kind>) -> EnqueueInTransaction<'_> {
+        EnqueueInTransaction {
+            connection: tx.connection(),
+            enqueue: self,
+        }
+    }
+
+    /// Stores the job on a connection, for the `EnqueueIn` traits of the drivers.
+    #[doc(hidden)]
+    pub fn store_on(self, connection: Connection<'_>) -> BoxFuture<'_, Result<Enqueued>> {
+        Box::pin(async move {
+            let queue = self.handle().clone();
+            Ok(store(&queue, connection, &[self.into_new_job()?]).await?[0])
+        })
+    }
+}
+
+impl EnqueueAll {
+    /// Stores the jobs in `tx` when awaited, in order, and returns the result of each.
+    ///
+    /// # Errors
+    /// As for [`enqueue_in`](Transactional::enqueue_in). If one job is invalid, none is stored.
+    #[must_use = "the jobs are enqueued when this is awaited"]
+    pub fn store_in<Kind>(
+        self,
+        tx: &mut impl Transaction<Kind>,
+    ) -> BoxFuture<'_, Result<Vec<Enqueued>>> {
+        let connection = tx.connection();
+        Box::pin(async move {
+            let (queue, jobs) = self.into_new_jobs()?;
+            store(&queue, connection, &jobs).await
+        })
+    }
+}
+
+/// A job to enqueue in a transaction. Await it to store the job.
+#[must_use = "the job is enqueued when this is awaited"]
+#[derive(Debug)]
+pub struct EnqueueInTransaction<'a> {
+    connection: Connection<'a>,
+    enqueue: Enqueue,
+}
+
+impl EnqueueInTransaction<'_> {
+    fn map(mut self, set: impl FnOnce(Enqueue) -> Enqueue) -> Self {
+        self.enqueue = set(self.enqueue);
+        self
+    }
+
+    crate::enqueue_in_setters!();
+}
+
+impl<'a> IntoFuture for EnqueueInTransaction<'a> {
+    type Output = Result<Enqueued>;
+    type IntoFuture = BoxFuture<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        self.enqueue.store_on(self.connection)
+    }
+}
+
+/// Stores any number of jobs in order, in chunks that fit the limits of the backend.
+pub(crate) async fn store(
+    queue: &Queue,
+    mut connection: Connection<'_>,
+    mut jobs: &[NewJob],
+) -> Result<Vec<Enqueued>> {
+    let (driver, limits) = (queue.driver(), queue.capabilities().batch);
+    let mut results = Vec::with_capacity(jobs.len());
+    while !jobs.is_empty() {
+        let mut bytes = 0;
+        let fitting = jobs.iter().take(limits.jobs).take_while(|job| {
+            bytes += job.body.len();
+            bytes <= limits.bytes
+        });
+        let (chunk, rest) = jobs.split_at(fitting.count().max(1));
+        let mut outcomes = driver.push_in(&mut connection, chunk).await?.into_iter();
+        for job in chunk {
+            let outcome = outcomes.next().ok_or_else(|| driver.unanswered())?;
+            results.push(answer(job.id, outcome)?);
+        }
+        jobs = rest;
+    }
+    Ok(results)
+}

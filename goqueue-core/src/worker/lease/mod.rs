@@ -1,0 +1,132 @@
+//! Keeps the leases of jobs through all three stages.
+
+pub(crate) mod running;
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, stream};
+use tokio::{
+    sync::oneshot,
+    task::JoinSet,
+    time::{Instant, sleep_until, timeout},
+};
+
+use self::running::{RunningJob, StopReason};
+use super::{pass_panic_on, shared::Shared};
+use crate::driver::{Lease, LeaseOutcome};
+
+/// The maximum number of leases per call and of concurrent calls. Calls must complete long before
+/// the leases expire, however many jobs are running.
+const CHUNK: usize = 500;
+const CALLS: usize = 4;
+
+/// The timer delay from which on the runtime counts as blocked. At most a tenth of the lease.
+const LATE: Duration = Duration::from_millis(500);
+
+/// Extends the leases of running jobs and stops jobs whose lease is lost. Runs until aborted.
+pub(crate) async fn run(shared: Arc<Shared>) {
+    tokio::join!(keep(&shared), watch(&shared));
+}
+
+/// Extends each lease before half of it has passed. Failed extensions are retried after a tenth of
+/// the lease, so several can fail before it expires.
+async fn keep(shared: &Arc<Shared>) {
+    let lease = shared.settings.lease;
+    let mut pause = lease / 4;
+    let mut passes = JoinSet::new();
+    loop {
+        let due = Instant::now() + pause;
+        sleep_until(due).await;
+        warn_if_blocked(shared, due.elapsed());
+        while let Some(ended) = passes.try_join_next() {
+            ended.unwrap_or_else(pass_panic_on);
+        }
+        // A pass that is late may hang or be slow. So it continues beside the next one.
+        let (shared, (done, answer)) = (Arc::clone(shared), oneshot::channel());
+        passes.spawn(async move {
+            let _ = done.send(timeout(lease, extend_due(&shared, lease)).await == Ok(true));
+        });
+        let answer = timeout(lease / 4, answer).await;
+        if answer.is_err() {
+            tracing::warn!("timed out extending leases");
+        }
+        let is_extended = matches!(answer, Ok(Ok(true)));
+        pause = if is_extended { lease / 4 } else { lease / 10 };
+    }
+}
+
+/// Stops jobs as soon as their lease expires, since another worker may then have them. Separate
+/// from [`keep`], so that a hanging extension cannot delay it.
+async fn watch(shared: &Shared) {
+    loop {
+        let later = Instant::now() + shared.settings.lease / 4;
+        let ends = shared
+            .running
+            .first_end()
+            .map_or(later, |end| end.min(later));
+        sleep_until(ends).await;
+        let now = Instant::now();
+        for job in shared.running.matching(|job| job.expires_at() <= now) {
+            lose(&job);
+        }
+    }
+}
+
+/// Leases are extended on the same runtime as the handlers, which also drives the connections. If
+/// handlers block its threads, leases expire and finished jobs run again.
+fn warn_if_blocked(shared: &Shared, late: Duration) {
+    let running = shared.running.len();
+    if late > LATE.min(shared.settings.lease / 10) && running > 0 {
+        tracing::warn!(
+            ?late,
+            running,
+            "runtime threads are blocked and leases may expire: move blocking code to \
+             `tokio::task::spawn_blocking`, or lower the worker's concurrency"
+        );
+    }
+}
+
+/// Extends leases that are due, the earliest to expire first. Returns whether all calls succeeded.
+async fn extend_due(shared: &Shared, lease: Duration) -> bool {
+    let now = Instant::now();
+    let mut due = shared.running.matching(|job| {
+        job.expires_at().saturating_duration_since(now) <= lease * 3 / 4
+            && job.stop_reason() != Some(StopReason::LeaseLost)
+    });
+    due.sort_unstable_by_key(|job| job.expires_at());
+    let calls = due.chunks(CHUNK).map(|jobs| extend(shared, jobs, lease));
+    let calls: Vec<_> = calls.collect();
+    stream::iter(calls)
+        .buffer_unordered(CALLS)
+        .fold(true, async |all, is_answered| all && is_answered)
+        .await
+}
+
+async fn extend(shared: &Shared, jobs: &[Arc<RunningJob>], lease: Duration) -> bool {
+    let now = Instant::now();
+    let leases: Vec<Lease> = jobs.iter().map(|job| job.lease().clone()).collect();
+    let (count, answer) = (leases.len(), shared.driver().extend(leases, lease));
+    match answer.await {
+        Ok(outcomes) => {
+            debug_assert_eq!(outcomes.len(), count);
+            for (job, outcome) in jobs.iter().zip(outcomes) {
+                match outcome {
+                    LeaseOutcome::Done => job.extended_to(now + lease),
+                    LeaseOutcome::Lost => lose(job),
+                }
+            }
+            true
+        }
+        Err(error) => {
+            tracing::warn!(%error, leases = count, "failed to extend leases");
+            false
+        }
+    }
+}
+
+fn lose(job: &RunningJob) {
+    if job.stop_reason() != Some(StopReason::LeaseLost) {
+        tracing::warn!(job = %job.lease().id, queue = %job.lease().queue, "lease lost");
+        job.stop(StopReason::LeaseLost);
+    }
+}

@@ -1,0 +1,8 @@
+//! What a worker reports about itself.
+
+pub(super) mod health;
+pub(super) mod latency;
+mod load;
+pub(super) mod presence;
+pub(super) mod report;
+pub(super) mod stats;

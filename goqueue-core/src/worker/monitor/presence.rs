@@ -1,0 +1,118 @@
+use std::{future::pending, sync::Arc, time::Duration};
+
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{
+    driver::{RecordWrite, StateStore, WriteCondition, WriteOutcome},
+    error::Result,
+    state::{REPORT_INTERVAL, WorkerInfo, encode, reports, store_time, worker_key},
+    worker::shared::Shared,
+};
+
+/// Workers that end sooner do not report themselves.
+const FIRST_AFTER: Duration = Duration::from_secs(5);
+/// A worker does not wait longer than this to remove its last report.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// The record of a worker. Its key is a number that no other running worker has, so there are never more records than
+/// workers at the same time, however many have run and been killed.
+#[derive(Clone, Debug)]
+pub(crate) struct Place {
+    number: String,
+    version: u64,
+}
+
+/// Reports the worker, so that [`Queue::workers`](crate::Queue::workers) lists it. Runs until aborted.
+pub(crate) async fn run(shared: Arc<Shared>) {
+    let Some(store) = shared.queue.state_store() else {
+        // Ending this task would stop the worker.
+        return pending().await;
+    };
+    let (began, id) = (Instant::now(), uuid::Uuid::new_v4().to_string());
+    sleep(FIRST_AFTER).await;
+    loop {
+        if let Err(error) = report(&shared, store, &id, began).await {
+            tracing::debug!(%error, "failed to report the worker");
+        }
+        sleep(REPORT_INTERVAL).await;
+    }
+}
+
+/// Removes the report of a worker that has ended. If this fails, the worker is listed for another minute.
+pub(crate) async fn leave(shared: &Shared) {
+    let place = shared.place.lock().take();
+    if let (Some(place), Some(store)) = (place, shared.queue.state_store())
+        && !shared.abort.is_cancelled()
+    {
+        let condition = WriteCondition::Version(place.version);
+        let remove = RecordWrite::new(worker_key(&place.number), condition, None);
+        let _ = timeout(PATIENCE, store.write(vec![remove])).await;
+    }
+}
+
+async fn report(shared: &Shared, store: &dyn StateStore, id: &str, began: Instant) -> Result<()> {
+    let stats = shared.stats.read(shared.running.len() as u64);
+    let now = store_time(store).await?;
+    let age = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let info = WorkerInfo {
+        id: id.into(),
+        host: gethostname::gethostname().to_string_lossy().into_owned(),
+        process: std::process::id(),
+        queues: shared.settings.queue_names(),
+        concurrency: shared.settings.concurrency as u64,
+        running: stats.in_flight,
+        saturation: stats.saturation,
+        finished: stats.finished(),
+        failed: stats.failed(),
+        started_at: now.saturating_sub(age),
+        reported_at: now,
+    };
+    let place = shared.place.lock().clone();
+    if let Some(Place { number, version }) = place
+        && write(
+            shared,
+            store,
+            &info,
+            number,
+            WriteCondition::Version(version),
+        )
+        .await?
+    {
+        return Ok(());
+    }
+    // The first report, or the place has changed: another worker took it while this one was away, or the reply to the
+    // last write was lost.
+    let reports = reports(store).await?;
+    for number in 1_u32.. {
+        let number = number.to_string();
+        let condition = match reports.iter().find(|(taken, _)| *taken == number) {
+            None => WriteCondition::Absent,
+            Some((_, other)) if other.value.id == info.id || other.value.is_lost(now) => {
+                WriteCondition::Version(other.stored.version)
+            }
+            Some(_) => continue,
+        };
+        if write(shared, store, &info, number, condition).await? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether the place could be taken.
+async fn write(
+    shared: &Shared,
+    store: &dyn StateStore,
+    info: &WorkerInfo,
+    number: String,
+    condition: WriteCondition,
+) -> Result<bool> {
+    let record = encode(info);
+    let version = record.version;
+    let write = RecordWrite::new(worker_key(&number), condition, Some(record));
+    let is_done = store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done);
+    if is_done {
+        *shared.place.lock() = Some(Place { number, version });
+    }
+    Ok(is_done)
+}

@@ -1,0 +1,107 @@
+//! The second stage: starts the reserved jobs.
+//!
+//! There are as many runners as the runtime has threads. Each takes one job after the other and
+//! polls it once. Jobs that finish without waiting never become a task; all others continue in a
+//! task of their own.
+
+mod admission;
+pub(crate) mod decision;
+pub(crate) mod executor;
+pub(super) mod suspects;
+pub(super) mod unknown;
+
+use std::{
+    collections::VecDeque,
+    mem,
+    panic::{AssertUnwindSafe, catch_unwind},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Waker},
+};
+
+use parking_lot::Mutex;
+use tokio::{sync::Notify, task::yield_now};
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use super::{fetch::slots::Slot, lease::running::RunningJob, shared::Shared};
+
+/// The maximum number of jobs that a runner starts before other tasks have a turn.
+const MAX_STARTED: usize = 64;
+
+/// A job that has a slot.
+#[derive(Debug)]
+pub(crate) struct Ready {
+    pub(crate) running: Arc<RunningJob>,
+    pub(crate) slot: Slot,
+    /// Lets a stopping worker wait for the job.
+    pub(crate) task: TaskTrackerToken,
+}
+
+/// The jobs that no runner has started yet.
+#[derive(Debug, Default)]
+pub(crate) struct ReadyJobs {
+    jobs: Mutex<VecDeque<Ready>>,
+    added: Notify,
+}
+
+impl ReadyJobs {
+    pub(crate) fn add(&self, jobs: Vec<Ready>) {
+        if !jobs.is_empty() {
+            self.jobs.lock().extend(jobs);
+            self.added.notify_waiters();
+        }
+    }
+
+    fn next(&self) -> Option<Ready> {
+        self.jobs.lock().pop_front()
+    }
+}
+
+/// Runs until aborted.
+pub(crate) async fn run(shared: Arc<Shared>) {
+    // Jobs that finish at once use the same allocation one after the other. Two threads that allocate
+    // and free kilobytes for each job mostly wait for each other.
+    let mut place = Box::pin(None);
+    let mut started: usize = 0;
+    loop {
+        // Created before the check, so that no job is missed.
+        let added = shared.ready.added.notified();
+        let Some(job) = shared.ready.next() else {
+            added.await;
+            continue;
+        };
+        place.set(Some(executor::run(Arc::clone(&shared), job)));
+        let is_done = poll_once(place.as_mut());
+        if !is_done {
+            tokio::spawn(finish(mem::replace(&mut place, Box::pin(None))));
+        }
+        started += 1;
+        // A new task has its turn before the next job, which may block this thread: other threads
+        // cannot take over the task that was spawned last.
+        if !is_done || started.is_multiple_of(MAX_STARTED) {
+            yield_now().await;
+        }
+    }
+}
+
+/// Polls a job, and drops it if it is done. Returns whether it is.
+fn poll_once(mut job: Pin<&mut Option<impl Future<Output = ()>>>) -> bool {
+    // A task polls the job again at once, so the waker is not needed.
+    let mut context = Context::from_waker(Waker::noop());
+    // Panics of handlers are caught inside; this one comes from dropping a handler.
+    let polled = catch_unwind(AssertUnwindSafe(|| {
+        let job = job.as_mut().as_pin_mut();
+        job.is_none_or(|job| job.poll(&mut context).is_ready())
+    }));
+    let is_done = polled.unwrap_or(true);
+    if is_done {
+        job.set(None);
+    }
+    is_done
+}
+
+async fn finish(mut job: Pin<Box<Option<impl Future<Output = ()>>>>) {
+    if let Some(job) = job.as_mut().as_pin_mut() {
+        job.await;
+    }
+}

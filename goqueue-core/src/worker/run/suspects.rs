@@ -1,0 +1,147 @@
+//! Tells a job that kills its workers from the jobs that were lost with it.
+//!
+//! A job becomes a *suspect* when one more lost worker would make it a dead letter. The fetcher keeps
+//! nothing else of the reservation that brings a suspect, and reserves no more until it has ended. It
+//! starts when the worker's other jobs have ended, so a crash during its run is its own.
+//!
+//! A suspect can also be lost before it starts. So a record in the state store marks its run, and only a
+//! job that has left this record behind becomes a dead letter.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, LazyLock, Weak},
+    time::Duration,
+};
+
+use tokio::{
+    runtime::{Handle, Id},
+    sync::{Mutex, OwnedMutexGuard},
+    time::timeout,
+};
+
+use super::decision::Decision;
+use crate::{
+    dead_letter::DeadReason,
+    driver::{Record, RecordKey, RecordWrite, WriteCondition},
+    error::Result,
+    worker::{
+        lease::running::{RunningJob, StopReason},
+        shared::Shared,
+    },
+};
+
+/// How long a suspect below the limit waits for other jobs, which may take hours. It then runs beside them.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// How long the record of a run is kept. If no worker gets the job by then, it runs alone once more.
+const KEPT: Duration = Duration::from_secs(14 * 24 * 3600);
+
+/// Returns whether a job has to run alone.
+pub(crate) fn is_suspect(shared: &Shared, job: &RunningJob) -> bool {
+    job.lost() > 0 && job.lost() >= shared.settings.max_lost_workers - 1
+}
+
+/// Dead-letters a suspect, or awaits `run` when no other job is running. Returns `None` if the job was
+/// stopped or paused while it waited.
+///
+/// # Errors
+/// If the state store fails. The job has then not started.
+pub(crate) async fn run_alone(
+    shared: &Shared,
+    job: &RunningJob,
+    run: impl Future<Output = Decision>,
+) -> Result<Option<Decision>> {
+    let lost = job.lost();
+    let is_at_limit = lost >= shared.settings.max_lost_workers;
+    if is_at_limit && was_lost_alone(shared, job).await? {
+        let error = format!(
+            "the worker was lost {lost} times while running this job (killed, crashed or \
+             disconnected): the job may be the cause and is not retried"
+        );
+        return Ok(Some(Decision::dead(DeadReason::WorkerLost, error)));
+    }
+    tracing::warn!(
+        job = %job.lease().id, queue = %job.lease().queue, lost,
+        "job may have killed its workers; running it alone"
+    );
+    let alone = async {
+        shared.running.alone(job).await;
+        lock_runtime().await
+    };
+    let patience = if is_at_limit { Duration::MAX } else { PATIENCE };
+    let lock = tokio::select! {
+        biased;
+        () = shared.stop.cancelled() => return Ok(None),
+        () = job.token().cancelled() => return Ok(None),
+        lock = timeout(patience, alone) => lock,
+    };
+    if shared.controls.is_paused(&job.lease().queue) {
+        return Ok(None);
+    }
+    if lock.is_err() {
+        shared.running.end_isolation(job);
+        return Ok(Some(run.await));
+    }
+    if let Err(error) = mark(shared, job, Some(Record::new(b"{}".to_vec()))).await {
+        // The write may have taken effect.
+        unmark(shared, job).await;
+        return Err(error);
+    }
+    let decision = run.await;
+    if job.stop_reason() != Some(StopReason::LeaseLost) {
+        unmark(shared, job).await;
+    }
+    Ok(Some(decision))
+}
+
+/// Returns whether a worker was lost while it ran only this job. Without a state store the count decides,
+/// and so it does with a limit of 1, which allows no second run.
+async fn was_lost_alone(shared: &Shared, job: &RunningJob) -> Result<bool> {
+    match shared.queue.state_store() {
+        Some(store) if shared.settings.max_lost_workers > 1 => {
+            let read = store.read(vec![key(job)]);
+            let records = shared.queue.within_deadline("read state", read).await?;
+            Ok(records.iter().any(Option::is_some))
+        }
+        _ => Ok(true),
+    }
+}
+
+async fn mark(shared: &Shared, job: &RunningJob, record: Option<Record>) -> Result<()> {
+    let Some(store) = shared.queue.state_store() else {
+        return Ok(());
+    };
+    let write = store.write(vec![RecordWrite {
+        expires_in: record.as_ref().map(|_| KEPT),
+        ..RecordWrite::new(key(job), WriteCondition::Always, record)
+    }]);
+    shared
+        .queue
+        .within_deadline("write state", write)
+        .await
+        .map(drop)
+}
+
+async fn unmark(shared: &Shared, job: &RunningJob) {
+    if let Err(error) = mark(shared, job, None).await {
+        tracing::warn!(%error, job = %job.lease().id, "failed to record the end of an isolated run");
+    }
+}
+
+fn key(job: &RunningJob) -> RecordKey {
+    RecordKey::new("suspect", job.lease().id.to_string())
+}
+
+/// Waits until no other worker of this runtime runs a suspect, since a crash would end both.
+async fn lock_runtime() -> OwnedMutexGuard<()> {
+    type Locks = HashMap<Id, Weak<Mutex<()>>>;
+    static LOCKS: LazyLock<parking_lot::Mutex<Locks>> = LazyLock::new(Default::default);
+    let lock = {
+        let mut locks = LOCKS.lock();
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let known = locks.entry(Handle::current().id()).or_default();
+        let lock = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&lock);
+        lock
+    };
+    lock.lock_owned().await
+}

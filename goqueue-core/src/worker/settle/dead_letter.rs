@@ -1,0 +1,80 @@
+use std::{panic::AssertUnwindSafe, time::SystemTime};
+
+use futures_util::FutureExt;
+use tokio::time::sleep;
+
+use crate::{
+    dead_letter::{DeadLetter, DeadLetterMode, DeadLetters, DeadReason},
+    job::name_in,
+    retry::TransientBackoff,
+    telemetry::unix_millis,
+    worker::{lease::running::RunningJob, shared::Shared},
+};
+
+/// The result of dead-lettering a job.
+pub(crate) enum DeadLettered {
+    /// The driver stores the dead letter when the job is settled.
+    ByDriver,
+    /// The dead letter was stored or discarded. The job can be acknowledged.
+    Done,
+    /// The job had to stop before the sink stored the dead letter.
+    Interrupted,
+}
+
+/// Dead-letters a job according to the settings of the worker. A failing sink is retried while the
+/// lease is extended, so the job cannot be lost in between.
+pub(crate) async fn dead_letter(
+    shared: &Shared,
+    running: &RunningJob,
+    reason: DeadReason,
+    error: &str,
+) -> DeadLettered {
+    let lease = running.lease();
+    let name = name_in(running.body());
+    if shared.settings.dead_letter == DeadLetterMode::Discard {
+        tracing::warn!(
+            job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error,
+            "dead job discarded, since `dead_letter.mode` is `discard`"
+        );
+        return DeadLettered::Done;
+    }
+    tracing::warn!(
+        job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error, "job is dead"
+    );
+    let Some(sink) = &shared.sink else {
+        return DeadLettered::ByDriver;
+    };
+    let letter = DeadLetter {
+        id: lease.id,
+        name: name.map(Into::into),
+        queue: lease.queue.clone(),
+        reason,
+        error: error.into(),
+        attempts: running.attempt(),
+        died_at: unix_millis(SystemTime::now()),
+        body: running.body().clone(),
+    };
+    tokio::select! {
+        biased;
+        () = store(&**sink, letter) => DeadLettered::Done,
+        () = running.token().cancelled() => DeadLettered::Interrupted,
+        () = shared.abort.cancelled() => DeadLettered::Interrupted,
+    }
+}
+
+async fn store(sink: &dyn DeadLetters, letter: DeadLetter) {
+    let mut backoff = TransientBackoff::new();
+    loop {
+        let stored = AssertUnwindSafe(async { sink.store(letter.clone()).await });
+        match stored.catch_unwind().await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => {
+                tracing::warn!(job = %letter.id, %error, "the dead-letter sink failed; retrying");
+            }
+            Err(_) => {
+                tracing::error!(job = %letter.id, "the dead-letter sink panicked; retrying");
+            }
+        }
+        sleep(backoff.next_pause()).await;
+    }
+}

@@ -1,0 +1,117 @@
+use std::time::Duration;
+
+use super::NodeState;
+use crate::{
+    batch::{
+        Batch, BatchId, BatchStatus,
+        head::{CALLBACKS, Kind},
+    },
+    driver::{Page, PageRequest},
+    error::Result,
+    job::{JobId, QueueName},
+    queue::Queue,
+};
+
+/// A reference to a workflow. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Workflow(Batch);
+
+/// One job of a workflow, from [`Workflow::jobs`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeStatus {
+    /// Its name in the workflow.
+    pub name: String,
+    /// The id that it has in its queue, and as a dead letter.
+    pub id: JobId,
+    /// Its queue.
+    pub queue: QueueName,
+    /// Its state.
+    pub state: NodeState,
+    /// The names of the jobs that have to succeed first.
+    pub after: Vec<String>,
+    /// The names of the jobs that have to end first.
+    pub after_end: Vec<String>,
+    /// The batch into which it has fanned out, while that is running or has failed.
+    pub batch: Option<BatchId>,
+}
+
+impl Queue {
+    /// Returns a reference to a workflow.
+    #[must_use]
+    pub fn workflow_by_id(&self, id: BatchId) -> Workflow {
+        Workflow(Batch {
+            kind: Kind::Workflow,
+            ..self.batch_by_id(id)
+        })
+    }
+
+    /// Lists the workflows, the newest first.
+    ///
+    /// # Errors
+    /// As for [`batches`](Queue::batches).
+    pub async fn workflows(&self, page: PageRequest) -> Result<Page<BatchStatus>> {
+        self.list_batches(Kind::Workflow, page).await
+    }
+}
+
+impl Workflow {
+    /// Returns the id, for [`Queue::workflow_by_id`].
+    #[must_use]
+    pub fn id(&self) -> BatchId {
+        self.0.id()
+    }
+
+    /// Returns the state and the counts.
+    ///
+    /// # Errors
+    /// As for [`Batch::status`].
+    pub async fn status(&self) -> Result<BatchStatus> {
+        self.0.status().await
+    }
+
+    /// Waits until the workflow has ended in any way, and returns its status.
+    ///
+    /// # Errors
+    /// As for [`Batch::wait`].
+    pub async fn wait(&self, timeout: Duration) -> Result<BatchStatus> {
+        self.0.wait(timeout).await
+    }
+
+    /// Cancels the workflow like a [batch](Batch::cancel), with the batches into which its jobs have fanned out.
+    ///
+    /// # Errors
+    /// As for [`Batch::status`].
+    pub async fn cancel(&self) -> Result<bool> {
+        self.0.cancel().await
+    }
+
+    /// Returns the jobs in the order in which they were added.
+    ///
+    /// # Errors
+    /// As for [`Batch::status`].
+    pub async fn jobs(&self) -> Result<Vec<NodeStatus>> {
+        let (ledger, head) = self.0.read().await?;
+        let graph = ledger.graph().await?;
+        let names = |jobs: &[usize]| {
+            jobs.iter()
+                .filter_map(|at| Some(graph.0.get(*at)?.name.clone()))
+                .collect()
+        };
+        let jobs = (CALLBACKS..).zip(&graph.0).zip(graph.states(&head));
+        let jobs = jobs.map(|((at, node), state)| NodeStatus {
+            name: node.name.clone(),
+            id: node.id,
+            queue: node.queue.clone(),
+            state,
+            after: names(&node.after),
+            after_end: names(&node.after_end),
+            batch: head
+                .dependents
+                .get(at)
+                .has_fanned_out()
+                .then(|| ledger.fan(at).id),
+        });
+        Ok(jobs.collect())
+    }
+}

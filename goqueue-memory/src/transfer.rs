@@ -1,0 +1,87 @@
+//! Reads and removes jobs that move to another backend.
+
+use std::vec;
+
+use async_trait::async_trait;
+use goqueue_core::{
+    DeadLetters, JobId, QueueName, Result,
+    driver::{Export, ExportedJob, NewJob, Removal, Transfer, UniqueKey},
+};
+
+use crate::{
+    MemoryDeadLetters, MemoryDriver,
+    queue::{Queue, Rank},
+};
+
+#[async_trait]
+impl Transfer for MemoryDriver {
+    async fn export(&self, queue: &QueueName) -> Result<Option<Box<dyn Export>>> {
+        let mut store = self.store()?;
+        let jobs = store.queue(queue);
+        let blocked = jobs.ordering_keys.values().flatten();
+        let ranks = jobs
+            .running
+            .keys()
+            .chain(jobs.waiting.keys())
+            .chain(blocked);
+        Ok(Some(Box::new(Pass {
+            driver: self.clone(),
+            queue: queue.clone(),
+            ranks: ranks.copied().collect::<Vec<_>>().into_iter(),
+            page: Vec::new(),
+        })))
+    }
+
+    fn sink(&self) -> Box<dyn DeadLetters> {
+        Box::new(MemoryDeadLetters::from(self.clone()))
+    }
+}
+
+struct Pass {
+    driver: MemoryDriver,
+    queue: QueueName,
+    ranks: vec::IntoIter<Rank>,
+    page: Vec<JobId>,
+}
+
+#[async_trait]
+impl Export for Pass {
+    async fn next(&mut self) -> Result<Vec<ExportedJob>> {
+        let mut store = self.driver.store()?;
+        let queue = store.queue(&self.queue);
+        let ranks = self.ranks.by_ref().take(ExportedJob::PAGE_JOBS);
+        let jobs: Vec<_> = ranks.map_while(|rank| exported(queue, rank)).collect();
+        if jobs.len() < ExportedJob::PAGE_JOBS {
+            // A job that has another rank by now may block those after it.
+            self.ranks = vec::IntoIter::default();
+        }
+        self.page = jobs.iter().map(|exported| exported.job.id).collect();
+        Ok(jobs)
+    }
+
+    async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
+        let mut store = self.driver.change([&self.queue])?;
+        let queue = store.queue(&self.queue);
+        let removals = positions.iter().map(|at| queue.remove(self.page[*at]));
+        Ok(removals
+            .filter(|removal| matches!(removal, Removal::Removed(_)))
+            .count())
+    }
+}
+
+fn exported(queue: &Queue, rank: Rank) -> Option<ExportedJob> {
+    let maps = [&queue.waiting, &queue.blocked, &queue.running];
+    let stored = maps.into_iter().find_map(|jobs| jobs.get(&rank))?;
+    let job = NewJob {
+        id: stored.id,
+        queue: queue.name.clone(),
+        body: stored.body.clone(),
+        delay: queue.until(rank.0),
+        ordering_key: stored.ordering_key.clone(),
+        unique: stored.unique_key.clone().map(UniqueKey::new),
+    };
+    let mut exported = ExportedJob::new(job, rank.0.wrapping_add(rank.1));
+    exported.has_attempts = stored.attempts > 0;
+    exported.must_stay = rank > queue.last_due() && queue.running.contains_key(&rank);
+    Some(exported)
+}

@@ -1,0 +1,90 @@
+//! Tests that the rows which a call reads do not grow with the backlog.
+
+use std::time::Duration;
+
+use goqueue_core::{
+    JobId, QueueName,
+    driver::{Driver, Inspect, JobState, NewJob, Removal, Settlement, Verdict},
+};
+use sqlx::Row;
+
+use super::{Tables, claim};
+use crate::{MysqlDriver, sql::Message};
+
+const SERVER: &str = "GOQUEUE_TEST_MYSQL_URL";
+
+fn queue() -> QueueName {
+    QueueName::new("q").unwrap()
+}
+
+/// Returns the result of a call and the rows that it has read. Calls in a row share one connection.
+async fn reading<T>(driver: &MysqlDriver, call: impl Future<Output = T>) -> (T, u64) {
+    let so_far = async || {
+        let status = || Message::of("SHOW SESSION STATUS LIKE 'Handler_read%'");
+        let answers = driver.shared().ask(status).await.unwrap();
+        let counts = answers[0]
+            .rows
+            .iter()
+            .map(|row| row.get_unchecked::<String, _>(1));
+        counts
+            .map(|count| count.parse::<u64>().unwrap())
+            .sum::<u64>()
+    };
+    let (first, before) = (so_far().await, so_far().await);
+    let result = call.await;
+    // Asking reads rows too.
+    (result, so_far().await - before - (before - first))
+}
+
+#[tokio::test]
+async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_backlog() {
+    let (tables, queue) = (Tables::on(SERVER).await, queue());
+    let driver = &tables.driver;
+    let job = |n: usize| NewJob {
+        id: JobId::new(),
+        queue: queue.clone(),
+        body: "x".into(),
+        delay: Duration::ZERO,
+        ordering_key: Some((n / 300).to_string()),
+        unique: None,
+    };
+    let jobs: Vec<_> = (0..900).map(job).collect();
+    let id = jobs[450].id;
+    driver.push(jobs).await.unwrap();
+    for _ in 0..2 {
+        let (jobs, read) = reading(driver, claim(driver, 10)).await;
+        assert!(jobs.len() == 3 && (3..100).contains(&read), "{read}");
+        let acks = jobs.into_iter().map(|job| Settlement {
+            lease: job.lease,
+            verdict: Verdict::Ack,
+        });
+        let (acked, read) = reading(driver, driver.settle(acks.collect())).await;
+        assert!(acked.is_ok() && read < 100, "{read}");
+    }
+    for exists in [true, false] {
+        let (found, read) = reading(driver, driver.job(&queue, id)).await;
+        assert!(found.unwrap().is_some() == exists && read < 10, "{read}");
+        let (removal, read) = reading(driver, driver.remove(&queue, id)).await;
+        assert!(
+            (removal.unwrap() != Removal::Missing) == exists && read < 30,
+            "{read}"
+        );
+    }
+    tables.drop().await;
+}
+
+#[tokio::test]
+async fn an_estimate_reads_as_many_rows_in_any_backlog() {
+    let (mut tables, mut reads) = (Tables::on(SERVER).await, Vec::new());
+    tables.fill(3_000, "n").await;
+    for jobs in [11_000, 19_000] {
+        tables.fill(8_000, "n").await;
+        let (counts, read) = reading(&tables.driver, tables.driver.quick_stats(&queue())).await;
+        let counts = counts.unwrap();
+        assert_eq!(counts.estimated, [JobState::Ready]);
+        assert!(counts.stats.ready.abs_diff(jobs) < 100, "{counts:?}");
+        reads.push(read);
+    }
+    assert!(reads[1] < reads[0] + 1_000, "{reads:?}");
+    tables.drop().await;
+}

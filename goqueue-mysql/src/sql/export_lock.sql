@@ -1,0 +1,4 @@
+-- Locks those of these jobs that are not running. Uses the primary key.
+SELECT seq, id, queue, visible_after, ordering_key, unique_key FROM {prefix}_jobs FORCE INDEX (PRIMARY)
+WHERE seq IN ({seqs}) AND (leased = 0 OR visible_after <= {now})
+FOR UPDATE;

@@ -1,0 +1,22 @@
+-- Like push.sql, but stores a due job as blocked if its ordering key has an earlier one, so that no claim
+-- has to pass it. That job is in this statement, or is locked against deletion until the commit, so that
+-- `goqueue_unblock` finds the new one.
+INSERT INTO goqueue_jobs (queue, id, visible_after, due_at, ordering_key, body)
+SELECT queue, id::uuid,
+    CASE
+        WHEN ordering_key IS NULL OR delay > 0 THEN due
+        WHEN follows OR (
+            -- A range, for the reason given at `goqueue_unblock`.
+            SELECT true FROM goqueue_jobs AS job
+            WHERE job.queue = new.queue AND job.ordering_key BETWEEN new.ordering_key AND new.ordering_key
+            ORDER BY job.ordering_key DESC, seq DESC LIMIT 1
+            FOR KEY SHARE SKIP LOCKED
+        ) THEN 'infinity'
+        ELSE due
+    END,
+    due, ordering_key, body
+FROM (
+    SELECT *, statement_timestamp() + make_interval(secs => delay + place / 1e6) AS due
+    FROM unnest($1::text[], $2::text[], $3::float8[], $4::text[], $5::bytea[], $6::boolean[])
+        WITH ORDINALITY AS new (queue, id, delay, ordering_key, body, follows, place)
+) AS new

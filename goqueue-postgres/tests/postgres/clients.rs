@@ -1,0 +1,93 @@
+//! Enqueueing in a transaction of sqlx, and in that of any other client.
+
+use goqueue_conformance::transactions::{check, enqueue};
+use goqueue_core::{
+    BoxError, Queue, async_trait,
+    transaction::{SqlClient, Statement},
+};
+use goqueue_postgres::sqlx::{self, AssertSqlSafe, Connection, PgConnection};
+
+use crate::support::{Database, bodies_of, take};
+
+type Result<T = ()> = std::result::Result<T, BoxError>;
+
+struct Client<'a>(&'a mut PgConnection);
+
+#[async_trait]
+impl SqlClient for Client<'_> {
+    async fn run(&mut self, statement: Statement) -> Result<Vec<String>> {
+        let mut query = sqlx::query_scalar(AssertSqlSafe(statement.sql));
+        for value in statement.values {
+            query = query.bind(value);
+        }
+        let rows = query.fetch_all(&mut *self.0).await?;
+        assert!(statement.returns_rows || rows.is_empty());
+        Ok(rows)
+    }
+}
+
+async fn connect() -> (Database, Queue, PgConnection) {
+    let database = Database::new().await;
+    let queue = Queue::new(database.driver().await).with_config(database.config());
+    let connection = database.connection().await;
+    (database, queue, connection)
+}
+
+#[tokio::test]
+async fn a_rollback_leaves_no_job_and_a_commit_leaves_each() -> Result {
+    for is_native in [true, false] {
+        let (database, queue, mut connection) = connect().await;
+        check(&queue, async |commit| {
+            let mut tx = connection.begin().await?;
+            match is_native {
+                true => enqueue(&queue, &mut tx).await?,
+                false => enqueue(&queue, &mut Client(&mut tx)).await?,
+            }
+            match commit {
+                true => Ok(tx.commit().await?),
+                false => Ok(tx.rollback().await?),
+            }
+        })
+        .await?;
+        database.drop().await;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_large_job_arrives_whole() -> Result {
+    let (database, queue, mut connection) = connect().await;
+    let text = format!("{:?}", "é".repeat(150_000));
+    let mut tx = connection.begin().await?;
+    queue
+        .enqueue_raw("note", &*text)
+        .queue("q")
+        .store_in(&mut Client(&mut tx))
+        .await?;
+    tx.commit().await?;
+    assert!(bodies_of(&take(&database.driver().await, 1).await)[0].contains(&text));
+    database.drop().await;
+    Ok(())
+}
+
+struct WithoutRows;
+
+#[async_trait]
+impl SqlClient for WithoutRows {
+    async fn run(&mut self, _: Statement) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_drops_the_rows_gets_an_error() {
+    let (database, queue, _) = connect().await;
+    let job = queue.enqueue_raw("note", "1").unique_key("k");
+    let error = job
+        .store_in(&mut WithoutRows)
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("expected one row per unique key"), "{error}");
+    database.drop().await;
+}

@@ -1,0 +1,154 @@
+//! The rows that a statement reads do not grow with the backlog.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use goqueue_core::{
+    JobId,
+    driver::{Inspect, JobState, Verdict},
+};
+use goqueue_postgres::sqlx::{
+    self, Executor, PgConnection, Postgres, postgres::PgArguments, query::Query,
+};
+
+use crate::support::*;
+
+macro_rules! query {
+    ($name:literal $(, $value:expr)*) => {
+        sqlx::query(include_str!(concat!("../../src/sql/", $name, ".sql")))$(.bind($value))*
+    };
+}
+
+const NO_AUTOVACUUM: &str = "ALTER TABLE goqueue_jobs SET (autovacuum_enabled = off)";
+const BEGIN: &str = "BEGIN; SET LOCAL enable_seqscan = off; SET LOCAL jit = off";
+
+/// Returns how many rows a statement returns, and how many rows and index entries of jobs it reads.
+async fn reading(tx: &mut PgConnection, query: Query<'_, Postgres, PgArguments>) -> (usize, i64) {
+    let so_far = || {
+        sqlx::query_scalar::<_, i64>(
+            "SELECT sum(pg_stat_get_xact_tuples_returned(indexrelid))::bigint + pg_stat_get_xact_tuples_returned(indrelid)
+            FROM pg_index WHERE indrelid = 'goqueue_jobs'::regclass GROUP BY indrelid",
+        )
+    };
+    let before = so_far().fetch_one(&mut *tx).await.unwrap();
+    let rows = query.fetch_all(&mut *tx).await.unwrap();
+    (rows.len(), so_far().fetch_one(tx).await.unwrap() - before)
+}
+
+#[tokio::test]
+async fn ordered_jobs_and_lookups_read_few_rows_with_any_statistics() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    database.run(NO_AUTOVACUUM).await;
+    let jobs: Vec<_> = (0..1_500)
+        .map(|n| ordered(["a", "b", "c"][n / 500], "x"))
+        .collect();
+    let id = jobs[700].id.to_string();
+    for jobs in jobs.chunks(300) {
+        push(&driver, jobs.to_vec()).await;
+    }
+    for setup in [
+        "SET plan_cache_mode = force_generic_plan",
+        "SET plan_cache_mode = force_custom_plan",
+        "ANALYZE goqueue_jobs",
+        "SET plan_cache_mode = force_generic_plan",
+    ] {
+        let mut tx = database.connection().await;
+        tx.execute(setup).await.unwrap();
+        tx.execute(BEGIN).await.unwrap();
+        let (firsts, token, new) = ([1_i64, 501, 1_001], 7_i64, JobId::new().to_string());
+        let steps = [
+            (3, query!("claim", "q", 0.0, 100, 600.0, token)),
+            (3, query!("take_keys", firsts, token, false)),
+            (3, query!("ack", firsts, [token; 3])),
+            (3, query!("claim", "q", 0.0, 100, 600.0, token)),
+            (
+                0,
+                query!(
+                    "push_ordered",
+                    ["q"],
+                    [new],
+                    [0.0],
+                    ["a"],
+                    [&b"x"[..]],
+                    [false]
+                ),
+            ),
+            (1, query!("job", "q", &id)),
+            (1, query!("remove_job", "q", &id)),
+            (0, query!("job", "q", &id)),
+            (0, query!("remove_job", "q", &id)),
+        ];
+        for (step, (expected, query)) in steps.into_iter().enumerate() {
+            let (rows, read) = reading(&mut tx, query).await;
+            assert!(
+                rows == expected && read < 200,
+                "{setup}, step {step}: {rows} rows, {read} read"
+            );
+        }
+        tx.execute("ROLLBACK").await.unwrap();
+    }
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn a_job_is_not_stored_as_blocked_behind_one_that_is_being_deleted() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    push(&driver, vec![ordered("k", "first")]).await;
+    let mut other = database.connection().await;
+    other
+        .execute("BEGIN; DELETE FROM goqueue_jobs")
+        .await
+        .unwrap();
+    push(&driver, vec![ordered("k", "second")]).await;
+    other.execute("COMMIT").await.unwrap();
+    let second = take(&driver, 9).await;
+    assert_eq!(bodies_of(&second), ["second"]);
+
+    // In the other order, the deletion waits for the push.
+    other.execute("BEGIN").await.unwrap();
+    let id = JobId::new().to_string();
+    let third = query!(
+        "push_ordered",
+        ["q"],
+        [id],
+        [0.0],
+        ["k"],
+        [&b"third"[..]],
+        [false]
+    );
+    third.execute(&mut other).await.unwrap();
+    tokio::join!(settle(&driver, &second, Verdict::Ack), async {
+        database.until_blocked_by(&mut other).await;
+        other.execute("COMMIT").await.unwrap();
+    });
+    assert_eq!(bodies_of(&take(&driver, 9).await), ["third"]);
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn a_large_backlog_is_estimated_from_a_bounded_number_of_rows() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    database.run(NO_AUTOVACUUM).await;
+    let fill = "SET goqueue.notify = off;
+        INSERT INTO goqueue_jobs (queue, body) SELECT 'q', 'x' FROM generate_series(1, 12000)";
+    database.run(fill).await;
+    let counts = driver.quick_stats(&queue("q")).await.unwrap();
+    assert_eq!(
+        (counts.stats.ready, counts.estimated),
+        (12_000, vec![JobState::Ready])
+    );
+
+    let mut tx = database.connection().await;
+    tx.execute(BEGIN).await.unwrap();
+    let (_, read) = reading(&mut tx, query!("limited_stats", "q", 10_000_i64)).await;
+    assert!((10_000..10_100).contains(&read), "{read}");
+    let (_, read) = reading(&mut tx, query!("sample", "q", 20_i64)).await;
+    assert!((1_000..2_500).contains(&read), "{read}");
+    let sample = query!("sample", "q", 20_i64).fetch_one(&mut tx).await;
+    let jobs: i64 = sqlx::Row::get(&sample.unwrap(), "jobs");
+    assert!(jobs.abs_diff(12_000) < 1_000, "{jobs}");
+    drop(tx);
+    database.drop().await;
+}

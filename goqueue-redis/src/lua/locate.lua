@@ -1,0 +1,104 @@
+-- Shared: reading the index of ids, which ids.lua describes.
+
+-- The number of fields that are no ids.
+local OTHER_FIELDS = 7
+-- An index expires this many seconds after the last lookup.
+local LIFETIME = 86400
+-- Queues with fewer jobs get no index.
+local MANY = 1000
+
+local function live_jobs()
+  return redis.call('LLEN', ready) + redis.call('ZCARD', scheduled) + redis.call('ZCARD', blocked)
+    + redis.call('ZCARD', leases)
+end
+
+-- Returns 'complete' or 'building', or nothing if there is no index. Drops one that has missed a change.
+local function index_state()
+  local part, ordered = unpack(redis.call('HMGET', ids, 'part', 'ordered'))
+  if not part and not has_seal() then
+    return
+  end
+  if part and has_seal() and (redis.call('HGET', ordering, '') or ordered) == ordered then
+    if part ~= '0' then
+      return 'building'
+    elseif redis.call('HLEN', ids) - OTHER_FIELDS == live_jobs() then
+      return 'complete'
+    end
+  end
+  drop_index()
+end
+
+local function keep_index()
+  if redis.call('TTL', ids) < LIFETIME - 600 then
+    redis.pcall('EXPIRE', waiting, LIFETIME)
+    redis.pcall('EXPIRE', ids, LIFETIME + 1)
+  end
+end
+
+-- Returns the record with a number, and its position. The numbers have gaps where jobs were cancelled, so each
+-- record that is read only limits the distance. Without gaps, this reads the last record and then the right one.
+local function ready_with(number)
+  local low, high = 0, redis.call('LLEN', ready) - 1
+  local at, is_first = high, true
+  while low <= high do
+    local record = redis.call('LINDEX', ready, at)
+    local found = tonumber(redis.call('HGET', ids, string.sub(record, 8, 23)))
+    if not found or found == number then
+      return found and record, at
+    elseif found < number then
+      low, high = at + 1, math.min(high, at + number - found)
+    else
+      low, high = math.max(low, at + number - found), at - 1
+    end
+    at, is_first = is_first and low or math.floor((low + high) / 2), false
+  end
+end
+
+-- Returns the member of a sorted set with a score and a prefix. Members with one score are sorted by their bytes.
+local function member_with(key, score, prefix)
+  local high = redis.call('ZCOUNT', key, '-inf', score) - 1
+  local low = high + 1 - redis.call('ZCOUNT', key, score, score)
+  while low <= high do
+    local middle = math.floor((low + high) / 2)
+    local member, at = redis.call('ZRANGE', key, middle, middle)[1], 1
+    -- Not `<`, which depends on the server's locale.
+    while at <= #prefix and string.byte(member, at) == string.byte(prefix, at) do
+      at = at + 1
+    end
+    if at > #prefix then
+      return member
+    elseif (string.byte(member, at) or -1) < string.byte(prefix, at) then
+      low = middle + 1
+    else
+      high = middle - 1
+    end
+  end
+end
+
+-- Returns whether the index has the answer, and if there is such a job, its key, its member, and its position in
+-- `ready`.
+local function locate(id)
+  if index_state() ~= 'complete' then
+    return false
+  end
+  keep_index()
+  local place = redis.call('HGET', ids, id)
+  if not place then
+    return true
+  end
+  local key = ({ s = scheduled, b = blocked, l = leases })[string.sub(place, 1, 1)] or ready
+  local member, position
+  if key == ready then
+    member, position = ready_with(tonumber(place))
+  elseif key == leases then
+    member = redis.call('ZSCORE', leases, string.sub(place, 2)) and string.sub(place, 2)
+  else
+    member = member_with(key, struct.unpack('>d', place, 2), string.sub(place, 10) .. id)
+  end
+  if member then
+    return true, key, member, position
+  end
+  -- An older worker has moved the job.
+  drop_index()
+  return false
+end

@@ -1,0 +1,245 @@
+//! Finds the primary through Redis Sentinel, and follows failovers.
+//!
+//! Each sentinel is polled all the time, and not only after an error: a former primary may be silent, or
+//! accept writes that it loses when it is demoted.
+
+mod diagnose;
+mod url;
+mod views;
+
+use std::{collections::HashMap, future::pending, io, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use goqueue_core::config::ConfigError;
+use parking_lot::Mutex;
+use redis::{
+    AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, RedisError, RedisResult,
+    TlsCertificates, aio::MultiplexedConnection, cmd,
+};
+use tokio::{sync::watch, time::sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::{
+    RedisConfig,
+    config::client,
+    error::{NO_RESP3, is_rejected, lacks_resp3},
+    url::Servers,
+};
+
+pub(crate) use self::url::{Password, parse_url};
+use views::{Address, View};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The sentinels of a URL. Polls them from the first use on.
+pub(crate) struct Sentinels {
+    all: Arc<[Sentinel]>,
+    /// The settings for the primary, with another address.
+    template: ConnectionInfo,
+    certificates: Option<TlsCertificates>,
+    views: watch::Sender<Vec<View>>,
+    task: Mutex<Option<AbortOnDropHandle<()>>>,
+}
+
+struct Sentinel {
+    address: String,
+    /// The name of the primary.
+    name: String,
+    /// A client for each login to try.
+    clients: Vec<Client>,
+    timeout: Duration,
+}
+
+/// Tells when a server is no longer the primary. The default never does.
+#[derive(Default)]
+pub(crate) struct Failover(Option<(watch::Receiver<Vec<View>>, Address)>);
+
+impl Failover {
+    pub(crate) fn has_happened(&self) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|(views, address)| views::primary(&views.borrow()) != Some(address))
+    }
+
+    pub(crate) async fn wait(self) {
+        let Some((mut views, address)) = self.0 else {
+            return pending().await;
+        };
+        // An error means that the driver is gone.
+        let _ = views
+            .wait_for(|views| views::primary(views) != Some(&address))
+            .await;
+    }
+}
+
+impl Sentinels {
+    pub(crate) fn new(
+        name: &str,
+        servers: &Servers,
+        table: &RedisConfig,
+        certificates: Option<&TlsCertificates>,
+    ) -> Result<Arc<Self>, ConfigError> {
+        let sentinel = |node: &ConnectionInfo| {
+            let logins = url::logins(node, table)?;
+            let clients: RedisResult<_> = logins
+                .iter()
+                .map(|login| client(login, certificates))
+                .collect();
+            Ok(Sentinel {
+                address: node.addr().to_string(),
+                name: name.into(),
+                clients: clients.map_err(|error| ConfigError::new("redis", error.to_string()))?,
+                timeout: table.connect_timeout,
+            })
+        };
+        Ok(Arc::new(Self {
+            all: servers
+                .nodes
+                .iter()
+                .map(sentinel)
+                .collect::<Result<_, ConfigError>>()?,
+            template: servers.nodes[0].clone(),
+            certificates: certificates.cloned(),
+            views: watch::Sender::default(),
+            task: Mutex::default(),
+        }))
+    }
+
+    /// Returns a client for the primary. Only the first call waits for the sentinels.
+    pub(crate) async fn primary(&self) -> RedisResult<(Client, Failover)> {
+        let mut receiver = self.follow();
+        let decided = receiver.wait_for(|views| views::is_decided(views)).await;
+        let views = decided.map_err(io::Error::other)?.clone();
+        let address = views::primary(&views).ok_or_else(|| self.no_answer(&views))?;
+        let mut to = self.template.addr().clone();
+        if let ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } = &mut to
+        {
+            (*host, *port) = address.clone();
+        }
+        let client = client(
+            &self.template.clone().set_addr(to),
+            self.certificates.as_ref(),
+        )?;
+        Ok((client, Failover(Some((receiver, address.clone())))))
+    }
+
+    /// Returns the address of the primary, if it is known.
+    pub(crate) fn address(&self) -> Option<String> {
+        views::primary(&self.views.borrow()).map(|(host, port)| format!("{host}:{port}"))
+    }
+
+    pub(crate) fn stop(&self) {
+        self.task.lock().take();
+    }
+
+    fn follow(&self) -> watch::Receiver<Vec<View>> {
+        let mut task = self.task.lock();
+        // It ends with its runtime.
+        if task.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
+            self.views
+                .send_replace(vec![View::default(); self.all.len()]);
+            let (all, views) = (Arc::clone(&self.all), self.views.clone());
+            *task = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+                join_all((0..all.len()).map(|at| all[at].poll(at, &views))).await;
+            })));
+        }
+        self.views.subscribe()
+    }
+
+    /// Returns the error of one sentinel: if possible one that the configuration has caused.
+    fn no_answer(&self, views: &[View]) -> RedisError {
+        let errors = self
+            .all
+            .iter()
+            .zip(views)
+            .filter_map(|(sentinel, view)| Some((sentinel, view.error.as_ref()?)));
+        let worst = errors.max_by_key(|(_, error)| is_rejected(error));
+        let text = worst.map(|(sentinel, error)| sentinel.explain(error));
+        io::Error::other(text.unwrap_or_default()).into()
+    }
+}
+
+impl Sentinel {
+    async fn poll(&self, at: usize, views: &watch::Sender<Vec<View>>) {
+        let mut connection = None;
+        loop {
+            let answer = self.ask(&mut connection).await;
+            views.send_modify(|views| {
+                let before = views::primary(views).cloned();
+                views[at].error = answer.map(|new| views[at].answer = Some(new)).err();
+                let after = views::primary(views);
+                if before.is_some()
+                    && before.as_ref() != after
+                    && let Some((host, port)) = after
+                {
+                    tracing::info!(host, port, "the sentinels have named a new primary");
+                }
+            });
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the epoch and the primary. Keeps the connection only if it has worked.
+    async fn ask(&self, kept: &mut Option<MultiplexedConnection>) -> RedisResult<(u64, Address)> {
+        let mut connection = match kept.take() {
+            Some(connection) => connection,
+            None => self.connect().await?,
+        };
+        let state: HashMap<String, String> = self.query(&mut connection, "MASTER").await?;
+        let epoch = state.get("config-epoch").and_then(|text| text.parse().ok());
+        // During a failover, the state has the new epoch and still the former address.
+        let address = self
+            .query(&mut connection, "GET-MASTER-ADDR-BY-NAME")
+            .await?;
+        *kept = Some(connection);
+        Ok((epoch.unwrap_or_default(), address))
+    }
+
+    async fn query<T: redis::FromRedisValue>(
+        &self,
+        connection: &mut MultiplexedConnection,
+        subcommand: &str,
+    ) -> RedisResult<T> {
+        cmd("SENTINEL")
+            .arg(subcommand)
+            .arg(&self.name)
+            .query_async(connection)
+            .await
+    }
+
+    async fn connect(&self) -> RedisResult<MultiplexedConnection> {
+        let config = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(self.timeout))
+            .set_response_timeout(Some(self.timeout));
+        let first = self.clients[0].get_multiplexed_async_connection_with_config(&config);
+        match (first.await, self.clients.get(1)) {
+            (Err(error), Some(second)) if error.to_string().contains("NOAUTH") => {
+                second
+                    .get_multiplexed_async_connection_with_config(&config)
+                    .await
+            }
+            (connected, _) => connected,
+        }
+    }
+
+    fn explain(&self, error: &RedisError) -> String {
+        let text = if lacks_resp3(error) {
+            NO_RESP3.into()
+        } else {
+            error.to_string()
+        };
+        let advice = if text.contains("NOAUTH") || text.contains("WRONGPASS") {
+            "; check `redis.sentinel_username` and `redis.sentinel_password`".into()
+        } else if text.contains("No such master") {
+            format!(
+                "; expected a name from `SENTINEL MASTERS` in the URL, got `{}`",
+                self.name
+            )
+        } else if text.contains("unknown command") {
+            "; expected a sentinel, got another server: use `redis://`".into()
+        } else {
+            String::new()
+        };
+        format!("sentinel {}: {text}{advice}", self.address)
+    }
+}

@@ -1,0 +1,106 @@
+//! Reads and removes jobs that move to another backend.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use goqueue_core::{
+    DeadLetters, QueueName, Result,
+    driver::{Export, ExportedJob, NewJob, Transfer, UniqueKey},
+};
+
+use crate::{
+    RedisDeadLetters, RedisDriver,
+    driver::Inner,
+    record::Record,
+    scripts::{EXPORT, EXPORT_REMOVE},
+};
+
+/// The place of a scheduled job; see `lua/export.lua`.
+const SCHEDULED: i64 = -1;
+
+/// The place, the stored value, the record, and whether it has a newer format.
+type Listed = (i64, Bytes, Record, bool);
+
+#[async_trait]
+impl Transfer for RedisDriver {
+    async fn export(&self, queue: &QueueName) -> Result<Option<Box<dyn Export>>> {
+        self.0.move_all(queue).await?;
+        // Jobs whose lease has expired are not running anymore.
+        self.0.catch_up(queue).await?;
+        Ok(Some(Box::new(Pass {
+            inner: Arc::clone(&self.0),
+            queue: queue.clone(),
+            kept_ready: 0,
+            kept_scheduled: 0,
+            has_more: true,
+            page: Vec::new(),
+        })))
+    }
+
+    fn sink(&self) -> Box<dyn DeadLetters> {
+        Box::new(RedisDeadLetters::from(self.clone()))
+    }
+}
+
+struct Pass {
+    inner: Arc<Inner>,
+    queue: QueueName,
+    /// The numbers of jobs that were listed and not removed, which the next page skips.
+    kept_ready: usize,
+    kept_scheduled: usize,
+    has_more: bool,
+    /// The place and the stored value of each job that was not removed.
+    page: Vec<Option<(i64, Bytes)>>,
+}
+
+#[async_trait]
+impl Export for Pass {
+    async fn next(&mut self) -> Result<Vec<ExportedJob>> {
+        if !self.has_more {
+            return Ok(Vec::new());
+        }
+        for (place, _) in self.page.drain(..).flatten() {
+            self.kept_ready += usize::from(place >= 0);
+            self.kept_scheduled += usize::from(place == SCHEDULED);
+        }
+        let mut command = EXPORT.command(&self.inner.prefix, &self.queue);
+        command.arg(self.kept_ready).arg(self.kept_scheduled);
+        command
+            .arg(ExportedJob::PAGE_JOBS)
+            .arg(ExportedJob::PAGE_BYTES);
+        let reply = self.inner.connection.run("export jobs", &EXPORT, &command);
+        let (now, is_full, listed): (u64, bool, Vec<Listed>) = reply.await?;
+        self.has_more = is_full;
+        let exported = |(place, value, record, is_newer): Listed| {
+            self.page.push(Some((place, value)));
+            let key = |key: String| Some(key).filter(|key| !key.is_empty());
+            // The time of a ready job may be from the clock of its producer.
+            let due = if place >= 0 { now } else { record.due };
+            let job = NewJob {
+                id: record.id,
+                queue: self.queue.clone(),
+                body: record.body,
+                delay: Duration::from_millis(due.saturating_sub(now)),
+                ordering_key: key(record.ordering_key),
+                unique: key(record.unique_key).map(UniqueKey::new),
+            };
+            let mut exported = ExportedJob::new(job, record.due);
+            exported.has_attempts = record.attempts > 0;
+            exported.must_stay = is_newer;
+            exported
+        };
+        Ok(listed.into_iter().map(exported).collect())
+    }
+
+    async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
+        let mut command = EXPORT_REMOVE.command(&self.inner.prefix, &self.queue);
+        for (place, value) in positions.iter().filter_map(|at| self.page[*at].take()) {
+            command.arg(place).arg(&value[..]);
+        }
+        let connection = &self.inner.connection;
+        connection
+            .run("remove moved jobs", &EXPORT_REMOVE, &command)
+            .await
+    }
+}

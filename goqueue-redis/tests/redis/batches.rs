@@ -1,0 +1,52 @@
+//! What a workflow leaves on the server.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+
+use goqueue_core::{Handler, Job, JobContext, JobResult, Queue, Worker};
+use serde::{Deserialize, Serialize};
+
+use crate::support::{GUARD, Server, connect};
+
+#[derive(Serialize, Deserialize)]
+struct Echo(String);
+
+impl Job for Echo {
+    const NAME: &'static str = "echo";
+}
+
+impl Handler for Echo {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        cx.step("step", || async { cx.output(&self.0) }).await
+    }
+}
+
+#[tokio::test]
+async fn deleted_batches_and_workflows_leave_no_key() {
+    let server = Server::with(&["--appendonly", "no"]).await;
+    let queue = Queue::new(connect(&server.url()).await);
+    let short = Duration::from_millis(1);
+    let mut flow = queue.workflow("w").keep(short).deadline(short);
+    flow.add("large", Echo("x".repeat(40_000)));
+    flow.enqueue().await.unwrap();
+    queue
+        .batch("b")
+        .keep(short)
+        .deadline(short)
+        .enqueue_all([Echo("x".into())])
+        .await
+        .unwrap();
+    let began = tokio::time::Instant::now();
+    loop {
+        let worker = Worker::builder(&queue).only_registered().register::<Echo>();
+        worker.build().unwrap().drain().await.unwrap();
+        let mut keys = server.keys().await;
+        keys.retain(|key| key.contains(":state:") && !key.ends_with(":worker"));
+        if keys.is_empty() {
+            return;
+        }
+        assert!(began.elapsed() < GUARD, "{keys:?}");
+        tokio::time::sleep(short * 100).await;
+    }
+}

@@ -1,0 +1,38 @@
+//! The crypto provider and the trusted roots.
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use rustls::RootCertStore;
+
+/// Installs a process-wide crypto provider, unless there is one.
+///
+/// sqlx needs it only to verify a certificate without its name. It would panic in a program that contains both ring and
+/// aws-lc.
+pub fn ensure_provider() {
+    #[cfg(not(goqueue_ring))]
+    use rustls::crypto::aws_lc_rs::default_provider;
+    #[cfg(goqueue_ring)]
+    use rustls::crypto::ring::default_provider;
+
+    // Fails if the program has chosen one.
+    let _ = default_provider().install_default();
+}
+
+/// Returns the system's root certificates as PEM, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. sqlx itself knows only
+/// its bundled ones.
+#[must_use]
+pub fn system_roots() -> Vec<u8> {
+    let found = rustls_native_certs::load_native_certs();
+    for error in found.errors {
+        tracing::warn!(%error, "failed to read root certificates");
+    }
+    let mut pem = String::new();
+    for root in found.certs {
+        // sqlx would refuse all roots because of one that it cannot parse.
+        if RootCertStore::empty().add(root.clone()).is_ok() {
+            pem.push_str("-----BEGIN CERTIFICATE-----\n");
+            BASE64_STANDARD.encode_string(root, &mut pem);
+            pem.push_str("\n-----END CERTIFICATE-----\n");
+        }
+    }
+    pem.into_bytes()
+}

@@ -1,0 +1,101 @@
+//! Stores jobs in a transaction of another client than `rusqlite`, with the statements of a push.
+
+use std::{path::Path, slice};
+
+use goqueue_core::{
+    Result,
+    config::ConfigError,
+    driver::{NewJob, PushOutcome},
+    transaction::{Connection, SqlClient, Statement},
+};
+use uuid::Uuid;
+
+use crate::{driver::NAME, time};
+use Value::{Blob, Number, Text};
+
+pub(crate) async fn push_in(
+    path: &Path,
+    connection: &mut Connection<'_>,
+    jobs: &[NewJob],
+) -> Result<Vec<PushOutcome>> {
+    let Connection::Client(client) = connection else {
+        return Err(Connection::mismatch(NAME));
+    };
+    // A write comes first: a transaction that has only read cannot wait for another writer.
+    let mut last = None;
+    for job in jobs {
+        if last.replace(&job.queue) != Some(&job.queue) {
+            run(*client, sql!("remember_queue"), &[Text(job.queue.as_str())]).await?;
+        }
+    }
+    let main = "SELECT file AS value FROM pragma_database_list WHERE name = 'main'";
+    match &run(*client, main, &[]).await?[..] {
+        [file] => check_file(file, path)?,
+        rows => return Err(Statement::unexpected(NAME, "one row", rows)),
+    }
+    let (mut outcomes, now) = (Vec::with_capacity(jobs.len()), time::now());
+    for job in jobs {
+        outcomes.push(store(*client, now, job).await?);
+    }
+    Ok(outcomes)
+}
+
+/// Checks that a transaction is on the queue's file.
+pub(crate) fn check_file(file: &str, path: &Path) -> Result<()> {
+    if Path::new(file) == path {
+        return Ok(());
+    }
+    let problem = format!(
+        "the transaction is on `{file}`, but the jobs of this queue are in `{}`",
+        path.display()
+    );
+    Err(ConfigError::new("driver", problem).into())
+}
+
+async fn store(client: &mut dyn SqlClient, now: i64, job: &NewJob) -> Result<PushOutcome> {
+    let uuid = job.id.as_uuid();
+    let (queue, id) = (Text(job.queue.as_str()), Blob(uuid.as_bytes()));
+    let key = Text(job.unique.as_ref().map_or("", |unique| &unique.key));
+    if job.unique.is_some() {
+        let find = concat!("SELECT hex(id) AS value FROM (", sql!("key_holder"), ")");
+        if let Some(holder) = run(client, find, &[queue, key, Number(now)]).await?.first() {
+            let unexpected = |_| Statement::unexpected(NAME, "an id", slice::from_ref(holder));
+            let holder = Uuid::try_parse(holder).map_err(unexpected)?;
+            return Ok(PushOutcome::Duplicate(holder.into()));
+        }
+    }
+    let due = Number(now + time::micros(job.delay));
+    let ordering_key = Text(job.ordering_key.as_deref().unwrap_or_default());
+    let (zero, body) = (Number(0), Blob(&job.body));
+    let row = [queue, due, zero, zero, id, ordering_key, key, body];
+    run(client, sql!("insert"), &row).await?;
+    // Last, so that a commit after an interrupted call never leaves a key without its job.
+    if let Some(unique) = job.unique.as_ref().filter(|unique| !unique.hold.is_zero()) {
+        let until = Number(now + time::micros(unique.hold));
+        run(client, sql!("hold_key"), &[queue, key, id, until]).await?;
+    }
+    Ok(PushOutcome::Stored)
+}
+
+#[derive(Clone, Copy)]
+enum Value<'a> {
+    /// Null if it is empty.
+    Text(&'a str),
+    Number(i64),
+    Blob(&'a [u8]),
+}
+
+/// Runs a statement with the placeholders `?1` to `?9`, which convert their values from text.
+async fn run(client: &mut dyn SqlClient, sql: &str, values: &[Value<'_>]) -> Result<Vec<String>> {
+    let mut statement = Statement::new(sql, Vec::new(), sql.starts_with("SELECT"));
+    for (n, value) in (1..).zip(values) {
+        let (converted, text) = match *value {
+            Text(text) => (format!("nullif(?{n}, '')"), text.to_owned()),
+            Number(number) => (format!("CAST(?{n} AS INTEGER)"), number.to_string()),
+            Blob(bytes) => (format!("unhex(?{n})"), hex::encode(bytes)),
+        };
+        statement.sql = statement.sql.replace(&format!("?{n}"), &converted);
+        statement.values.push(text);
+    }
+    statement.run(client, NAME).await
+}

@@ -1,0 +1,91 @@
+//! Tests that the steps of statements do not grow with the backlog.
+
+use goqueue_core::{
+    QueueName,
+    driver::{JobState, QuickStats},
+};
+use rusqlite::{Connection, StatementStatus, params_from_iter, types::Value};
+
+use crate::{estimate::estimate, migrate::migrate};
+
+/// Creates tables with rows `n` from 1. `values` are `seq`, `queue`, `visible_after` and `ordering_key`.
+fn tables(jobs: u32, values: &str) -> Connection {
+    let mut connection = Connection::open_in_memory().unwrap();
+    migrate(&mut connection).unwrap();
+    let fill = format!(
+        "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {jobs})
+        INSERT INTO goqueue_jobs (seq, queue, visible_after, ordering_key, token, attempt, id, body)
+        SELECT {values}, 0, 0, CAST(printf('%016d', n) AS BLOB), x'' FROM numbers"
+    );
+    connection.execute_batch(&fill).unwrap();
+    connection
+}
+
+fn steps(connection: &Connection, statement: &str) -> i32 {
+    let statement = connection.prepare_cached(statement).unwrap();
+    statement.reset_status(StatementStatus::VmStep)
+}
+
+fn counts(connection: &Connection) -> Option<QuickStats> {
+    estimate(connection, &QueueName::new("q").unwrap()).unwrap()
+}
+
+#[test]
+fn finding_and_deleting_an_ordered_job_take_the_same_steps_in_any_backlog() {
+    let [short, long] = [20, 500].map(|jobs| {
+        let connection = tables(jobs, "n, 'q', n, 'k'");
+        let run = |text, values: &[&Value]| {
+            let mut statement = connection.prepare(text).unwrap();
+            statement.exists(params_from_iter(values)).unwrap();
+            statement.get_status(StatementStatus::VmStep)
+        };
+        // The first of its key, a blocked one, and one that is gone.
+        [1, 10, 0].map(|n| {
+            let (queue, id) = (
+                Value::Text("q".into()),
+                Value::Blob(format!("{n:016}").into()),
+            );
+            [
+                run(sql!("job"), &[&queue, &Value::Integer(0), &id]),
+                run(sql!("free_key_of_job"), &[&queue, &id]),
+                run(sql!("delete_job"), &[&queue, &id]),
+            ]
+        })
+    });
+    assert_eq!(short, long);
+}
+
+#[test]
+fn an_estimate_takes_the_same_steps_in_any_backlog() {
+    // One old job, far from the others.
+    let connection = tables(22_000, "iif(n = 1, 1, 1000000 + n), 'q', n, NULL");
+    let [long, short] = [22_000, 11_000].map(|jobs: u32| {
+        let delete = "DELETE FROM goqueue_jobs WHERE seq > 1000000 + ?1";
+        connection.execute(delete, [jobs]).unwrap();
+        let counts = counts(&connection).unwrap();
+        assert_eq!(counts.estimated, [JobState::Ready]);
+        assert!(counts.stats.ready.abs_diff(jobs.into()) < 20, "{counts:?}");
+        let statements = [sql!("limited_stats"), sql!("sample_range"), sql!("sample")];
+        statements
+            .map(|text| steps(&connection, text))
+            .iter()
+            .sum::<i32>()
+    });
+    assert!(short > 0 && long < short + short / 20, "{short}, {long}");
+}
+
+#[test]
+fn queues_that_take_turns_are_estimated() {
+    let connection = tables(25_000, "n, iif(n % 2, 'q', 'other'), 1e17, NULL");
+    let counts = counts(&connection).unwrap();
+    assert_eq!(counts.estimated, [JobState::Scheduled, JobState::Running]);
+    assert!(
+        counts.stats.scheduled.abs_diff(12_500) < 1_000,
+        "{counts:?}"
+    );
+}
+
+#[test]
+fn a_sample_with_few_hits_gives_no_estimate() {
+    assert_eq!(counts(&tables(10_001, "n * 1000, 'q', n, NULL")), None);
+}

@@ -1,0 +1,109 @@
+//! Reads and removes jobs that move to another backend.
+
+use async_trait::async_trait;
+use goqueue_core::{
+    DeadLetters, QueueName, Result,
+    driver::{Export, ExportedJob, NewJob, Transfer, UniqueKey},
+};
+use rusqlite::{Connection, OptionalExtension, Row, params};
+
+use crate::{SqliteDeadLetters, SqliteDriver, column::text, push::job_id, time, writer::Tx};
+
+#[async_trait]
+impl Transfer for SqliteDriver {
+    async fn export(&self, queue: &QueueName) -> Result<Option<Box<dyn Export>>> {
+        let name = queue.clone();
+        let range = move |connection: &Connection| {
+            connection
+                .query_row(sql!("export_range"), [name.as_str()], |row| row.try_into())
+                .optional()
+        };
+        let Some((next, last, last_id)) = self.read("export jobs", range).await? else {
+            return Ok(None);
+        };
+        Ok(Some(Box::new(Pass {
+            driver: self.clone(),
+            queue: queue.clone(),
+            next,
+            last: (last, last_id),
+            page: Vec::new(),
+        })))
+    }
+
+    fn sink(&self) -> Box<dyn DeadLetters> {
+        Box::new(SqliteDeadLetters::from(self.clone()))
+    }
+}
+
+struct Pass {
+    driver: SqliteDriver,
+    queue: QueueName,
+    /// The first row that was not read yet.
+    next: i64,
+    /// The last row, and the id of its job.
+    last: (i64, [u8; 16]),
+    page: Vec<(i64, ExportedJob)>,
+}
+
+#[async_trait]
+impl Export for Pass {
+    async fn next(&mut self) -> Result<Vec<ExportedJob>> {
+        let (queue, next, (last, last_id)) = (self.queue.clone(), self.next, self.last);
+        let read = move |connection: &Connection| {
+            let mut statement = connection.prepare(sql!("export"))?;
+            let mut rows = statement.query(params![queue.as_str(), next, last, last_id])?;
+            let (mut page, mut bytes, now) = (Vec::new(), 0, time::now());
+            while page.len() < ExportedJob::PAGE_JOBS
+                && bytes < ExportedJob::PAGE_BYTES
+                && let Some(row) = rows.next()?
+            {
+                let exported = exported(row, &queue, now)?;
+                bytes += exported.job.body.len();
+                page.push((row.get("seq")?, exported));
+            }
+            Ok(page)
+        };
+        self.page = self.driver.read("export jobs", read).await?;
+        self.next = self.page.last().map_or(last, |(seq, _)| *seq) + 1;
+        Ok(self.page.iter().map(|(_, job)| job.clone()).collect())
+    }
+
+    async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
+        let jobs: Vec<_> = positions.iter().map(|at| self.page[*at].clone()).collect();
+        let queue = self.queue.clone();
+        let remove = move |tx: &mut Tx<'_>| {
+            let mut removed = 0;
+            for (seq, ExportedJob { job, .. }) in &jobs {
+                let id = job.id.as_uuid().into_bytes();
+                let rows = tx.execute(sql!("export_remove"), params![seq, id, tx.now])?;
+                if rows > 0
+                    && let Some(unique) = &job.unique
+                {
+                    tx.execute(sql!("free_key"), params![queue.as_str(), unique.key, id])?;
+                }
+                removed += rows;
+            }
+            // The next job of an ordering key may be ready.
+            tx.wake(&queue);
+            Ok(removed)
+        };
+        self.driver.writer().run("remove moved jobs", remove).await
+    }
+}
+
+fn exported(row: &Row<'_>, queue: &QueueName, now: i64) -> rusqlite::Result<ExportedJob> {
+    let due: i64 = row.get("due")?;
+    let job = NewJob {
+        id: job_id(row.get("id")?),
+        queue: queue.clone(),
+        body: row.get::<_, Vec<u8>>("body")?.into(),
+        delay: time::until(due, now),
+        ordering_key: text(row, "ordering_key")?,
+        unique: text(row, "unique_key")?.map(UniqueKey::new),
+    };
+    // Not the row, which may be the same if the job is stored again.
+    let mut exported = ExportedJob::new(job, due.unsigned_abs());
+    exported.has_attempts = row.get("has_attempts")?;
+    exported.must_stay = due > now && row.get("is_leased")?;
+    Ok(exported)
+}

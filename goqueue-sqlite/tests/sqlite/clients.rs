@@ -1,0 +1,90 @@
+//! Enqueueing in a transaction of any client.
+
+use goqueue_conformance::transactions::{check, enqueue};
+use goqueue_core::{
+    BoxError, Enqueued, Job, JobId, async_trait,
+    transaction::{SqlClient, Statement},
+};
+use goqueue_sqlite::rusqlite::{Connection, params_from_iter};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::support::{Folder, HANG};
+
+type Result<T = (), E = BoxError> = std::result::Result<T, E>;
+
+struct Client(Connection);
+
+fn begin(folder: &Folder) -> Result<Client> {
+    let connection = Connection::open(folder.file())?;
+    connection.busy_timeout(HANG)?;
+    connection.execute_batch("BEGIN")?;
+    Ok(Client(connection))
+}
+
+#[async_trait]
+impl SqlClient for Client {
+    async fn run(&mut self, statement: Statement) -> Result<Vec<String>> {
+        let mut query = self.0.prepare_cached(&statement.sql)?;
+        assert_eq!(statement.returns_rows, query.column_count() == 1);
+        let rows = query.query_map(params_from_iter(statement.values), |row| row.get("value"))?;
+        Ok(rows.collect::<Result<_, _>>()?)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Ping;
+
+impl Job for Ping {
+    const NAME: &'static str = "ping";
+}
+
+#[tokio::test]
+async fn a_rollback_leaves_no_job_and_a_commit_leaves_each() -> Result {
+    let folder = Folder::new();
+    let queue = folder.queue().await;
+    check(&queue, async |commit| {
+        let mut tx = begin(&folder)?;
+        enqueue(&queue, &mut tx).await?;
+        Ok(tx
+            .0
+            .execute_batch(if commit { "COMMIT" } else { "ROLLBACK" })?)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn any_number_of_jobs_is_stored_in_order() -> Result {
+    let folder = Folder::new();
+    let queue = folder.queue().await;
+    let mut tx = begin(&folder)?;
+    for count in [0, queue.capabilities().batch.jobs + 1] {
+        let results = queue
+            .enqueue_all((0..count).map(|_| Ping))
+            .store_in(&mut tx)
+            .await?;
+        let mut rows =
+            tx.0.prepare("SELECT id FROM goqueue_jobs ORDER BY visible_after, seq")?;
+        let stored = |id| Enqueued::Stored(JobId::from(Uuid::from_bytes(id)));
+        let rows = rows.query_map([], |row| row.get(0).map(stored))?;
+        assert_eq!(results.len(), count);
+        assert_eq!(results, rows.collect::<Result<Vec<_>, _>>()?);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_transaction_on_the_file_of_another_queue_is_refused() -> Result {
+    let (folder, other) = (Folder::new(), Folder::new());
+    let (queue, _tables) = (folder.queue().await, other.queue().await);
+    let error = queue
+        .enqueue_in(&mut begin(&other)?, Ping)
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("but the jobs of this queue are in"),
+        "{error}"
+    );
+    Ok(())
+}

@@ -1,0 +1,24 @@
+//! Tests the recipes for SQL clients, which are a package outside the workspace.
+
+use std::error::Error;
+
+use cargo_metadata::Metadata;
+use tokio::process::Command;
+
+pub(crate) async fn test(workspace: &Metadata) -> Result<u8, Box<dyn Error>> {
+    let mut libpq = Command::new("sh");
+    libpq.current_dir(&workspace.workspace_root);
+    libpq.args(["-eu", "xtask/services/install/debian.sh"]);
+    libpq.args([
+        r#"ls "$(pg_config --includedir)/libpq-fe.h""#,
+        "libpq-dev",
+        "libpq",
+    ]);
+    if !libpq.status().await?.success() {
+        return Err("Diesel needs libpq".into());
+    }
+    let mut test = Command::new(crate::cargo());
+    test.current_dir(workspace.workspace_root.join("recipes"));
+    test.args(["test", "--target-dir", workspace.target_directory.as_str()]);
+    crate::with(&["mariadb", "postgres"], "recipes", test, workspace).await
+}
