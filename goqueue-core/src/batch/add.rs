@@ -162,16 +162,22 @@ impl Ledger {
                 role: Role::Member(token),
                 copy: Some(copy.clone()),
             };
-            prepared.push(job.prepare_as(&self.queue, membership)?);
-            copies.push((at, copy));
+            let job = job.prepare_as(&self.queue, membership)?;
+            copies.push((at, copy, job.job.queue.clone()));
+            prepared.push(job);
         }
         let (mut places, mut stored, mut duplicates) = (Vec::new(), Vec::new(), Vec::new());
-        for ((at, copy), pushed) in copies.into_iter().zip(self.queue.push_all(prepared).await?) {
-            if pushed.is_duplicate() {
-                duplicates.push(pushed);
-            } else {
+        let pushed = self.queue.push_all(prepared).await?;
+        for ((at, copy, queue), pushed) in copies.into_iter().zip(pushed) {
+            let copy = match pushed {
+                Enqueued::Stored(_) => Some(copy),
+                _ => self.earlier_copy(copy.key, &queue, pushed.id()).await?,
+            };
+            if let Some(copy) = copy {
                 places.push(at);
                 stored.push((copy, pushed.id()));
+            } else {
+                duplicates.push(pushed);
             }
         }
         for (at, first) in places.into_iter().zip(self.choose(head, &stored).await?) {

@@ -170,6 +170,12 @@ impl Ledger {
                 // Another caller has acted on this one's end, and may have no job left that would be delivered again.
                 self.check_at(now + OTHER_SENDER).await?;
             }
+            if head.kind == Kind::Batch
+                && (before.state, head.state) == (BatchState::Failed, BatchState::Running)
+            {
+                // The last member may fail before this write, and then finds nothing to change.
+                self.check_at(now + OTHER_SENDER).await?;
+            }
             released.retain(|at| repairs || is_new(at));
             if head == *before {
                 return Ok((Some(head), released));

@@ -7,11 +7,12 @@ use serde::{Deserialize, Serialize};
 use super::{
     head::Head,
     ledger::{Ledger, insert},
+    timers::KEEP_PENDING,
 };
 use crate::{
-    driver::{RecordKey, RecordWrite, WriteOutcome},
+    driver::{InspectCapability, RecordKey, RecordWrite, WriteOutcome},
     error::Result,
-    job::{JobId, membership::JobCopy},
+    job::{Envelope, JobId, QueueName, membership::JobCopy},
 };
 
 /// The copy that runs.
@@ -33,6 +34,27 @@ impl Ledger {
         Ok(found.into_iter().map(|found| Some(found?.value)).collect())
     }
 
+    /// Returns the copy of `key` that an interrupted attempt has pushed, if that is the holder of a unique key.
+    pub(super) async fn earlier_copy(
+        &self,
+        key: String,
+        queue: &QueueName,
+        holder: JobId,
+    ) -> Result<Option<JobCopy>> {
+        let live = match self.queue.capabilities().inspect {
+            InspectCapability::Full => self.queue.inspect()?.job(queue, holder).await?,
+            _ => None,
+        };
+        let Some(live) = live else {
+            // It has ended, so it was chosen when it started.
+            let chosen = self.chosen(std::slice::from_ref(&key)).await?[0];
+            return Ok(chosen.map(|Chosen { token, .. }| JobCopy { key, token }));
+        };
+        let of = Envelope::decode(&live.body).ok().and_then(|job| job.batch);
+        let copy = of.filter(|of| of.id == self.id).and_then(|of| of.copy);
+        Ok(copy.filter(|copy| copy.key == key))
+    }
+
     /// Proposes copies that are known to be stored. Returns for each key the first one that was proposed.
     pub(super) async fn choose(
         &self,
@@ -47,7 +69,9 @@ impl Ledger {
             };
             chosen.push(own);
             writes.push(RecordWrite {
-                expires_in: Some(Duration::from_millis(head.deadline + head.keep)),
+                expires_in: Some(Duration::from_millis(
+                    head.deadline + head.keep.max(KEEP_PENDING),
+                )),
                 ..insert(self.copy_key(&copy.key), &own)
             });
         }

@@ -14,6 +14,7 @@ use crate::{
     error::Result,
     job::{Envelope, QueueName, membership::Role},
     queue::Queue,
+    state::now,
 };
 
 /// The number of jobs per call.
@@ -31,6 +32,18 @@ fn member_in(body: &[u8]) -> Option<(BatchId, Role)> {
 /// Records the end of a job that was removed, if it belongs to a batch.
 pub(crate) async fn removed(queue: &Queue, body: &[u8]) -> Result<()> {
     record(queue, member_in(body).into_iter().collect()).await
+}
+
+/// Takes a job out of its batch, if it has one, because it has turned out to be a duplicate.
+pub(crate) async fn duplicate(queue: &Queue, body: &[u8]) -> Result<()> {
+    match member_in(body) {
+        Some((batch, role)) => {
+            Ledger::new(queue, batch)
+                .record(&[(role, Mark::Void)], false)
+                .await
+        }
+        None => Ok(()),
+    }
 }
 
 /// Purges a queue. The ends are recorded afterwards, so that the callbacks are not purged as well.
@@ -85,17 +98,24 @@ async fn purge_by_reserving(
 ) -> Result<u64> {
     let (stats, mut purged) = (inspect.stats(name).await?, 0);
     // SQS refuses to purge a queue with delayed jobs, which must then stay whole.
-    while stats.scheduled == 0 && purged < stats.ready {
-        let request = ReserveRequest::new(
+    let (started, mut is_done) = (now(), stats.scheduled > 0);
+    while !is_done {
+        let mut request = ReserveRequest::new(
             vec![QueueShare::new(name.clone(), CHUNK)],
             CHUNK,
             Duration::from_secs(60),
         );
+        // Counts are approximate, and so is the answer to a call that does not wait.
+        request.wait = Duration::from_secs(1);
         let jobs = queue.driver().reserve(request).await?;
         if jobs.is_empty() {
             break;
         }
         purged += jobs.len() as u64;
+        let is_older =
+            |body: &[u8]| Envelope::decode(body).is_ok_and(|job| job.enqueued_at <= started);
+        // Ends although producers continue.
+        is_done = purged >= stats.ready && !jobs.iter().any(|job| is_older(&job.body));
         members.extend(jobs.iter().filter_map(|job| member_in(&job.body)));
         let acks = jobs
             .into_iter()

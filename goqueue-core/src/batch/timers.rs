@@ -30,6 +30,8 @@ const HOLD: Duration = Duration::from_secs(15);
 /// In milliseconds, like all times of a batch.
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;
+/// How long a batch that has ended is kept at least while jobs of it are in queues.
+pub(super) const KEEP_PENDING: u64 = 14 * DAY;
 /// How long a cancelled batch is kept while jobs of it are in queues. They can be delayed by a year.
 const KEEP_CANCELLED: u64 = 400 * DAY;
 
@@ -195,7 +197,7 @@ impl Ledger {
             head.state,
         ) {
             (true, BatchState::Cancelled) => head.keep.max(KEEP_CANCELLED),
-            (true, _) => head.keep.max(14 * DAY),
+            (true, _) => head.keep.max(KEEP_PENDING),
             (false, _) => head.keep,
         };
         if now < progress + keep {

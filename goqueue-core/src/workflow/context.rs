@@ -27,7 +27,8 @@ impl JobContext {
     }
 
     /// Returns the value that an earlier job of the workflow has passed to [`output`](Self::output). That is `null` if it
-    /// has passed none or has not succeeded, so ask for an `Option` after `after_end`.
+    /// has passed none or has not succeeded, so ask for an `Option` after `after_end`. A job that has fanned out has its
+    /// output even if its batch has failed.
     ///
     /// # Errors
     /// The error of the store. A permanent error if there is no such job, or its output is not a `T`.

@@ -1,6 +1,7 @@
 //! The real worker, with a fault at each of its calls in turn. Every call takes a millisecond of the paused clock.
 
 use goqueue_conformance::wrap::{Faults, Op};
+use goqueue_core::JobError;
 use tokio::time::sleep;
 
 use super::*;
@@ -131,4 +132,70 @@ async fn the_deadline_completes_what_a_lost_client_has_begun() {
     );
     app.drain_after(14 * DAY + MINUTE).await;
     assert_eq!(app.notes(), "end");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_unique_child_of_an_interrupted_attempt_is_a_member() {
+    let app = App::new(|name, cx| async move {
+        if name == "parent" {
+            let child = cx
+                .queue_handle()
+                .enqueue(tag("child"))
+                .unique_key("k")
+                .delay(DAY);
+            assert!(!cx.batch()?.enqueue(child).await?.is_duplicate());
+        }
+        Ok(())
+    });
+    let batch = app.queue.batch("b").on_end(tag("end"));
+    let batch = batch.enqueue_all([tag("parent")]).await.unwrap();
+    let (queue, faults) = app.faulty();
+    faults.lose(Op::Push, 1);
+    app.test.drain_with(app.worker(&queue)).await.unwrap();
+    app.drain_after(MINUTE).await;
+    assert_eq!(
+        counts(batch.status().await),
+        (BatchState::Running, [1, 0, 0, 1])
+    );
+    app.drain_after(DAY).await;
+    assert_eq!(app.notes(), "parent parent child end");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_healing_batch_ends_whenever_its_last_member_dies() {
+    for point in 0..8 {
+        let app = App::new(|name, cx| async move {
+            if name == "child" || cx.state::<App>()?.count("parent") == 1 {
+                return Err(JobError::permanent("bad"));
+            }
+            let child = cx.queue_handle().enqueue(tag("child")).queue("other");
+            cx.batch()?.enqueue(child).await?;
+            Ok(())
+        });
+        let batch = app
+            .queue
+            .batch("b")
+            .enqueue_all([tag("parent")])
+            .await
+            .unwrap();
+        app.drain().await;
+        let (inspect, name) = (
+            app.queue.inspect().unwrap(),
+            QueueName::new("default").unwrap(),
+        );
+        inspect.requeue_dead(&name, Selection::All).await.unwrap();
+
+        let (slow, faults) = app.faulty();
+        faults.slow(Op::StateWrite, SECOND);
+        let parents = tokio::spawn(app.worker(&slow).build().unwrap().drain());
+        sleep(SECOND * point + SECOND / 2).await;
+        let children = app.worker(&app.queue).queue("other", 1).build().unwrap();
+        children.run_until(sleep(MINUTE)).await.unwrap();
+        parents.await.unwrap().unwrap();
+        assert_eq!(
+            counts(batch.status().await),
+            (BatchState::Failed, [1, 1, 0, 0]),
+            "point {point}"
+        );
+    }
 }

@@ -61,6 +61,8 @@ async fn a_retried_member_adds_only_what_is_missing() {
     let batch = app
         .queue
         .batch("b")
+        .deadline(MINUTE)
+        .keep(MINUTE)
         .enqueue_all([tag("parent")])
         .await
         .unwrap();
@@ -70,7 +72,7 @@ async fn a_retried_member_adds_only_what_is_missing() {
         early.to_string(),
         "`b` has not ended: 1 of 4 jobs are pending"
     );
-    app.drain_after(MINUTE).await;
+    app.drain_after(DAY).await;
     assert_eq!(counts(batch.status().await), (Succeeded, [5, 0, 0, 0]));
     assert_eq!(["a", "b", "c"].map(|name| app.count(name)), [2, 1, 1]);
 }
