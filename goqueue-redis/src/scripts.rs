@@ -98,7 +98,7 @@ scripts! {
         "record" "formats";
     EXPORT: "ready, scheduled, ordering, blocked", "record" "export";
     EXPORT_REMOVE:
-        "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held",
+        "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held, ids",
         "record" "keys" "export_remove";
     // These take any number of keys.
     STATE_WRITE: "_", "state_write";

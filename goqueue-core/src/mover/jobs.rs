@@ -9,6 +9,7 @@ use super::{
     prepare::{Needs, is_remembered},
 };
 use crate::{
+    batch::removal,
     control::{Cancellations, cancellations_key, is_requeued},
     driver::{Export, ExportedJob, InspectCapability, NewJob, PushOutcome},
     error::Result,
@@ -104,9 +105,14 @@ impl Pass<'_> {
             if *must_stay || !(by_name || list.has_job(job.id)) {
                 continue;
             }
+            let needs = Needs::of(&job.body);
+            if needs.of_records().is_some() {
+                // A worker drops it, so that the callbacks of its batch go where workers are.
+                continue;
+            }
             cancelled.push(at);
             if source.capabilities().inspect == InspectCapability::Full
-                && !Needs::of(&job.body).requires.is_empty()
+                && !needs.requires.is_empty()
             {
                 // This also updates its records.
                 source.job(self.queue.as_str(), job.id).cancel().await?;
@@ -187,6 +193,7 @@ impl Pass<'_> {
             match outcome {
                 PushOutcome::Duplicate(holder) if holder != job.id => {
                     tracing::info!(queue = %job.queue, job = %job.id, %holder, "duplicate job dropped");
+                    removal::duplicate(&self.mover.target, &job.body).await?;
                     duplicates += 1;
                     done.push(at);
                 }

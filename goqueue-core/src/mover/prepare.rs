@@ -9,8 +9,9 @@ use serde::Deserialize;
 
 use super::{Mode, Mover};
 use crate::{
+    batch::BatchStart,
     driver::{ExportedJob, NewJob, UniqueCapability, UniqueKey},
-    job::{Envelope, TRACKED, check_key},
+    job::{Envelope, Job, TRACKED, check_key},
     state::now,
 };
 
@@ -40,12 +41,12 @@ impl Needs {
     }
 
     /// Returns a requirement that may refer to existing records, such as that of a member of a batch.
-    fn of_records(&self) -> Option<&String> {
+    pub(super) fn of_records(&self) -> Option<&String> {
         // This job creates the records of its batch.
         let mut words = self
             .requires
             .iter()
-            .filter(|_| self.name != "goqueue.batch.start");
+            .filter(|_| self.name != BatchStart::NAME);
         words.find(|word| *word != TRACKED)
     }
 }
@@ -68,6 +69,12 @@ impl Mover {
             UniqueKey { key, hold }
         });
         self.check_fits(&job)?;
+        if exported.has_attempts
+            && !self.shares_state.load(Relaxed)
+            && Needs::of(&job.body).name == BatchStart::NAME
+        {
+            return Err("has begun to create its batch, whose records do not move".into());
+        }
         let hold = match (self.target.capabilities().unique, &job.unique) {
             (UniqueCapability::Exact, None) if job.ordering_key.is_some() => self.remember_for,
             (UniqueCapability::Exact | UniqueCapability::Window(_), None) => Duration::ZERO,

@@ -6,6 +6,11 @@ local now = clock()
 -- Permits the writes on a server that is out of memory; see claim.lua.
 redis.call('ZREM', blocked, '')
 
+-- Lookups build it again, which is cheaper than keeping it up while the queue is emptied.
+if is_indexed() then
+  drop_index()
+end
+
 -- A list has no command that deletes by index, so jobs are replaced with this, and deleted together.
 local MARK = 'moved'
 local marked = 0

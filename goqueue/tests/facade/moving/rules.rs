@@ -232,3 +232,36 @@ async fn a_job_that_may_have_records_moves_only_with_their_store() {
     target.queue = target.queue.with_state(Arc::clone(source.queue.driver()));
     assert_eq!(source.move_to(&target).await.jobs, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_does_not_wait_for_a_member_that_is_a_duplicate_in_the_target() {
+    let (source, mut target) = pair("memory", "memory").await;
+    target.queue = target.queue.with_state(Arc::clone(source.queue.driver()));
+    target.job("holder").unique_key("u").await.unwrap();
+    let batch = source.queue.batch("b").on_end(source.job("end"));
+    batch
+        .enqueue_all([source.job("member").unique_key("u")])
+        .await
+        .unwrap();
+    assert_eq!(source.move_to(&target).await.duplicates, 1);
+    assert_eq!(target.work_all().await, ["holder", "end"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_member_is_left_to_the_workers_of_the_target() {
+    let (source, mut target) = pair("memory", "memory").await;
+    target.queue = target.queue.with_state(Arc::clone(source.queue.driver()));
+    let batch = source
+        .queue
+        .batch("b")
+        .enqueue_all([source.job("member")])
+        .await
+        .unwrap();
+    source
+        .queue
+        .cancel_named(source.name.as_str(), "moved")
+        .await
+        .unwrap();
+    assert_eq!(source.move_to(&target).await.jobs, 1);
+    assert_eq!(batch.status().await.unwrap().pending, 1);
+}
