@@ -30,7 +30,7 @@ impl SqlClient for Tx<'_> {
 /// Blocks, like all of Diesel: call it in `spawn_blocking` or `block_in_place`.
 pub fn example(db: &mut Db, queue: &Queue, job: impl Job) -> Result<(), BoxError> {
     db.transaction(|tx| {
-        Handle::current().block_on(async { queue.enqueue_in(&mut Tx(tx), job).await })?;
+        Handle::current().block_on(async { queue.enqueue(job).store_in(&mut Tx(tx)).await })?;
         Ok(())
     })
 }

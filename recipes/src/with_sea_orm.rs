@@ -17,6 +17,6 @@ impl SqlClient for Tx<'_> {
 
 pub async fn example(db: &DbConn, queue: &Queue, job: impl Job) -> Result<(), BoxError> {
     let tx = db.begin().await?;
-    queue.enqueue_in(&mut Tx(&tx), job).await?;
+    queue.enqueue(job).store_in(&mut Tx(&tx)).await?;
     Ok(tx.commit().await?)
 }

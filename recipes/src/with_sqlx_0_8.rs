@@ -16,6 +16,6 @@ impl SqlClient for Tx<'_> {
 
 pub async fn example(db: &sqlx::Pool<Db>, queue: &Queue, job: impl Job) -> Result<(), BoxError> {
     let mut tx = db.begin().await?;
-    queue.enqueue_in(&mut Tx(&mut tx), job).await?;
+    queue.enqueue(job).store_in(&mut Tx(&mut tx)).await?;
     Ok(tx.commit().await?)
 }

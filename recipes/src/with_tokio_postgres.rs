@@ -16,6 +16,6 @@ impl SqlClient for Tx<'_> {
 
 pub async fn example(db: &mut Client, queue: &Queue, job: impl Job) -> Result<(), BoxError> {
     let tx = db.transaction().await?;
-    queue.enqueue_in(&mut Tx(&tx), job).await?;
+    queue.enqueue(job).store_in(&mut Tx(&tx)).await?;
     Ok(tx.commit().await?)
 }
