@@ -1,4 +1,4 @@
-//! Tests the recipes for SQL clients, which are a package outside the workspace.
+//! Lints and tests the recipes for SQL clients, which are a package outside the workspace.
 
 use std::error::Error;
 
@@ -20,5 +20,7 @@ pub(crate) async fn test(workspace: &Metadata) -> Result<u8, Box<dyn Error>> {
     let mut test = Command::new(crate::cargo());
     test.current_dir(workspace.workspace_root.join("recipes"));
     test.args(["test", "--target-dir", workspace.target_directory.as_str()]);
+    // Lints in the same build, which saves checking all clients separately.
+    test.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
     crate::with(&["mariadb", "postgres"], "recipes", test, workspace).await
 }
