@@ -285,6 +285,9 @@ fn not_a_page(given: &str) -> Error {
     }
 }
 
+/// Rounds to the server's microseconds: as a float, a whole millisecond may be slightly less.
 pub(crate) fn duration(secs: f64) -> Duration {
-    Duration::try_from_secs_f64(secs.max(0.0)).unwrap_or_default()
+    let near = Duration::try_from_secs_f64(secs.max(0.0)).unwrap_or_default();
+    let micros = (near.subsec_nanos() + 500) / 1_000;
+    Duration::new(near.as_secs(), micros * 1_000)
 }

@@ -112,7 +112,9 @@ impl End {
             job.body,
         );
         letter.attempts = 7;
-        letter.died_at = Envelope::decode(&letter.body).unwrap().enqueued_at - 5_000;
+        let second = Envelope::decode(&letter.body).unwrap().enqueued_at / 1_000 - 5;
+        // As seconds in a float, this time is slightly less.
+        letter.died_at = second * 1_000 + 287;
         letter
     }
 
