@@ -15,6 +15,7 @@ mod dispatch;
 pub mod driver;
 pub mod error;
 pub mod job;
+pub mod limit;
 pub mod middleware;
 pub mod mover;
 mod outcome;

@@ -67,6 +67,7 @@
 //! - [`derive@Job`]: the attributes of a job type.
 //! - [`schedule`]: jobs at regular times.
 //! - [`batch`], [`workflow`] and [`step`]: work that consists of several jobs, or of several parts.
+//! - [`limit`]: how many jobs may run or start, over all workers.
 //! - [`JobRef`]: the status, the progress and the result of one job, and how to cancel it.
 //! - [`transaction`]: enqueueing in your own SQL transaction.
 //! - [`Mover`]: an outbox, and moving a backlog to another backend.
@@ -99,6 +100,8 @@ pub use goqueue_core::{
 ///
 pub use goqueue_macros::Job;
 
+#[doc(inline)]
+pub use goqueue_core::limit;
 pub use goqueue_core::mover::{self, Mover};
 pub use goqueue_core::transaction;
 #[doc(inline)]

@@ -29,7 +29,14 @@ const PREFIX: &str = "GOQUEUE_";
 /// Variables that are not settings: those of the tests and of the dashboard.
 const OTHERS: [&str; 2] = ["GOQUEUE_TEST_", "GOQUEUE_WEB_"];
 /// The tables of the runtime. Each registered driver has one of its own.
-const TABLES: [&str; 5] = ["worker", "worker.queues", "retry", "dead_letter", "state"];
+const TABLES: [&str; 6] = [
+    "worker",
+    "worker.queues",
+    "retry",
+    "dead_letter",
+    "state",
+    "limits",
+];
 /// The maximum nesting of a variable. No setting is nested as deeply, and the `config` crate
 /// recurses once per level.
 const DEEPEST: usize = 16;
@@ -384,6 +391,8 @@ fn in_words(message: String) -> String {
     replaced.unwrap_or(message)
 }
 
+#[cfg(test)]
+mod limit_tests;
 #[cfg(test)]
 mod mistakes;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 mod duration;
 mod error;
+mod limits;
 mod load;
 mod raw;
 mod secrets;
@@ -18,6 +19,7 @@ use crate::{
     driver::DriverUrl,
     error::{Error, Result},
     job::QueueName,
+    limit::Limit,
     retry::RetryPolicy,
 };
 
@@ -88,6 +90,8 @@ pub struct Config {
     /// The URL of another backend that keeps the state which processes share, such as paused queues and
     /// results (`state.url`). Needed for backends that have no store for it, such as SQS.
     pub state: Option<DriverUrl>,
+    /// The limits over all workers, by name.
+    pub limits: BTreeMap<String, Limit>,
     /// Driver-specific tables by name.
     tables: DriverTables,
     sources: settings::Sources,
@@ -145,6 +149,7 @@ impl Default for Config {
             retry: RetryPolicy::default(),
             dead_letter: DeadLetterConfig::default(),
             state: None,
+            limits: BTreeMap::new(),
             tables: DriverTables::default(),
             sources: settings::Sources::default(),
         }

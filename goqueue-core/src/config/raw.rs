@@ -6,7 +6,9 @@ use serde::Deserialize;
 
 use super::{
     Config, ConfigError, DeadLetterConfig, DriverTables, MAX_CONCURRENCY, MAX_LEASE, MAX_WEIGHT,
-    MIN_LEASE, WorkerConfig, duration, settings::Sources,
+    MIN_LEASE, WorkerConfig, duration,
+    limits::{self, RawLimit},
+    settings::Sources,
 };
 use crate::{
     dead_letter::DeadLetterMode,
@@ -25,6 +27,7 @@ pub(super) struct RawConfig {
     retry: RawRetry,
     dead_letter: RawDeadLetter,
     state: RawState,
+    limits: BTreeMap<String, RawLimit>,
 }
 
 #[derive(Default, Deserialize)]
@@ -80,6 +83,7 @@ impl Default for RawConfig {
             retry: RawRetry::default(),
             dead_letter: RawDeadLetter::default(),
             state: RawState::default(),
+            limits: BTreeMap::new(),
         }
     }
 }
@@ -147,6 +151,7 @@ impl TryFrom<RawConfig> for Config {
                 retention: raw.dead_letter.retention,
             },
             state: raw.state.url.map(DriverUrl::new),
+            limits: limits::read(raw.limits)?,
             tables: DriverTables::default(),
             sources: Sources::default(),
         })

@@ -66,6 +66,7 @@ impl Config {
         if let Some(url) = &self.state {
             list.put("state.url", url);
         }
+        self.put_limits(&mut list);
         for (name, table) in &self.tables.0 {
             leaves(name, table, &mut |key, value| match value {
                 _ if is_secret(key) => list.put(key, &"***"),
@@ -97,6 +98,18 @@ impl Config {
             list.put(&format!("worker.queues.{name}"), weight);
         }
         list.put("worker.strict", &worker.strict);
+    }
+
+    fn put_limits(&self, list: &mut List<'_>) {
+        for (name, limit) in &self.limits {
+            list.put(&format!("limits.{name}.queues"), &limit.queues.join(", "));
+            if let Some(concurrency) = limit.concurrency {
+                list.put(&format!("limits.{name}.concurrency"), &concurrency);
+            }
+            if let Some(rate) = limit.rate {
+                list.put(&format!("limits.{name}.rate"), &rate);
+            }
+        }
     }
 
     fn put_retry(&self, list: &mut List<'_>) {

@@ -21,6 +21,7 @@ use crate::{
     driver::{QueueShare, Record, RecordKey},
     error::Result,
     job::QueueName,
+    limit::catalog_key,
     state::Versioned,
     worker::{
         lease::running::{RunningJob, StopReason},
@@ -86,7 +87,7 @@ impl Controls {
         refresh(shared).await
     }
 
-    /// Returns a token that is cancelled when the worker stops, or when queues are paused or resumed.
+    /// Returns a token that is cancelled when the worker stops, when queues are paused or resumed, or limits change.
     pub(crate) fn change(&self) -> CancellationToken {
         self.state.lock().change.clone()
     }
@@ -206,10 +207,18 @@ async fn refresh(shared: &Shared) -> Result<()> {
     let (queues, mut records) = (shared.settings.queue_names(), Vec::new());
     if let Some(store) = shared.queue.state_store() {
         let keys = |queue| [pause_key(queue), cancellations_key(queue)];
-        let keys: Vec<RecordKey> = queues.iter().flat_map(keys).collect();
+        let keys: Vec<RecordKey> = queues
+            .iter()
+            .flat_map(keys)
+            .chain([catalog_key()])
+            .collect();
         records = shared
             .unless_hanging("read records", store.read(keys))
             .await?;
+        if shared.limits.update(records.pop().flatten().as_ref()) {
+            let change = &mut shared.controls.state.lock().change;
+            std::mem::replace(change, shared.stop.child_token()).cancel();
+        }
     }
     shared.controls.set(queues, &records);
     Ok(())

@@ -6,11 +6,13 @@
 //! that all handles of a driver share it.
 
 mod push;
+mod quota;
 mod reserve;
 mod waiters;
 
 use crate::job::QueueName;
 
+pub(crate) use quota::Quota;
 pub use reserve::ReserveRequest;
 
 use push::Pushes;

@@ -3,7 +3,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::waiters::Waiting;
+use super::{
+    quota::{Quota, Unlimited},
+    waiters::Waiting,
+};
 use crate::{
     driver::{ClaimRequest, Driver, Lease, QueueShare, Reserved, Settlement, Verdict},
     error::{Error, Result},
@@ -53,8 +56,8 @@ impl ReserveRequest {
 
 /// The jobs of one pass over all queues.
 #[derive(Default)]
-struct Found {
-    jobs: Vec<Reserved>,
+pub(super) struct Found {
+    pub(super) jobs: Vec<Reserved>,
     /// When to ask again, if there are none.
     next: Option<Duration>,
 }
@@ -94,7 +97,12 @@ impl dyn Driver {
             }
             let left = ends.map_or(Duration::MAX, |ends| ends - Instant::now());
             let found = self
-                .claim_round(request, request.idle + began.elapsed(), left)
+                .claim_round(
+                    request,
+                    request.idle + began.elapsed(),
+                    left,
+                    &mut Unlimited,
+                )
                 .await?;
             if found.jobs.is_empty() && self.must_claim_again(request).await? {
                 if began.elapsed() >= LONGEST_LOCK {
@@ -143,19 +151,28 @@ impl dyn Driver {
     }
 
     /// Claims jobs from all queues until there is no room or they are empty.
-    async fn claim_round(
+    pub(super) async fn claim_round(
         &self,
         request: &ReserveRequest,
         idle: Duration,
         wait: Duration,
+        quota: &mut dyn Quota,
     ) -> Result<Found> {
         let (mut found, mut shares) = (Found::default(), Shares::new(request));
         let began = Instant::now();
         while !request.cancel.is_cancelled() {
             let before = found.jobs.len();
-            let asked = shares.next(request.max.saturating_sub(found.jobs.len()));
+            let mut asked = shares.next(request.max.saturating_sub(found.jobs.len()));
             if asked.is_empty() {
                 break;
+            }
+            asked.retain_mut(|(at, share)| {
+                share.share = quota.take(share);
+                shares.took(*at, 0, share.share > 0);
+                share.share > 0
+            });
+            if asked.is_empty() {
+                continue;
             }
             let queues = asked.iter().map(|(_, share)| share.clone()).collect();
             let claims = self.claim(ClaimRequest {
@@ -173,7 +190,8 @@ impl dyn Driver {
                 Err(_) if !found.jobs.is_empty() => break,
                 Err(error) => return Err(error),
             };
-            for ((at, _), claim) in asked.into_iter().zip(claims) {
+            for ((at, share), claim) in asked.into_iter().zip(claims) {
+                quota.claimed(&share.queue, &claim);
                 shares.took(at, claim.jobs.len(), claim.has_more);
                 found.next = found.next.into_iter().chain(claim.next).min();
                 found.jobs.extend(claim.jobs);

@@ -285,9 +285,10 @@ impl Error {
 }
 
 /// The features that any backend supports if it is given a store.
-const NEED_STATE: [&str; 8] = [
+const NEED_STATE: [&str; 9] = [
     "batches and workflows",
     "steps",
+    "limits",
     "pause",
     "cancel",
     "results",

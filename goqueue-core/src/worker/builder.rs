@@ -22,6 +22,7 @@ use crate::{
     dead_letter::{DeadLetterMode, DeadLetters},
     error::{Error, Result},
     job::{DEFAULT_QUEUE, Handler, Job, JobError, QueueName, check_whole_millis},
+    limit::Limits,
     middleware::{JobRequest, JobService},
     outcome::recorder::Recorder,
     queue::Queue,
@@ -262,6 +263,12 @@ impl WorkerBuilder {
         let mut schedules = self.schedules;
         schedules.extend(registry.schedules());
         check_schedules(&self.queue, &schedules)?;
+        let limits = Limits::new(
+            &self.queue,
+            &settings.queues,
+            settings.strict,
+            settings.lease,
+        )?;
 
         let (job_names, registry) = (registry.names(), Arc::new(registry));
         let handlers = JobService::handlers(Arc::clone(&registry));
@@ -296,6 +303,7 @@ impl WorkerBuilder {
             settlements,
             outcomes,
             controls: Controls::new(&stop),
+            limits,
             stats: StatsCell::new(),
             health: HealthCell::new(),
             place: Default::default(),

@@ -191,6 +191,7 @@ impl Worker {
             part(&shared, &recorders, record(own(), recorder, ended_members)),
             part(&shared, &writers, settler.run(own())),
             part(&shared, &others, lease::run(own())),
+            part(&shared, &others, keep_permits(own())),
             part(&shared, &others, control::watch::run(own())),
             part(&shared, &others, watch_batches(own())),
         ];
@@ -200,6 +201,7 @@ impl Worker {
 
         shared.stop.cancelled().await;
         wind_down(&shared, &callers, &recorders, &writers).await;
+        shared.limits.leave().await;
         if let Some(long_poll) = shared.driver().long_poll() {
             tokio::select! {
                 () = long_poll.end() => {}
@@ -248,6 +250,10 @@ async fn record(shared: Arc<Shared>, outcomes: Recorder, members: mpsc::Receiver
         outcomes,
         batch::recorder::run(members, &shared.running, &shared.settlements)
     );
+}
+
+async fn keep_permits(shared: Arc<Shared>) {
+    shared.limits.run(&shared.running).await;
 }
 
 async fn watch_batches(shared: Arc<Shared>) {

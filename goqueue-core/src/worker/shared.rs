@@ -21,6 +21,7 @@ use crate::{
     dead_letter::DeadLetters,
     driver::Driver,
     error::{Error, Result},
+    limit::Limits,
     middleware::JobService,
     outcome::recorder::Outcomes,
     queue::Queue,
@@ -58,6 +59,7 @@ pub(crate) struct Shared {
     /// The final results of the jobs of batches and workflows.
     pub(crate) member_ends: Settlements,
     pub(crate) controls: Controls,
+    pub(crate) limits: Limits,
     pub(crate) stats: StatsCell,
     pub(crate) health: HealthCell,
     /// Where the worker is listed.

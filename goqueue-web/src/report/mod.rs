@@ -4,6 +4,7 @@ pub mod history;
 pub mod human;
 pub mod job;
 pub mod json;
+pub mod limits;
 
 use goqueue_core::{
     Config, Queue, QueueName, Result,

@@ -20,6 +20,7 @@ use crate::{
     batch::timers,
     driver::{ReserveRequest, Reserved},
     error::{Error, Result},
+    limit::Permits,
     retry::TransientBackoff,
     schedule::scheduler,
 };
@@ -87,9 +88,10 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
             ..ReserveRequest::new(shares, most, shared.settings.lease)
         };
         let asked = Instant::now();
+        let mut permits = Permits::default();
         let reserved = match mode {
-            Mode::Drain if was_idle => reserve_last(&shared, request).await,
-            _ => reserve(&shared, request).await,
+            Mode::Drain if was_idle => reserve_last(&shared, request, &mut permits).await,
+            _ => reserve(&shared, request, &mut permits).await,
         };
         match reserved {
             Ok(jobs) => {
@@ -106,7 +108,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                 if !is_empty {
                     last_job = Instant::now();
                 }
-                had_suspect = start_all(&shared, jobs, slots, asked).await;
+                had_suspect = start_all(&shared, jobs, slots, permits, asked).await;
                 if had_suspect {
                     shared
                         .stop
@@ -117,7 +119,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                     // Lets short jobs finish, to make room for a larger reservation.
                     yield_now().await;
                 }
-                if is_empty && mode == Mode::Drain && !may_have_more(&shared, was_idle).await {
+                if is_empty && mode == Mode::Drain && !may_have_more(&shared, was_idle).await? {
                     return Ok(());
                 }
             }
@@ -136,22 +138,35 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
 }
 
 /// In a drain, waits until there may be jobs again. Returns false if there are none left or the worker stops.
-async fn may_have_more(shared: &Shared, was_idle: bool) -> bool {
-    !was_idle
-        && shared
-            .stop
-            .run_until_cancelled(shared.running.changed())
-            .await
-            .is_some()
+async fn may_have_more(shared: &Shared, was_idle: bool) -> Result<bool> {
+    let is_paused = |queue: &_| shared.controls.is_paused(queue);
+    let has_more = async {
+        let withheld = shared.limits.withholds_jobs(was_idle, is_paused);
+        if was_idle {
+            return withheld.await;
+        }
+        tokio::select! {
+            () = shared.running.changed() => Ok(true),
+            // An error shows again when the worker is idle.
+            Ok(true) = withheld => Ok(true),
+        }
+    };
+    let has_more = shared.stop.run_until_cancelled(has_more).await;
+    has_more.unwrap_or(Ok(false))
 }
 
 /// Makes a reservation that ends a drain if it is empty, and so must miss no job that is due.
-async fn reserve_last(shared: &Shared, request: ReserveRequest) -> Result<Vec<Reserved>> {
+async fn reserve_last(
+    shared: &Shared,
+    request: ReserveRequest,
+    permits: &mut Permits,
+) -> Result<Vec<Reserved>> {
     let mut is_maintained = false;
     loop {
         // A pause of any queue cuts a reservation short.
         let change = shared.controls.change();
-        let jobs = reserve(shared, request.clone()).await?;
+        shared.limits.expect_jobs();
+        let jobs = reserve(shared, request.clone(), permits).await?;
         if !jobs.is_empty()
             || shared.stop.is_cancelled()
             || (is_maintained && !change.is_cancelled())
@@ -167,8 +182,12 @@ async fn reserve_last(shared: &Shared, request: ReserveRequest) -> Result<Vec<Re
     }
 }
 
-/// Reserves jobs of the queues that are not paused.
-async fn reserve(shared: &Shared, mut request: ReserveRequest) -> Result<Vec<Reserved>> {
+/// Reserves jobs of the queues that are not paused, within their limits.
+async fn reserve(
+    shared: &Shared,
+    mut request: ReserveRequest,
+    permits: &mut Permits,
+) -> Result<Vec<Reserved>> {
     shared.controls.known(shared).await?;
     request.cancel = shared.controls.change();
     request.queues = shared.controls.without_paused(request.queues);
@@ -177,7 +196,7 @@ async fn reserve(shared: &Shared, mut request: ReserveRequest) -> Result<Vec<Res
         let _ = timeout(request.wait, request.cancel.cancelled()).await;
         return Ok(Vec::new());
     }
-    shared.driver().reserve(request).await
+    shared.limits.reserve(request, permits).await
 }
 
 /// Records the load of the worker from a reservation.
@@ -206,12 +225,19 @@ async fn start_all(
     shared: &Arc<Shared>,
     jobs: Vec<Reserved>,
     mut slots: FreeSlots,
+    mut permits: Permits,
     asked: Instant,
 ) -> bool {
     let is_late = asked.elapsed() >= shared.settings.lease;
     let is_given_back = shared.stop.is_cancelled() || is_late;
     // All jobs are added before the first one runs.
-    let add = |reserved| shared.running.add(reserved, asked);
+    let add = |reserved| {
+        let job = shared.running.add(reserved, asked);
+        if let Some(permit) = permits.take(&job.lease().queue) {
+            job.set_permit(permit);
+        }
+        job
+    };
     let held: Vec<_> = jobs.into_iter().map(add).collect();
     let mut ready = Vec::with_capacity(held.len());
     let suspect = held.iter().position(|job| is_suspect(shared, job));

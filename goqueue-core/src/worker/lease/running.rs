@@ -20,6 +20,7 @@ use crate::{
     context::{ExtendError, LeaseLost},
     driver::{Driver, Lease, LeaseOutcome, Reserved},
     job::JobId,
+    limit::Permit,
     outcome::Tracked,
     step::Steps,
 };
@@ -45,6 +46,8 @@ pub(crate) struct RunningJob {
     /// Set if its end is recorded in a batch or workflow.
     member: OnceLock<Arc<Member>>,
     steps: Steps,
+    /// Set if its queue has limits.
+    permit: OnceLock<Permit>,
 }
 
 /// The reason why a running job was stopped.
@@ -68,6 +71,7 @@ impl RunningJob {
             tracked: OnceLock::new(),
             member: OnceLock::new(),
             steps: Steps::default(),
+            permit: OnceLock::new(),
         }
     }
 
@@ -100,6 +104,14 @@ impl RunningJob {
 
     pub(crate) fn join(&self, member: Member) {
         self.member.get_or_init(|| Arc::new(member));
+    }
+
+    pub(crate) fn permit(&self) -> Option<&Permit> {
+        self.permit.get()
+    }
+
+    pub(crate) fn set_permit(&self, permit: Permit) {
+        self.permit.get_or_init(|| permit);
     }
 
     pub(crate) fn steps(&self) -> &Steps {

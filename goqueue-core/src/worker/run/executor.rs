@@ -23,6 +23,7 @@ use crate::{
         ENVELOPE_VERSION, Envelope, EnvelopeError, JobError, JobErrorKind, JobResult,
         requirement_in,
     },
+    limit::Permit,
     middleware::JobRequest,
     retry::RetryPolicy,
     telemetry::{JobMetrics, JobOutcome},
@@ -124,6 +125,7 @@ struct ForgetOnPanic<'a> {
 
 impl Drop for ForgetOnPanic<'_> {
     fn drop(&mut self) {
+        self.running.permit().inspect(|permit| permit.end());
         if std::thread::panicking() {
             self.shared.running.remove(&self.running);
         }
@@ -167,7 +169,11 @@ async fn run_suspect(shared: &Shared, running: &Arc<RunningJob>, plan: &Plan) ->
 
 async fn run_decoded(shared: &Shared, running: &RunningJob, plan: &Plan) -> Decision {
     let context = &plan.context;
+    if !running.permit().is_none_or(Permit::begin) {
+        return Decision::released();
+    }
     let ending = call(shared, context, running, plan.timeout).await;
+    running.permit().inspect(|permit| permit.end());
     if matches!(ending, Some(Err(_))) {
         // A job that was cancelled since the last read is neither retried nor dead-lettered.
         read_again(shared, running).await;
@@ -216,6 +222,7 @@ async fn call(
         }
     };
     let overdue = async {
+        running.permit().inspect(|permit| permit.started());
         running.token().cancelled().await;
         sleep(CANCEL_GRACE).await;
     };

@@ -1,0 +1,224 @@
+//! Listing, changing and holding limits.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::{
+    LIMITS, Limit,
+    catalog::{Catalog, catalog_key},
+    clock::{StoreClock, millis},
+    rate::LONGEST,
+    usage::{Usage, usage_key},
+};
+use crate::{
+    context::JobContext,
+    driver::StateStore,
+    error::{Error, Result},
+    queue::Queue,
+    retry::TransientBackoff,
+    state::{Versioned, after_conflict, read, store_time, update},
+};
+
+/// A limit and its use. Times are in milliseconds since the Unix epoch, by the clock of the state store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LimitInfo {
+    /// The name of the limit.
+    pub name: String,
+    /// Its queues and numbers.
+    pub limit: Limit,
+    /// Whether they come from [`Queue::set_limit`] and not from a configuration.
+    pub is_set_at_run_time: bool,
+    /// The number of permits that workers hold, for jobs that run or are about to.
+    pub permits: u32,
+    /// The number of starts that count towards the rate now, including those that workers have taken in advance.
+    pub starts: u32,
+    /// When the rate allows the next start. `None` if it does now.
+    pub next_start_at: Option<u64>,
+    /// When the hold ends, if there is one.
+    pub held_until: Option<u64>,
+    /// The workers with permits, by machine.
+    pub holders: Vec<LimitHolder>,
+}
+
+/// A worker that holds permits of a limit.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[non_exhaustive]
+pub struct LimitHolder {
+    /// The name of its machine.
+    pub host: String,
+    /// The id of its process.
+    pub process: u32,
+    /// How many jobs it may run at once.
+    pub permits: u32,
+    /// When the permits expire unless it renews them, in milliseconds since the Unix epoch.
+    pub until: u64,
+}
+
+impl LimitInfo {
+    fn new(name: String, limit: Limit, catalog: &Catalog, mut usage: Usage, now: u64) -> Self {
+        usage.advance(&limit, now, &[]);
+        let taken = usage.taken(None);
+        let holders = usage.holders.iter().filter(|holder| holder.permits > 0);
+        let mut holders = Vec::from_iter(holders.map(|holder| LimitHolder {
+            host: holder.host.clone(),
+            process: holder.process,
+            permits: holder.permits,
+            until: holder.until,
+        }));
+        holders.sort();
+        let reached = limit.rate.filter(|rate| taken.starts >= rate.count());
+        Self {
+            is_set_at_run_time: catalog.set.contains_key(&name),
+            permits: taken.permits,
+            starts: limit.rate.map_or(0, |_| taken.starts),
+            next_start_at: reached.map(|_| usage.next_start(&limit, now)),
+            held_until: usage.held_until,
+            holders,
+            name,
+            limit,
+        }
+    }
+}
+
+async fn read_catalog(store: &dyn StateStore, now: u64) -> Result<Catalog> {
+    let found = read::<Catalog>(store, &catalog_key()).await?;
+    let mut catalog = found.map(|found| found.value).unwrap_or_default();
+    catalog.expire(now);
+    Ok(catalog)
+}
+
+impl Queue {
+    /// Returns the limits by name, with their holders: those set at run time, those in the configurations of running workers,
+    /// and those in the configuration of this handle.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] if the backend has no state store and `state.url` is not set, or the error of the backend.
+    pub async fn limits(&self) -> Result<Vec<LimitInfo>> {
+        let store = self.state(LIMITS)?;
+        let list = async {
+            let now = store_time(store).await?;
+            let catalog = read_catalog(store, now).await?;
+            let limits = catalog.listed(&self.config().limits);
+            if limits.is_empty() {
+                return Ok(Vec::new());
+            }
+            let keys = limits.keys().map(|name| usage_key(name)).collect();
+            let records = store.read(keys).await?;
+            let infos = limits
+                .into_iter()
+                .zip(records)
+                .map(|((name, limit), record)| {
+                    let usage = match record {
+                        Some(record) => Versioned::decode(&usage_key(&name), &record)?.value,
+                        None => Usage::default(),
+                    };
+                    Ok(LimitInfo::new(name, limit, &catalog, usage, now))
+                });
+            infos.collect()
+        };
+        self.within_deadline("list limits", list).await
+    }
+
+    /// Creates or replaces a limit. Workers follow within two seconds, and their running jobs continue. It survives restarts,
+    /// and overrides a configured limit of the same name until [`reset_limit`](Queue::reset_limit).
+    ///
+    /// # Errors
+    /// [`Error::Config`] if the limit is invalid or contradicts another one. Otherwise as for [`limits`](Queue::limits).
+    pub async fn set_limit(&self, name: &str, limit: Limit) -> Result<()> {
+        let store = self.state(LIMITS)?;
+        let set = async {
+            let now = store_time(store).await?;
+            let change = |mut catalog: Catalog| {
+                catalog.expire(now);
+                limit.check(name, &catalog.listed(&self.config().limits))?;
+                catalog.set.insert(name.into(), limit.clone());
+                catalog.check_size()?;
+                Ok(Some(catalog))
+            };
+            update(store, catalog_key(), change).await
+        };
+        self.within_deadline("set a limit", set).await
+    }
+
+    /// Undoes [`set_limit`](Queue::set_limit): the configured limit applies again, or none. Returns whether one was set.
+    ///
+    /// # Errors
+    /// As for [`limits`](Queue::limits).
+    pub async fn reset_limit(&self, name: &str) -> Result<bool> {
+        let mut was_set = false;
+        let reset = update(
+            self.state(LIMITS)?,
+            catalog_key(),
+            |mut catalog: Catalog| {
+                was_set = catalog.set.remove(name).is_some();
+                Ok(was_set.then_some(catalog))
+            },
+        );
+        self.within_deadline("reset a limit", reset).await?;
+        Ok(was_set)
+    }
+
+    /// Keeps all workers from starting jobs under a limit for this long, at most 366 days. They follow within two seconds. A
+    /// longer hold is not shortened.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if there is no such limit. Otherwise as for [`limits`](Queue::limits).
+    pub async fn hold_limit(&self, name: &str, duration: Duration) -> Result<()> {
+        let hold = Box::pin(self.change_hold(name, Some(duration.min(LONGEST))));
+        self.within_deadline("hold a limit", hold).await
+    }
+
+    /// Ends the hold of a limit, if it has one.
+    ///
+    /// # Errors
+    /// As for [`hold_limit`](Queue::hold_limit).
+    pub async fn resume_limit(&self, name: &str) -> Result<()> {
+        let resume = Box::pin(self.change_hold(name, None));
+        self.within_deadline("resume a limit", resume).await
+    }
+
+    async fn change_hold(&self, name: &str, duration: Option<Duration>) -> Result<()> {
+        let (store, called) = (self.state(LIMITS)?, tokio::time::Instant::now());
+        let now = StoreClock::read(store).await?.latest(called);
+        let limits = read_catalog(store, now)
+            .await?
+            .listed(&self.config().limits);
+        let limit = limits.get(name).ok_or_else(|| Error::Invalid {
+            what: "limit",
+            given: name.into(),
+            allowed: "the name of a limit that is configured or set",
+        })?;
+        // Rounded up, so that many jobs that fail together need few writes.
+        let until = duration.map(|duration| (now + millis(duration)).next_multiple_of(100));
+        let mut backoff = TransientBackoff::new();
+        loop {
+            let (mut usage, stored) = Usage::read(store, name).await?;
+            let until = until.and(until.max(usage.held_until));
+            if std::mem::replace(&mut usage.held_until, until) == until
+                || usage
+                    .write(store, (name, limit), stored.as_ref(), now)
+                    .await?
+            {
+                return Ok(());
+            }
+            after_conflict(&mut backoff).await;
+        }
+    }
+}
+
+impl JobContext {
+    /// Keeps all workers from starting jobs under a limit for this long, for example after a response with status 429. If this
+    /// job runs under the limit, its worker reserves no further one; the others follow within two seconds.
+    ///
+    /// # Errors
+    /// As for [`Queue::hold_limit`].
+    pub async fn hold_limit(&self, name: &str, duration: Duration) -> Result<()> {
+        let _closed = self
+            .running()
+            .permit()
+            .and_then(|permit| permit.close(name));
+        self.queue_handle().hold_limit(name, duration).await
+    }
+}

@@ -1,0 +1,325 @@
+//! What one worker holds of a limit, and how much it asks for next. Makes no calls.
+//!
+//! The worker never uses more than the store may say: a decrease applies before it is written, an increase afterwards.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+
+use super::{
+    Limit,
+    usage::{Amount, PARTS},
+};
+use crate::{error::Error, job::QueueName};
+
+/// How long a worker keeps what it does not use.
+pub(super) const LINGER: Duration = Duration::from_millis(100);
+/// How long it remembers how many permits it has used at once.
+const PEAK: Duration = Duration::from_secs(1);
+
+/// Permits, which return when their job ends, or starts, which are used up.
+#[derive(Debug)]
+pub(super) struct Counter {
+    /// As stored.
+    granted: u32,
+    /// How many may be taken. Less than `granted` while running jobs have some that are to be returned.
+    allowed: u32,
+    /// For jobs that are reserved, or being reserved.
+    taken: u32,
+    /// Those of `taken` whose handler has been called.
+    active: u32,
+    /// Before this, the limit is known to have no more.
+    full_until: Instant,
+    was_full: bool,
+}
+
+/// The next values of a counter.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Step {
+    pub(super) granted: u32,
+    more_granted: u32,
+    pub(super) more_allowed: u32,
+    /// Whether the worker then has all that it can get.
+    is_full: bool,
+}
+
+impl Counter {
+    fn new() -> Self {
+        Self {
+            granted: 0,
+            allowed: 0,
+            taken: 0,
+            active: 0,
+            full_until: Instant::now(),
+            was_full: false,
+        }
+    }
+
+    fn room(&self) -> u32 {
+        self.allowed.min(self.granted).saturating_sub(self.taken)
+    }
+
+    /// Applies a decrease, and returns the increase. Reserved jobs keep theirs unless it has expired in the store.
+    fn lower(&mut self, allowed: u32, stored: u32, free: u32) -> Step {
+        let granted = allowed.max(self.taken.min(stored)).max(self.active);
+        self.granted = self.granted.min(granted).min(stored);
+        self.allowed = self.allowed.min(allowed);
+        Step {
+            granted,
+            more_granted: granted - self.granted,
+            more_allowed: allowed - self.allowed,
+            is_full: allowed >= free,
+        }
+    }
+
+    /// Applies an increase. `retry_at` is when to ask again if the limit is full.
+    pub(super) fn raise(&mut self, step: Step, retry_at: Instant) {
+        self.granted += step.more_granted;
+        self.allowed += step.more_allowed;
+        self.was_full = step.is_full;
+        self.full_until = if step.is_full {
+            retry_at
+        } else {
+            Instant::now()
+        };
+    }
+}
+
+/// A request of the fetcher for room.
+#[derive(Clone, Debug)]
+pub(super) struct Request {
+    pub(super) queues: BTreeSet<QueueName>,
+    jobs: u32,
+    /// The permits that were taken at the time.
+    taken: u32,
+    pub(super) at: Instant,
+}
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) permits: Step,
+    pub(super) starts: Step,
+    /// What the worker has asked for in vain, up to the share of one queue.
+    pub(super) lacks: Amount,
+}
+
+#[derive(Debug)]
+pub(super) struct Allowance {
+    pub(super) limit: Arc<Limit>,
+    pub(super) permits: Counter,
+    pub(super) starts: Counter,
+    /// The starts that are not stored yet: the first and the last of each group, and their number.
+    pub(super) started: Vec<(Instant, Instant, u32)>,
+    pub(super) request: Option<Request>,
+    /// The number of reservations that are about to use the room.
+    pub(super) pins: u32,
+    /// Unused room is kept until then.
+    pub(super) kept_until: Instant,
+    /// The most permits taken at once since `peak_at`, and in the period before.
+    peaks: [u32; 2],
+    peak_at: Instant,
+    /// Jobs may run until then.
+    pub(super) valid_until: Instant,
+    /// Jobs may start until then.
+    pub(super) open_until: Instant,
+    /// The number of handlers that are storing a hold.
+    pub(super) holds: u32,
+    /// Raised when the worker learns that its room may be outdated.
+    pub(super) revision: u64,
+    /// The revision with which the last successful exchange began.
+    pub(super) confirmed: u64,
+    /// Whether an exchange with the store is in progress.
+    pub(super) is_busy: bool,
+    /// Why the last exchange with the store failed.
+    pub(super) error: Option<Arc<Error>>,
+    /// How long the last one that succeeded took.
+    pub(super) latency: Duration,
+}
+
+impl Allowance {
+    pub(super) fn new() -> Self {
+        let now = Instant::now();
+        Self {
+            limit: Arc::default(),
+            permits: Counter::new(),
+            starts: Counter::new(),
+            started: Vec::new(),
+            request: None,
+            pins: 0,
+            kept_until: now,
+            peaks: [0; 2],
+            peak_at: now,
+            valid_until: now,
+            open_until: now,
+            holds: 0,
+            revision: 0,
+            confirmed: 0,
+            is_busy: false,
+            error: None,
+            latency: Duration::ZERO,
+        }
+    }
+
+    fn counters(&self) -> impl Iterator<Item = &Counter> {
+        std::iter::once(&self.permits).chain(self.limit.rate.map(|_| &self.starts))
+    }
+
+    fn is_closed(&self) -> bool {
+        self.error.is_some() || self.holds > 0
+    }
+
+    pub(super) fn was_full(&self) -> bool {
+        self.counters().any(|counter| counter.was_full)
+    }
+
+    pub(super) fn has_free_permit(&self) -> bool {
+        self.permits.room() > 0
+    }
+
+    /// Returns how many jobs may be reserved now.
+    pub(super) fn room(&self, now: Instant) -> u32 {
+        if self.is_closed() || self.confirmed != self.revision || now >= self.open_until {
+            return 0;
+        }
+        self.counters().map(Counter::room).min().unwrap_or(0)
+    }
+
+    /// Returns when there is room, or asking for it may help. `None` while that depends on the store.
+    pub(super) fn ready_at(&self, now: Instant) -> Option<Instant> {
+        if self.room(now) > 0 {
+            return Some(now);
+        }
+        let empty = self.counters().filter(|counter| counter.room() == 0);
+        let at = empty.fold(now, |at, counter| at.max(counter.full_until));
+        (self.request.is_none() && !self.is_closed()).then_some(at)
+    }
+
+    /// Asks for room for this many jobs, unless it is there or cannot be had. Returns whether it did.
+    pub(super) fn ask(&mut self, queue: &QueueName, jobs: u32, now: Instant) -> bool {
+        let full = self.counters().filter(|counter| counter.full_until > now);
+        let possible = full.map(Counter::room).fold(jobs, u32::min);
+        if self.room(now) >= possible || self.is_closed() {
+            return false;
+        }
+        let request = self.request.get_or_insert(Request {
+            queues: BTreeSet::new(),
+            jobs,
+            taken: self.permits.taken,
+            at: now,
+        });
+        request.queues.insert(queue.clone());
+        request.jobs = request.jobs.max(jobs);
+        true
+    }
+
+    /// Takes room for up to this many jobs, and returns for how many.
+    pub(super) fn take(&mut self, jobs: u32, now: Instant) -> u32 {
+        let jobs = jobs.min(self.room(now));
+        self.permits.taken += jobs;
+        self.starts.taken += jobs;
+        self.peaks[0] = self.peaks[0].max(self.permits.taken);
+        jobs
+    }
+
+    /// Returns room that no handler has used.
+    pub(super) fn put_back(&mut self, jobs: u32) {
+        self.permits.taken -= jobs;
+        self.starts.taken -= jobs;
+    }
+
+    /// Counts a handler that is about to be called. Returns whether it may be.
+    pub(super) fn begin(&mut self, now: Instant) -> bool {
+        self.permits.active += 1;
+        self.starts.active += 1;
+        now < self.open_until && self.counters().all(|one| one.active <= one.granted)
+    }
+
+    /// Uses up the start of a handler that has been called.
+    pub(super) fn count_start(&mut self, now: Instant) {
+        let Counter {
+            granted,
+            allowed,
+            taken,
+            active,
+            ..
+        } = &mut self.starts;
+        for count in [granted, allowed, taken, active] {
+            *count = count.saturating_sub(1);
+        }
+        let Some(rate) = self.limit.rate else { return };
+        match self.started.last_mut() {
+            Some((first, last, count)) if now - *first < rate.window() / PARTS => {
+                (*last, *count) = (now.max(*last), *count + 1);
+            }
+            _ => self.started.push((now, now, 1)),
+        }
+    }
+
+    /// Frees the permit of a handler that has ended.
+    pub(super) fn end(&mut self, now: Instant) {
+        self.permits.taken -= 1;
+        self.permits.active -= 1;
+        self.kept_until = now + LINGER;
+    }
+
+    fn is_idle(&self, now: Instant) -> bool {
+        self.pins == 0 && now >= self.kept_until
+    }
+
+    pub(super) fn holds_any(&self) -> bool {
+        self.permits.granted > 0
+            || self.permits.taken > 0
+            || self.starts.granted > 0
+            || !self.started.is_empty()
+    }
+
+    /// Returns whether the store should get something back now.
+    pub(super) fn has_surplus(&self, now: Instant) -> bool {
+        let is_idle = self.is_idle(now);
+        let has = |one: &Counter| one.granted > one.taken && (is_idle || one.granted > one.allowed);
+        has(&self.permits) || has(&self.starts) || (is_idle && !self.started.is_empty())
+    }
+
+    /// Decides how much to hold, given what is `stored` for this worker, what is `free` for it, and how many starts it has
+    /// `used` since the last time.
+    pub(super) fn plan(&mut self, stored: Amount, free: Amount, used: u32, now: Instant) -> Plan {
+        let (running, starting) = (self.permits.taken, self.starts.taken);
+        let is_idle = self.is_idle(now);
+        if is_idle || now >= self.peak_at + PEAK {
+            self.peaks = [running, if is_idle { 0 } else { self.peaks[0] }];
+            self.peak_at = now;
+        }
+        let request = self.request.as_ref();
+        let asked = request.map_or(0, |request| request.taken.min(running) + request.jobs);
+        let kept = self.peaks[0].max(self.peaks[1]).min(self.permits.granted);
+        let mut permits = asked.max(kept).max(running).min(free.permits);
+
+        let (mut starts, needed) = (0, starting + permits.saturating_sub(running));
+        let share = |all: u32| (all / self.limit.queues.len().max(1) as u32).max(1);
+        let most = Amount::of(&self.limit);
+        let lacks = Amount {
+            permits: asked
+                .min(share(most.permits))
+                .saturating_sub(permits.max(running)),
+            starts: needed.min(share(most.starts)).saturating_sub(free.starts),
+        };
+        if self.limit.rate.is_some() {
+            // A stock that doubles while it is used up, so that a distant limit costs few calls.
+            let stock = if is_idle {
+                0
+            } else {
+                used.saturating_mul(2).max(self.starts.room() / 2)
+            };
+            starts = needed
+                .max(starting + stock.min(free.starts / 4))
+                .min(free.starts);
+            permits = permits.min(running.saturating_add(starts.saturating_sub(starting)));
+        }
+        self.peaks[0] = self.peaks[0].max(permits.min(asked));
+        Plan {
+            permits: self.permits.lower(permits, stored.permits, free.permits),
+            starts: self.starts.lower(starts, stored.starts, free.starts),
+            lacks,
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The one record with all limits. Workers read it each second, together with the pauses.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use super::{LIMITS, Limit, clock::millis};
+use crate::{
+    driver::{MAX_RECORD, RecordKey},
+    error::{Error, Result},
+    queue::Queue,
+    state::{encode, store_time, update},
+};
+
+/// How often workers renew the limits of their configuration.
+pub(super) const RENEWAL: Duration = Duration::from_secs(30);
+/// How long such a limit outlives its last renewal.
+const DECLARED_FOR: Duration = Duration::from_secs(120);
+
+pub(crate) fn catalog_key() -> RecordKey {
+    RecordKey::new("limits", "all")
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Catalog {
+    /// The limits that were set at run time.
+    pub(super) set: BTreeMap<String, Limit>,
+    /// The limits in the configurations of workers, for the programs that lack them.
+    pub(super) declared: BTreeMap<String, Declared>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Declared {
+    pub(super) limit: Limit,
+    until: u64,
+}
+
+impl Catalog {
+    /// Returns the limits of a worker with this configuration.
+    pub(super) fn for_worker(&self, own: &BTreeMap<String, Limit>) -> BTreeMap<String, Limit> {
+        let declared = self.declared.iter().map(|(name, one)| (name, &one.limit));
+        let mut limits = BTreeMap::new();
+        for (name, limit) in declared.chain(own).chain(&self.set) {
+            limits.insert(name.clone(), limit.clone());
+        }
+        limits
+    }
+
+    /// Returns the limits as the workers have them, and those that only this configuration has.
+    pub(super) fn listed(&self, own: &BTreeMap<String, Limit>) -> BTreeMap<String, Limit> {
+        let mut limits = own.clone();
+        limits.extend(self.for_worker(&BTreeMap::new()));
+        limits
+    }
+
+    pub(super) fn expire(&mut self, now: u64) {
+        self.declared.retain(|_, declared| declared.until > now);
+    }
+
+    pub(super) fn check_size(&self) -> Result<()> {
+        match encode(self).value.len() {
+            ..=MAX_RECORD => Ok(()),
+            size => Err(Error::InvalidSetting {
+                setting: "limits",
+                given: format!("{size} bytes"),
+                allowed: "at most 64 KiB for all limits together",
+            }),
+        }
+    }
+}
+
+/// Stores the limits of the configuration, and removes those that no worker renews. A worker that has just started
+/// replaces the numbers of others.
+pub(super) async fn declare(queue: &Queue, is_start: bool) -> Result<()> {
+    let store = queue.state(LIMITS)?;
+    let now = store_time(store).await?;
+    let until = now + millis(DECLARED_FOR);
+    let change = |before: Catalog| {
+        let mut catalog = before.clone();
+        catalog.expire(now);
+        for (name, limit) in &queue.config().limits {
+            let is_outdated = |known: &Declared| {
+                known.until + millis(RENEWAL) <= until || (is_start && known.limit != *limit)
+            };
+            if catalog.declared.get(name).is_none_or(is_outdated) {
+                let limit = limit.clone();
+                catalog
+                    .declared
+                    .insert(name.clone(), Declared { limit, until });
+            }
+        }
+        catalog.check_size()?;
+        Ok((catalog != before).then_some(catalog))
+    };
+    update(store, catalog_key(), change).await
+}

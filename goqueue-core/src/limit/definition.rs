@@ -1,0 +1,127 @@
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::Rate;
+use crate::{config::ConfigError, job::QueueName};
+
+/// A limit on the jobs of some queues, counted together over all workers. It needs a concurrency, a rate, or both.
+///
+/// ```
+/// # use goqueue_core::{Queue, Result, limit::Limit};
+/// # async fn example(queue: Queue) -> Result<()> {
+/// let limit = Limit::new(["cards", "refunds"]).concurrency(10).rate("90/10s".parse()?);
+/// queue.set_limit("stripe", limit).await?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Limit {
+    /// The queues whose jobs are counted.
+    pub queues: Vec<String>,
+    /// The maximum number of jobs that run at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub concurrency: Option<u32>,
+    /// The maximum number of starts in any window, including retries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate: Option<Rate>,
+}
+
+impl Limit {
+    /// Creates a limit on these queues.
+    #[must_use]
+    pub fn new(queues: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        Self {
+            queues: queues
+                .into_iter()
+                .map(|name| name.as_ref().into())
+                .collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Sets the maximum number of jobs that run at once, at least 1.
+    #[must_use]
+    pub fn concurrency(mut self, jobs: u32) -> Self {
+        self.concurrency = Some(jobs);
+        self
+    }
+
+    /// Sets the maximum number of starts in any window.
+    #[must_use]
+    pub fn rate(mut self, rate: Rate) -> Self {
+        self.rate = Some(rate);
+        self
+    }
+
+    pub(super) fn covers(&self, queue: &QueueName) -> bool {
+        self.queues.iter().any(|name| name == queue.as_str())
+    }
+
+    /// Checks this limit by itself, and against those of `others` with another name.
+    pub(super) fn check(
+        &self,
+        name: &str,
+        others: &BTreeMap<String, Self>,
+    ) -> Result<(), ConfigError> {
+        let fail =
+            |key: &str, problem: &str| ConfigError::new(format!("limits.{name}{key}"), problem);
+        if QueueName::new(name).is_err() {
+            let problem = "expected a name of 1 to 64 ASCII letters, digits, `_`, `-` or `.`";
+            return Err(fail("", problem));
+        }
+        let mut queues = BTreeSet::new();
+        for queue in &self.queues {
+            QueueName::new(queue).map_err(|error| fail(".queues", &error.to_string()))?;
+            if !queues.insert(queue) {
+                let problem = format!("expected each queue once, got `{queue}` twice");
+                return Err(fail(".queues", &problem));
+            }
+        }
+        if queues.is_empty() {
+            return Err(fail(".queues", "expected at least one queue, got none"));
+        }
+        if self.concurrency == Some(0) {
+            let problem = "expected at least 1, got 0; to stop all jobs, pause their queues";
+            return Err(fail(".concurrency", problem));
+        }
+        if self.concurrency.is_none() && self.rate.is_none() {
+            return Err(fail(
+                "",
+                "expected `concurrency`, `rate` or both, got neither",
+            ));
+        }
+        for (other_name, other) in others {
+            if other_name != name
+                && queues == other.queues.iter().collect()
+                && let Some((key, own, theirs)) = self.difference(other)
+            {
+                let problem = format!(
+                    "{own} contradicts limit `{other_name}`, which allows {theirs} for the same queues"
+                );
+                return Err(fail(key, &problem));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a key for which both limits have a number, with the numbers, if these differ. Rates with different windows
+    /// complement each other.
+    fn difference(&self, other: &Self) -> Option<(&'static str, String, String)> {
+        if let Some((own, theirs)) = self.concurrency.zip(other.concurrency)
+            && own != theirs
+        {
+            return Some((".concurrency", own.to_string(), theirs.to_string()));
+        }
+        let (own, theirs) = self.rate.zip(other.rate)?;
+        (own.window() == theirs.window() && own != theirs)
+            .then(|| (".rate", own.to_string(), theirs.to_string()))
+    }
+}
+
+/// Checks the limits of a configuration.
+pub(crate) fn check_all(limits: &BTreeMap<String, Limit>) -> Result<(), ConfigError> {
+    limits
+        .iter()
+        .try_for_each(|(name, limit)| limit.check(name, limits))
+}

@@ -1,0 +1,30 @@
+//! Concurrency and rate limits over all workers.
+//!
+//! A [`Limit`] names queues, and says how many of their jobs may run at once and start in a window. It comes from the
+//! configuration (`[limits.NAME]`) or from [`Queue::set_limit`](crate::Queue::set_limit). A worker takes *permits* in the state
+//! store before it reserves jobs, so a job over the limit stays in its queue.
+
+mod admin;
+mod allowance;
+mod backlog;
+mod catalog;
+mod clock;
+mod definition;
+mod permit;
+mod pool;
+mod rate;
+mod reserve;
+mod usage;
+mod worker;
+
+pub use admin::{LimitHolder, LimitInfo};
+pub use definition::Limit;
+pub use rate::Rate;
+
+pub(crate) use catalog::catalog_key;
+pub(crate) use definition::check_all;
+pub(crate) use permit::{Permit, Permits};
+pub(crate) use worker::Limits;
+
+/// The name of this feature in errors.
+const LIMITS: &str = "limits";

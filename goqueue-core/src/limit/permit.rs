@@ -1,0 +1,118 @@
+use std::{mem, sync::Arc};
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::pool::Pool;
+use crate::job::QueueName;
+
+/// The right of one job to run under the limits of its queue. Freed on drop at the latest.
+#[derive(Debug)]
+pub(crate) struct Permit {
+    pools: Arc<[Arc<Pool>]>,
+    phase: Mutex<Phase>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Phase {
+    Reserved,
+    Starting,
+    Running,
+    Ended,
+}
+
+impl Permit {
+    /// Creates the permit for room that was taken from each pool.
+    pub(super) fn new(pools: &Arc<[Arc<Pool>]>) -> Self {
+        Self {
+            pools: Arc::clone(pools),
+            phase: Mutex::new(Phase::Reserved),
+        }
+    }
+
+    /// Returns whether the handler may be called now. It may not if the permit has expired since the reservation.
+    pub(crate) fn begin(&self) -> bool {
+        *self.phase.lock() = Phase::Starting;
+        let now = Instant::now();
+        let refusing = self.pools.iter().filter(|pool| !pool.lock().begin(now));
+        refusing.count() == 0
+    }
+
+    /// Counts the start. Called after the first poll of the handler, so that the counted time is never too early.
+    pub(crate) fn started(&self) {
+        let mut phase = self.phase.lock();
+        if *phase == Phase::Starting {
+            *phase = Phase::Running;
+            let now = Instant::now();
+            self.pools
+                .iter()
+                .for_each(|pool| pool.lock().count_start(now));
+        }
+    }
+
+    pub(crate) fn end(&self) {
+        let phase = mem::replace(&mut *self.phase.lock(), Phase::Ended);
+        if phase == Phase::Ended {
+            return;
+        }
+        let now = Instant::now();
+        for pool in &*self.pools {
+            let mut own = pool.lock();
+            let had_room = own.has_free_permit();
+            if phase == Phase::Starting {
+                own.count_start(now);
+            }
+            if phase == Phase::Reserved {
+                own.put_back(1);
+            } else {
+                own.end(now);
+            }
+            drop(own);
+            if !had_room || phase == Phase::Reserved {
+                pool.owner.changed.notify_waiters();
+            }
+        }
+    }
+
+    pub(super) fn runs_in(&self, pool: &Pool) -> bool {
+        matches!(*self.phase.lock(), Phase::Starting | Phase::Running)
+            && self.pools.iter().any(|own| own.name == pool.name)
+    }
+
+    /// Keeps this worker from reserving jobs under a limit, if the permit is for it.
+    pub(super) fn close(&self, name: &str) -> Option<Closed<'_>> {
+        let pool = self.pools.iter().find(|pool| pool.name == name)?;
+        pool.lock().holds += 1;
+        Some(Closed(pool))
+    }
+}
+
+/// A pool that has no room until this is dropped and the store was read again.
+pub(super) struct Closed<'a>(&'a Pool);
+
+impl Drop for Closed<'_> {
+    fn drop(&mut self) {
+        let mut own = self.0.lock();
+        own.holds -= 1;
+        own.revision += 1;
+        self.0.owner.changed.notify_waiters();
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+/// The permits of the jobs of one reservation.
+#[derive(Debug, Default)]
+pub(crate) struct Permits(pub(super) Vec<(QueueName, Vec<Permit>)>);
+
+impl Permits {
+    /// Returns the permit for a job of this queue; `None` if the queue has no limit.
+    pub(crate) fn take(&mut self, queue: &QueueName) -> Option<Permit> {
+        let mut of_queue = self.0.iter_mut().filter(|(of, _)| of == queue);
+        of_queue.find_map(|(_, permits)| permits.pop())
+    }
+}

@@ -1,0 +1,336 @@
+//! Keeps a worker's [`Allowance`] of one limit in step with the store.
+
+use std::{mem, sync::Arc, time::Duration};
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, sleep_until, timeout, timeout_at},
+};
+
+use super::{
+    LIMITS, Limit,
+    allowance::{Allowance, LINGER, Plan},
+    clock::{StoreClock, millis},
+    usage::{Amount, Holder, Usage},
+};
+use crate::{
+    error::Result,
+    job::QueueName,
+    queue::Queue,
+    retry::TransientBackoff,
+    state::after_conflict,
+    worker::lease::running::{RunningSet, StopReason},
+};
+
+/// How often a worker asks whether a full limit has room.
+pub(super) const POLL: Duration = Duration::from_millis(350);
+/// How often a worker with permits reads whether the limit is held or others wait.
+pub(super) const REFRESH: Duration = Duration::from_secs(1);
+/// How long jobs may start after an exchange with the store, unless that is slow.
+const OPEN_FOR: Duration = Duration::from_secs(3);
+/// How much later permits expire in the store than in their worker, in milliseconds. Handlers have ended by then.
+const MARGIN: u64 = 1_000;
+
+/// What the pools of a worker have in common.
+#[derive(Debug)]
+pub(super) struct Owner {
+    pub(super) queue: Queue,
+    pub(super) served: Vec<QueueName>,
+    pub(super) lease: Duration,
+    /// Notified when there may be room or jobs.
+    pub(super) changed: Notify,
+}
+
+/// One limit in one worker.
+#[derive(Debug)]
+pub(super) struct Pool {
+    pub(super) name: String,
+    pub(super) owner: Arc<Owner>,
+    /// The entry of this worker while it holds nothing.
+    identity: Holder,
+    allowance: Mutex<Allowance>,
+    wanted: Notify,
+}
+
+/// Keeps the room of a pool from being returned.
+pub(super) struct Pinned<'a>(&'a Pool);
+
+/// What one exchange leaves for the next.
+#[derive(Default)]
+struct Notes {
+    clock: Option<StoreClock>,
+    /// Starts that have not reached the store.
+    unsent: Vec<(u64, u32)>,
+    /// When the worker last got starts.
+    gained_at: Option<Instant>,
+}
+
+impl Pool {
+    pub(super) fn new(name: &str, owner: &Arc<Owner>) -> Self {
+        let host = gethostname::gethostname();
+        let host = host.to_string_lossy();
+        Self {
+            name: name.into(),
+            owner: Arc::clone(owner),
+            identity: Holder {
+                id: random(),
+                host: host[..host.floor_char_boundary(64)].into(),
+                process: std::process::id(),
+                ..Holder::default()
+            },
+            allowance: Mutex::new(Allowance::new()),
+            wanted: Notify::new(),
+        }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Allowance> {
+        self.allowance.lock()
+    }
+
+    /// Applies other numbers. No job is reserved until the store has confirmed the room under them.
+    pub(super) fn set_limit(&self, limit: Limit) {
+        let mut own = self.lock();
+        own.limit = Arc::new(limit);
+        own.revision += 1;
+    }
+
+    pub(super) fn pin(&self) -> Pinned<'_> {
+        self.lock().pins += 1;
+        Pinned(self)
+    }
+
+    /// Asks for room for this many jobs, and returns whether there is any. Waits for the answer only while there is none, and
+    /// not for a store that fails or hangs, since other queues wait as well.
+    pub(super) async fn ask(&self, queue: &QueueName, jobs: u32) -> bool {
+        if self.lock().ask(queue, jobs, Instant::now()) {
+            self.wanted.notify_one();
+        }
+        loop {
+            let changed = self.owner.changed.notified();
+            let until = {
+                let own = self.lock();
+                match &own.request {
+                    _ if own.room(Instant::now()) > 0 => return true,
+                    Some(request) if own.error.is_none() => request.at + POLL + own.latency * 3,
+                    _ => return false,
+                }
+            };
+            if until <= Instant::now() || timeout_at(until, changed).await.is_err() {
+                return false;
+            }
+        }
+    }
+
+    /// Returns what no job uses to the store, without the usual delay.
+    pub(super) fn release(&self) {
+        self.lock().kept_until = Instant::now();
+        self.wanted.notify_one();
+    }
+
+    /// Runs until it is dropped.
+    pub(super) async fn run(self: Arc<Self>, running: &RunningSet) {
+        tokio::join!(self.keep(), self.stop_expired(running));
+    }
+
+    /// Stops the jobs whose permits could not be renewed, since other workers are about to get them.
+    async fn stop_expired(&self, running: &RunningSet) {
+        loop {
+            let (now, until) = (Instant::now(), self.lock().valid_until);
+            if now < until {
+                sleep_until(until).await;
+                continue;
+            }
+            if self.lock().limit.concurrency.is_some() {
+                for job in running.matching(|job| {
+                    job.stop_reason().is_none()
+                        && job.permit().is_some_and(|permit| permit.runs_in(self))
+                }) {
+                    tracing::warn!(limit = self.name, job = %job.lease().id, "permit expired; releasing job");
+                    job.stop(StopReason::Shutdown);
+                }
+            }
+            sleep(self.owner.lease / 4).await;
+        }
+    }
+
+    async fn keep(&self) {
+        let (mut notes, mut backoff) = (Notes::default(), TransientBackoff::new());
+        let mut conflicts = TransientBackoff::new();
+        loop {
+            self.until_due().await;
+            self.lock().is_busy = true;
+            conflicts.reset();
+            loop {
+                let exchange = self.exchange(&mut notes);
+                match self
+                    .owner
+                    .queue
+                    .within_deadline("take permits", exchange)
+                    .await
+                {
+                    Ok(true) => break backoff.reset(),
+                    Ok(false) => after_conflict(&mut conflicts).await,
+                    Err(error) => {
+                        let error = Arc::new(error);
+                        if self.lock().error.replace(Arc::clone(&error)).is_none() {
+                            tracing::warn!(%error, limit = self.name, "failed to get permits; the limit's queues wait");
+                        }
+                        self.owner.changed.notify_waiters();
+                        sleep(backoff.next_pause().min(self.owner.lease / 4)).await;
+                    }
+                }
+            }
+            self.lock().is_busy = false;
+            self.owner.changed.notify_waiters();
+        }
+    }
+
+    /// Waits until there is something to ask for, to return or to renew.
+    async fn until_due(&self) {
+        let interval = REFRESH.min(self.owner.lease / 4);
+        let refresh_at = Instant::now() + interval;
+        loop {
+            let holds_any = {
+                let (own, now) = (self.lock(), Instant::now());
+                if own.request.is_some()
+                    || own.has_surplus(now)
+                    || (own.holds_any() && now >= refresh_at)
+                {
+                    return;
+                }
+                own.holds_any()
+            };
+            if holds_any {
+                let _ = timeout(LINGER.min(interval), self.wanted.notified()).await;
+            } else {
+                self.wanted.notified().await;
+            }
+        }
+    }
+
+    /// Reads the record, and writes it if the worker's part changes. Returns false if another worker was faster.
+    ///
+    /// If the reply to a write is lost, its starts are counted twice, which errs on the safe side.
+    async fn exchange(&self, notes: &mut Notes) -> Result<bool> {
+        let (store, began) = (self.owner.queue.state(LIMITS)?, Instant::now());
+        let clock = match notes.clock.filter(StoreClock::is_recent) {
+            Some(clock) => clock,
+            None => *notes.clock.insert(StoreClock::read(store).await?),
+        };
+        let revision = self.lock().revision;
+        let (mut usage, stored) = Usage::read(store, &self.name).await?;
+        let latency = began.elapsed().max(self.lock().latency);
+        let open_for = OPEN_FOR.max(latency * 4).min(self.owner.lease);
+        let (planned_at, time) = (Instant::now(), clock.earliest());
+        let (limit, is_asked, plan, is_changed) = {
+            let mut own = self.lock();
+            let started = mem::take(&mut own.started).into_iter();
+            notes
+                .unsent
+                .extend(started.map(|(_, last, count)| (clock.latest(last), count)));
+            usage.advance(&own.limit, time, &notes.unsent);
+            let before = usage.clone();
+            let used = notes.unsent.iter().map(|(_, count)| count).sum();
+            let plan = self.plan(&mut own, &mut usage, used, time);
+            self.renew(&mut usage, &plan, clock.latest(planned_at), open_for);
+            (
+                Arc::clone(&own.limit),
+                own.request.is_some(),
+                plan,
+                used > 0 || usage != before,
+            )
+        };
+        if is_changed
+            && !usage
+                .write(store, (&self.name, &limit), stored.as_ref(), time)
+                .await?
+        {
+            return Ok(false);
+        }
+        notes.unsent.clear();
+
+        let (mut own, now) = (self.lock(), Instant::now());
+        // Workers that need the same two limits must not take them in lockstep.
+        let poll_at = now + POLL + Duration::from_millis(random() % 50);
+        if plan.starts.more_allowed > 0 {
+            notes.gained_at = Some(now);
+        }
+        let next_start =
+            Duration::from_millis(usage.next_start(&limit, time).saturating_sub(time) + 1);
+        // Starts that become free one by one are taken together.
+        let spacing = limit.rate.map_or(POLL, |rate| rate.window() / 4);
+        let start_at = (planned_at + next_start.min(POLL * 2))
+            .max(notes.gained_at.map_or(now, |at| at + spacing));
+        own.permits.raise(plan.permits, poll_at);
+        own.starts.raise(plan.starts, start_at.min(poll_at));
+        if let Some(holder) = usage.holder(self.identity.id) {
+            let local = |until: u64| clock.before(until.saturating_sub(MARGIN));
+            own.valid_until = local(holder.until);
+            let last_start = if holder.starts > 0 {
+                holder.starts_until
+            } else {
+                holder.until
+            };
+            own.open_until = local(last_start).min(planned_at + open_for);
+        }
+        if is_asked {
+            own.request = None;
+            if own.pins == 0 {
+                own.kept_until = now + LINGER;
+            }
+        }
+        (own.error, own.latency, own.confirmed) = (None, began.elapsed(), revision);
+        Ok(true)
+    }
+
+    /// Decides how much to hold, and notes in `usage` what the worker lacks.
+    fn plan(&self, own: &mut Allowance, usage: &mut Usage, used: u32, time: u64) -> Plan {
+        let id = self.identity.id;
+        let Holder {
+            permits, starts, ..
+        } = *usage.holder(id).unwrap_or(&self.identity);
+        let free = usage.free_for(id, &self.owner.served, &own.limit, time);
+        let plan = own.plan(Amount { permits, starts }, free, used, Instant::now());
+        if own.limit.queues.len() > 1 && usage.held_until.is_none() {
+            for queue in own.request.iter().flat_map(|request| &request.queues) {
+                usage.set_waiting(id, queue, plan.lacks, time);
+            }
+        }
+        plan
+    }
+
+    /// Replaces the worker's entry if its numbers change or a quarter of its time has passed.
+    fn renew(&self, usage: &mut Usage, plan: &Plan, time: u64, open_for: Duration) {
+        let old = usage.holder(self.identity.id).unwrap_or(&self.identity);
+        let (permits, starts) = (plan.permits.granted, plan.starts.granted);
+        let after = |duration| time + millis(duration) + MARGIN;
+        if (old.permits, old.starts) != (permits, starts)
+            || old.until <= after(self.owner.lease * 3 / 4)
+            || (starts > 0 && old.starts_until <= after(open_for * 3 / 4))
+        {
+            usage.set_holder(Holder {
+                permits,
+                until: old.until.max(after(self.owner.lease)),
+                starts,
+                starts_until: old.starts_until.max(after(open_for)),
+                ..self.identity.clone()
+            });
+        }
+    }
+}
+
+impl Drop for Pinned<'_> {
+    fn drop(&mut self) {
+        let mut own = self.0.lock();
+        own.pins -= 1;
+        if own.has_surplus(Instant::now()) {
+            self.0.wanted.notify_one();
+        }
+    }
+}
+
+/// Returns 53 random bits, which any reader of JSON keeps exactly.
+fn random() -> u64 {
+    uuid::Uuid::new_v4().as_u64_pair().1 % (1 << 53)
+}

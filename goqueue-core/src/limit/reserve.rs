@@ -1,0 +1,322 @@
+//! Reservations of a worker with limits. Limited queues are claimed as far as there are permits. They never take part in a
+//! waiting reservation, to which a push or a long poll could deliver a job at any time.
+
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::{Arc, atomic::Ordering},
+};
+
+use futures_util::future::join_all;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::{
+    Limits, Permit, Permits,
+    allowance::LINGER,
+    pool::{POLL, Pinned},
+    worker::Limited,
+};
+use crate::{
+    dispatch::Quota,
+    driver::{Claim, QueueShare, ReserveRequest, Reserved},
+    error::{Error, Result},
+    job::QueueName,
+};
+
+impl Limited {
+    /// Returns when a claim is due and may get a permit. `None` while that depends on an answer of the store.
+    fn ready_at(&self, now: Instant) -> Option<Instant> {
+        let due = self.backlog.lock().due_at(now);
+        let mut pools = self.pools.iter();
+        pools.try_fold(due, |at, pool| Some(at.max(pool.lock().ready_at(now)?)))
+    }
+
+    fn is_ready(&self, now: Instant) -> bool {
+        self.ready_at(now).is_some_and(|at| at <= now)
+    }
+
+    /// Asks all limits for room. One that was full is asked first, so that the others are not held in vain.
+    async fn ask(&self, jobs: u32) -> Vec<Pinned<'_>> {
+        let (mut pools, mut pins) = (Vec::from_iter(&*self.pools), Vec::new());
+        pools.sort_by_cached_key(|pool| !pool.lock().was_full());
+        for pool in pools {
+            pins.push(pool.pin());
+            if !pool.ask(&self.name, jobs).await {
+                return Vec::new();
+            }
+        }
+        pins
+    }
+
+    /// Returns why the queue gets no permits, if the store fails.
+    fn error(&self) -> Option<Error> {
+        let error = self
+            .pools
+            .iter()
+            .find_map(|pool| pool.lock().error.clone())?;
+        Some(match *error {
+            // Stops the worker.
+            Error::Closed { driver } => Error::Closed { driver },
+            _ => Error::Batch(error),
+        })
+    }
+}
+
+fn count(jobs: usize) -> u32 {
+    u32::try_from(jobs).unwrap_or(u32::MAX)
+}
+
+impl Limits {
+    /// Reserves jobs as the driver does, and adds a permit for each one of a limited queue. May end without a job before
+    /// the wait is over.
+    pub(crate) async fn reserve(
+        &self,
+        mut request: ReserveRequest,
+        permits: &mut Permits,
+    ) -> Result<Vec<Reserved>> {
+        let (driver, all) = (self.owner.queue.driver(), Arc::clone(&self.queues.borrow()));
+        let is_asked =
+            |queue: &&Limited| request.queues.iter().any(|share| share.queue == queue.name);
+        let limited: Vec<_> = all.iter().filter(is_asked).collect();
+        if limited.is_empty() {
+            return driver.reserve(request).await;
+        }
+        let now = Instant::now();
+        if limited.iter().any(|queue| queue.is_ready(now)) {
+            let jobs = self.claim(&limited, &mut request, permits).await?;
+            if !jobs.is_empty() {
+                return Ok(jobs);
+            }
+        }
+        request
+            .queues
+            .retain(|share| limited.iter().all(|queue| queue.name != share.queue));
+        if request.queues.is_empty() {
+            let errors: Option<Vec<_>> = limited.iter().map(|queue| queue.error()).collect();
+            if let Some(error) = errors.and_then(|mut errors| errors.pop()) {
+                return Err(error);
+            }
+            if !request.wait.is_zero() {
+                let ready = timeout(request.wait, self.any_ready(&limited));
+                request.cancel.run_until_cancelled(ready).await;
+            }
+            return Ok(Vec::new());
+        }
+        request.cancel = request.cancel.child_token();
+        let (cancel, waits) = (request.cancel.clone(), !request.wait.is_zero());
+        let interrupt = async {
+            self.any_ready(&limited).await;
+            cancel.cancel();
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            never = interrupt, if waits => never,
+            jobs = driver.reserve(request) => jobs,
+        }
+    }
+
+    /// Gets permits, and claims from all queues once.
+    async fn claim(
+        &self,
+        limited: &[&Limited],
+        request: &mut ReserveRequest,
+        permits: &mut Permits,
+    ) -> Result<Vec<Reserved>> {
+        let now = Instant::now();
+        let asks = limited
+            .iter()
+            .filter(|queue| queue.is_ready(now))
+            .filter_map(|queue| {
+                let jobs = self.wanted(queue, request);
+                (jobs > 0).then(|| queue.ask(jobs))
+            });
+        let asks = join_all(asks);
+        let _pins = request.cancel.run_until_cancelled(asks).await;
+        if limited.len() > 1 {
+            self.shuffle(&mut request.queues);
+        }
+        let mut round = Round(limited.iter().map(|queue| Entry::new(queue, now)).collect());
+        let jobs = self
+            .owner
+            .queue
+            .driver()
+            .claim_within(request, &mut round)
+            .await?;
+        for entry in &mut round.0 {
+            if entry.is_due {
+                entry.queue.backlog.lock().wanted = entry.wanted;
+            }
+            permits
+                .0
+                .push((entry.queue.name.clone(), std::mem::take(&mut entry.permits)));
+        }
+        Ok(jobs)
+    }
+
+    /// Returns for how many jobs to get permits. A queue that others leave no slot to gets none.
+    fn wanted(&self, queue: &Limited, request: &ReserveRequest) -> u32 {
+        let backlog = queue.backlog.lock();
+        let last = backlog.wanted.min(count(request.max));
+        if self.weights.is_none() {
+            return if last > 0 { count(request.max) } else { 0 };
+        }
+        let share = request
+            .queues
+            .iter()
+            .find(|share| share.queue == queue.name);
+        let jobs = last.max(share.map_or(0, |share| count(share.share)));
+        if backlog.expects_jobs() {
+            jobs
+        } else {
+            jobs.min(1)
+        }
+    }
+
+    /// Puts each queue first with a probability that follows its weight, since the first one may take all permits.
+    fn shuffle(&self, shares: &mut [QueueShare]) {
+        let Some(weights) = &self.weights else { return };
+        let seed = self.shuffles.fetch_add(1, Ordering::Relaxed);
+        shares.sort_by_cached_key(|share| {
+            let mut hasher = DefaultHasher::new();
+            (seed, &share.queue).hash(&mut hasher);
+            let uniform = hasher.finish() as f64 / u64::MAX as f64;
+            let weight = weights.get(&share.queue).copied().unwrap_or(1);
+            // The bits of positive numbers have their order.
+            (uniform.ln().abs() / f64::from(weight)).to_bits()
+        });
+    }
+
+    async fn any_ready(&self, queues: &[&Limited]) {
+        loop {
+            let (changed, now) = (self.owner.changed.notified(), Instant::now());
+            match queues.iter().filter_map(|queue| queue.ready_at(now)).min() {
+                Some(at) if at <= now => return,
+                Some(at) => drop(timeout_at(at, changed).await),
+                None => changed.await,
+            }
+        }
+    }
+
+    /// Makes the next reservation claim from all limited queues, also those that were just empty.
+    pub(crate) fn expect_jobs(&self) {
+        for queue in &**self.queues.borrow() {
+            queue.backlog.lock().forget();
+        }
+    }
+
+    /// After an empty reservation of a drain: if a limit may have kept jobs from it, waits a while for room and returns true.
+    /// An idle worker asks the backend, so that it does not wait for a permit only to find the queue empty.
+    pub(crate) async fn withholds_jobs(
+        &self,
+        is_idle: bool,
+        is_paused: impl Fn(&QueueName) -> bool,
+    ) -> Result<bool> {
+        let (driver, all) = (self.owner.queue.driver(), Arc::clone(&self.queues.borrow()));
+        let mut waiting = Vec::new();
+        for queue in all.iter().filter(|queue| !is_paused(&queue.name)) {
+            if let Some(error) = queue.error() {
+                return Err(error);
+            }
+            let was_empty = queue.backlog.lock().was_empty();
+            let has_jobs = match driver.inspect() {
+                _ if !is_idle => true,
+                _ if was_empty => {
+                    driver
+                        .has_skipped_jobs(std::slice::from_ref(&queue.name))
+                        .await?
+                }
+                Some(inspect) => inspect.quick_stats(&queue.name).await?.stats.ready > 0,
+                None => true,
+            };
+            waiting.extend(has_jobs.then_some(queue));
+        }
+        if !waiting.is_empty() {
+            let _ = timeout(POLL, self.any_ready(&waiting)).await;
+        }
+        Ok(!waiting.is_empty())
+    }
+}
+
+/// The limited queues during one pass over all queues.
+struct Round<'a>(Vec<Entry<'a>>);
+
+struct Entry<'a> {
+    queue: &'a Limited,
+    is_due: bool,
+    wanted: u32,
+    /// The room that is taken for the claim in progress.
+    taken: u32,
+    permits: Vec<Permit>,
+}
+
+impl<'a> Entry<'a> {
+    fn new(queue: &'a Limited, now: Instant) -> Self {
+        Self {
+            queue,
+            is_due: queue.backlog.lock().due_at(now) <= now,
+            wanted: 0,
+            taken: 0,
+            permits: Vec::new(),
+        }
+    }
+
+    fn put_back(&mut self) {
+        let unused = std::mem::take(&mut self.taken);
+        self.queue
+            .pools
+            .iter()
+            .for_each(|pool| pool.lock().put_back(unused));
+    }
+}
+
+impl Drop for Entry<'_> {
+    fn drop(&mut self) {
+        self.put_back();
+    }
+}
+
+impl Quota for Round<'_> {
+    fn take(&mut self, share: &QueueShare) -> usize {
+        let Some(entry) = self
+            .0
+            .iter_mut()
+            .find(|entry| entry.queue.name == share.queue)
+        else {
+            return share.share;
+        };
+        if !entry.is_due {
+            return 0;
+        }
+        entry.wanted = count(entry.permits.len() + share.share);
+        let (pools, now, mut jobs) = (&entry.queue.pools, Instant::now(), count(share.share));
+        for (at, pool) in pools.iter().enumerate() {
+            let taken = pool.lock().take(jobs, now);
+            pools[..at]
+                .iter()
+                .for_each(|earlier| earlier.lock().put_back(jobs - taken));
+            jobs = taken;
+        }
+        if jobs > 0 {
+            entry.taken += jobs;
+            entry.queue.backlog.lock().before_claim();
+        }
+        jobs as usize
+    }
+
+    fn claimed(&mut self, queue: &QueueName, claim: &Claim) {
+        let Some(entry) = self.0.iter_mut().find(|entry| entry.queue.name == *queue) else {
+            return;
+        };
+        let (pools, now) = (&entry.queue.pools, Instant::now());
+        let jobs = count(claim.jobs.len()).min(entry.taken);
+        if jobs > 0 {
+            pools
+                .iter()
+                .for_each(|pool| pool.lock().kept_until = now + LINGER);
+        }
+        entry.permits.extend((0..jobs).map(|_| Permit::new(pools)));
+        entry.taken -= jobs;
+        entry.put_back();
+        entry.queue.backlog.lock().after_claim(claim, now);
+    }
+}

@@ -1,0 +1,273 @@
+//! The record of one limit: who holds how much of it, and when jobs have started. Times are by the clock of the store.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Limit, clock::millis};
+use crate::{
+    driver::{Record, RecordKey, RecordWrite, StateStore, WriteOutcome},
+    error::Result,
+    job::QueueName,
+    state::{read, replace},
+};
+
+/// Starts within the same of this many parts of the window share an entry, with the time of the last one.
+pub(super) const PARTS: u32 = 100;
+/// The maximum numbers of entries, so that the record fits the store.
+const MAX_HOLDERS: usize = 250;
+const MAX_WAITING: usize = 16;
+/// How long a worker waits before others leave room for it, in milliseconds.
+const YIELD_AFTER: u64 = 2_000;
+/// How long the entry of a waiting worker is valid, in milliseconds.
+const WAITS_FOR: u64 = 5_000;
+/// How long the record outlives its content, in milliseconds.
+const KEPT: u64 = 60_000;
+
+pub(super) fn usage_key(name: &str) -> RecordKey {
+    RecordKey::new("permits", name)
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Usage {
+    pub(super) holders: Vec<Holder>,
+    /// Times with their number of starts, the oldest first.
+    started: Vec<(u64, u32)>,
+    /// The longest wait first.
+    waiting: Vec<Waiter>,
+    pub(super) held_until: Option<u64>,
+}
+
+/// What one worker holds.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Holder {
+    pub(super) id: u64,
+    pub(super) host: String,
+    pub(super) process: u32,
+    /// How many jobs it may run at once.
+    pub(super) permits: u32,
+    pub(super) until: u64,
+    /// How many jobs it may start. They count in every window until it reports when they did.
+    pub(super) starts: u32,
+    pub(super) starts_until: u64,
+}
+
+/// A worker that has less than its share. Without it, a backlog in one queue would keep all permits from the workers of the
+/// limit's other queues.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Waiter {
+    id: u64,
+    queue: QueueName,
+    lacks: Amount,
+    since: u64,
+    until: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Amount {
+    pub(super) permits: u32,
+    pub(super) starts: u32,
+}
+
+fn window(limit: &Limit) -> u64 {
+    limit.rate.map_or(0, |rate| millis(rate.window()))
+}
+
+fn sum(counts: impl Iterator<Item = u32>) -> u32 {
+    counts.fold(0, u32::saturating_add)
+}
+
+impl Usage {
+    /// Returns the usage of a limit, and the record that a write replaces.
+    pub(super) async fn read(store: &dyn StateStore, name: &str) -> Result<(Self, Option<Record>)> {
+        let found = read(store, &usage_key(name)).await?;
+        Ok(found.map_or_else(Default::default, |found| (found.value, Some(found.stored))))
+    }
+
+    /// Returns false if the record has changed since it was read.
+    pub(super) async fn write(
+        &self,
+        store: &dyn StateStore,
+        (name, limit): (&str, &Limit),
+        stored: Option<&Record>,
+        now: u64,
+    ) -> Result<bool> {
+        let ends = self.holders.iter().map(|holder| holder.until);
+        let left = ends.chain(self.held_until).fold(now, u64::max) - now;
+        let (condition, record) = replace(stored, self);
+        let write = RecordWrite {
+            expires_in: Some(Duration::from_millis(
+                left.saturating_add(window(limit) + KEPT),
+            )),
+            ..RecordWrite::new(usage_key(name), condition, Some(record))
+        };
+        Ok(store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done))
+    }
+
+    /// Adds starts, and removes what no longer counts.
+    pub(super) fn advance(&mut self, limit: &Limit, now: u64, started: &[(u64, u32)]) {
+        self.started.extend(started);
+        for holder in &mut self.holders {
+            // A lost worker may have used its starts at the last moment.
+            if holder.starts > 0 && holder.starts_until <= now {
+                let starts = std::mem::take(&mut holder.starts);
+                self.started.push((holder.starts_until, starts));
+            }
+        }
+        self.holders.retain(|holder| holder.until > now);
+        self.waiting.retain(|waiter| waiter.until > now);
+        self.held_until.take_if(|until| *until <= now);
+
+        let window = window(limit);
+        let part = window.div_ceil(PARTS.into()).max(1);
+        self.started
+            .retain(|(at, _)| at.saturating_add(window) > now);
+        self.started.sort_unstable();
+        self.started.dedup_by(|later, kept| {
+            let is_same = later.0 / part == kept.0 / part;
+            if is_same {
+                *kept = (later.0, kept.1.saturating_add(later.1));
+            }
+            is_same
+        });
+    }
+
+    pub(super) fn holder(&self, id: u64) -> Option<&Holder> {
+        self.holders.iter().find(|holder| holder.id == id)
+    }
+
+    pub(super) fn set_holder(&mut self, holder: Holder) {
+        self.holders.retain(|other| other.id != holder.id);
+        if holder.permits > 0 || holder.starts > 0 {
+            self.holders.push(holder);
+        }
+    }
+
+    /// Returns how much of the limit is taken, apart from what the worker `except` holds.
+    pub(super) fn taken(&self, except: Option<u64>) -> Amount {
+        let holders = || self.holders.iter().filter(|one| Some(one.id) != except);
+        let started = self.started.iter().map(|(_, count)| *count);
+        Amount {
+            permits: sum(holders().map(|holder| holder.permits)),
+            starts: sum(holders().map(|holder| holder.starts).chain(started)),
+        }
+    }
+
+    /// Returns how much a worker of these queues may hold.
+    pub(super) fn free_for(
+        &self,
+        id: u64,
+        served: &[QueueName],
+        limit: &Limit,
+        now: u64,
+    ) -> Amount {
+        let is_crowded = self.holders.len() >= MAX_HOLDERS && self.holder(id).is_none();
+        if self.held_until.is_some() || is_crowded {
+            return Amount::default();
+        }
+        // Passing permits between workers of the same queue would only leave them unused for a while.
+        let ahead = || {
+            let earlier = self.waiting.iter().take_while(|waiter| waiter.id != id);
+            earlier.filter(|one| {
+                now.saturating_sub(one.since) >= YIELD_AFTER && !served.contains(&one.queue)
+            })
+        };
+        let (most, taken) = (Amount::of(limit), self.taken(Some(id)));
+        let free = |of: fn(Amount) -> u32| {
+            let owed = sum(ahead().map(|waiter| of(waiter.lacks)));
+            of(most).saturating_sub(of(taken)).saturating_sub(owed)
+        };
+        Amount {
+            permits: free(|amount| amount.permits),
+            starts: free(|amount| amount.starts),
+        }
+    }
+
+    /// Notes what a worker lacks for a queue. One worker waits for all of that queue.
+    pub(super) fn set_waiting(&mut self, id: u64, queue: &QueueName, lacks: Amount, now: u64) {
+        let until = now + WAITS_FOR;
+        let is_own = |waiter: &Waiter| waiter.id == id && waiter.queue == *queue;
+        let has_room = self.waiting.len() < MAX_WAITING;
+        if lacks == Amount::default() {
+            return self.waiting.retain(|waiter| waiter.id != id);
+        }
+        match self
+            .waiting
+            .iter_mut()
+            .find(|waiter| waiter.queue == *queue)
+        {
+            Some(own) if is_own(own) && (own.lacks != lacks || own.until < now + WAITS_FOR / 2) => {
+                (own.lacks, own.until) = (lacks, until);
+            }
+            None if has_room => self.waiting.push(Waiter {
+                id,
+                queue: queue.clone(),
+                lacks,
+                since: now,
+                until,
+            }),
+            _ => {}
+        }
+    }
+
+    /// Returns when the oldest starts stop counting. Those that follow closely are included, to save a call for each.
+    pub(super) fn next_start(&self, limit: &Limit, now: u64) -> u64 {
+        let window = window(limit);
+        // After the rate was lowered, there are more starts than it allows.
+        let mut excess = self
+            .taken(None)
+            .starts
+            .saturating_sub(Amount::of(limit).starts);
+        let mut rest = self.started.iter().skip_while(|(_, count)| {
+            excess
+                .checked_sub(*count)
+                .map(|left| excess = left)
+                .is_some()
+        });
+        let first = rest.next().map_or(now, |(at, _)| *at);
+        let close = rest.take_while(|(at, _)| at - first <= window / 50).last();
+        close.map_or(first, |(at, _)| *at).saturating_add(window)
+    }
+}
+
+impl Amount {
+    /// Returns all of a limit.
+    pub(super) fn of(limit: &Limit) -> Self {
+        Self {
+            permits: limit.concurrency.unwrap_or(u32::MAX),
+            starts: limit.rate.map_or(u32::MAX, |rate| rate.count()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{driver::MAX_RECORD, state::encode};
+
+    #[test]
+    fn the_largest_record_fits_the_store() {
+        let limit = Limit::new(["a"]).rate("4000000000/1h".parse().unwrap());
+        let (mut usage, now, many) = (Usage::default(), 2_000_000_000_000, 1_000_000);
+        let started: Vec<_> = (0..3_600).map(|ago| (now - ago * 1_000, many)).collect();
+        usage.advance(&limit, now, &started);
+        for id in (0..=u64::MAX).rev().take(400) {
+            let queue = QueueName::new(format!("{id:064}")).unwrap();
+            usage.set_waiting(id, &queue, Amount::of(&limit), now);
+            if usage.free_for(id, &[], &limit, now).permits > 0 {
+                usage.set_holder(Holder {
+                    id,
+                    host: "h".repeat(64),
+                    process: u32::MAX,
+                    permits: many,
+                    until: now,
+                    starts: many,
+                    starts_until: now,
+                });
+            }
+        }
+        assert_eq!(usage.taken(None).starts, (3_600 + 250) * many);
+        assert!(encode(&usage).value.len() <= MAX_RECORD);
+    }
+}

@@ -1,0 +1,231 @@
+//! The limits of one worker, and their task.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
+
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, watch},
+    time::{sleep, timeout},
+};
+
+use super::{
+    LIMITS, Limit,
+    backlog::Backlog,
+    catalog::{Catalog, RENEWAL, catalog_key, declare},
+    check_all,
+    pool::{Owner, Pool, REFRESH},
+};
+use crate::{
+    driver::Record,
+    error::Result,
+    job::QueueName,
+    queue::Queue,
+    state::Versioned,
+    worker::{lease::running::RunningSet, shared::HANGING},
+};
+
+/// How long a stopping worker tries to return its permits. Otherwise they expire.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// A queue that has limits.
+#[derive(Debug)]
+pub(super) struct Limited {
+    pub(super) name: QueueName,
+    /// Sorted by name.
+    pub(super) pools: Arc<[Arc<Pool>]>,
+    pub(super) backlog: Mutex<Backlog>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Limits {
+    pub(super) owner: Arc<Owner>,
+    /// The weights of the queues; `None` if their order is strict.
+    pub(super) weights: Option<BTreeMap<QueueName, u32>>,
+    pub(super) shuffles: AtomicU64,
+    pub(super) queues: watch::Sender<Arc<[Limited]>>,
+    known: Mutex<Known>,
+    /// Notified when the catalog lacks the worker's limits, or has others for the first time.
+    outdated: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    version: Option<u64>,
+    has_declared: bool,
+    /// The limits on the worker's queues.
+    limits: BTreeMap<String, Limit>,
+    /// Only grows: jobs may still run under a limit that was removed.
+    pools: Vec<Arc<Pool>>,
+}
+
+impl Limits {
+    /// # Errors
+    /// If a limit of the configuration is invalid, or there is no store for it.
+    pub(crate) fn new(
+        queue: &Queue,
+        served: &[(QueueName, u32)],
+        strict: bool,
+        lease: Duration,
+    ) -> Result<Self> {
+        let mut config = queue.config().clone();
+        check_all(&config.limits)?;
+        if !config.limits.is_empty() {
+            queue.state(LIMITS)?;
+        }
+        config.enqueue_timeout = config.enqueue_timeout.max(HANGING);
+        let limits = Self {
+            owner: Arc::new(Owner {
+                queue: queue.with_config(config),
+                served: served.iter().map(|(name, _)| name.clone()).collect(),
+                lease,
+                changed: Notify::new(),
+            }),
+            weights: (!strict).then(|| served.iter().cloned().collect()),
+            shuffles: AtomicU64::new(0),
+            queues: watch::Sender::default(),
+            known: Mutex::default(),
+            outdated: Notify::new(),
+        };
+        limits.adopt(&mut limits.known.lock(), &Catalog::default());
+        Ok(limits)
+    }
+
+    /// Applies the record of the catalog. Returns whether the limits of the worker's queues have changed.
+    pub(crate) fn update(&self, record: Option<&Record>) -> bool {
+        let (mut known, version) = (self.known.lock(), record.map(|record| record.version));
+        if std::mem::replace(&mut known.version, version) == version {
+            return false;
+        }
+        match record.map(|record| Versioned::decode_or_warn(&catalog_key(), record)) {
+            None => self.adopt(&mut known, &Catalog::default()),
+            Some(Some(catalog)) => self.adopt(&mut known, &catalog.value),
+            Some(None) => false,
+        }
+    }
+
+    fn adopt(&self, known: &mut Known, catalog: &Catalog) -> bool {
+        let (own, served) = (&self.owner.queue.config().limits, &self.owner.served);
+        let has_declared = !catalog.declared.is_empty() || !own.is_empty();
+        if (has_declared && !known.has_declared)
+            || own.keys().any(|name| !catalog.declared.contains_key(name))
+        {
+            self.outdated.notify_one();
+        }
+        known.has_declared = has_declared;
+        let mut limits = catalog.for_worker(own);
+        limits.retain(|_, limit| served.iter().any(|queue| limit.covers(queue)));
+        if limits == known.limits {
+            return false;
+        }
+        for name in limits.keys() {
+            if !known.pools.iter().any(|pool| pool.name == *name) {
+                known.pools.push(Arc::new(Pool::new(name, &self.owner)));
+            }
+        }
+        for pool in &known.pools {
+            let limit = limits.get(&pool.name);
+            if limit != known.limits.get(&pool.name) {
+                let set_at_run_time = catalog.set.contains_key(&pool.name);
+                tracing::info!(name = pool.name, ?limit, set_at_run_time, "applying limit");
+                pool.set_limit(limit.cloned().unwrap_or_default());
+            }
+        }
+        let limited = |queue: &QueueName| {
+            let covering = limits.iter().filter(|(_, limit)| limit.covers(queue));
+            let pools =
+                covering.filter_map(|(name, _)| known.pools.iter().find(|pool| pool.name == *name));
+            let pools: Arc<[_]> = pools.cloned().collect();
+            (!pools.is_empty()).then(|| Limited {
+                name: queue.clone(),
+                pools,
+                backlog: Mutex::new(Backlog::new()),
+            })
+        };
+        self.queues
+            .send_replace(served.iter().filter_map(limited).collect());
+        known.limits = limits;
+        true
+    }
+
+    /// Runs until it is dropped.
+    pub(crate) async fn run(&self, running: &RunningSet) {
+        tokio::join!(self.run_pools(running), self.keep_declared());
+    }
+
+    async fn run_pools(&self, running: &RunningSet) {
+        let (mut changes, mut pools) = (self.queues.subscribe(), FuturesUnordered::new());
+        loop {
+            let queues = Arc::clone(&changes.borrow_and_update());
+            let new = self.known.lock().pools[pools.len()..].to_vec();
+            pools.extend(new.into_iter().map(|pool| pool.run(running)));
+            let listeners = join_all(queues.iter().map(|queue| self.listen(queue)));
+            tokio::select! {
+                _ = changes.changed() => {}
+                _ = listeners, if !queues.is_empty() => {}
+                Some(()) = pools.next() => {}
+            }
+        }
+    }
+
+    async fn listen(&self, queue: &Limited) {
+        let wake = || {
+            queue.backlog.lock().wake();
+            self.owner.changed.notify_waiters();
+        };
+        self.owner
+            .queue
+            .driver()
+            .dispatcher()
+            .listen(&queue.name, wake)
+            .await;
+    }
+
+    async fn keep_declared(&self) {
+        let (queue, mut is_start) = (&self.owner.queue, true);
+        loop {
+            if self.known.lock().has_declared {
+                let _ = timeout(RENEWAL, self.outdated.notified()).await;
+            } else {
+                self.outdated.notified().await;
+            }
+            match queue
+                .within_deadline("store limits", declare(queue, is_start))
+                .await
+            {
+                Ok(()) => is_start = false,
+                Err(error) if error.is_transient() => {
+                    sleep(REFRESH).await;
+                    self.outdated.notify_one();
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "failed to store the configured limits for other programs")
+                }
+            }
+        }
+    }
+
+    /// Returns the permits of a worker whose jobs have ended.
+    pub(crate) async fn leave(&self) {
+        let pools = self.known.lock().pools.clone();
+        let is_done = |pool: &Arc<Pool>| {
+            pool.release();
+            let own = pool.lock();
+            own.error.is_some() || !(own.is_busy || own.request.is_some() || own.holds_any())
+        };
+        let all_done = async {
+            loop {
+                let changed = self.owner.changed.notified();
+                if pools.iter().all(is_done) {
+                    return;
+                }
+                changed.await;
+            }
+        };
+        let _ = timeout(PATIENCE, all_done).await;
+    }
+}
