@@ -7,6 +7,7 @@
 //! [`Verdict`](driver::Verdict), which the driver stores.
 
 pub mod batch;
+pub mod bulk;
 pub mod config;
 pub mod context;
 mod control;
@@ -33,6 +34,7 @@ pub mod workflow;
 /// Needed to implement the traits of this crate with async methods.
 pub use async_trait::async_trait;
 pub use batch::{Batch, BatchId, BatchState, BatchStatus};
+pub use bulk::{BulkHandler, Jobs};
 pub use config::Config;
 pub use context::JobContext;
 pub use dead_letter::{DeadLetter, DeadLetterMode, DeadLetters};

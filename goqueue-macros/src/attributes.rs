@@ -10,10 +10,10 @@ use syn::{
     punctuated::Punctuated,
 };
 
-use crate::{key::KeyExpression, retry::Retry, value::Value};
+use crate::{bulk::Bulk, key::KeyExpression, retry::Retry, value::Value};
 
 /// All attributes, each with an example.
-const ALLOWED: [(&str, &str); 18] = [
+const ALLOWED: [(&str, &str); 20] = [
     ("name", r#"name = "mail.welcome""#),
     ("aliases", r#"aliases = ["mail.hello"]"#),
     ("queue", r#"queue = "mail""#),
@@ -30,6 +30,8 @@ const ALLOWED: [(&str, &str); 18] = [
     ("ordering_key", r#"ordering_key = "self.account""#),
     ("cron", r#"cron = "0 3 * * *""#),
     ("timezone", r#"timezone = "Europe/Berlin""#),
+    ("bulk", "bulk = 500"),
+    ("bulk_wait", r#"bulk_wait = "200ms""#),
     ("register", "register = false"),
     ("crate", r#"crate = "my_crate::goqueue""#),
 ];
@@ -49,6 +51,7 @@ pub(crate) struct Attributes {
     pub(crate) ordering_key: Option<Setting<KeyExpression>>,
     pub(crate) cron: Option<Setting<LitStr>>,
     pub(crate) timezone: Option<Setting<LitStr>>,
+    pub(crate) bulk: Bulk,
     pub(crate) register: Option<Setting<bool>>,
     krate: Option<Setting<Path>>,
     /// Messages with the span of the value that they are about.
@@ -95,7 +98,9 @@ impl Attributes {
     }
 
     fn set(&mut self, Entry { key, value }: Entry) -> Result<()> {
-        if let "timeout" | "initial_delay" | "max_delay" | "unique_for" = value.attribute {
+        if let "timeout" | "initial_delay" | "max_delay" | "unique_for" | "bulk_wait" =
+            value.attribute
+        {
             self.warnings.extend(value.months_warning());
         }
         match key.to_string().as_str() {
@@ -115,6 +120,8 @@ impl Attributes {
             "ordering_key" => put(&mut self.ordering_key, key, KeyExpression::read(&value)),
             "cron" => put(&mut self.cron, key, value.text().cloned()),
             "timezone" => put(&mut self.timezone, key, value.text().cloned()),
+            "bulk" => put(&mut self.bulk.most, key, value.bulk_size()),
+            "bulk_wait" => put(&mut self.bulk.wait, key, value.duration()),
             "register" => put(&mut self.register, key, value.flag()),
             "crate" => put(&mut self.krate, key, value.path()),
             _ => Err(unknown(&key)),
@@ -123,6 +130,7 @@ impl Attributes {
 
     fn check(&self) -> Result<()> {
         self.retry.check()?;
+        self.bulk.check()?;
         if let (Some(Setting { key, .. }), None) = (&self.timezone, &self.cron) {
             let problem = "`timezone` requires a schedule: add `cron = \"0 3 * * *\"`";
             return Err(Error::new(key.span(), problem));

@@ -49,6 +49,9 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
     let generics = generics(input, &krate);
     let (impl_generics, type_generics, where_clause) = generics.split_for_impl();
     let schedule = schedule(&attributes, &krate);
+    let bulk = attributes
+        .bulk
+        .handler(ident, &generics, &krate, attributes.is_registered());
     let registration = attributes.is_registered().then(|| {
         quote! {
             #krate::__private::inventory::submit! {
@@ -77,6 +80,7 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
             #schedule
             #options
         }
+        #bulk
         #registration
     })
 }

@@ -1,6 +1,7 @@
 //! The derive macro of goqueue. The facade crate `goqueue` re-exports it.
 
 mod attributes;
+mod bulk;
 mod expand;
 mod key;
 mod retry;
@@ -32,6 +33,8 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `ordering_key = "self.account"` | an expression: jobs with the same key run one at a time, in order | no key |
 /// | `cron = "0 3 * * *"` | runs the job at these times, with the type's `Default` value | no schedule |
 /// | `timezone = "Europe/Berlin"` | the time zone of `cron` | UTC |
+/// | `bulk = 500` | passes up to this many jobs, 1 to 10,000, to one call of the type's `BulkHandler`, which replaces its `Handler` | one job per call |
+/// | `bulk_wait = "200ms"` | how long the first job of such a call waits for others | `"100ms"` |
 /// | `register = false` | does not register the type with workers, so it needs no `Handler` | `true` |
 /// | `crate = "my_crate::goqueue"` | the path of the facade if it is not a direct dependency | `"::goqueue"` |
 ///

@@ -73,6 +73,13 @@ impl Value {
         }
     }
 
+    pub(crate) fn bulk_size(&self) -> Result<usize> {
+        match self.literal() {
+            Some((_, Lit::Int(_))) => Ok(self.number(1.0, Some(10_000.0))? as usize),
+            _ => Err(self.wrong_kind()),
+        }
+    }
+
     /// Parses a number of at least `least` and at most `most`.
     pub(crate) fn number(&self, least: f64, most: Option<f64>) -> Result<f64> {
         let (negative, literal) = self.literal().ok_or_else(|| self.wrong_kind())?;

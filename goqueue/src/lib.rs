@@ -68,6 +68,7 @@
 //! - [`schedule`]: jobs at regular times.
 //! - [`batch`], [`workflow`] and [`step`]: work that consists of several jobs, or of several parts.
 //! - [`limit`]: how many jobs may run or start, over all workers.
+//! - [`BulkHandler`]: many jobs in one call.
 //! - [`JobRef`]: the status, the progress and the result of one job, and how to cancel it.
 //! - [`transaction`]: enqueueing in your own SQL transaction.
 //! - [`Mover`]: an outbox, and moving a backlog to another backend.
@@ -100,12 +101,12 @@ pub use goqueue_core::{
 ///
 pub use goqueue_macros::Job;
 
-#[doc(inline)]
-pub use goqueue_core::limit;
 pub use goqueue_core::mover::{self, Mover};
 pub use goqueue_core::transaction;
 #[doc(inline)]
 pub use goqueue_core::{Batch, BatchId, BatchState, BatchStatus, Workflow, batch, step, workflow};
+#[doc(inline)]
+pub use goqueue_core::{BulkHandler, Jobs, bulk, limit};
 
 /// The message log: publish and subscribe with partitions and consumer groups.
 #[doc(inline)]

@@ -10,16 +10,22 @@ pub(crate) struct StateMap(HashMap<TypeId, Value>);
 
 struct Value {
     value: Box<dyn Any + Send + Sync>,
-    of: &'static str,
+    of: Option<&'static str>,
 }
 
 impl StateMap {
     pub(crate) fn insert<T: Send + Sync + 'static>(&mut self, value: T) {
         let value = Value {
             value: Box::new(value),
-            of: type_name::<T>(),
+            of: Some(type_name::<T>()),
         };
         self.0.insert(TypeId::of::<T>(), value);
+    }
+
+    /// Adds a value of the runtime, which errors do not list.
+    pub(crate) fn insert_unlisted<T: Send + Sync + 'static>(&mut self, value: T) {
+        let value = Box::new(value);
+        self.0.insert(TypeId::of::<T>(), Value { value, of: None });
     }
 
     pub(crate) fn get<T: Send + Sync + 'static>(&self) -> Result<&T, MissingState> {
@@ -30,7 +36,7 @@ impl StateMap {
     }
 
     fn missing(&self, wanted: &'static str) -> MissingState {
-        let mut given: Vec<_> = self.0.values().map(|known| known.of).collect();
+        let mut given: Vec<_> = self.0.values().filter_map(|known| known.of).collect();
         given.sort_unstable();
         MissingState { wanted, given }
     }

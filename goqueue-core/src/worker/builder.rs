@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     batch::{self, member::Batches},
+    bulk::Gatherer,
     config::{MAX_CONCURRENCY, MAX_LEASE, MAX_WEIGHT, MIN_LEASE},
     context::StateMap,
     control::watch::Controls,
@@ -284,6 +285,15 @@ impl WorkerBuilder {
         let (abort, ended) = (CancellationToken::new(), CancellationToken::new());
         let stop = abort.child_token();
         let end = ended.clone().drop_guard();
+        let (controls, tasks) = (Arc::new(Controls::new(&stop)), TaskTracker::new());
+        let mut state = self.state;
+        state.insert_unlisted(Gatherer::new(
+            settings.concurrency,
+            settings.timeout,
+            &controls,
+            &tasks,
+            &stop,
+        ));
         let shared = Shared {
             batches: Batches::new(&self.queue),
             member_ends,
@@ -291,7 +301,7 @@ impl WorkerBuilder {
             service,
             registry,
             job_names,
-            state: Arc::new(self.state),
+            state: Arc::new(state),
             sink: self.sink,
             on_complete: self.on_complete,
             schedules,
@@ -299,10 +309,10 @@ impl WorkerBuilder {
             running: RunningSet::new(settings.lease),
             unknown: Unknown::default(),
             ready: ReadyJobs::default(),
-            tasks: TaskTracker::new(),
+            tasks,
             settlements,
             outcomes,
-            controls: Controls::new(&stop),
+            controls,
             limits,
             stats: StatsCell::new(),
             health: HealthCell::new(),

@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     pub(crate) batches: Batches,
     /// The final results of the jobs of batches and workflows.
     pub(crate) member_ends: Settlements,
-    pub(crate) controls: Controls,
+    pub(crate) controls: Arc<Controls>,
     pub(crate) limits: Limits,
     pub(crate) stats: StatsCell,
     pub(crate) health: HealthCell,

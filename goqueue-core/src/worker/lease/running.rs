@@ -23,6 +23,7 @@ use crate::{
     limit::Permit,
     outcome::Tracked,
     step::Steps,
+    worker::fetch::slots::Slot,
 };
 
 /// A job that this worker has reserved: its lease, when that expires, and how to stop the job.
@@ -48,6 +49,9 @@ pub(crate) struct RunningJob {
     steps: Steps,
     /// Set if its queue has limits.
     permit: OnceLock<Permit>,
+    slot: Mutex<Option<Slot>>,
+    /// Whether it has reached a bulk handler.
+    is_gathered: AtomicBool,
 }
 
 /// The reason why a running job was stopped.
@@ -72,6 +76,8 @@ impl RunningJob {
             member: OnceLock::new(),
             steps: Steps::default(),
             permit: OnceLock::new(),
+            slot: Mutex::new(None),
+            is_gathered: AtomicBool::new(false),
         }
     }
 
@@ -112,6 +118,22 @@ impl RunningJob {
 
     pub(crate) fn set_permit(&self, permit: Permit) {
         self.permit.get_or_init(|| permit);
+    }
+
+    pub(crate) fn occupy(&self, slot: Slot) {
+        *self.slot.lock() = Some(slot);
+    }
+
+    pub(crate) fn free_slot(&self) {
+        self.slot.lock().take();
+    }
+
+    pub(crate) fn mark_gathered(&self) {
+        self.is_gathered.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_gathered(&self) -> bool {
+        self.is_gathered.load(Ordering::Acquire)
     }
 
     pub(crate) fn steps(&self) -> &Steps {

@@ -1,6 +1,7 @@
 use std::{
     any::Any,
     panic::AssertUnwindSafe,
+    pin::pin,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -40,10 +41,11 @@ use crate::{
 pub(crate) async fn run(shared: Arc<Shared>, job: Ready) {
     let Ready {
         running,
-        slot: _slot,
+        slot,
         task: _task,
     } = job;
-    let _forget = ForgetOnPanic {
+    running.occupy(slot);
+    let _cleanup = Cleanup {
         shared: &shared,
         running: Arc::clone(&running),
     };
@@ -116,19 +118,22 @@ async fn release(shared: &Shared, running: Arc<RunningJob>, delay: Duration) {
     shared.settlements.send(released).await;
 }
 
-/// Removes the job if dropping its handler panics, which is not caught like other panics. The job
+/// Frees the permit and the slot of a job.
+///
+/// Also removes the job if dropping its handler panics, which is not caught like other panics. The job
 /// is then never settled and runs again after its lease has expired.
-struct ForgetOnPanic<'a> {
+struct Cleanup<'a> {
     shared: &'a Shared,
     running: Arc<RunningJob>,
 }
 
-impl Drop for ForgetOnPanic<'_> {
+impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
         self.running.permit().inspect(|permit| permit.end());
         if std::thread::panicking() {
             self.shared.running.remove(&self.running);
         }
+        self.running.free_slot();
     }
 }
 
@@ -189,7 +194,9 @@ async fn run_decoded(shared: &Shared, running: &RunningJob, plan: &Plan) -> Deci
                 stopped(running, answer.err())
             }
             Some(StopReason::Cancelled) if answer.is_err() => stopped(running, answer.err()),
-            Some(StopReason::Shutdown) if is_failure(&answer) => stopped(running, answer.err()),
+            Some(StopReason::Shutdown) if is_failure(&answer) || is_uncalled(running, &answer) => {
+                stopped(running, answer.err())
+            }
             Some(StopReason::Cancelled | StopReason::Shutdown) | None => {
                 log_error(context, &answer);
                 let (run, most) = (running.run_number(), context.max_attempts());
@@ -211,12 +218,14 @@ async fn call(
     let request = JobRequest::new(context.clone());
     // Inside the block, to catch handlers that panic before their first await as well.
     let handler = async move { service.call(request).await };
-    let guarded = AssertUnwindSafe(handler).catch_unwind();
+    let mut guarded = pin!(AssertUnwindSafe(handler).catch_unwind());
     let limited = async move {
         match limit {
             None => answer_of(guarded.await),
-            Some(limit) => match timeout(limit, guarded).await {
+            Some(limit) => match timeout(limit, &mut guarded).await {
                 Ok(ended) => answer_of(ended),
+                // Each call of a bulk handler has the timeout.
+                Err(_) if running.is_gathered() => answer_of(guarded.await),
                 Err(_) => Err(JobError::from(format!("timed out after {limit:?}"))),
             },
         }
@@ -260,6 +269,12 @@ fn is_failure(answer: &JobResult) -> bool {
     answer
         .as_ref()
         .is_err_and(|error| matches!(error.kind(), JobErrorKind::Retry | JobErrorKind::RetryIn(_)))
+}
+
+/// Returns whether the job was gathered for a bulk call that did not take place.
+fn is_uncalled(running: &RunningJob, answer: &JobResult) -> bool {
+    let kind = answer.as_ref().err().map(JobError::kind);
+    running.is_gathered() && kind == Some(JobErrorKind::Snooze(Duration::ZERO))
 }
 
 /// Returns the decision for a job that was stopped before it finished.

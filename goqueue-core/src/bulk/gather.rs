@@ -1,0 +1,126 @@
+//! Gathers jobs for calls. A job keeps its slot until a call has room for it, so a worker never holds more jobs than its calls
+//! and slots can take.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Semaphore, mpsc, oneshot},
+    time::timeout,
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::{call, jobs::Members};
+use crate::{
+    context::JobContext,
+    control::watch::Controls,
+    job::{JobError, JobResult, QueueName},
+    worker::lease::running::StopReason,
+};
+
+/// A job type with a bulk handler.
+#[derive(Clone, Copy)]
+pub(super) struct Kind {
+    pub(super) name: &'static str,
+    pub(super) most: usize,
+    pub(super) wait: Duration,
+    pub(super) handler: fn(Members) -> BoxFuture<'static, JobResult>,
+}
+
+/// A job that waits for its result. Dropping it releases the job.
+pub(super) struct Waiting {
+    pub(super) cx: JobContext,
+    pub(super) timeout: Option<Duration>,
+    pub(super) reply: oneshot::Sender<JobResult>,
+}
+
+/// Jobs share a call if they agree in type, queue and the size of the call.
+type Key = (&'static str, QueueName, usize);
+
+/// The bulk calls of a worker.
+pub(crate) struct Gatherer {
+    collectors: Mutex<HashMap<Key, mpsc::UnboundedSender<Waiting>>>,
+    /// Calls do not take the slots of jobs, since a waiting reservation holds all free ones.
+    calls: Arc<Semaphore>,
+    timeout: Option<Duration>,
+    controls: Arc<Controls>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
+
+pub(super) fn join(cx: JobContext, mut kind: Kind) -> BoxFuture<'static, JobResult> {
+    Box::pin(async move {
+        // The earlier attempts may have ended because of another job, through a layer's timeout or a crash.
+        if cx.is_last_attempt() && cx.running().run_number() > 1 {
+            kind.most = 1;
+        }
+        cx.running().mark_gathered();
+        let result = cx.state::<Arc<Gatherer>>()?.add(&cx, kind);
+        result.await.unwrap_or_else(|_| {
+            cx.running().stop(StopReason::Shutdown);
+            Err(JobError::snooze(Duration::ZERO))
+        })
+    })
+}
+
+impl Gatherer {
+    pub(crate) fn new(
+        concurrency: usize,
+        timeout: Option<Duration>,
+        controls: &Arc<Controls>,
+        tasks: &TaskTracker,
+        stop: &CancellationToken,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            collectors: Mutex::default(),
+            calls: Arc::new(Semaphore::new(concurrency)),
+            timeout,
+            controls: Arc::clone(controls),
+            tasks: tasks.clone(),
+            stop: stop.clone(),
+        })
+    }
+
+    fn add(self: &Arc<Self>, cx: &JobContext, kind: Kind) -> oneshot::Receiver<JobResult> {
+        let key = (kind.name, cx.running().lease().queue.clone(), kind.most);
+        let mut collectors = self.collectors.lock();
+        let collector = collectors.entry(key).or_insert_with(|| {
+            let (sender, arrivals) = mpsc::unbounded_channel();
+            let collect = Arc::clone(self).collect(kind, arrivals);
+            self.tasks
+                .spawn(self.stop.clone().run_until_cancelled_owned(collect));
+            sender
+        });
+        let (reply, result) = oneshot::channel();
+        // Fails if the worker is stopping.
+        let _ = collector.send(Waiting {
+            cx: cx.clone(),
+            timeout: cx.envelope().timeout.or(self.timeout),
+            reply,
+        });
+        result
+    }
+
+    async fn collect(self: Arc<Self>, kind: Kind, mut arrivals: mpsc::UnboundedReceiver<Waiting>) {
+        while let Some(first) = arrivals.recv().await {
+            let permit = Arc::clone(&self.calls).acquire_owned().await;
+            first.cx.running().free_slot();
+            let mut jobs = vec![first];
+            let fill = async {
+                while jobs.len() < kind.most
+                    && let Some(job) = arrivals.recv().await
+                {
+                    job.cx.running().free_slot();
+                    jobs.push(job);
+                }
+            };
+            let _ = timeout(kind.wait, fill).await;
+            let controls = Arc::clone(&self.controls);
+            self.tasks.spawn(async move {
+                call::run(kind, jobs, &controls).await;
+                drop(permit);
+            });
+        }
+    }
+}
