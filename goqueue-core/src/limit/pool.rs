@@ -162,13 +162,7 @@ impl Pool {
             self.lock().is_busy = true;
             conflicts.reset();
             loop {
-                let exchange = self.exchange(&mut notes);
-                match self
-                    .owner
-                    .queue
-                    .within_deadline("take permits", exchange)
-                    .await
-                {
+                match self.exchange(&mut notes).await {
                     Ok(true) => break backoff.reset(),
                     Ok(false) => after_conflict(&mut conflicts).await,
                     Err(error) => {
@@ -216,10 +210,12 @@ impl Pool {
         let (store, began) = (self.owner.queue.state(LIMITS)?, Instant::now());
         let clock = match notes.clock.filter(StoreClock::is_recent) {
             Some(clock) => clock,
-            None => *notes.clock.insert(StoreClock::read(store).await?),
+            None => *notes
+                .clock
+                .insert(self.call(StoreClock::read(store)).await?),
         };
         let revision = self.lock().revision;
-        let (mut usage, stored) = Usage::read(store, &self.name).await?;
+        let (mut usage, stored) = self.call(Usage::read(store, &self.name)).await?;
         let latency = began.elapsed().max(self.lock().latency);
         let open_for = OPEN_FOR.max(latency * 4).min(self.owner.lease);
         let (planned_at, time) = (Instant::now(), clock.earliest());
@@ -241,11 +237,8 @@ impl Pool {
                 used > 0 || usage != before,
             )
         };
-        if is_changed
-            && !usage
-                .write(store, (&self.name, &limit), stored.as_ref(), time)
-                .await?
-        {
+        let write = usage.write(store, (&self.name, &limit), stored.as_ref(), time);
+        if is_changed && !self.call(write).await? {
             return Ok(false);
         }
         notes.unsent.clear();
@@ -282,6 +275,10 @@ impl Pool {
         }
         (own.error, own.latency, own.confirmed) = (None, began.elapsed(), revision);
         Ok(true)
+    }
+
+    async fn call<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
+        self.owner.queue.within_deadline("take permits", call).await
     }
 
     /// Decides how much to hold, and notes in `usage` what the worker lacks.

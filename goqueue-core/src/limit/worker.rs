@@ -193,17 +193,15 @@ impl Limits {
             } else {
                 self.outdated.notified().await;
             }
-            match queue
-                .within_deadline("store limits", declare(queue, is_start))
-                .await
-            {
-                Ok(()) => is_start = false,
-                Err(error) if error.is_transient() => {
+            match timeout(RENEWAL, declare(queue, is_start)).await {
+                Ok(Ok(())) => is_start = false,
+                Err(_) => self.outdated.notify_one(),
+                Ok(Err(error)) if error.is_transient() => {
                     sleep(REFRESH).await;
                     self.outdated.notify_one();
                 }
-                Err(error) => {
-                    tracing::warn!(%error, "failed to store the configured limits for other programs")
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, "failed to store the configured limits for other programs");
                 }
             }
         }
