@@ -273,11 +273,21 @@ impl Allowance {
             || !self.started.is_empty()
     }
 
+    /// Returns whether to keep starts in stock. Below the rate, a worker also does between the ends of its jobs.
+    fn keeps_stock(&self, now: Instant) -> bool {
+        !self.is_idle(now)
+            || (self.permits.taken > 0 && !self.starts.was_full && now < self.kept_until + PEAK)
+    }
+
     /// Returns whether the store should get something back now.
     pub(super) fn has_surplus(&self, now: Instant) -> bool {
-        let is_idle = self.is_idle(now);
-        let has = |one: &Counter| one.granted > one.taken && (is_idle || one.granted > one.allowed);
-        has(&self.permits) || has(&self.starts) || (is_idle && !self.started.is_empty())
+        let has = |one: &Counter, keeps: bool| {
+            one.granted > one.taken && (!keeps || one.granted > one.allowed)
+        };
+        let keeps_stock = self.keeps_stock(now);
+        has(&self.permits, !self.is_idle(now))
+            || has(&self.starts, keeps_stock)
+            || (!keeps_stock && !self.started.is_empty())
     }
 
     /// Decides how much to hold, given what is `stored` for this worker, what is `free` for it, and how many starts it has
@@ -305,10 +315,10 @@ impl Allowance {
         };
         if self.limit.rate.is_some() {
             // A stock that doubles while it is used up, so that a distant limit costs few calls.
-            let stock = if is_idle {
-                0
-            } else {
+            let stock = if self.keeps_stock(now) {
                 used.saturating_mul(2).max(self.starts.room() / 2)
+            } else {
+                0
             };
             starts = needed
                 .max(starting + stock.min(free.starts / 4))
