@@ -26,6 +26,8 @@
 //!
 //! [`default_stack`] adds the layers that need no settings.
 
+#[cfg(any(feature = "concurrency-limit", feature = "rate-limit"))]
+mod backlog;
 #[cfg(any(
     feature = "circuit-breaker",
     feature = "concurrency-limit",

@@ -13,8 +13,9 @@ const SOON: Duration = Duration::from_millis(100);
 /// expected to start within 100 ms, or within the shortest delay that the backend supports, waits in the
 /// worker. The others are snoozed, so they occupy no worker slot and use no attempt.
 ///
-/// By default the key is the job name. Only the jobs of this worker are counted. To run the jobs of a key
-/// one at a time and in order across all workers, enqueue them with an ordering key.
+/// By default the key is the job name. Only the jobs of this worker are counted; a
+/// [`Limit`](goqueue_core::limit::Limit) counts those of all. To run the jobs of a key one at a time and in order
+/// across all workers, enqueue them with an ordering key.
 ///
 /// Add it outside of [`RateLimitLayer`](crate::rate_limit::RateLimitLayer) and
 /// [`TimeoutLayer`](crate::timeout::TimeoutLayer).
@@ -28,7 +29,7 @@ const SOON: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug)]
 pub struct ConcurrencyLimitLayer {
     most: usize,
-    snooze: Duration,
+    snooze: Option<Duration>,
     pub(super) key: Key,
     lines: ByKey<Arc<Line>>,
 }
@@ -41,17 +42,17 @@ impl ConcurrencyLimitLayer {
     pub fn new(most: usize) -> Self {
         Self {
             most: most.max(1),
-            snooze: Duration::from_secs(1),
+            snooze: None,
             key: Key::Name,
             lines: ByKey::default(),
         }
     }
 
-    /// Sets the longest snooze; the default is 1 s. A slot that becomes free earlier than expected may stay
-    /// unused for that long.
+    /// Sets the longest snooze. A slot that becomes free earlier than expected may stay unused for that long.
+    /// By default it is 1 s at first and grows to an hour while a backlog lasts, so that each job is snoozed a few times.
     #[must_use]
     pub fn snooze_for(mut self, delay: Duration) -> Self {
-        self.snooze = countable(delay).max(Duration::from_millis(1));
+        self.snooze = Some(countable(delay).max(Duration::from_millis(1)));
         self
     }
 

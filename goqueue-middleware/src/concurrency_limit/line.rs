@@ -8,6 +8,12 @@ use tokio::{
     time::{Instant, timeout},
 };
 
+use crate::backlog::Backlog;
+
+/// The longest snooze at the start of a backlog.
+const FIRST_SNOOZE: Duration = Duration::from_secs(1);
+/// How many jobs return per freed slot. With one, a slot would stay unused whenever its job returns a little early.
+const RETURNS: u32 = 4;
 /// The assumed pace before the first run has ended.
 const FIRST_PACE: Duration = Duration::from_millis(10);
 
@@ -28,6 +34,9 @@ struct State {
     since: Instant,
     /// When the last snoozed job returns.
     last_return: Instant,
+    /// The number of runs that `pace` comes from.
+    samples: u32,
+    backlog: Backlog,
 }
 
 /// How long jobs without a free slot wait.
@@ -35,8 +44,8 @@ struct State {
 pub(super) struct Patience {
     /// In the worker, at most.
     pub(super) here: Duration,
-    /// In the queue, at most.
-    pub(super) away: Duration,
+    /// In the queue, at most. `None` backs off.
+    pub(super) away: Option<Duration>,
 }
 
 /// The slot of a running job, freed on drop.
@@ -59,6 +68,8 @@ impl Line {
                 pace: FIRST_PACE,
                 since: now,
                 last_return: now,
+                samples: 0,
+                backlog: Backlog::default(),
             }),
         }
     }
@@ -124,15 +135,27 @@ impl State {
     /// Returns how long to snooze a job. Snoozed jobs return one after the other, after those that wait in
     /// the worker. If there are too many for that, several return at the same time.
     fn come_back(&mut self, now: Instant, patience: Patience) -> Duration {
-        let pace = self.pace_at(now).min(patience.away);
-        let first = now + patience.here.min(patience.away);
+        let (pace, away) = match patience.away {
+            Some(away) => (self.pace_at(now), away),
+            None => {
+                // The better the pace is known, the further ahead jobs are planned.
+                let factor = 3 + self.samples.min(13);
+                (
+                    self.pace_at(now) / RETURNS,
+                    self.backlog.longest_snooze(now, FIRST_SNOOZE, factor),
+                )
+            }
+        };
+        let pace = pace.min(away);
+        let first = now + patience.here.min(away);
         let next = self.last_return.max(first) + pace;
-        let latest = now + patience.away;
+        let latest = now + away;
         self.last_return = if next <= latest {
             next
         } else {
             first.max(now + pace)
         };
+        self.backlog.snoozed_until(self.last_return);
         self.last_return - now
     }
 }
@@ -145,6 +168,7 @@ impl Drop for Place {
             // A moving average, so that neither one long run nor several that end together dominate.
             state.pace = (state.pace * 7 + (now - state.since)) / 8;
             state.since = now;
+            state.samples = state.samples.saturating_add(1);
         }
     }
 }

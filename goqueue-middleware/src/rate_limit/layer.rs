@@ -5,14 +5,15 @@ use tokio::time::Instant;
 use super::window::Window;
 use crate::key::{ByKey, Key, countable, keyed};
 
-/// The longest snooze of a job over the limit. A job that must wait longer is snoozed again.
+/// The longest snooze at the start of a backlog. It grows to an hour while the backlog lasts. A job that must
+/// wait longer is snoozed again.
 pub const MAX_SNOOZE: Duration = Duration::from_secs(600);
 
 /// Limits how many jobs of a key start per period, for example the requests that an API allows per
 /// customer. Jobs over the limit are snoozed, so they occupy no worker slot and use no attempt.
 ///
-/// By default the key is the job name. Only the jobs of this worker are counted: with `n` workers, set an
-/// `n`th of the limit on each. The order of snoozed jobs is not defined.
+/// By default the key is the job name. Only the jobs of this worker are counted; a
+/// [`Limit`](goqueue_core::limit::Limit) counts those of all. The order of snoozed jobs is not defined.
 ///
 /// With the rate limit of the `tower` crate, in contrast, waiting jobs occupy worker slots.
 ///

@@ -3,12 +3,14 @@ use std::{collections::VecDeque, time::Duration};
 use tokio::time::Instant;
 
 use super::MAX_SNOOZE;
+use crate::backlog::Backlog;
 
 /// The recent starts of a key's jobs, and when the last snoozed one returns.
 #[derive(Debug, Default)]
 pub(super) struct Window {
     starts: VecDeque<Instant>,
     last_return: Option<Instant>,
+    backlog: Backlog,
 }
 
 impl Window {
@@ -30,11 +32,13 @@ impl Window {
         };
         let room = *first + per;
         let pace = per / u32::try_from(most).unwrap_or(u32::MAX);
+        let latest = now + self.backlog.longest_snooze(now, MAX_SNOOZE, 16);
         let back = match self.last_return {
-            Some(last) if last >= room && last + pace <= now + MAX_SNOOZE => last + pace,
-            _ => room.min(now + MAX_SNOOZE),
+            Some(last) if last >= room && last + pace <= latest => last + pace,
+            _ => room.min(latest),
         };
         self.last_return = Some(back);
+        self.backlog.snoozed_until(back);
         Err(whole_millis(back - now))
     }
 

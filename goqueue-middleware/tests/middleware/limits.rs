@@ -192,3 +192,47 @@ async fn a_place_is_free_again_when_the_worker_stops() {
     let seen = serve(&queue, 1, |worker| worker.layer(layer)).await;
     assert_eq!((seen.count("succeeded"), seen.count("snoozed")), (1, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_over_the_concurrency_costs_a_few_snoozes_per_job() {
+    let queue = memory();
+    let jobs = (0..300).map(|n| Act::Sleep(1 + n % 3));
+    queue.enqueue_all(jobs).await.unwrap();
+    // Two slots need 300 s.
+    let seen = serve(&queue, 360, |worker| {
+        worker.layer(ConcurrencyLimitLayer::new(2))
+    })
+    .await;
+    let (done, snoozes) = (seen.count("succeeded"), seen.count("snoozed"));
+    println!(
+        "{done} jobs, {snoozes} snoozes, last start at {:?} ms",
+        seen.starts().last()
+    );
+    assert!(done == 300 && snoozes < done * 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_long_job_delays_short_ones_by_a_few_times_its_length() {
+    let queue = memory();
+    queue.enqueue(Act::Sleep(30)).await.unwrap();
+    queue.enqueue_all(vec![Act::Brief; 100]).await.unwrap();
+    let seen = serve(&queue, 150, |worker| {
+        worker.layer(ConcurrencyLimitLayer::new(1))
+    })
+    .await;
+    assert_eq!(seen.count("succeeded"), 101);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_over_the_rate_costs_a_few_snoozes_per_job() {
+    let queue = memory();
+    queue.enqueue_all(vec![Act::Succeed; 100]).await.unwrap();
+    // The rate needs 6,000 s.
+    let seen = serve(&queue, 6_300, |worker| {
+        worker.layer(RateLimitLayer::new(1, 60 * SECOND))
+    })
+    .await;
+    let (done, snoozes) = (seen.count("succeeded"), seen.count("snoozed"));
+    println!("{done} jobs, {snoozes} snoozes");
+    assert!(done == 100 && snoozes < done * 4);
+}
