@@ -124,6 +124,8 @@ pub(super) struct Allowance {
     pub(super) open_until: Instant,
     /// The number of handlers that are storing a hold.
     pub(super) holds: u32,
+    /// Whether the store had a hold at the last exchange.
+    pub(super) has_hold: bool,
     /// Raised when the worker learns that its room may be outdated.
     pub(super) revision: u64,
     /// The revision with which the last successful exchange began.
@@ -152,6 +154,7 @@ impl Allowance {
             valid_until: now,
             open_until: now,
             holds: 0,
+            has_hold: false,
             revision: 0,
             confirmed: 0,
             is_busy: false,
@@ -166,6 +169,10 @@ impl Allowance {
 
     fn is_closed(&self) -> bool {
         self.error.is_some() || self.holds > 0
+    }
+
+    pub(super) fn may_be_held(&self) -> bool {
+        self.has_hold || self.holds > 0 || self.confirmed != self.revision
     }
 
     pub(super) fn was_full(&self) -> bool {
@@ -232,6 +239,12 @@ impl Allowance {
         self.permits.active += 1;
         self.starts.active += 1;
         now < self.open_until && self.counters().all(|one| one.active <= one.granted)
+    }
+
+    /// Undoes [`begin`](Self::begin) for a handler that is not called.
+    pub(super) fn refrain(&mut self) {
+        self.permits.active -= 1;
+        self.starts.active -= 1;
     }
 
     /// Uses up the start of a handler that has been called.

@@ -32,10 +32,18 @@ impl Permit {
 
     /// Returns whether the handler may be called now. It may not if the permit has expired since the reservation.
     pub(crate) fn begin(&self) -> bool {
-        *self.phase.lock() = Phase::Starting;
         let now = Instant::now();
         let refusing = self.pools.iter().filter(|pool| !pool.lock().begin(now));
-        refusing.count() == 0
+        if refusing.count() > 0 {
+            self.pools.iter().for_each(|pool| pool.lock().refrain());
+            return false;
+        }
+        *self.phase.lock() = Phase::Starting;
+        true
+    }
+
+    pub(crate) fn may_be_held(&self) -> bool {
+        self.pools.iter().any(|pool| pool.lock().may_be_held())
     }
 
     /// Counts the start. Called after the first poll of the handler, so that the counted time is never too early.

@@ -267,6 +267,7 @@ impl Pool {
             };
             own.open_until = local(last_start).min(planned_at + open_for);
         }
+        own.has_hold = usage.held_until.is_some();
         if is_asked {
             own.request = None;
             if own.pins == 0 {
