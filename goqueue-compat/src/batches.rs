@@ -1,8 +1,9 @@
 //! A batch and a workflow in a queue that a former release drains. It has their handler, and must leave them alone.
+//! The queue has a limit, which that release does not know.
 
 use std::time::Duration;
 
-use goqueue::{BatchState, Queue, Worker};
+use goqueue::{BatchState, Queue, Worker, limit::Limit};
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -36,8 +37,15 @@ pub async fn beside_batches(settings: &str, read: impl FnOnce() -> Result) -> Re
     let start = queue.batch("packed").into_job([job("packed")])?;
     let packed = queue.batch_by_id(start.id());
     queue.enqueue(start).await?;
+    let limit = Limit::new([QUEUE]).concurrency(1);
+    queue.set_limit("limit", limit.clone()).await?;
+    queue.hold_limit("limit", PATIENCE * 10).await?;
 
     read()?;
+
+    let kept = queue.limits().await?.remove(0);
+    assert_eq!((kept.limit, kept.held_until.is_some()), (limit, true));
+    queue.resume_limit("limit").await?;
 
     let (sender, mut runs) = mpsc::unbounded_channel::<(String, u32)>();
     let mut ends = Vec::new();

@@ -16,6 +16,7 @@ pub const STATE_MUTANTS: &[Mutant] = &[
         cases: &[
             (State, "a_write_depends_on_its_condition"),
             (C19, "the_first_outcome_wins"),
+            (State, "no_window_has_more_starts_than_the_rate"),
         ],
         fault: |_, step| change_records(step, |write| write.condition = WriteCondition::Always),
     },
@@ -23,6 +24,18 @@ pub const STATE_MUTANTS: &[Mutant] = &[
         name: "keeps_records_forever",
         cases: &[(State, "a_record_expires"), (C19, "an_outcome_expires")],
         fault: |_, step| change_records(step, |write| write.expires_in = None),
+    },
+    Mutant {
+        name: "expires_records_early",
+        cases: &[
+            (State, "no_more_jobs_run_than_the_limit_while_workers_die"),
+            (State, "no_window_has_more_starts_than_the_rate"),
+        ],
+        fault: |_, step| {
+            change_records(step, |write| {
+                write.expires_in = write.expires_in.map(|time| time / 1_000);
+            });
+        },
     },
     Mutant {
         name: "returns_due_records_to_everybody",
@@ -110,7 +123,10 @@ pub const STATE_MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "reports_every_delivery_as_the_first",
-        cases: &[(State, "a_redelivered_member_counts_and_runs_once")],
+        cases: &[
+            (State, "a_redelivered_member_counts_and_runs_once"),
+            (C7, "one_bad_job_of_a_bulk_call_dies_alone"),
+        ],
         fault: |_, step| change_claimed(step, |job| job.attempt = 1),
     },
 ];

@@ -127,6 +127,9 @@ macro_rules! for_each_case {
                 an_undecodable_job_is_dead_lettered_immediately,
                 the_last_error_is_stored_with_the_job,
             }
+            C7 c07_bulk_handlers {
+                one_bad_job_of_a_bulk_call_dies_alone,
+            }
             C8 c08_long_jobs {
                 a_job_longer_than_its_lease_runs_once,
                 many_long_jobs_keep_their_leases,
@@ -268,6 +271,11 @@ macro_rules! for_each_case {
                 a_retried_dead_letter_continues_its_workflow,
                 a_waiting_job_is_in_no_queue,
                 a_killed_handler_continues_after_its_last_step,
+            }
+            State c22_limits {
+                no_more_jobs_run_than_the_limit_while_workers_die,
+                no_window_has_more_starts_than_the_rate,
+                a_drain_waits_for_a_limit_only_while_there_are_jobs,
             }
             State state_store {
                 records_are_read_as_written,

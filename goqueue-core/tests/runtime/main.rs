@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
 mod batches;
+mod bulk;
 mod by_name;
 mod deploys;
 mod envelope_golden;
@@ -9,6 +10,7 @@ mod formats;
 mod hooks;
 mod leases;
 mod life_cycle;
+mod limits;
 mod middleware;
 mod outcome_model;
 mod parsers;

@@ -1,5 +1,7 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
+#[cfg(feature = "memory")]
+mod bulk;
 mod driver_swap;
 #[cfg(feature = "memory")]
 mod former_names;
