@@ -33,6 +33,9 @@ mod guides {
     #[doc = include_str!("src/pausing-and-cancelling.md")]
     mod pausing_and_cancelling {}
 
+    #[doc = include_str!("src/limits.md")]
+    mod limits {}
+
     #[doc = include_str!("src/middleware.md")]
     mod middleware {}
 

@@ -3,6 +3,7 @@
 pub(crate) mod batch;
 pub(crate) mod control;
 pub(crate) mod dead;
+pub(crate) mod limit;
 pub(crate) mod log;
 pub(crate) mod moving;
 pub(crate) mod values;
@@ -98,6 +99,9 @@ pub(crate) enum Command {
     /// List, show and cancel workflows
     #[command(subcommand, after_help = batch::WORKFLOWS)]
     Workflow(batch::Workflow),
+    /// List, change and hold the limits over all workers
+    #[command(subcommand, after_help = limit::EXAMPLES)]
+    Limit(limit::Limit),
     Purge(Purge),
     Move(moving::Move),
     /// Inspect and manage the message log: topics, messages, groups, dead letters, leases

@@ -11,7 +11,7 @@ use goqueue::{
 };
 
 /// Returns what was expected. Clap itself names the argument and the given value.
-fn expected(error: Error) -> String {
+pub(super) fn expected(error: Error) -> String {
     match error {
         Error::Invalid { allowed, .. } => format!("expected {allowed}"),
         error => error.to_string(),

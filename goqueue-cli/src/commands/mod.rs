@@ -6,6 +6,7 @@ mod control;
 mod dead;
 mod doctor;
 mod enqueue;
+mod limit;
 mod log;
 mod moving;
 mod peek;
@@ -20,7 +21,7 @@ mod workers;
 use clap::CommandFactory;
 
 use crate::{
-    args::{Cli, Command, ConfigCommand, Global, dead::Dead},
+    args::{Cli, Command, ConfigCommand, Global, dead::Dead, limit::Limit},
     backend::{self, Backend},
     failure::{Failure, Result},
     output,
@@ -47,7 +48,10 @@ pub(crate) async fn run(cli: Cli) -> Result {
             }
             let may_create = matches!(
                 command,
-                Command::Enqueue(_) | Command::Pause(_) | Command::Web(_)
+                Command::Enqueue(_)
+                    | Command::Pause(_)
+                    | Command::Limit(Limit::Set(_))
+                    | Command::Web(_)
             );
             backend::check_exists(global, may_create)?;
             let backend = Backend::connect(global).await?;
@@ -75,6 +79,7 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
         Command::Schedule(command) => schedule::run(backend, command).await,
         Command::Batch(command) => batch::batch(backend, command).await,
         Command::Workflow(command) => batch::workflow(backend, command).await,
+        Command::Limit(command) => limit::run(backend, command).await,
         Command::Dead(Dead::List(args)) => dead::list::run(backend, &args).await,
         Command::Dead(Dead::Show(args)) => dead::show::run(backend, &args).await,
         Command::Dead(Dead::Retry(args)) => dead::change::retry(backend, args).await,

@@ -20,6 +20,7 @@ mod input;
 #[cfg(unix)]
 mod interrupt;
 mod jobs;
+mod limits;
 mod log;
 mod moving;
 mod no_database;

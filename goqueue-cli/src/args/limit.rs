@@ -1,0 +1,77 @@
+//! Limits over all workers.
+
+use std::time::Duration;
+
+use clap::{ArgGroup, Args, Subcommand};
+use goqueue::{QueueName, limit::Rate};
+
+use super::{
+    Output,
+    values::{duration, expected, queue_name},
+};
+
+pub(super) const EXAMPLES: &str = "Examples:
+  goqueue limit list
+  goqueue limit set stripe --concurrency 5
+  goqueue limit reset stripe";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Limit {
+    /// List the limits, and which workers hold their permits until when
+    #[command(after_help = "Examples:
+  goqueue limit list
+  goqueue limit list --json | jq '.limits[].holders'")]
+    List(Output),
+    Set(Set),
+    /// Undo `set`: the configured limit applies again, or none
+    #[command(after_help = "Examples:
+  goqueue limit reset stripe")]
+    Reset {
+        name: String,
+    },
+    /// Start no job under a limit for a while
+    #[command(after_help = "Examples:
+  goqueue limit hold stripe --for 10m")]
+    Hold {
+        name: String,
+        /// How long, such as 30s or 2h
+        #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
+        duration: Duration,
+    },
+    /// End a hold early
+    #[command(after_help = "Examples:
+  goqueue limit resume stripe")]
+    Resume {
+        name: String,
+    },
+}
+
+/// Create or change a limit; workers follow within two seconds
+///
+/// Values that are not given stay. The result overrides the configuration until `goqueue limit reset`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("change").required(true).multiple(true), after_help = "Examples:
+  goqueue limit set stripe --queues cards,refunds --concurrency 10 --rate 90/10s
+  goqueue limit set stripe --no-rate")]
+pub(crate) struct Set {
+    pub(crate) name: String,
+    /// Queues whose jobs are counted together, separated by commas
+    #[arg(long, group = "change", value_delimiter = ',', value_parser = queue_name)]
+    pub(crate) queues: Vec<QueueName>,
+    /// Maximum number of jobs that run at once
+    #[arg(long, group = "change", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) concurrency: Option<u32>,
+    /// Maximum number of starts in any window, such as 10/s or 90/10s
+    #[arg(long, group = "change", value_parser = rate)]
+    pub(crate) rate: Option<Rate>,
+    /// Keep only the rate
+    #[arg(long, group = "change", conflicts_with = "concurrency")]
+    pub(crate) no_concurrency: bool,
+    /// Keep only the concurrency
+    #[arg(long, group = "change", conflicts_with = "rate")]
+    pub(crate) no_rate: bool,
+}
+
+fn rate(text: &str) -> Result<Rate, String> {
+    text.parse().map_err(expected)
+}

@@ -1,0 +1,95 @@
+//! `goqueue limit`
+
+use std::time::Duration;
+
+use goqueue::prelude::*;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    places::{Kind, Place, on_backends},
+    program::PATIENCE,
+    schema::compare,
+};
+
+#[derive(Serialize, Deserialize, Job)]
+#[job(name = "card.charge", queue = "cards", register = false)]
+struct Charge;
+
+impl Handler for Charge {
+    async fn handle(self, _cx: JobContext) -> JobResult {
+        std::future::pending().await
+    }
+}
+
+on_backends!(a_limit_is_set_listed_held_and_reset: sqlite);
+async fn a_limit_is_set_listed_held_and_reset(kind: Kind) {
+    let place = Place::new(kind).await;
+    let run = |line: &str| {
+        place.run(&Vec::from_iter(
+            ["limit"].into_iter().chain(line.split(' ')),
+        ))
+    };
+    run("set stripe --queues cards,refunds --concurrency 2").out();
+    assert_eq!(
+        run("set stripe --rate 1/h").out(),
+        "set limit `stripe` to concurrency 2 and rate 1/1h for cards, refunds\n"
+    );
+    for (line, code, expected) in [
+        ("set stripe", 2, "--rate"),
+        ("set stripe --concurrency 0", 2, "--concurrency"),
+        ("set stripe --rate 5/sprint", 2, "90/10s"),
+        ("set stripe --no-rate --no-concurrency", 1, "neither"),
+        ("set strip --rate 5/s", 1, "add `--queues`"),
+        (
+            "set b --queues refunds,cards --rate 2/h",
+            1,
+            "contradicts limit `stripe`",
+        ),
+        ("hold strip --for 1m", 1, "invalid limit `strip`"),
+        ("reset strip", 1, "no limit `strip`"),
+    ] {
+        let said = run(line).refused(code);
+        assert!(said.contains(expected), "{line}: {said}");
+    }
+
+    let queue = place.queue().await;
+    queue.enqueue(Charge).await.unwrap();
+    let worker = Worker::builder(&queue)
+        .only_registered()
+        .register::<Charge>();
+    let worker = worker
+        .lease(PATIENCE * 10)
+        .shutdown_grace(Duration::ZERO)
+        .build()
+        .unwrap();
+    let (handle, task) = (worker.handle(), tokio::spawn(worker.run()));
+    let started = async {
+        while handle.stats().in_flight == 0 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, started).await.unwrap();
+    let listed = run("list").out();
+    for expected in [
+        "1 of 2",
+        "of 1/1h",
+        "rate reached until",
+        &std::process::id().to_string(),
+    ] {
+        assert!(listed.contains(expected), "{listed}");
+    }
+    run("hold stripe --for 1h").out();
+    run("set stripe --no-concurrency").out();
+    let held = run("list --json").json();
+    run("resume stripe").out();
+    run("set stripe --no-rate --concurrency 1").out();
+    compare(
+        "goqueue limit list --json",
+        &[held, run("list --json").json()],
+    );
+    run("reset stripe").out();
+    assert_eq!(queue.limits().await.unwrap(), []);
+    handle.shutdown();
+    task.await.unwrap().unwrap();
+    place.leave().await;
+}
