@@ -84,6 +84,13 @@ pub enum Event {
         /// The job's name in it.
         name: String,
     },
+    /// A handler of the limited queue started.
+    LimitedStart,
+    /// It is about to return.
+    LimitedEnd {
+        /// When it started.
+        began: u64,
+    },
     /// The heartbeat of a worker process, after a reply from the backend.
     Beat,
     /// A fault began.

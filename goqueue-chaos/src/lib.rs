@@ -28,6 +28,7 @@ mod batches;
 pub mod check;
 pub mod faults;
 pub mod ledger;
+mod limits;
 pub mod run;
 pub mod scenario;
 pub mod stage;

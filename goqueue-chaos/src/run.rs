@@ -23,6 +23,7 @@ use crate::{
     check::{Claims, Violation, check},
     faults::{Cast, Fault, Moment, Store, faults},
     ledger::{self, Answer, Event, Ledger, Letter, Line},
+    limits,
     scenario::{self, Outcome, Scenario},
     stage::Stage,
     task::{HEADER, LONGEST_HOLD, QUEUES, SCHEDULE, Task},
@@ -98,6 +99,8 @@ pub struct Figures {
     pub scheduled: usize,
     /// Batches and workflows.
     pub batches: usize,
+    /// Runs under the limit.
+    pub limited: usize,
     /// Faults.
     pub faults: usize,
 }
@@ -107,7 +110,7 @@ impl fmt::Display for Figures {
         write!(
             f,
             "{} faults; {} stored, {} duplicates, {} unknown; {} runs, {} leases lost; {} dead; {} cancelled, \
-             {} scheduled, {} pauses, {} batches and workflows",
+             {} scheduled, {} pauses, {} batches and workflows, {} limited runs",
             self.faults,
             self.stored,
             self.duplicates,
@@ -118,7 +121,8 @@ impl fmt::Display for Figures {
             self.cancelled,
             self.scheduled,
             self.pauses,
-            self.batches
+            self.batches,
+            self.limited
         )
     }
 }
@@ -197,7 +201,8 @@ pub async fn run(plan: &Plan) -> Result<Verdict, BoxError> {
     }
     // One worker runs all jobs that the others left.
     let inspect = queue.inspect()?;
-    let worker = actor::with_batches(actor::steady(&queue, &ledger, &QUEUES), &queue).build()?;
+    let worker =
+        actor::with_batches(actor::steady(&queue, &ledger, &QUEUES), &queue, true).build()?;
     let handle = worker.handle();
     let worker = tokio::spawn(worker.run());
     run_empty(inspect, plan.patience).await?;
@@ -208,6 +213,7 @@ pub async fn run(plan: &Plan) -> Result<Verdict, BoxError> {
         ledger.note(Event::Left { queue, live });
     }
     let of_batches = batches::finish(&queue, plan.patience, || ledger::read(&plan.folder)).await?;
+    let of_limits = limits::finish(&queue, plan.patience.max(GUARD)).await?;
     handle.shutdown();
     worker.await??;
     for letter in letters(inspect).await? {
@@ -221,7 +227,13 @@ pub async fn run(plan: &Plan) -> Result<Verdict, BoxError> {
         lost_deliveries: can.lost_deliveries,
     };
     Ok(Verdict {
-        violations: [outcome.violations, of_batches, check(&lines, claims)].concat(),
+        violations: [
+            outcome.violations,
+            of_batches,
+            of_limits,
+            check(&lines, claims),
+        ]
+        .concat(),
         resumed: outcome.resumed,
         figures: figures(&lines),
         faults,
@@ -446,6 +458,7 @@ pub fn figures(lines: &[Line]) -> Figures {
             }
             Event::Cancelling { .. } => figures.cancelled += 1,
             Event::Batch { .. } => figures.batches += 1,
+            Event::LimitedStart => figures.limited += 1,
             Event::Paused { .. } => figures.pauses += 1,
             Event::Settled { outcome, .. } if outcome == "lease_lost" => figures.late += 1,
             Event::Dead(_) => figures.dead += 1,

@@ -66,6 +66,7 @@ async fn memory_keeps_the_contract() {
             && seen.cancelled > 0
             && seen.pauses > 0
             && seen.batches > 2
+            && seen.limited > 20
     });
     passes(&plan).await;
 }

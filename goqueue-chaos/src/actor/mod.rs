@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 use tokio_util::sync::CancellationToken;
 
-use crate::{batches, ledger::Ledger, scenario::Scenario};
+use crate::{batches, ledger::Ledger, limits, scenario::Scenario};
 
 pub use planted::Planted;
 pub(crate) use worker::{steady, with_batches};
@@ -66,6 +66,7 @@ pub async fn play(part: Part, stop: CancellationToken) -> Result<(), BoxError> {
         Role::Producer => tokio::select! {
             () = producer::produce(&part, &queue, &ledger, &stop) => {}
             () = batches::produce(&part.name, part.pace, &queue, &ledger), if has_batches => {}
+            () = limits::produce(part.pace, &queue), if has_batches => {}
         },
         Role::Worker => worker::work(&part, &queue, &ledger, &stop).await?,
     }

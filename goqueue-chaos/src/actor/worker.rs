@@ -16,6 +16,7 @@ use super::{LEASE, Part};
 use crate::{
     batches::{self, Piece},
     ledger::{Event, Ledger},
+    limits::{self, Call},
     scenario::Scenario,
     task::{INTERVAL, QUEUES, SCHEDULE, Task},
 };
@@ -116,11 +117,18 @@ fn any(queue: &Queue, ledger: &Ledger, rng: &mut Rng) -> Result<Worker> {
         .concurrency(rng.usize(1..12))
         .lease(LEASE * rng.u32(1..4))
         .shutdown_grace(Duration::from_secs(rng.u64(0..3)));
-    with_schedule(with_batches(worker, queue), queue, ledger)
+    // Workers without a limit reserve jobs in another way.
+    with_schedule(with_batches(worker, queue, rng.u8(0..3) > 0), queue, ledger)
 }
 
-pub(crate) fn with_batches(worker: WorkerBuilder, queue: &Queue) -> WorkerBuilder {
+/// Adds the queue of batches, and on request the limited one, if there is a store for them.
+pub(crate) fn with_batches(
+    worker: WorkerBuilder,
+    queue: &Queue,
+    is_limited: bool,
+) -> WorkerBuilder {
     match queue.state_store() {
+        Some(_) if is_limited => worker.queue(batches::QUEUE, 1).queue(limits::QUEUE, 1),
         Some(_) => worker.queue(batches::QUEUE, 1),
         None => worker,
     }
@@ -146,15 +154,16 @@ fn with_schedule(worker: WorkerBuilder, queue: &Queue, ledger: &Ledger) -> Resul
 /// Builds a worker that runs until it is shut down.
 pub(crate) fn steady(queue: &Queue, ledger: &Ledger, queues: &[&str]) -> WorkerBuilder {
     let settled = ledger.clone();
-    let builder = Worker::builder(queue)
+    let builder = Worker::builder(&limits::configured(queue))
         .only_registered()
         .register::<Task>()
         .register::<Piece>()
+        .register::<Call>()
         .lease(LEASE)
         .retry(RetryPolicy::constant(Duration::from_millis(100)))
         .state(ledger.clone())
         .on_job_complete(move |run| {
-            if run.queue.as_str() == batches::QUEUE {
+            if [batches::QUEUE, limits::QUEUE].contains(&run.queue.as_str()) {
                 return;
             }
             settled.note(Event::Settled {

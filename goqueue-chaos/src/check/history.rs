@@ -155,7 +155,10 @@ impl History {
                     pause.since = *at;
                 }
             }
-            Event::Batch { .. } | Event::Piece { .. } => {}
+            Event::Batch { .. }
+            | Event::Piece { .. }
+            | Event::LimitedStart
+            | Event::LimitedEnd { .. } => {}
             Event::Beat => self.beats.entry(who.clone()).or_default().push(*at),
             Event::Dead(letter) => self.add_letter(letter),
             Event::Left { queue, live } => self.left.push((queue.clone(), *live)),

@@ -5,6 +5,7 @@ mod fates;
 mod history;
 mod keys;
 mod letters;
+mod limits;
 mod pauses;
 mod schedule;
 #[cfg(test)]
@@ -53,6 +54,7 @@ pub fn check(lines: &[Line], claims: Claims) -> Vec<Violation> {
     keys::check_free(&history, &mut found);
     schedule::check(&history, &mut found);
     pauses::check(&history, &mut found);
+    limits::check(lines, &mut found);
     found.0
 }
 
