@@ -8,6 +8,7 @@ mod batches;
 mod child;
 mod compare;
 mod contest;
+mod limits;
 mod log;
 mod measures;
 mod memory;
@@ -128,6 +129,8 @@ enum What {
     },
     /// Compare a batch with plain jobs, and measure a chain of jobs and waiting workflows
     Batches(batches::Options),
+    /// Measure the cost of a limit that is never reached, and the calls of a full one
+    Limits(limits::Options),
     /// Benchmark all durable drivers and write the results and plots for the docs
     Compare {
         /// The number of jobs per measurement on Redis
@@ -204,6 +207,7 @@ impl What {
             Self::Postgres { .. } => vec!["postgres"],
             Self::Sqs { .. } => vec!["sqs"],
             Self::Batches(options) => vec![options.service()],
+            Self::Limits(options) => options.services(),
             Self::Compare { server, .. } => vec!["redis", server.service(), "postgres"],
         }
     }
@@ -243,6 +247,7 @@ async fn run(what: What) -> Result<(), Failure> {
             postgres::run(&postgres, how.amount(jobs), &only).await?
         }
         What::Batches(options) => batches::run(options).await?,
+        What::Limits(options) => limits::run(options).await?,
         What::Sqlite { jobs, only, how } => {
             let sqlite = Sqlite::start(!how.no_peers).await?;
             sql::run(&sqlite, how.amount(jobs), &only).await?
