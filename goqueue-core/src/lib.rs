@@ -7,6 +7,7 @@
 //! [`Verdict`](driver::Verdict), which the driver stores.
 
 pub mod batch;
+pub mod bulk;
 pub mod config;
 pub mod context;
 mod control;
@@ -15,6 +16,7 @@ mod dispatch;
 pub mod driver;
 pub mod error;
 pub mod job;
+pub mod limit;
 pub mod middleware;
 pub mod mover;
 mod outcome;
@@ -32,6 +34,7 @@ pub mod workflow;
 /// Needed to implement the traits of this crate with async methods.
 pub use async_trait::async_trait;
 pub use batch::{Batch, BatchId, BatchState, BatchStatus};
+pub use bulk::{BulkHandler, Jobs};
 pub use config::Config;
 pub use context::JobContext;
 pub use dead_letter::{DeadLetter, DeadLetterMode, DeadLetters};

@@ -16,12 +16,14 @@ use super::{
 };
 use crate::{
     batch::{self, member::Batches},
+    bulk::Gatherer,
     config::{MAX_CONCURRENCY, MAX_LEASE, MAX_WEIGHT, MIN_LEASE},
     context::StateMap,
     control::watch::Controls,
     dead_letter::{DeadLetterMode, DeadLetters},
     error::{Error, Result},
     job::{DEFAULT_QUEUE, Handler, Job, JobError, QueueName, check_whole_millis},
+    limit::Limits,
     middleware::{JobRequest, JobService},
     outcome::recorder::Recorder,
     queue::Queue,
@@ -274,6 +276,12 @@ impl WorkerBuilder {
         let mut schedules = self.schedules;
         schedules.extend(registry.schedules());
         check_schedules(&self.queue, &schedules)?;
+        let limits = Limits::new(
+            &self.queue,
+            &settings.queues,
+            settings.strict,
+            settings.lease,
+        )?;
 
         let (job_names, registry) = (registry.names(), Arc::new(registry));
         let handlers = JobService::handlers(Arc::clone(&registry));
@@ -290,6 +298,15 @@ impl WorkerBuilder {
         let (abort, ended) = (CancellationToken::new(), CancellationToken::new());
         let stop = abort.child_token();
         let end = ended.clone().drop_guard();
+        let (controls, tasks) = (Arc::new(Controls::new(&stop)), TaskTracker::new());
+        let mut state = self.state;
+        state.insert_unlisted(Gatherer::new(
+            settings.concurrency,
+            settings.timeout,
+            &controls,
+            &tasks,
+            &stop,
+        ));
         let shared = Shared {
             batches: Batches::new(&self.queue),
             member_ends,
@@ -297,7 +314,7 @@ impl WorkerBuilder {
             service,
             registry,
             job_names,
-            state: Arc::new(self.state),
+            state: Arc::new(state),
             sink: self.sink,
             on_complete: self.on_complete,
             schedules,
@@ -305,10 +322,11 @@ impl WorkerBuilder {
             running: RunningSet::new(settings.lease),
             unknown: Unknown::default(),
             ready: ReadyJobs::default(),
-            tasks: TaskTracker::new(),
+            tasks,
             settlements,
             outcomes,
-            controls: Controls::new(&stop),
+            controls,
+            limits,
             stats: StatsCell::new(),
             health: HealthCell::new(),
             place: Default::default(),

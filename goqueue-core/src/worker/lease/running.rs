@@ -20,8 +20,10 @@ use crate::{
     context::{ExtendError, LeaseLost},
     driver::{Driver, Lease, LeaseOutcome, Reserved},
     job::JobId,
+    limit::Permit,
     outcome::Tracked,
     step::Steps,
+    worker::fetch::slots::Slot,
 };
 
 /// A job that this worker has reserved: its lease, when that expires, and how to stop the job.
@@ -47,6 +49,11 @@ pub(crate) struct RunningJob {
     /// Set if its end is recorded in a batch or workflow.
     member: OnceLock<Arc<Member>>,
     steps: Steps,
+    /// Set if its queue has limits.
+    permit: OnceLock<Permit>,
+    slot: Mutex<Option<Slot>>,
+    /// Whether it has reached a bulk handler.
+    is_gathered: AtomicBool,
 }
 
 /// The reason why a running job was stopped.
@@ -71,6 +78,9 @@ impl RunningJob {
             tracked: OnceLock::new(),
             member: OnceLock::new(),
             steps: Steps::default(),
+            permit: OnceLock::new(),
+            slot: Mutex::new(None),
+            is_gathered: AtomicBool::new(false),
         }
     }
 
@@ -111,6 +121,30 @@ impl RunningJob {
 
     pub(crate) fn join(&self, member: Member) {
         self.member.get_or_init(|| Arc::new(member));
+    }
+
+    pub(crate) fn permit(&self) -> Option<&Permit> {
+        self.permit.get()
+    }
+
+    pub(crate) fn set_permit(&self, permit: Permit) {
+        self.permit.get_or_init(|| permit);
+    }
+
+    pub(crate) fn occupy(&self, slot: Slot) {
+        *self.slot.lock() = Some(slot);
+    }
+
+    pub(crate) fn free_slot(&self) {
+        self.slot.lock().take();
+    }
+
+    pub(crate) fn mark_gathered(&self) {
+        self.is_gathered.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_gathered(&self) -> bool {
+        self.is_gathered.load(Ordering::Acquire)
     }
 
     pub(crate) fn steps(&self) -> &Steps {
