@@ -14,6 +14,7 @@ pub mod dead_letter;
 mod dispatch;
 pub mod driver;
 pub mod error;
+pub mod history;
 pub mod job;
 pub mod middleware;
 pub mod mover;

@@ -99,6 +99,7 @@ pub use goqueue_core::{
 ///
 pub use goqueue_macros::Job;
 
+pub use goqueue_core::history;
 pub use goqueue_core::mover::{self, Mover};
 pub use goqueue_core::transaction;
 #[doc(inline)]

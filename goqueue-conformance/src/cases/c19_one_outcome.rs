@@ -169,8 +169,8 @@ pub(crate) async fn progress_is_stored_once_a_second(h: &dyn Harness) {
     let writes = control.calls(Op::StateWrite);
     let seconds = since.elapsed().as_secs() + 1;
     promise!(
-        // The worker also reports itself every 15 seconds.
-        writes as u64 <= seconds + JOBS + seconds.div_ceil(15),
+        // The worker also reports itself and its runs every 15 seconds.
+        writes as u64 <= seconds + JOBS + 2 * seconds.div_ceil(15),
         "progress takes one write a second, whatever the number of jobs and reports"; "{writes} writes"
     );
     worker.stop(b.patience()).await;

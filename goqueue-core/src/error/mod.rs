@@ -285,7 +285,8 @@ impl Error {
 }
 
 /// The features that any backend supports if it is given a store.
-const NEED_STATE: [&str; 8] = [
+const NEED_STATE: &[&str] = &[
+    "history",
     "batches and workflows",
     "steps",
     "pause",

@@ -47,6 +47,9 @@ pub struct Envelope {
     pub headers: Headers,
     /// When it was enqueued, by the producer's clock, in milliseconds since the Unix epoch.
     pub enqueued_at: u64,
+    /// The delay that it was enqueued with, in milliseconds. Only statistics use it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) delayed_for: Option<u64>,
     /// The maximum number of attempts, including the first run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_attempts: Option<u32>,
@@ -121,6 +124,7 @@ impl Envelope {
             payload,
             headers: Headers::new(),
             enqueued_at: crate::state::now(),
+            delayed_for: None,
             max_attempts: None,
             retry: None,
             timeout: None,
@@ -131,6 +135,12 @@ impl Envelope {
             tracked_for: None,
             batch: None,
         }
+    }
+
+    /// Returns when the job was first due, by the producer's clock.
+    pub(crate) fn first_due_at(&self) -> u64 {
+        self.enqueued_at
+            .saturating_add(self.delayed_for.unwrap_or_default())
     }
 
     /// Encodes the envelope for storage.

@@ -135,7 +135,10 @@ fn encode(queue: &Queue, job: IncomingJob) -> Result<Prepared> {
 }
 
 /// Encodes a complete envelope as a job for the driver.
-pub(super) fn wrap(queue: &Queue, envelope: Envelope, delay: Duration) -> Result<Prepared> {
+pub(super) fn wrap(queue: &Queue, mut envelope: Envelope, delay: Duration) -> Result<Prepared> {
+    envelope.delayed_for = u64::try_from(delay.as_millis())
+        .ok()
+        .filter(|delay| *delay > 0);
     let body = envelope.encode();
     let can = queue.capabilities();
     if body.len() > can.max_payload {

@@ -21,6 +21,7 @@ use crate::{
     control::watch::Controls,
     dead_letter::{DeadLetterMode, DeadLetters},
     error::{Error, Result},
+    history::reporter::Reporter,
     job::{DEFAULT_QUEUE, Handler, Job, JobError, QueueName, check_whole_millis},
     middleware::{JobRequest, JobService},
     outcome::recorder::Recorder,
@@ -50,6 +51,7 @@ pub struct WorkerBuilder {
     named_queues: Vec<(String, u32)>,
     explicit: Vec<Registration>,
     discover: bool,
+    history: bool,
     layers: Vec<Wrap>,
     state: StateMap,
     sink: Option<Arc<dyn DeadLetters>>,
@@ -83,6 +85,7 @@ impl WorkerBuilder {
             named_queues: Vec::new(),
             explicit: Vec::new(),
             discover: true,
+            history: true,
             layers: Vec::new(),
             state: StateMap::default(),
             sink: None,
@@ -238,6 +241,12 @@ impl WorkerBuilder {
         self
     }
 
+    /// Sets whether the worker adds its runs to the [history](Queue::history). It does by default.
+    pub fn history(mut self, is_recorded: bool) -> Self {
+        self.history = is_recorded;
+        self
+    }
+
     /// Validates the settings and builds the worker.
     ///
     /// # Errors
@@ -280,6 +289,7 @@ impl WorkerBuilder {
         let shared = Shared {
             batches: Batches::new(&self.queue),
             member_ends,
+            history: Reporter::new(&self.queue, &job_names, self.history),
             queue: self.queue,
             service,
             registry,

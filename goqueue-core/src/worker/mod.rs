@@ -22,7 +22,7 @@ use tokio::{
     runtime::Handle,
     sync::mpsc,
     task::JoinError,
-    time::{sleep, timeout, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use tokio_util::{
     sync::DropGuard,
@@ -195,16 +195,23 @@ impl Worker {
             part(&shared, &others, watch_batches(own())),
         ];
         let presence = part(&shared, &others, presence::run(own()));
+        let history = part(&shared, &others, report_history(own()));
         let runner = |_| part(&shared, &others, run::run(own()));
         parts.extend((0..Handle::current().metrics().num_workers()).map(runner));
 
         shared.stop.cancelled().await;
-        wind_down(&shared, &callers, &recorders, &writers).await;
+        let deadline = wind_down(&shared, &callers, &recorders, &writers).await;
         if let Some(long_poll) = shared.driver().long_poll() {
             tokio::select! {
                 () = long_poll.end() => {}
                 () = shared.aborted() => {}
             }
+        }
+        history.abort();
+        tokio::select! {
+            biased;
+            () = shared.aborted() => {}
+            () = shared.history.finish(deadline) => {}
         }
         presence.abort();
         presence::leave(&shared).await;
@@ -257,6 +264,10 @@ async fn watch_batches(shared: Arc<Shared>) {
     );
 }
 
+async fn report_history(shared: Arc<Shared>) {
+    shared.history.run().await;
+}
+
 /// Resumes the panic of a task. Otherwise it was cancelled because the runtime is shutting down.
 fn pass_panic_on(error: JoinError) {
     if let Ok(panic) = error.try_into_panic() {
@@ -278,13 +289,13 @@ fn part<T: Send + 'static>(
 }
 
 /// Waits for running jobs, cancels those that do not end in time, and settles all of them. The
-/// grace periods limit the duration, whatever handlers and backend do.
+/// grace periods limit the duration, whatever handlers and backend do. Returns when the last one ends.
 async fn wind_down(
     shared: &Shared,
     callers: &TaskTracker,
     recorders: &TaskTracker,
     writers: &TaskTracker,
-) {
+) -> Instant {
     for tracker in [callers, recorders, writers, &shared.tasks] {
         tracker.close();
     }
@@ -309,5 +320,7 @@ async fn wind_down(
         writers.wait().await;
     };
     // Twice the grace period: a handler may use all of it, and its verdict must still be sent.
-    let _ = timeout(CANCEL_GRACE * 2 + BACKEND_GRACE, all_end).await;
+    let deadline = from_now(CANCEL_GRACE * 2 + BACKEND_GRACE);
+    let _ = timeout_at(deadline, all_end).await;
+    deadline
 }

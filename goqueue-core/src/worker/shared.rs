@@ -21,6 +21,7 @@ use crate::{
     dead_letter::DeadLetters,
     driver::Driver,
     error::{Error, Result},
+    history::reporter::Reporter,
     middleware::JobService,
     outcome::recorder::Outcomes,
     queue::Queue,
@@ -60,6 +61,7 @@ pub(crate) struct Shared {
     pub(crate) controls: Controls,
     pub(crate) stats: StatsCell,
     pub(crate) health: HealthCell,
+    pub(crate) history: Reporter,
     /// Where the worker is listed.
     pub(crate) place: Mutex<Option<Place>>,
     /// Notifies the settler when reserving works again after a failure.

@@ -6,6 +6,7 @@ mod deploys;
 mod envelope_golden;
 mod figures;
 mod formats;
+mod history;
 mod hooks;
 mod leases;
 mod life_cycle;

@@ -107,7 +107,8 @@ pub(crate) async fn run(shared: Arc<Shared>, job: Ready) {
             started.elapsed(),
         )
     });
-    submit(&shared, Run::new(running, decision, metrics)).await;
+    let timing = shared.history.measure(context.as_ref(), started);
+    submit(&shared, Run::new(running, decision, metrics).timed(timing)).await;
 }
 
 async fn release(shared: &Shared, running: Arc<RunningJob>, delay: Duration) {

@@ -25,6 +25,7 @@ use super::{
 use crate::{
     driver::{LeaseOutcome, Settlement, Verdict},
     error::{Error, Result},
+    history::reporter::Timing,
     outcome::Tracked,
     retry::TransientBackoff,
     telemetry::{JobMetrics, JobOutcome},
@@ -47,6 +48,8 @@ pub(crate) struct Run {
     pub(crate) decision: Decision,
     /// The metrics to report once the job is settled. `None` if there are no callbacks.
     pub(crate) metrics: Option<JobMetrics>,
+    /// For the history. `None` if the job was not started, or none is recorded.
+    timing: Option<Timing>,
     /// How many calls with this settlement failed. Each may have taken effect nevertheless.
     failures: u32,
 }
@@ -61,8 +64,13 @@ impl Run {
             running,
             decision,
             metrics,
+            timing: None,
             failures: 0,
         }
+    }
+
+    pub(crate) fn timed(self, timing: Option<Timing>) -> Self {
+        Self { timing, ..self }
     }
 }
 
@@ -340,6 +348,8 @@ fn give_up(shared: &Shared, group: Vec<Run>, error: &Error) {
 fn finish(shared: &Shared, run: Run) {
     let outcome = run.decision.outcome;
     shared.stats.count(outcome);
+    let queue = &run.running.lease().queue;
+    shared.history.count(queue, run.timing, outcome);
     if let Some(mut metrics) = run.metrics {
         metrics.outcome = outcome;
         for on_complete in &shared.on_complete {

@@ -1,0 +1,193 @@
+//! Reads the history.
+
+use std::cmp::Reverse;
+
+use futures_util::future::BoxFuture;
+
+use super::{
+    Percentiles, Period,
+    record::{OTHER, Step, Table, Totals},
+};
+use crate::{
+    error::Result,
+    job::QueueName,
+    queue::Queue,
+    state::{Versioned, store_time},
+};
+
+/// The runs of a period, from [`Queue::history`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct History {
+    /// The period.
+    pub period: Period,
+    /// All runs.
+    pub total: Runs,
+    /// The runs of each step, the oldest first. The last step is not over yet.
+    pub points: Vec<Point>,
+    /// The runs by queue and job name, the most frequent first.
+    pub jobs: Vec<JobRuns>,
+}
+
+/// The runs that were reported in one [step](Period::step).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Point {
+    /// When the step starts, in milliseconds since the Unix epoch, by the clock of the state store.
+    pub at: u64,
+    /// Its runs.
+    pub runs: Runs,
+}
+
+/// The runs of one job name in one queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobRuns {
+    /// The queue. `None` for the rarest ones if there are too many to store.
+    pub queue: Option<QueueName>,
+    /// The name. `None` for the rarest ones if there are too many to store, and for jobs without a handler.
+    pub name: Option<String>,
+    /// The runs.
+    pub runs: Runs,
+}
+
+/// A summary of runs. Those that were released or lost their lease are left out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Runs {
+    /// Runs that succeeded.
+    pub succeeded: u64,
+    /// Runs that failed and were scheduled for a retry.
+    pub retried: u64,
+    /// Runs whose job was dead-lettered.
+    pub dead: u64,
+    /// Runs that were snoozed, discarded or cancelled.
+    pub other: u64,
+    /// The time from when a job was first due to the start of attempt 1. Compares the clocks of producer and worker.
+    pub wait: Option<Percentiles>,
+    /// How long handlers and their middleware took.
+    pub duration: Option<Percentiles>,
+}
+
+impl Runs {
+    fn of(totals: &Totals) -> Self {
+        Self {
+            succeeded: totals.succeeded,
+            retried: totals.retried,
+            dead: totals.dead,
+            other: totals.other,
+            wait: totals.wait.percentiles(),
+            duration: totals.duration.percentiles(),
+        }
+    }
+
+    /// Returns the number of all runs.
+    #[must_use]
+    pub fn finished(&self) -> u64 {
+        self.failed()
+            .saturating_add(self.succeeded)
+            .saturating_add(self.other)
+    }
+
+    /// Returns the number of failed runs, retried or not.
+    #[must_use]
+    pub fn failed(&self) -> u64 {
+        self.retried.saturating_add(self.dead)
+    }
+}
+
+/// A request for the [`History`]. Await it.
+#[must_use = "nothing is read until this is awaited"]
+#[derive(Clone, Debug)]
+pub struct HistoryQuery {
+    backend: Queue,
+    period: Period,
+    queue: Option<String>,
+    name: Option<String>,
+}
+
+impl Queue {
+    /// Reads what all workers have run: outcomes, waiting times and durations. It is up to 15 seconds behind.
+    ///
+    /// # Errors
+    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) without a state store, or its error.
+    pub fn history(&self, period: Period) -> HistoryQuery {
+        HistoryQuery {
+            backend: self.clone(),
+            period,
+            queue: None,
+            name: None,
+        }
+    }
+}
+
+impl HistoryQuery {
+    /// Selects the runs of one queue.
+    pub fn queue(mut self, queue: impl Into<String>) -> Self {
+        self.queue = Some(queue.into());
+        self
+    }
+
+    /// Selects the runs of one job name.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    fn selects(&self, queue: &str, name: &str) -> bool {
+        self.queue.as_ref().is_none_or(|only| only == queue)
+            && self.name.as_ref().is_none_or(|only| only == name)
+    }
+
+    async fn read(self) -> Result<History> {
+        self.queue.as_ref().map(QueueName::new).transpose()?;
+        let (backend, period) = (&self.backend, self.period);
+        let store = backend.state("history")?;
+        let now = backend
+            .within_deadline("read history", store_time(store))
+            .await?;
+        let keys = period.starts(now).map(|at| period.key(at)).collect();
+        let records = backend
+            .within_deadline("read history", store.read(keys))
+            .await?;
+
+        let (mut total, mut table, mut points) = (Totals::default(), Table::default(), Vec::new());
+        for (at, record) in period.starts(now).zip(records) {
+            let step = record
+                .and_then(|record| Versioned::<Step>::decode_or_warn(&period.key(at), &record));
+            let mut sum = Totals::default();
+            for (queue, name, totals) in step.iter().flat_map(|step| step.value.queues.rows()) {
+                if self.selects(queue, name) {
+                    sum.add(totals);
+                    table.add(queue, name, totals);
+                }
+            }
+            total.add(&sum);
+            points.push(Point {
+                at,
+                runs: Runs::of(&sum),
+            });
+        }
+        let mut jobs = Vec::from_iter(table.rows().map(|(queue, name, totals)| JobRuns {
+            queue: QueueName::new(queue).ok(),
+            name: (name != OTHER).then(|| name.into()),
+            runs: Runs::of(totals),
+        }));
+        jobs.sort_by_key(|job| Reverse(job.runs.finished()));
+        Ok(History {
+            period,
+            total: Runs::of(&total),
+            points,
+            jobs,
+        })
+    }
+}
+
+impl IntoFuture for HistoryQuery {
+    type Output = Result<History>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.read())
+    }
+}

@@ -1,0 +1,178 @@
+//! The stored form: one record for each step of each period, which expires when the step leaves the period.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Period, histogram::Histogram};
+use crate::{
+    driver::{MAX_RECORD, Record, RecordWrite},
+    state::{Versioned, newer_format, replace},
+};
+
+/// Stands for the names or queues that a record has no room for, and for jobs without a handler.
+pub(super) const OTHER: &str = "";
+/// How many reports a record recognizes when they are repeated.
+const RECENT_REPORTS: usize = 64;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Totals {
+    pub(super) succeeded: u64,
+    pub(super) retried: u64,
+    pub(super) dead: u64,
+    pub(super) other: u64,
+    pub(super) wait: Histogram,
+    pub(super) duration: Histogram,
+}
+
+impl Totals {
+    pub(super) fn add(&mut self, more: &Self) {
+        self.succeeded = self.succeeded.saturating_add(more.succeeded);
+        self.retried = self.retried.saturating_add(more.retried);
+        self.dead = self.dead.saturating_add(more.dead);
+        self.other = self.other.saturating_add(more.other);
+        self.wait.add(&more.wait);
+        self.duration.add(&more.duration);
+    }
+
+    fn runs(&self) -> u64 {
+        let counts = [self.succeeded, self.retried, self.dead, self.other];
+        counts.into_iter().fold(0, u64::saturating_add)
+    }
+}
+
+/// Totals by queue and job name.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Table(BTreeMap<String, BTreeMap<String, Totals>>);
+
+impl Table {
+    pub(super) fn add(&mut self, queue: &str, name: &str, totals: &Totals) {
+        let names = self.0.entry(queue.into()).or_default();
+        names.entry(name.into()).or_default().add(totals);
+    }
+
+    pub(super) fn rows(&self) -> impl Iterator<Item = (&str, &str, &Totals)> {
+        self.0.iter().flat_map(|(queue, names)| {
+            names
+                .iter()
+                .map(|(name, totals)| (queue.as_str(), name.as_str(), totals))
+        })
+    }
+
+    /// Merges the rarest names within their queues, or the rarest queues if no name is left. Returns `None` if all is merged.
+    fn coarser(&self) -> Option<Self> {
+        let has_names = self.rows().any(|(_, name, _)| name != OTHER);
+        let (mut rows, mut kept): (Vec<_>, Vec<_>) = self
+            .rows()
+            .partition(|(queue, name, _)| OTHER != if has_names { *name } else { *queue });
+        if rows.is_empty() {
+            return None;
+        }
+        rows.sort_by_key(|(.., totals)| Reverse(totals.runs()));
+        kept.extend(rows.drain(..rows.len() * 7 / 8));
+        let mut table = Self::default();
+        for (queue, name, totals) in kept {
+            table.add(queue, name, totals);
+        }
+        for (queue, _, totals) in rows {
+            table.add(if has_names { queue } else { OTHER }, OTHER, totals);
+        }
+        Some(table)
+    }
+}
+
+/// The value of a record.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Step {
+    pub(super) queues: Table,
+    /// The ids of the latest reports that it includes.
+    reports: Vec<u32>,
+}
+
+/// The runs of one worker since its previous report.
+#[derive(Debug)]
+pub(super) struct RunReport {
+    pub(super) id: u32,
+    /// By the clock of the store.
+    pub(super) at: u64,
+    pub(super) queues: Table,
+    /// The periods whose records may still lack it.
+    pub(super) periods: Vec<Period>,
+}
+
+impl RunReport {
+    /// Returns the write that adds this report to a record, unless that includes it or belongs to a newer version.
+    /// Replaces a damaged record.
+    pub(super) fn write(&self, period: Period, stored: Option<&Record>) -> Option<RecordWrite> {
+        let key = period.key(self.at);
+        let known = stored.and_then(|stored| Versioned::<Step>::decode_or_warn(&key, stored));
+        if known.is_none() && stored.and_then(newer_format).is_some() {
+            return None;
+        }
+        let mut step = known.map(|known| known.value).unwrap_or_default();
+        if step.reports.contains(&self.id) {
+            return None;
+        }
+        step.reports.insert(0, self.id);
+        step.reports.truncate(RECENT_REPORTS);
+        for (queue, name, totals) in self.queues.rows() {
+            step.queues.add(queue, name, totals);
+        }
+        loop {
+            let (condition, record) = replace(stored, &step);
+            if record.value.len() <= MAX_RECORD {
+                return Some(RecordWrite {
+                    expires_in: Some(period.retention(self.at)),
+                    ..RecordWrite::new(key, condition, Some(record))
+                });
+            }
+            step.queues = step.queues.coarser()?;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Stores 400 rows with long names, of which row N has N runs.
+    fn stored(queues: u64) -> Table {
+        let mut report = RunReport {
+            id: 1,
+            at: 0,
+            periods: Vec::new(),
+            queues: Table::default(),
+        };
+        for succeeded in 1..=400 {
+            let (queue, name) = (
+                format!("{:064}", succeeded % queues),
+                format!("{succeeded:0128}"),
+            );
+            report.queues.add(
+                &queue,
+                &name,
+                &Totals {
+                    succeeded,
+                    ..Totals::default()
+                },
+            );
+        }
+        let write = report.write(Period::Hour, None).unwrap();
+        let value = write.record.unwrap().value;
+        assert!(value.len() <= MAX_RECORD);
+        let table = serde_json::from_slice::<Step>(&value).unwrap().queues;
+        assert_eq!(table.rows().map(|row| row.2.runs()).sum::<u64>(), 80_200);
+        table
+    }
+
+    #[test]
+    fn a_full_record_merges_rare_names_and_loses_no_run() {
+        let table = stored(2);
+        let has = |runs| table.rows().any(|(_, name, _)| name.parse() == Ok(runs));
+        assert!(has(400) && has(250) && !has(1));
+        assert!(!table.0.contains_key(OTHER));
+        assert!(stored(400).0.contains_key(OTHER));
+    }
+}
