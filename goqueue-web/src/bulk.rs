@@ -12,6 +12,7 @@ use crate::{
     change::{confirm, page},
     dashboard::{Reply, RequestContext, invalid},
     link::Params,
+    pages::batches::change::is_member,
     report::{
         can_page,
         human::{count, counted, plain},
@@ -26,7 +27,7 @@ const UNPAGED: usize = 10_000;
 /// Where the next step continues: a queue, and the cursor of its next page.
 type Next = Option<(String, Option<String>)>;
 
-/// Does one step for all dead letters of a queue, or for those with one cause. Leaves out those that died after the
+/// Does one step for all dead letters of a queue, one cause or some batches. Leaves out those that died after the
 /// first form was made.
 pub(crate) async fn run(
     cx: &RequestContext<'_>,
@@ -37,7 +38,7 @@ pub(crate) async fn run(
     let before = form.get("before").and_then(|before| before.parse().ok());
     let before: u64 = before.ok_or_else(|| invalid("before", form.get("before"), "a time"))?;
     let (cause, only) = (form.cause(), form.get("queue"));
-    if cause.is_none() && only.is_none() {
+    if cause.is_none() && only.is_none() && form.get("member_of").is_none() {
         return Err(invalid("queue", None, "the name of a queue"));
     }
     if let (None, Some(error)) = (only, &cx.sample.stats.error) {
@@ -88,7 +89,7 @@ pub(crate) async fn run(
         // The queue of the cursor may have become empty.
         let after = form.get("after").filter(|_| *first == at);
         let name = QueueName::new(first)?;
-        let step = step(cx, &name, after, (action, by), cause.as_ref(), before).await?;
+        let step = step(cx, &name, after, (action, by), form, before).await?;
         done += step.changed;
         next = match (step.next, names.get(1)) {
             (Some(after), _) => Some((name.to_string(), after)),
@@ -112,9 +113,10 @@ async fn step(
     name: &QueueName,
     after: Option<&str>,
     (action, by): (&str, Option<&str>),
-    cause: Option<&CauseKey>,
+    form: &Params,
     before: u64,
 ) -> Result<Step> {
+    let (cause, batches) = (form.cause(), form.get("member_of"));
     let inspect = cx.queue().inspect()?;
     let can_page = can_page(cx.queue());
     let (mut read, mut size) = (0, PageSize::new());
@@ -136,8 +138,12 @@ async fn step(
         read += page.items.len();
         size.adapt(page.items.iter().map(|letter| letter.body.len()));
         let chosen = page.items.iter().filter(|letter| {
-            let has_cause = cause.is_none_or(|cause| CauseKey::of(letter) == *cause);
-            letter.died_at <= before && has_cause
+            let has_cause = cause
+                .as_ref()
+                .is_none_or(|cause| CauseKey::of(letter) == *cause);
+            letter.died_at <= before
+                && has_cause
+                && batches.is_none_or(|ids| is_member(&letter.body, ids))
         });
         let ids: Vec<JobId> = chosen.map(|letter| letter.id).collect();
         let changed = match (ids.is_empty(), action) {
@@ -168,7 +174,11 @@ fn progress(cx: &RequestContext<'_>, form: &Params, action: &str, done: u64, nex
         _ => ("deleted", "delete"),
     };
     let queue = form.get("queue").unwrap_or("QUEUE");
-    let command = format!("goqueue dead {command} {queue} --all");
+    let command = match form.has("member_of") {
+        // The command cannot select the jobs of a batch.
+        true => String::new(),
+        false => format!("goqueue dead {command} {queue} --all"),
+    };
     let Some((at, after)) = next else {
         let note = html! {
             p.done { (counted(done, "job")) " " (verb) "." }
@@ -185,7 +195,7 @@ fn progress(cx: &RequestContext<'_>, form: &Params, action: &str, done: u64, nex
         p { (count(done)) " " (verb) " so far." }
         div.actions {
             form method="post" data-next {
-                @for name in ["name", "error", "queue", "before", "confirmed"] {
+                @for name in ["name", "error", "member_of", "queue", "before", "confirmed"] {
                     @if form.has(name) {
                         input type="hidden" name=(name) value=(form.get(name).unwrap_or_default());
                     }

@@ -12,6 +12,9 @@ use crate::{
 
 /// Does what a form asks for. `by` is the user who sent it, if the browser gave a name.
 pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>) -> Result<Reply> {
+    if form.has("batch") {
+        return crate::pages::batches::change::run(cx, form, by).await;
+    }
     let action = match form.get("retry") {
         Some(_) => "retry",
         None => form.get("action").unwrap_or_default(),

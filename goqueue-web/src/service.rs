@@ -2,8 +2,9 @@ use std::{
     convert::Infallible,
     fmt,
     future::Future,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, LazyLock},
     task::{Context, Poll},
     time::Duration,
 };
@@ -30,7 +31,7 @@ const LARGEST_FORM: usize = 1024 * 1024;
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 const ACTION_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The files of the pages, with their types. Links to them contain the version, so browsers can cache them.
+/// The files of the pages, with their types. Links to them contain [`FILES_HASH`], so browsers can cache them.
 const FILES: [(&str, &str, &str); 2] = [
     (
         "style",
@@ -43,6 +44,14 @@ const FILES: [(&str, &str, &str); 2] = [
         include_str!("assets/script.js"),
     ),
 ];
+
+/// Changes with the files. The version of the crate does not between two commits.
+pub(crate) static FILES_HASH: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "{:x}",
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(FILES)
+    )
+});
 
 /// The dashboard of a queue's backend, as a [`tower::Service`]. Ignores the path of requests, so it can be
 /// nested anywhere. Cheap to clone.
@@ -207,6 +216,7 @@ fn failure(status: StatusCode, message: &str) -> Response<Full<Bytes>> {
 fn failed(cx: &RequestContext<'_>, error: &Error) -> Response<Full<Bytes>> {
     let status = match error {
         Error::Invalid { .. } | Error::InvalidSetting { .. } => StatusCode::BAD_REQUEST,
+        Error::UnknownBatch { .. } => StatusCode::NOT_FOUND,
         Error::Unsupported { .. } => StatusCode::NOT_IMPLEMENTED,
         error if error.is_transient() => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,

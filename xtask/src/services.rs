@@ -143,6 +143,7 @@ pub(crate) const ALL: &[Service] = &[
             "goqueue-cli",
             "goqueue-compat",
             "goqueue-postgres",
+            "goqueue-web",
         ],
         install: &[
             "debian",

@@ -3,6 +3,7 @@
 pub(crate) mod batch;
 pub(crate) mod control;
 pub(crate) mod dead;
+pub(crate) mod history;
 pub(crate) mod log;
 pub(crate) mod moving;
 pub(crate) mod values;
@@ -72,6 +73,7 @@ pub(crate) enum Command {
   goqueue queues --json | jq -r '.queues[] | select(.dead > 0).queue'")]
     Queues(Output),
     Stats(Stats),
+    History(history::History),
     Web(web::Web),
     /// List the running workers with their load
     ///

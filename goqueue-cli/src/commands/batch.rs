@@ -3,9 +3,10 @@
 use goqueue::{
     BatchStatus,
     driver::{Page, PageRequest},
+    web::report::batch::{shown_json, status_json},
     workflow::NodeStatus,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::{
     args::batch::{Batch, List, One, Workflow},
@@ -96,11 +97,7 @@ async fn list(
 
 fn show(args: &One, status: &BatchStatus, jobs: Option<&[NodeStatus]>) -> Result {
     if args.output.json {
-        let mut shown = status_json(status);
-        if let Some(jobs) = jobs {
-            shown["jobs"] = jobs.iter().map(job_json).collect();
-        }
-        return output::json(&shown);
+        return output::json(&shown_json(status, jobs));
     }
     let lines = [
         ("id", status.id.to_string()),
@@ -146,32 +143,4 @@ fn cancelled(kind: &str, args: &One, is_cancelled: bool) -> Result {
         (false, true) => output::text(&format!("cancelled {kind} {id}\n")),
         (false, false) => output::text(&format!("{kind} {id} has already ended\n")),
     }
-}
-
-fn status_json(status: &BatchStatus) -> Value {
-    json!({
-        "id": status.id,
-        "name": status.name,
-        "state": status.state,
-        "total": status.total,
-        "pending": status.pending,
-        "succeeded": status.succeeded,
-        "dead": status.dead,
-        "cancelled": status.cancelled,
-        "skipped": status.skipped,
-        "created_at": status.created_at,
-        "ended_at": status.ended_at,
-    })
-}
-
-fn job_json(job: &NodeStatus) -> Value {
-    json!({
-        "name": job.name,
-        "id": job.id,
-        "queue": job.queue,
-        "state": job.state.to_string(),
-        "after": job.after,
-        "after_end": job.after_end,
-        "batch": job.batch,
-    })
 }

@@ -6,6 +6,7 @@ mod control;
 mod dead;
 mod doctor;
 mod enqueue;
+mod history;
 mod log;
 mod moving;
 mod peek;
@@ -62,6 +63,7 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
     match command {
         Command::Queues(output) => queues::run(backend, output).await,
         Command::Stats(args) => stats::run(backend, &args).await,
+        Command::History(args) => history::run(backend, &args).await,
         Command::Web(args) => web::run(backend, args).await,
         Command::Workers(output) => workers::run(backend, output).await,
         Command::Peek(args) => peek::run(backend, &args).await,

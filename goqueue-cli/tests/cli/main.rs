@@ -16,6 +16,7 @@ mod escapes;
 #[cfg(unix)]
 mod gate;
 mod golden;
+mod history;
 mod input;
 #[cfg(unix)]
 mod interrupt;

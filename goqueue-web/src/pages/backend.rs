@@ -19,8 +19,8 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     }
     Ok(cx.page("Backend", "goqueue doctor", &html! {
         @if found.is_none() {
-            p { "This program created its driver itself, so the settings for a diagnosis are not known here." }
-        } @else { div.scroll { table {
+            p.empty { "This program created its driver itself, so the settings for a diagnosis are not known here." }
+        } @else { div.scroll { table.stack {
             tr { th { "Status" } th { "Check" } th { "Found" } th { "Fix" } }
             @for finding in findings {
                 @let (class, status) = match finding.status {
@@ -31,9 +31,9 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
                 };
                 tr {
                     td class=(class) { (status) }
-                    td { (finding.check) }
-                    td { (finding.found) }
-                    td { (finding.fix.as_deref().unwrap_or_default()) }
+                    td.name { (finding.check) }
+                    td.wrap.cause { (finding.found) }
+                    td.wrap.cause { (finding.fix.as_deref().unwrap_or_default()) }
                 }
             }
         } } }

@@ -23,7 +23,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         @if let Some(error) = &causes.error {
             p.notice { "Not all failures can be read: " (cell(error)) }
         } @else if causes.causes.is_empty() && causes.all == 0 {
-            p { "There are no dead letters" @if causes.partly_checked.is_empty() { ", and no job is scheduled for a retry" } "." }
+            p.empty { "There are no dead letters" @if causes.partly_checked.is_empty() { ", and no job is scheduled for a retry" } "." }
         }
         @if !causes.partly_checked.is_empty() {
             p.notice {
@@ -53,28 +53,30 @@ pub(super) fn table(cx: &RequestContext<'_>, causes: &[Cause], only: Option<&str
         ])
     };
     html! {
-        div.scroll { table {
+        div.scroll { table.stack {
             tr {
-                th.number { "✕ Dead" } th.number { "◔ Retrying" } th { "Job" } th { "Error" } @if only.is_none() { th { "Queue" } }
+                th.number { "✕ Dead" } th.number { "◔ Retrying" } th { "Job and error" } @if only.is_none() { th { "Queue" } }
                 th.wide { "First died" } th { "Last died" } th {}
             }
             @for cause in causes.iter().take(ROWS) {
                 @let first = only.or(cause.queues.keys().next().map(String::as_str)).unwrap_or_default();
                 tr data-row {
-                    td.number { (count(cause.all.count)) }
-                    td.number { (count(cause.all.retrying)) }
-                    td { a href=(open(cause, first)) {
-                        @if cause.name.is_empty() { "(unreadable)" } @else { (cell(&cause.name)) }
-                    } }
-                    td.text title=(cause.error) { (cause.error) }
-                    @if only.is_none() { td {
+                    td.number.bad[cause.all.count > 0] data-label="Dead" { (count(cause.all.count)) }
+                    td.number data-label="Retrying" { (count(cause.all.retrying)) }
+                    td.wrap.cause {
+                        a href=(open(cause, first)) {
+                            b { @if cause.name.is_empty() { "(unreadable)" } @else { (cell(&cause.name)) } }
+                        }
+                        div { (cause.error) }
+                    }
+                    @if only.is_none() { td.wrap data-label="Queue" {
                         @for (queue, counts) in &cause.queues {
                             a href=(open(cause, queue)) { (queue) } " "
                             @if cause.queues.len() > 1 { span.faint { (count(counts.count)) " " } }
                         }
                     } }
                     td.wide { @if cause.all.count > 0 { (ago(cause.all.first, cx.now)) } }
-                    td { @if cause.all.count > 0 { (time(cause.all.last, cx.now)) } }
+                    td.when { @if cause.all.count > 0 { (time(cause.all.last, cx.now)) } }
                     td { @if cx.can_change && cause.all.count > 0 {
                         (button("Run again", "retry-all", &[
                             ("name", &cause.name), ("error", &cause.error), ("queue", only.unwrap_or_default()),

@@ -1,7 +1,10 @@
 //! The pages.
 
 mod backend;
+pub(crate) mod batches;
+mod chart;
 mod failures;
+mod history;
 mod job;
 mod jobs;
 pub(crate) mod parts;
@@ -17,13 +20,17 @@ use crate::{
     dashboard::{Reply, RequestContext, invalid},
     link::link,
     report::human::plain,
+    service::FILES_HASH,
 };
 
 /// The pages that the navigation lists, by the parameter `view`.
-const VIEWS: [(&str, &str); 5] = [
+const VIEWS: &[(&str, &str)] = &[
     ("", "Queues"),
     ("failures", "Failures"),
     ("schedules", "Schedules"),
+    ("batches", "Batches"),
+    ("workflows", "Workflows"),
+    ("history", "History"),
     ("workers", "Workers"),
     ("backend", "Backend"),
 ];
@@ -37,12 +44,14 @@ pub(crate) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         (None, _, None) => queues::show(cx).await,
         (None, _, Some("failures")) => failures::show(cx).await,
         (None, _, Some("schedules")) => schedules::show(cx).await,
+        (None, _, Some(view @ ("batches" | "workflows"))) => batches::show(cx, view).await,
+        (None, _, Some("history")) => history::show(cx).await,
         (None, _, Some("workers")) => workers::show(cx).await,
         (None, _, Some("backend")) => backend::show(cx).await,
         (None, _, view) => Err(invalid(
             "view",
             view,
-            "`failures`, `schedules`, `workers` or `backend`",
+            "`failures`, `retries`, `search`, `schedules`, `batches`, `workflows`, `limits`, `history`, `workers` or `backend`",
         )),
     }
 }
@@ -54,10 +63,10 @@ pub(crate) fn layout(
     command: &str,
     content: &Markup,
 ) -> Markup {
-    let version = env!("CARGO_PKG_VERSION");
-    let file = |name: &str| link(&[("file", name), ("v", version)]);
+    let file = |name: &str| link(&[("file", name), ("v", &FILES_HASH)]);
     let view = cx.params.get("view").unwrap_or_default();
-    let is_current = |name: &str| name == view && cx.params.get("queue").is_none();
+    let is_current = |name: &str| name == view;
+    let has_own_search = view == "search" || (cx.params.has("queue") && !cx.params.has("job"));
     let sample = &cx.sample;
     let problem = sample.stats.error.as_ref();
     html! {
@@ -72,8 +81,22 @@ pub(crate) fn layout(
                 script src=(file("script")) defer {}
             }
             body class=[problem.map(|_| "stale")] {
+                header {
+                    a.brand href="?" {
+                        svg viewBox="0 0 26 16" aria-hidden="true" { path d="M0 4h3v8H0zM6 2h4v12H6zM13 0l13 8-13 8z" {} }
+                        "goqueue"
+                    }
+                    span.backend {
+                        @if cx.shared.is_configured() { (cx.queue().config().driver.to_string()) }
+                        @else { (cx.queue().capabilities().driver) }
+                    }
+                    @if !has_own_search { form method="get" role="search" {
+                        input type="hidden" name="view" value="search";
+                        input type="search" name="search" aria-label="Search all queues" placeholder="Search jobs";
+                    } }
+                }
                 nav {
-                    @for (name, label) in VIEWS {
+                    @for &(name, label) in VIEWS {
                         a href=(if name.is_empty() { "?".into() } else { link(&[("view", name)]) })
                             aria-current=[is_current(name).then_some("page")] {
                             (label)
@@ -81,10 +104,6 @@ pub(crate) fn layout(
                                 " " span.bad data-count="dead" { (parts::count(sample.dead())) }
                             }
                         }
-                    }
-                    span.backend {
-                        @if cx.shared.is_configured() { (cx.queue().config().driver.to_string()) }
-                        @else { (cx.queue().capabilities().driver) }
                     }
                 }
                 @if let Some(warning) = &cx.shared.access.warning { p.notice role="alert" { "Warning: " (warning) } }
@@ -109,5 +128,10 @@ pub(crate) fn error(cx: &RequestContext<'_>, error: &Error) -> Markup {
         p.notice { (plain(&error.to_string())) }
         p { a href="?" { "Back to the queues" } }
     };
-    layout(cx, "Request failed", "goqueue doctor", &content)
+    let title = match error {
+        Error::Unsupported { .. } => "Not available on this backend",
+        Error::UnknownBatch { .. } => "Not found",
+        _ => "Request failed",
+    };
+    layout(cx, title, "goqueue doctor", &content)
 }

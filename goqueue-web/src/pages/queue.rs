@@ -34,9 +34,11 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str) -> Result<Reply> 
     if let Some(json) = list.json {
         return Ok(json);
     }
+    let last_hour = super::history::last_hour(cx, Some(queue)).await;
     Ok(cx.page(queue, &list.command, &html! {
         (pause(cx, queue))
         (trend(cx, queue))
+        div.wide { (last_hour) }
         (tabs(cx, queue, state))
         form.actions method="get" {
             input type="hidden" name="queue" value=(queue);

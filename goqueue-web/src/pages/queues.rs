@@ -5,12 +5,15 @@ use std::cmp::Reverse;
 use goqueue_core::Result;
 use maud::{Markup, html};
 
-use super::parts::{age, cell, count, line};
+use super::parts::{age, cell, count, line, state};
 use crate::{
     causes::{Cause, Causes},
     dashboard::{Reply, RequestContext},
     link::link,
-    report::{human::counted, json::WatchedQueue},
+    report::{
+        human::counted,
+        json::{QueueLine, WatchedQueue},
+    },
 };
 
 /// A ready job of a queue that runs none should not wait longer, in milliseconds.
@@ -34,21 +37,38 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         .chain(waiting(cx).await)
         .collect();
     let is_quiet = problems.is_empty() && stats.error.is_none() && causes.error.is_none();
+    let last_hour = super::history::last_hour(cx, None).await;
     Ok(cx.page("Queues", "goqueue stats --watch", &html! {
         @for problem in &problems { p.notice { (problem) } }
         @if !queues.is_empty() {
-            @if is_quiet { p { "No problems found." } }
+            @if is_quiet { p.done { "No problems found." } }
+            (totals(&queues))
             (table(cx, &queues))
             @if queues.iter().any(|queue| !queue.estimated.is_empty()) {
                 p.faint { "~ marks an estimate. " code { "goqueue stats" } " counts every job." }
             }
         } @else if stats.error.is_none() {
-            p {
+            p.empty {
                 "No queue has been used yet. " code { "goqueue enqueue mail.welcome '{}' --queue mail" }
                 " enqueues a job."
             }
         }
+        (last_hour)
     }))
+}
+
+/// Shows the counts over all queues.
+fn totals(queues: &[&WatchedQueue]) -> Markup {
+    let counts = |line: &QueueLine| [line.ready, line.scheduled, line.running, line.dead];
+    html! {
+        div.figures { @for (at, name) in ["ready", "scheduled", "running", "dead"].into_iter().enumerate() { p {
+            b data-count=(name) {
+                @if queues.iter().any(|queue| queue.is_estimated(name)) { "~" }
+                (count(queues.iter().map(|queue| counts(&queue.line)[at]).sum()))
+            }
+            (state(name))
+        } } }
+    }
 }
 
 fn table(cx: &RequestContext<'_>, queues: &[&WatchedQueue]) -> Markup {
@@ -56,15 +76,15 @@ fn table(cx: &RequestContext<'_>, queues: &[&WatchedQueue]) -> Markup {
     html! {
         div.scroll { table {
             tr {
-                th { "Queue" } th.number { "○ Ready" } th.wide {} th.number { "Oldest" }
-                th.number.wide { "◔ Scheduled" } th.number { "● Running" } th.number { "✕ Dead" }
+                th { "Queue" } th.number { "Ready" } th.wide {} th.number { "Oldest" }
+                th.number.wide { "Scheduled" } th.number { "Running" } th.number { "Dead" }
             }
             @for queue in queues {
                 @let counts = &queue.line;
                 @let name = counts.queue.as_str();
                 @let open = |state: &str| link(&[("queue", name), ("state", state)]);
                 tr data-row {
-                    td {
+                    td.name.wrap {
                         a href=(link(&[("queue", name)])) { (name) }
                         @if let Some(pause) = &counts.paused {
                             " " span.faint { "paused" @if let Some(reason) = &pause.reason { ": " (cell(reason)) } }

@@ -18,25 +18,25 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     }
     Ok(cx.page("Schedules", "goqueue schedule list", &html! {
         @if infos.is_empty() {
-            p { "No worker has declared a schedule. " code { "#[job(cron = \"0 6 * * *\")]" } " on a job type declares one." }
-        } @else { div.scroll { table {
+            p.empty { "No worker has declared a schedule. " code { "#[job(cron = \"0 6 * * *\")]" } " on a job type declares one." }
+        } @else { div.scroll { table.stack {
             tr { th { "Name" } th { "Schedule" } th { "Next" } th { "Last" } th.number { "Skipped" } th {} }
             @for info in &infos {
                 @let name = [("schedule", info.name.as_str())];
                 tr data-row {
-                    td { (info.name) }
+                    td.text.name { (info.name) }
                     td { code { (info.schedule.to_string()) } }
-                    td {
+                    td.when data-label="Next" {
                         @if info.is_paused { span.faint { "paused" } }
                         @else if let Some(next) = info.next { (time(next, cx.now)) }
                         @else { "never" }
                     }
-                    td {
+                    td.when data-label="Last" {
                         @if let (Some(last), Some((queue, id))) = (info.last_run, &info.last_job) {
                             a href=(link(&[("queue", queue.as_str()), ("job", &id.to_string())])) { (time(last, cx.now)) }
                         } @else { "–" }
                     }
-                    td.number { (count(info.skipped)) }
+                    td.number data-label="Skipped" { (count(info.skipped)) }
                     td { @if cx.can_change { div.actions {
                         (button("Run now", "run-schedule", &name))
                         @if info.is_paused { (button("Resume", "resume-schedule", &name)) }

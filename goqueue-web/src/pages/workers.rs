@@ -3,7 +3,7 @@
 use goqueue_core::{Result, worker::OVERLOADED};
 use maud::html;
 
-use super::parts::{age, cell, count, time};
+use super::parts::{age, ago, cell, count, meter};
 use crate::{
     dashboard::{Reply, RequestContext},
     link::link,
@@ -23,25 +23,25 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         @if json.workers.is_empty() {
             p.notice { "No worker is running, or it started less than five seconds ago." }
         } @else {
-            p { (count(running)) " of " (count(slots)) " slots are taken." }
-            div.scroll { table {
+            p.lead { (count(running)) " of " (count(slots)) " slots are taken." }
+            div.scroll { table.stack {
                 tr {
-                    th { "Host" } th.number { "Process" } th.number { "Running" } th.number { "Load" }
+                    th { "Host" } th.number { "Process" } th { "Running" } th.number { "Load" }
                     th.number { "Finished" } th.number { "Failed" } th.number { "Up" } th { "Queues" } th { "Reported" }
                 }
                 @for worker in &json.workers {
                     tr {
-                        td { (cell(&worker.host)) }
-                        td.number { (worker.process) }
-                        td.number { (count(worker.running)) " of " (count(worker.concurrency)) }
-                        td.number class=[(worker.saturation >= OVERLOADED).then_some("bad")] {
+                        td.text.name { (cell(&worker.host)) }
+                        td.number data-label="Process" { (worker.process) }
+                        td { (meter(worker.running, worker.concurrency, &count(worker.concurrency))) }
+                        td.number.bad[worker.saturation >= OVERLOADED] data-label="Load" {
                             (format!("{:.0}%", worker.saturation * 100.0))
                         }
-                        td.number { (count(worker.finished)) }
-                        td.number { (count(worker.failed)) }
-                        td.number { (age(worker.reported_at.saturating_sub(worker.started_at))) }
-                        td { @for queue in &worker.queues { a href=(link(&[("queue", queue.as_str())])) { (queue) } " " } }
-                        td { (time(worker.reported_at, cx.now)) }
+                        td.number data-label="Finished" { (count(worker.finished)) }
+                        td.number data-label="Failed" { (count(worker.failed)) }
+                        td.number data-label="Up" { (age(worker.reported_at.saturating_sub(worker.started_at))) }
+                        td.wrap data-label="Queues" { @for queue in &worker.queues { a href=(link(&[("queue", queue.as_str())])) { (queue) } " " } }
+                        td data-label="Reported" { (ago(worker.reported_at, cx.now)) }
                     }
                 }
             } }

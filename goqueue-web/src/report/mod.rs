@@ -1,9 +1,11 @@
 //! What the command and the dashboard show: the same objects as JSON, and the same formats as text.
 
+pub mod batch;
 pub mod history;
 pub mod human;
 pub mod job;
 pub mod json;
+pub mod runs;
 
 use goqueue_core::{
     Config, Queue, QueueName, Result,

@@ -5,6 +5,8 @@
     reason = "all of this is test code, the helpers as well"
 )]
 
+mod journeys;
+
 use std::time::Duration;
 
 use axum::Router;

@@ -6,6 +6,7 @@
 )]
 
 mod guards;
+mod work;
 
 use std::{collections::BTreeSet, time::Duration};
 
