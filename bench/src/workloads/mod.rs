@@ -1,6 +1,7 @@
 //! Work other than plain jobs: ordering keys, lookups, counts, transactions, results and schedules.
 
 mod backlog;
+mod dashboard;
 mod drains;
 mod schedules;
 mod transactions;
@@ -38,6 +39,17 @@ pub(crate) enum Workload {
     Lookups(Setup),
     /// Measure quick and exact counts of a backlog
     Counts(Setup),
+    /// Measure what the history costs plain jobs, and every page of the dashboard beside a backlog
+    Dashboard {
+        #[command(flatten)]
+        setup: Setup,
+        /// The number of waiting jobs
+        #[arg(long, default_value_t = 1_000_000)]
+        backlog: usize,
+        /// Delay them, instead of leaving them ready
+        #[arg(long)]
+        delayed: bool,
+    },
     /// Measure pick-up and commit rate of jobs in transactions (PostgreSQL)
     Transactions(Setup),
     /// Measure how late the jobs of schedules start that are due together
@@ -73,6 +85,7 @@ impl Workload {
         | Self::Tracked(setup)
         | Self::Lookups(setup)
         | Self::Counts(setup)
+        | Self::Dashboard { setup, .. }
         | Self::Transactions(setup)
         | Self::Schedules(setup)) = self;
         setup
@@ -101,6 +114,11 @@ impl Workload {
             Self::Tracked(setup) => drains::tracked(setup).await,
             Self::Lookups(setup) => backlog::lookups(setup).await,
             Self::Counts(setup) => backlog::counts(setup).await,
+            Self::Dashboard {
+                setup,
+                backlog,
+                delayed,
+            } => dashboard::run(setup, *backlog, *delayed).await,
             Self::Transactions(setup) => transactions::run(setup).await,
             Self::Schedules(setup) => schedules::run(setup).await,
         }
