@@ -55,6 +55,8 @@ mod guides {
 
     #[doc = include_str!("src/dashboard.md")]
     mod dashboard {}
+    #[doc = include_str!("src/history.md")]
+    mod history {}
 
     #[doc = include_str!("src/fixing-failing-jobs.md")]
     mod fixing_failing_jobs {}
