@@ -7,6 +7,7 @@
 //! [`Verdict`](driver::Verdict), which the driver stores.
 
 pub mod batch;
+pub mod bulk;
 pub mod config;
 pub mod context;
 mod control;
@@ -16,6 +17,7 @@ pub mod driver;
 pub mod error;
 pub mod history;
 pub mod job;
+pub mod limit;
 pub mod middleware;
 pub mod mover;
 mod outcome;
@@ -33,6 +35,7 @@ pub mod workflow;
 /// Needed to implement the traits of this crate with async methods.
 pub use async_trait::async_trait;
 pub use batch::{Batch, BatchId, BatchState, BatchStatus};
+pub use bulk::{BulkHandler, Jobs};
 pub use config::Config;
 pub use context::JobContext;
 pub use dead_letter::{DeadLetter, DeadLetterMode, DeadLetters};

@@ -289,6 +289,7 @@ const NEED_STATE: &[&str] = &[
     "history",
     "batches and workflows",
     "steps",
+    "limits",
     "pause",
     "cancel",
     "results",

@@ -22,6 +22,7 @@ use crate::{
     driver::Driver,
     error::{Error, Result},
     history::reporter::Reporter,
+    limit::Limits,
     middleware::JobService,
     outcome::recorder::Outcomes,
     queue::Queue,
@@ -58,7 +59,8 @@ pub(crate) struct Shared {
     pub(crate) batches: Batches,
     /// The final results of the jobs of batches and workflows.
     pub(crate) member_ends: Settlements,
-    pub(crate) controls: Controls,
+    pub(crate) controls: Arc<Controls>,
+    pub(crate) limits: Limits,
     pub(crate) stats: StatsCell,
     pub(crate) health: HealthCell,
     pub(crate) history: Reporter,

@@ -5,6 +5,7 @@ pub mod history;
 pub mod human;
 pub mod job;
 pub mod json;
+pub mod limits;
 pub mod runs;
 
 use goqueue_core::{
