@@ -202,19 +202,23 @@ impl Worker {
 
         shared.stop.cancelled().await;
         let deadline = wind_down(&shared, &callers, &recorders, &writers).await;
-        shared.limits.leave().await;
-        if let Some(long_poll) = shared.driver().long_poll() {
-            tokio::select! {
-                () = long_poll.end() => {}
-                () = shared.aborted() => {}
-            }
-        }
         history.abort();
-        tokio::select! {
-            biased;
-            () = shared.aborted() => {}
-            () = shared.history.finish(deadline) => {}
-        }
+        let end_long_poll = async {
+            if let Some(long_poll) = shared.driver().long_poll() {
+                tokio::select! {
+                    () = long_poll.end() => {}
+                    () = shared.aborted() => {}
+                }
+            }
+        };
+        let last_report = async {
+            tokio::select! {
+                biased;
+                () = shared.aborted() => {}
+                () = shared.history.finish(deadline) => {}
+            }
+        };
+        tokio::join!(shared.limits.leave(), end_long_poll, last_report);
         presence.abort();
         presence::leave(&shared).await;
         // A stopped worker is not loaded.
