@@ -6,6 +6,7 @@ use goqueue::{
     JobId, QueueName,
     driver::{Record, RecordKey, RecordWrite, WriteCondition},
     history::Period,
+    limit::Limit,
     prelude::*,
     web::{Access, Dashboard, Right},
 };
@@ -59,6 +60,8 @@ pub(super) async fn run(
     queue.enqueue_all(dying).max_attempts(1).await?;
     measures::drain(&queue, CONCURRENCY).await?;
     fill_history(&queue).await?;
+    let limit = Limit::new([Noop::QUEUE]).concurrency(10);
+    queue.set_limit("bench", limit).await?;
     let mut pages = vec![("queues", String::new())];
     pages.extend(VIEWS.map(|view| (view, format!("view={view}"))));
     pages.extend(STATES.map(|state| (state, format!("queue=default&state={state}"))));

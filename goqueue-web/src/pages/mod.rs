@@ -7,6 +7,7 @@ mod failures;
 mod history;
 mod job;
 mod jobs;
+mod limits;
 pub(crate) mod parts;
 mod queue;
 mod queues;
@@ -30,6 +31,7 @@ const VIEWS: &[(&str, &str)] = &[
     ("schedules", "Schedules"),
     ("batches", "Batches"),
     ("workflows", "Workflows"),
+    ("limits", "Limits"),
     ("history", "History"),
     ("workers", "Workers"),
     ("backend", "Backend"),
@@ -45,6 +47,7 @@ pub(crate) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         (None, _, Some("failures")) => failures::show(cx).await,
         (None, _, Some("schedules")) => schedules::show(cx).await,
         (None, _, Some(view @ ("batches" | "workflows"))) => batches::show(cx, view).await,
+        (None, _, Some("limits")) => limits::show(cx).await,
         (None, _, Some("history")) => history::show(cx).await,
         (None, _, Some("workers")) => workers::show(cx).await,
         (None, _, Some("backend")) => backend::show(cx).await,

@@ -13,6 +13,7 @@ use crate::{
     report::{
         human::counted,
         json::{QueueLine, WatchedQueue},
+        limits::Limits,
     },
 };
 
@@ -153,6 +154,10 @@ async fn waiting(cx: &RequestContext<'_>) -> Vec<Markup> {
         let mut served = workers.iter().flatten().flat_map(|worker| &worker.queues);
         workers.is_none() || served.any(|name| name.as_str() == queue)
     };
+    let limits = Limits::read(cx.queue())
+        .await
+        .map(|all| all.limits)
+        .unwrap_or_default();
     let describe = |queue: &WatchedQueue| {
         let line = &queue.line;
         html! {
@@ -160,6 +165,9 @@ async fn waiting(cx: &RequestContext<'_>) -> Vec<Markup> {
             " ready, none running; the oldest has waited for "
             (age(line.oldest_ready_ms.unwrap_or_default()))
             @if !is_served(&line.queue) { ". " a href="?view=workers" { "No worker" } " has this queue." }
+            @else if let Some(limit) = limits.iter().find(|limit| limit.queues.contains(&line.queue) && limit.state() != "open") {
+                ". Limit " a href="?view=limits" { (cell(&limit.name)) } ": " (limit.state()) "."
+            }
         }
     };
     waiting.into_iter().map(describe).collect()

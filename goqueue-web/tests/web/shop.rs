@@ -9,9 +9,10 @@ use goqueue_core::{
     Batch, Handler, Job, JobContext, JobError, JobResult, Queue, Worker, WorkerBuilder, Workflow,
     driver::{Record, RecordKey, RecordWrite, WriteCondition},
     history::Period,
+    limit::Limit,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 pub(crate) const HOSTILE: &str =
     "</title></svg><script>alert()</script> <img src=x>\" onmouseover=\"x\u{202e}";
@@ -101,6 +102,7 @@ pub(crate) async fn hostile(queue: &Queue) -> Vec<String> {
         "?view=workflows".into(),
         "?view=batches".into(),
         "?view=failures".into(),
+        "?view=limits".into(),
         "?view=history".into(),
         format!("?view=workflows&id={flow}&done={name}"),
         format!("?view=batches&id={batch}"),
@@ -112,18 +114,26 @@ pub(crate) async fn hostile(queue: &Queue) -> Vec<String> {
     for period in Period::ALL {
         let at = queue.history(*period).await.unwrap().points[20].at;
         let key = RecordKey::new("history", format!("{period}:{at}"));
-        let write = RecordWrite::new(
-            key,
-            WriteCondition::Always,
-            Some(Record::new(record.to_string())),
-        );
-        queue
-            .state_store()
-            .unwrap()
-            .write(vec![write])
-            .await
-            .unwrap();
+        store(queue, key, &record).await;
         links.push(format!("?view=history&period={period}&name={name}"));
     }
+    let limit = Limit::new(["cards"]).concurrency(3);
+    queue.set_limit("stripe", limit).await.unwrap();
+    let holder = json!({
+        "id": 1, "host": text, "process": 1, "permits": 1, "until": u64::MAX, "starts": 0, "starts_until": 0,
+    });
+    store(
+        queue,
+        RecordKey::new("permits", "stripe"),
+        &json!({ "holders": [holder] }),
+    )
+    .await;
     links
+}
+
+async fn store(queue: &Queue, key: RecordKey, value: &Value) {
+    let record = Some(Record::new(value.to_string()));
+    let write = RecordWrite::new(key, WriteCondition::Always, record);
+    let store = queue.state_store().unwrap();
+    store.write(vec![write]).await.unwrap();
 }

@@ -109,7 +109,10 @@ async fn one(cx: &RequestContext<'_>, id: BatchId) -> Result<Reply> {
                 @if number > 0 { p { b { (count(number)) } (state(label)) } }
             } }
         }
-        div #errors data-live[is_live] { (errors) }
+        div #errors data-live[is_live] {
+            (errors)
+            @if jobs.is_none() && status.dead > 0 { p { "The errors of dead jobs are under " a href="?view=failures" { "Failures" } "." } }
+        }
         div #actions .actions data-live[is_live] { @if cx.can_change && can_progress {
             @if status.dead > 0 { (button(again, "continue", &[("batch", &id)])) }
             @if status.pending > 0 { (button(&format!("Cancel {kind}"), "cancel", &[("batch", &id)])) }

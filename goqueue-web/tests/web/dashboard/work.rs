@@ -1,9 +1,9 @@
 //! The pages of the history, batches, workflows and limits.
 
-use goqueue_core::BatchState;
+use goqueue_core::{BatchState, limit::Limit};
 
 use super::*;
-use crate::shop::{Task, fail, hostile, import, order, work};
+use crate::shop::{Task, fail, hostile, import, order, work, worker};
 
 #[track_caller]
 fn has(page: &str, texts: &[&str]) {
@@ -130,6 +130,39 @@ async fn a_batch_shows_its_progress_and_asks_before_it_is_cancelled() {
         batch.wait(minute).await.unwrap().state,
         BatchState::Cancelled
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_limit_shows_who_holds_it() {
+    let browser = Browser::open();
+    let (queue, link) = (&browser.queue, "?view=limits");
+    has(&browser.see(link).await, &["No limit is set"]);
+    let limit = Limit::new(["orders"]).concurrency(2);
+    queue.set_limit("stripe", limit).await.unwrap();
+    has(&browser.see(link).await, &["stripe", "open", "0 of 2"]);
+    queue.enqueue_all((0..3).map(|_| Task::Hold)).await.unwrap();
+    tokio::spawn(worker(queue, false).concurrency(8).build().unwrap().run());
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let process = format!("process {}", std::process::id());
+    has(&browser.see(link).await, &["full", "2 of 2", &process]);
+    assert_eq!(browser.json(link).await["limits"][0]["permits"], 2);
+    queue
+        .hold_limit("stripe", Duration::from_secs(60))
+        .await
+        .unwrap();
+    has(&browser.see(link).await, &["⊘ held"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_alarm_of_a_waiting_queue_names_its_limit() {
+    let browser = Browser::open();
+    let limit = Limit::new(["orders"]).rate("1/1h".parse().unwrap());
+    browser.queue.set_limit("stripe", limit).await.unwrap();
+    let jobs = [Task::Succeed, Task::Succeed];
+    browser.queue.enqueue_all(jobs).await.unwrap();
+    tokio::spawn(worker(&browser.queue, false).build().unwrap().run());
+    tokio::time::sleep(Duration::from_secs(70)).await;
+    has(&browser.see("?").await, &["stripe</a>: rate reached until"]);
 }
 
 #[tokio::test(start_paused = true)]

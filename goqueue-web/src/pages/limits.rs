@@ -1,0 +1,60 @@
+//! The limits, with the workers that hold their permits.
+
+use goqueue_core::Result;
+use maud::{Markup, html};
+
+use super::parts::{age, cell, count, meter};
+use crate::{
+    dashboard::{Reply, RequestContext},
+    link::link,
+    report::{
+        human::counted,
+        limits::{LimitLine, Limits},
+    },
+};
+
+/// The largest number of limits on a page, and of holders of each.
+const ROWS: usize = 200;
+const HOLDERS: usize = 20;
+
+pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
+    let all = Limits::read(cx.queue()).await?;
+    if cx.wants_json {
+        return Ok(Reply::json(&all));
+    }
+    Ok(cx.page("Limits", "goqueue limit list", &html! {
+        @if all.limits.is_empty() {
+            p.empty { "No limit is set. " code { "goqueue limit set" } " limits the running jobs or the rate of queues over all workers." }
+        } @else { div.scroll { table.stack {
+            tr { th { "Limit" } th { "State" } th { "Queues" } th { "Permits" } th { "Starts" } th { "Held by" } }
+            @for limit in all.limits.iter().take(ROWS) { (row(cx, limit)) }
+        } } }
+        @if all.limits.len() > ROWS { p.faint { (counted((all.limits.len() - ROWS) as u64, "more limit")) } }
+    }))
+}
+
+fn row(cx: &RequestContext<'_>, limit: &LimitLine) -> Markup {
+    html! { tr {
+        td.text.name { (cell(&limit.name)) @if limit.set_at_run_time { " " span.faint { "set at run time" } } }
+        td {
+            @if let Some(until) = limit.held_until { span.state.dead { "⊘ held" } " for " (age(until.saturating_sub(cx.now))) }
+            @else if let Some(until) = limit.next_start_at { span.state.retrying { "◔ rate reached" } " for " (age(until.saturating_sub(cx.now))) }
+            @else if limit.concurrency.is_some_and(|most| limit.permits >= most) { span.state.retrying { "● full" } }
+            @else { span.state.succeeded { "○ open" } }
+        }
+        td.wrap data-label="Queues" { @for queue in &limit.queues { a href=(link(&[("queue", queue)])) { (cell(queue)) } " " } }
+        td data-label="Permits" { @if let Some(most) = limit.concurrency {
+            (meter(limit.permits.into(), most.into(), &count(most.into())))
+        } }
+        td data-label="Starts" { @if let (Some(most), Some(rate)) = (limit.rate_count, &limit.rate) {
+            (meter(limit.starts.into(), most.into(), rate))
+        } }
+        td.text {
+            @for holder in limit.holders.iter().take(HOLDERS) { div {
+                b { (count(holder.permits.into())) } " on " a href="?view=workers" { (cell(&holder.host)) }
+                span.faint { " process " (holder.process) }
+            } }
+            @if limit.holders.len() > HOLDERS { div.faint { (counted((limit.holders.len() - HOLDERS) as u64, "more worker")) } }
+        }
+    } }
+}
