@@ -202,7 +202,10 @@ pub(crate) async fn a_paused_queue_starts_no_job(h: &dyn Harness) {
     let queue = b.queue();
     let lines =
         [b.client(), b.another().await].map(|client| Arc::new(FaultyDriver::new(client.driver)));
-    let workers = lines.clone().map(|line| b.worker_on(line, |w| w));
+    // The reads of the history would pass for reads of the pause.
+    let workers = lines
+        .clone()
+        .map(|line| b.worker_on(line, |w| w.history(false)));
     // Also with workers that wait for a job, and jobs that are due or retried during the pause.
     b.enqueue(Probe::new("retried", [fail_once(b.lease()), Act::Succeed]))
         .await;
