@@ -7,6 +7,7 @@ mod dead;
 mod doctor;
 mod enqueue;
 mod limit;
+mod history;
 mod log;
 mod moving;
 mod peek;
@@ -66,6 +67,7 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
     match command {
         Command::Queues(output) => queues::run(backend, output).await,
         Command::Stats(args) => stats::run(backend, &args).await,
+        Command::History(args) => history::run(backend, &args).await,
         Command::Web(args) => web::run(backend, args).await,
         Command::Workers(output) => workers::run(backend, output).await,
         Command::Peek(args) => peek::run(backend, &args).await,

@@ -197,6 +197,11 @@ impl Limits {
         }
     }
 
+    /// Returns whether a queue of the worker has a limit.
+    pub(crate) fn apply(&self) -> bool {
+        !self.queues.borrow().is_empty()
+    }
+
     /// Makes the next reservation claim from all limited queues, also those that were just empty.
     pub(crate) fn expect_jobs(&self) {
         for queue in &**self.queues.borrow() {

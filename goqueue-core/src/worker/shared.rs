@@ -21,6 +21,7 @@ use crate::{
     dead_letter::DeadLetters,
     driver::Driver,
     error::{Error, Result},
+    history::reporter::Reporter,
     limit::Limits,
     middleware::JobService,
     outcome::recorder::Outcomes,
@@ -62,6 +63,7 @@ pub(crate) struct Shared {
     pub(crate) limits: Limits,
     pub(crate) stats: StatsCell,
     pub(crate) health: HealthCell,
+    pub(crate) history: Reporter,
     /// Where the worker is listed.
     pub(crate) place: Mutex<Option<Place>>,
     /// Notifies the settler when reserving works again after a failure.

@@ -85,6 +85,9 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
         // Suspects come in a row, and all but the first of a reservation are released.
         let most = if had_suspect {
             1
+        } else if shared.limits.apply() {
+            // Prefetched jobs would hold permits that other workers could use.
+            slots.len()
         } else {
             slots.len() + prefetch.extra()
         };
