@@ -8,6 +8,7 @@ mod batches;
 mod child;
 mod compare;
 mod contest;
+mod groups;
 mod log;
 mod measures;
 mod memory;
@@ -72,6 +73,8 @@ enum What {
         #[arg(long, default_value_t = 1_000_000)]
         jobs: usize,
     },
+    /// Compare jobs in groups and with priorities with plain jobs
+    Groups(groups::Options),
     /// Move mixed jobs from SQLite to PostgreSQL to Redis while the mover is killed, and verify them
     Move {
         /// The number of jobs
@@ -200,6 +203,7 @@ impl What {
             Self::Mysql { server, .. } | Self::Log { server, .. } => vec![server.service()],
             Self::Workload(workload) => workload.services(),
             Self::Move { .. } => vec!["redis", "postgres"],
+            Self::Groups(options) => options.services(),
             Self::Mover { .. } => vec![],
             Self::Postgres { .. } => vec!["postgres"],
             Self::Sqs { .. } => vec!["sqs"],
@@ -259,6 +263,7 @@ async fn run(what: What) -> Result<(), Failure> {
         }
         What::Workload(workload) => workload.run().await?,
         What::Move { jobs, kills } => return moving::run(jobs, kills).await,
+        What::Groups(options) => groups::run(options).await?,
         What::Mover { source, target } => return moving::mover(&source, &target).await,
         What::RedisUpgrade { jobs } => return redis::upgrade::run(jobs).await,
         What::Memory { jobs, rounds } => return Ok(memory::run(jobs, rounds).await?),

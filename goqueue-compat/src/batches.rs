@@ -1,8 +1,8 @@
-//! A batch and a workflow in a queue that a former release drains. It has their handler, and must leave them alone.
+//! A batch, a workflow and a group in a queue that a former release drains. It has their handler, and must leave them alone.
 
 use std::time::Duration;
 
-use goqueue::{BatchState, Queue, Worker};
+use goqueue::{BatchState, Priority, Queue, Worker, driver::Feature};
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -36,6 +36,16 @@ pub async fn beside_batches(settings: &str, read: impl FnOnce() -> Result) -> Re
     let start = queue.batch("packed").into_job([job("packed")])?;
     let packed = queue.batch_by_id(start.id());
     queue.enqueue(start).await?;
+    let mut grouped = Vec::new();
+    if queue.driver().routing_for(Feature::GroupLimits).is_some() {
+        for priority in Priority::ALL {
+            let job = job("tenant")
+                .group(1)
+                .group_concurrency(2)
+                .priority(*priority);
+            grouped.push(job.await?);
+        }
+    }
 
     read()?;
 
@@ -47,6 +57,12 @@ pub async fn beside_batches(settings: &str, read: impl FnOnce() -> Result) -> Re
             flow.wait(PATIENCE).await,
             packed.wait(PATIENCE).await,
         ]);
+        let all_ran = async {
+            while runs.len() < 3 + grouped.len() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let _ = tokio::time::timeout(PATIENCE, all_ran).await;
     };
     Worker::builder(&queue)
         .queue(QUEUE, 1)
@@ -59,6 +75,7 @@ pub async fn beside_batches(settings: &str, read: impl FnOnce() -> Result) -> Re
     }
     let mut runs = Vec::from_iter(std::iter::from_fn(|| runs.try_recv().ok()));
     runs.sort();
+    assert_eq!(runs.split_off(3), vec![("tenant".into(), 1); grouped.len()]);
     assert_eq!(
         runs,
         ["first", "member", "packed"].map(|name| (name.into(), 1))

@@ -27,7 +27,7 @@ pub enum Clause {
     C11,
     /// Bulk.
     C12,
-    /// Weights.
+    /// Weights. Also has the cases of groups (C23) and priorities (C24).
     C13,
     /// Honest failure.
     C14,

@@ -6,14 +6,19 @@ use std::{
 };
 
 use goqueue_core::{
-    BoxError, Enqueued, Error, Handler, Job, JobContext, JobError, JobOptions, JobResult, Queue,
-    QueueName, Worker, transaction::Transaction,
+    BoxError, Enqueued, Error, Handler, Job, JobContext, JobError, JobOptions, JobResult, Priority,
+    Queue, QueueName, Worker,
+    driver::{Feature, QueueShare, ReserveRequest},
+    job::Route,
+    transaction::Transaction,
 };
 use serde::{Deserialize, Serialize};
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// Has the special characters of SQL, of its placeholders and of arrays.
 const ODD: &str = r#"x'7' "NULL", {\} ?1 $1:: goqueue_ é🚀;"#;
+/// The queue of the jobs with a group or a priority.
+const ROUTED: &str = "routed";
 /// More jobs than MySQL stores with one statement.
 const BULK: std::ops::Range<u32> = 100..210;
 
@@ -85,6 +90,16 @@ pub async fn enqueue<Kind>(queue: &Queue, tx: &mut impl Transaction<Kind>) -> Re
         BULK.len() + 1
     );
 
+    if has_routes(queue) {
+        let grouped = queue.enqueue_all([0, 1, 2].map(parcel)).queue(ROUTED);
+        grouped.group(ODD).group_concurrency(2).store_in(tx).await?;
+        queue
+            .enqueue_in(tx, parcel(3))
+            .queue(ROUTED)
+            .priority(Priority::High)
+            .await?;
+    }
+
     // The second job has no key to hold.
     let invalid = queue
         .enqueue_all([BULK.start, 8].map(parcel))
@@ -118,6 +133,19 @@ pub async fn check(
     assert_eq!(live(queue, "invalid").await?, 0);
     assert!(queue.enqueue(parcel(BULK.end - 1)).await?.is_duplicate());
 
+    if has_routes(queue) {
+        let share = QueueShare::new(QueueName::new(ROUTED)?, 9);
+        let jobs = queue
+            .driver()
+            .reserve(ReserveRequest::new(vec![share], 9, DAY))
+            .await?;
+        let priorities = jobs.iter().map(|job| Route::of(&job.body).priority);
+        assert_eq!(
+            Vec::from_iter(priorities),
+            [Priority::High, Priority::Normal, Priority::Normal]
+        );
+    }
+
     let runs = Runs::default();
     let worker = Worker::builder(queue)
         .only_registered()
@@ -149,6 +177,11 @@ pub async fn check(
     );
     assert!(!queue.enqueue(parcel(BULK.start)).await?.is_duplicate());
     Ok(())
+}
+
+fn has_routes(queue: &Queue) -> bool {
+    let has = |feature| queue.driver().routing_for(feature).is_some();
+    has(Feature::GroupLimits) && has(Feature::Priorities)
 }
 
 async fn live(queue: &Queue, name: &str) -> Result<u64, Error> {

@@ -14,6 +14,7 @@ pub mod dead_letter;
 mod dispatch;
 pub mod driver;
 pub mod error;
+mod group_rate;
 pub mod job;
 pub mod middleware;
 pub mod mover;
@@ -37,7 +38,8 @@ pub use context::JobContext;
 pub use dead_letter::{DeadLetter, DeadLetterMode, DeadLetters};
 pub use error::{BoxError, Error, Result};
 pub use job::{
-    Envelope, Handler, Job, JobError, JobErrorKind, JobId, JobOptions, JobResult, QueueName,
+    Envelope, Handler, Job, JobError, JobErrorKind, JobId, JobOptions, JobResult, Priority,
+    QueueName,
 };
 pub use queue::{EnqueueHook, Enqueued, Queue};
 pub use retry::RetryPolicy;

@@ -10,10 +10,10 @@ use syn::{
     punctuated::Punctuated,
 };
 
-use crate::{key::KeyExpression, retry::Retry, value::Value};
+use crate::{key::KeyExpression, retry::Retry, routing::Routing, value::Value};
 
 /// All attributes, each with an example.
-const ALLOWED: [(&str, &str); 18] = [
+const ALLOWED: [(&str, &str); 22] = [
     ("name", r#"name = "mail.welcome""#),
     ("aliases", r#"aliases = ["mail.hello"]"#),
     ("queue", r#"queue = "mail""#),
@@ -28,6 +28,10 @@ const ALLOWED: [(&str, &str); 18] = [
     ("unique_key", r#"unique_key = "self.user_id""#),
     ("unique_for", r#"unique_for = "1h""#),
     ("ordering_key", r#"ordering_key = "self.account""#),
+    ("priority", r#"priority = "high""#),
+    ("group", r#"group = "self.tenant""#),
+    ("group_concurrency", "group_concurrency = 5"),
+    ("group_rate", r#"group_rate = "10/s""#),
     ("cron", r#"cron = "0 3 * * *""#),
     ("timezone", r#"timezone = "Europe/Berlin""#),
     ("register", "register = false"),
@@ -43,6 +47,7 @@ pub(crate) struct Attributes {
     pub(crate) max_attempts: Option<Setting<u32>>,
     pub(crate) timeout: Option<Setting<Duration>>,
     pub(crate) retry: Retry,
+    pub(crate) routing: Routing,
     pub(crate) unique_by: Option<Setting<KeyExpression>>,
     pub(crate) unique_key: Option<Setting<KeyExpression>>,
     pub(crate) unique_for: Option<Setting<Duration>>,
@@ -113,6 +118,14 @@ impl Attributes {
             "unique_key" => put(&mut self.unique_key, key, KeyExpression::read(&value)),
             "unique_for" => put(&mut self.unique_for, key, value.positive_duration()),
             "ordering_key" => put(&mut self.ordering_key, key, KeyExpression::read(&value)),
+            "priority" => put(&mut self.routing.priority, key, value.priority()),
+            "group" => put(&mut self.routing.group, key, KeyExpression::read(&value)),
+            "group_concurrency" => put(
+                &mut self.routing.concurrency,
+                key,
+                value.group_concurrency(),
+            ),
+            "group_rate" => put(&mut self.routing.rate, key, value.group_rate()),
             "cron" => put(&mut self.cron, key, value.text().cloned()),
             "timezone" => put(&mut self.timezone, key, value.text().cloned()),
             "register" => put(&mut self.register, key, value.flag()),
@@ -123,6 +136,7 @@ impl Attributes {
 
     fn check(&self) -> Result<()> {
         self.retry.check()?;
+        self.routing.check(self.ordering_key.is_some())?;
         if let (Some(Setting { key, .. }), None) = (&self.timezone, &self.cron) {
             let problem = "`timezone` requires a schedule: add `cron = \"0 3 * * *\"`";
             return Err(Error::new(key.span(), problem));

@@ -166,12 +166,14 @@ fn options(attributes: &Attributes, name: &str, krate: &Path) -> TokenStream {
         Some(quote!(#options.#field = ::core::option::Option::Some(#value);))
     };
     let (of_runs, keys) = (of_runs.map(set), keys.map(set));
+    let routing = attributes.routing.options(krate).map(set);
     let default = quote!(<#krate::JobOptions as ::core::default::Default>::default());
     quote! {
         fn options(&self) -> #krate::JobOptions {
             let mut #options = #default;
             #(#of_runs)*
             #(#keys)*
+            #(#routing)*
             #options
         }
 

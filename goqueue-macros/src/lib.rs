@@ -4,6 +4,7 @@ mod attributes;
 mod expand;
 mod key;
 mod retry;
+mod routing;
 mod value;
 
 use proc_macro::TokenStream;
@@ -30,6 +31,10 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `unique_key = "self.path"` | instead of `unique_by`, a key that all job types of the queue share | no key |
 /// | `unique_for = "1h"` | the minimum time after enqueuing for which the key stays taken | until the job is done |
 /// | `ordering_key = "self.account"` | an expression: jobs with the same key run one at a time, in order | no key |
+/// | `priority = "high"` | `"high"`, `"normal"` or `"low"`, within the queue | `"normal"` |
+/// | `group = "self.tenant"` | an expression: the groups of a queue take turns. Not with `ordering_key` | no group |
+/// | `group_concurrency = 5` | how many jobs of a group may run at once, over all workers: 1 to 1,000 | `100` |
+/// | `group_rate = "10/s"` | how many jobs of a group may start in a time, over all workers | no limit |
 /// | `cron = "0 3 * * *"` | runs the job at these times, with the type's `Default` value | no schedule |
 /// | `timezone = "Europe/Berlin"` | the time zone of `cron` | UTC |
 /// | `register = false` | does not register the type with workers, so it needs no `Handler` | `true` |

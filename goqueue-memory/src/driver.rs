@@ -13,7 +13,7 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
-        QueueShare, Settlement, StateStore, Transfer, UniqueCapability,
+        QueueShare, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
 };
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
@@ -235,7 +235,13 @@ impl Driver for MemoryDriver {
 
     async fn claim(&self, request: ClaimRequest) -> Result<Vec<Claim>> {
         let mut store = self.store()?;
-        let claim = |from: &QueueShare| store.queue(&from.queue).claim(from.share, request.lease);
+        let claim = |from: &QueueShare| {
+            let queue = store.queue(&from.queue);
+            match request.priority {
+                None => queue.claim(from.share, request.lease),
+                Some(priority) => queue.claim_with(priority, from.share, request.lease),
+            }
+        };
         Ok(request.queues.iter().map(claim).collect())
     }
 
@@ -265,6 +271,10 @@ impl Driver for MemoryDriver {
             next: MAINTENANCE,
             ..Maintenance::default()
         })
+    }
+
+    fn routing(&self) -> Option<&dyn Routing> {
+        Some(self)
     }
 
     fn transfer(&self) -> Option<&dyn Transfer> {

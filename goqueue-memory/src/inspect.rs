@@ -131,9 +131,10 @@ impl Queue {
         } else {
             None
         };
-        let Some(job) = job else {
+        let Some(mut job) = job else {
             return Removal::Missing;
         };
+        self.leave_group(&mut job);
         self.free_keys(&job);
         // Like a purge, also if the key has a hold.
         if let Some(key) = &job.unique_key {
@@ -236,6 +237,7 @@ impl Queue {
             .values()
             .filter_map(|job| job.ordering_key.clone());
         self.ordering_keys = keys.map(|key| (key, VecDeque::new())).collect();
+        removed.values_mut().for_each(|job| self.leave_group(job));
         removed.len() as u64
     }
 }

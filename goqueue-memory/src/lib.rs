@@ -61,10 +61,12 @@
 mod config;
 mod dead_letters;
 mod driver;
+mod groups;
 mod inspect;
 mod jobs;
 mod log;
 mod queue;
+mod routing;
 mod state;
 mod store;
 pub mod testing;

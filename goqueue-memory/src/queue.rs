@@ -5,12 +5,13 @@ use std::{
 
 use bytes::Bytes;
 use goqueue_core::{
-    JobId, QueueName,
+    JobId, Priority, QueueName,
     dead_letter::DeadReason,
     driver::{Claim, Lease, LeaseOutcome, NewJob, Reserved, UniqueKey, Verdict},
+    job::GroupId,
 };
 
-use crate::jobs::Jobs;
+use crate::{groups::Group, jobs::Jobs};
 
 /// When a job is due or its lease ends, in nanoseconds since the Unix epoch, and a number that is unique within the
 /// queue. Maps with a `Duration` in their keys take twice as long.
@@ -23,7 +24,7 @@ pub struct Queue {
     pub(crate) now: Duration,
     /// Jobs that can be claimed when they are due.
     pub(crate) waiting: Jobs,
-    /// Jobs behind an earlier one with the same ordering key.
+    /// Jobs behind an earlier one with the same ordering key, or without a place in their group.
     pub(crate) blocked: Jobs,
     /// Claimed jobs, by lease. They can be claimed again when their lease ends.
     pub(crate) running: Jobs,
@@ -32,6 +33,7 @@ pub struct Queue {
     /// The ordering keys of all jobs, each with its blocked jobs in the order of their pushes.
     pub(crate) ordering_keys: BTreeMap<String, VecDeque<Rank>>,
     pub(crate) unique_keys: BTreeMap<String, Holder>,
+    pub(crate) groups: BTreeMap<GroupId, Group>,
     pub(crate) dead: BTreeMap<JobId, Dead>,
     last_number: u64,
 }
@@ -49,6 +51,8 @@ pub(crate) struct Job {
     pub(crate) ordering_key: Option<String>,
     pub(crate) unique_key: Option<String>,
     pub(crate) last_error: Option<String>,
+    /// Whether it has a place in its group.
+    pub(crate) has_place: bool,
 }
 
 /// The job that has a unique key.
@@ -79,6 +83,7 @@ impl Job {
             ordering_key: None,
             unique_key: None,
             last_error: None,
+            has_place: false,
         }
     }
 }
@@ -94,6 +99,7 @@ impl Queue {
             leases: BTreeMap::new(),
             ordering_keys: BTreeMap::new(),
             unique_keys: BTreeMap::new(),
+            groups: BTreeMap::new(),
             dead: BTreeMap::new(),
             last_number: 0,
         }
@@ -148,20 +154,18 @@ impl Queue {
             }
             self.ordering_keys.insert(key.clone(), VecDeque::new());
         }
-        self.waiting.insert(rank, job);
+        if !delay.is_zero() {
+            self.waiting.insert(rank, job);
+        } else if let Some(job) = self.join_group(rank, job) {
+            self.waiting.insert(rank, job);
+        }
     }
 
     /// Returns the first jobs that can be claimed.
     fn first_ready(&self, limit: usize) -> Vec<(Rank, JobId)> {
-        let due = |jobs: &BTreeMap<Rank, Box<Job>>| {
-            let due = jobs.range(..=self.last_due()).take(limit);
-            due.map(|(rank, job)| (*rank, job.id)).collect::<Vec<_>>()
-        };
-        let (mut ready, mut expired) = (due(&self.waiting), due(&self.running));
-        if !expired.is_empty() {
-            ready.append(&mut expired);
-            ready.sort_unstable();
-            ready.truncate(limit);
+        let mut ready = Vec::new();
+        for priority in Priority::ALL {
+            ready.append(&mut self.first_with(*priority, limit - ready.len()));
         }
         ready
     }
@@ -190,6 +194,18 @@ impl Queue {
         }
     }
 
+    /// Claims the first ready jobs of one priority.
+    pub(crate) fn claim_with(&mut self, priority: Priority, max: usize, lease: Duration) -> Claim {
+        let ready = self.first_with(priority, max).into_iter();
+        Claim {
+            jobs: ready
+                .filter_map(|(rank, _)| self.claim_at(rank, lease))
+                .collect(),
+            has_more: !self.first_with(priority, 1).is_empty(),
+            next: None,
+        }
+    }
+
     /// Claims one job, if it is ready.
     pub fn claim_job(&mut self, id: JobId, lease: Duration) -> Option<Reserved> {
         let mut ready = self.first_ready(usize::MAX).into_iter();
@@ -199,7 +215,7 @@ impl Queue {
 
     fn claim_at(&mut self, rank: Rank, lease: Duration) -> Option<Reserved> {
         let mut job = match self.waiting.remove(&rank) {
-            Some(job) => job,
+            Some(job) => self.join_group(rank, job)?,
             None => {
                 self.leases.remove(&rank.1);
                 let mut job = self.running.remove(&rank)?;
@@ -257,6 +273,9 @@ impl Queue {
             return LeaseOutcome::Lost;
         };
         self.leases.remove(&token);
+        if job.has_place && !job.group().is_some_and(|group| group.keeps_place(&verdict)) {
+            self.leave_group(&mut job);
+        }
         match verdict {
             Verdict::Ack => self.free_keys(&job),
             Verdict::Retry { delay, error } => {
@@ -322,7 +341,7 @@ impl Queue {
     }
 
     /// Returns the rank after all others of the same time.
-    fn rank(&mut self, delay: Duration) -> Rank {
+    pub(crate) fn rank(&mut self, delay: Duration) -> Rank {
         self.last_number += 1;
         (nanos(self.after(delay)), self.last_number)
     }

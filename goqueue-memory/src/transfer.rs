@@ -19,11 +19,13 @@ impl Transfer for MemoryDriver {
         let mut store = self.store()?;
         let jobs = store.queue(queue);
         let blocked = jobs.ordering_keys.values().flatten();
+        let of_groups = jobs.groups.values().flat_map(|group| &group.blocked);
         let ranks = jobs
             .running
             .keys()
             .chain(jobs.waiting.keys())
-            .chain(blocked);
+            .chain(blocked)
+            .chain(of_groups.filter(|rank| jobs.blocked.contains_key(rank)));
         Ok(Some(Box::new(Pass {
             driver: self.clone(),
             queue: queue.clone(),

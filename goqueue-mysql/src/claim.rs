@@ -4,8 +4,9 @@ use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use goqueue_core::{
-    JobId, QueueName,
+    JobId, Priority, QueueName,
     driver::{Claim, ClaimRequest, Lease, LeaseToken, NewJob, Reserved},
+    job::{GroupRoute, Route},
 };
 use sqlx::mysql::MySqlRow;
 
@@ -13,7 +14,7 @@ use crate::{
     clock,
     driver::Shared,
     error::Fault,
-    ordering, row,
+    ordering, routing, row,
     session::{Answer, Session},
     sql::{BEGIN, COMMIT, Message, Name, list, sql},
 };
@@ -29,9 +30,10 @@ pub(crate) struct Delivery {
     pub(crate) seq: u64,
     /// The number of the delivery.
     pub(crate) number: u32,
-    /// Whether the job has an ordering key or unique key, so that settling it changes more than its
+    /// Whether the job has an ordering key, unique key or group, so that settling it changes more than its
     /// row.
     pub(crate) is_keyed: bool,
+    pub(crate) group: Option<GroupRoute>,
     /// The job's id. After a failover or a restored backup, another job may have the same row number.
     pub(crate) id: JobId,
 }
@@ -43,6 +45,7 @@ impl Delivery {
             seq,
             number: 1,
             is_keyed: false,
+            group: None,
             id: job.id,
         }
     }
@@ -76,6 +79,7 @@ pub(crate) struct Position {
 pub(crate) struct Scan<'a> {
     pub(crate) queue: &'a QueueName,
     pub(crate) limit: usize,
+    pub(crate) priority: Option<Priority>,
     progress: goqueue_sql::Scan<Position>,
     /// The index of its result.
     answer: usize,
@@ -101,7 +105,14 @@ impl Shared {
             self.scan_starts
                 .reset(request.queues.iter().map(|share| &share.queue));
         }
-        claims
+        let mut claims = claims?;
+        for (from, claim) in request.queues.iter().zip(&mut claims) {
+            for job in &claim.jobs {
+                self.note_priority(&from.queue, &job.body).await;
+            }
+            self.join_claimed(&from.queue, claim).await;
+        }
+        Ok(claims)
     }
 
     /// Returns whether a job is ready, even if it is locked or before the scan start.
@@ -129,7 +140,7 @@ impl Shared {
         message.add(BEGIN);
         let mut scans = Vec::with_capacity(request.queues.len());
         for from in &request.queues {
-            scans.push(self.put_scan(&mut message, &from.queue, from.share, ""));
+            scans.push(self.put_scan(&mut message, &from.queue, request.priority, from.share, ""));
         }
         let answers = session.open(mem::take(&mut message)).await?;
         let mut found = Vec::with_capacity(scans.len());
@@ -162,10 +173,11 @@ impl Shared {
         &self,
         message: &mut Message,
         queue: &'a QueueName,
+        priority: Option<Priority>,
         limit: usize,
         except: &str,
     ) -> Scan<'a> {
-        let progress = self.scan_starts.begin(queue);
+        let progress = self.scan_starts_of(priority).begin(queue);
         let start = progress.start();
         let from = start.map_or_else(String::new, |Position { visible_after, seq }| {
             format!(
@@ -177,13 +189,14 @@ impl Shared {
             "scan",
             self.settings.prefix,
             queue = Name(queue),
-            from = from,
+            from = from + &priority.map(routing::range).unwrap_or_default(),
             except = except,
             limit = limit
         ));
         Scan {
             queue,
             limit,
+            priority,
             progress,
             answer,
         }
@@ -198,10 +211,10 @@ impl Shared {
                     visible_after: row::get(last, "visible_after")?,
                     seq: row::get(last, "seq")?,
                 };
-                self.scan_starts
+                self.scan_starts_of(scan.priority)
                     .end(scan.queue, scan.progress, last, rows.len());
             }
-            None => self.scan_starts.forget(scan.queue),
+            None => self.scan_starts_of(scan.priority).forget(scan.queue),
         }
         let job = |row: &MySqlRow| {
             Ok(FoundJob {
@@ -307,13 +320,15 @@ impl Shared {
 
 fn reserved(row: &MySqlRow) -> Result<(u64, Reserved), Fault> {
     let (queue, id) = (row::queue(row)?, row::id(row)?);
+    let body: &[u8] = row::get(row, "body")?;
+    let group = Route::of(body).group;
     let delivery = Delivery {
         seq: row::get(row, "seq")?,
         number: row::get(row, "token")?,
-        is_keyed: row::get::<i64>(row, "keyed")? != 0,
+        is_keyed: row::get::<i64>(row, "keyed")? != 0 || group.is_some(),
+        group,
         id,
     };
-    let body: &[u8] = row::get(row, "body")?;
     let reserved = Reserved {
         body: Bytes::copy_from_slice(body),
         attempt: row::get(row, "attempt")?,

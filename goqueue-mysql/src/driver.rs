@@ -12,7 +12,7 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Gate, Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
-        Reserved, Settlement, StateStore, Transfer, UniqueCapability,
+        Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
     retry::TransientBackoff,
 };
@@ -29,6 +29,7 @@ use crate::{
     key_permits::{KeyPermits, KeysHeld, RowKey},
     migrate::{self, Server},
     pool::{Pool, dial},
+    routing::Priorities,
     session::Answer,
     sql::Message,
 };
@@ -116,6 +117,7 @@ impl MysqlDriver {
             dispatcher: Dispatcher::new(),
             gate: Gate::new(NAME),
             scan_starts: ScanStarts::default(),
+            priorities: Priorities::default(),
             key_permits: Arc::default(),
             known_queues: Mutex::default(),
             transaction_queues: Mutex::default(),
@@ -208,6 +210,10 @@ impl Driver for MysqlDriver {
         self.0.call("maintain", self.0.maintain(queues)).await
     }
 
+    fn routing(&self) -> Option<&dyn Routing> {
+        Some(self)
+    }
+
     fn transfer(&self) -> Option<&dyn Transfer> {
         Some(self)
     }
@@ -249,6 +255,7 @@ pub(crate) struct Shared {
     pub(crate) dispatcher: Dispatcher,
     pub(crate) gate: Gate,
     pub(crate) scan_starts: ScanStarts<Position>,
+    pub(crate) priorities: Priorities,
     key_permits: Arc<KeyPermits>,
     /// Queues that are in the table of queues.
     pub(crate) known_queues: Mutex<HashSet<QueueName>>,

@@ -35,6 +35,10 @@ impl Shared {
             done.next = Duration::ZERO;
         }
         for queue in queues {
+            if self.free_lost_places(&mut session, queue).await? {
+                done.promoted += 1;
+                done.next = Duration::ZERO;
+            }
             let queue = Name(queue);
             let mut message = Message::new();
             let letters = message.add(sql!(

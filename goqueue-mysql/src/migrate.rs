@@ -49,6 +49,7 @@ const STEPS: &[Step] = steps! {
     6 "0006_queue_subscriber_heartbeats" understood_from 1
     7 "0007_lost_deliveries" understood_from 1
     8 "0008_records" understood_from 1
+    10 "0010_groups" understood_from 1
 };
 
 /// The schema version of this program.

@@ -115,13 +115,13 @@ pub(crate) async fn choose(
             seen if seen.is_empty() => seen,
             seen => format!("AND seq NOT IN ({seen})"),
         };
-        let next = shared.put_scan(message, queue, limit, &except);
+        let next = shared.put_scan(message, queue, scan.priority, limit, &except);
         let answers = session.open(mem::take(message)).await?;
         found = shared.read_scan(&next, &answers)?;
     }
     if !left.is_empty() {
         // The next scan must not start after these jobs.
-        shared.scan_starts.reset([queue]);
+        shared.scan_starts_of(scan.priority).reset([queue]);
     }
     Ok(Found {
         // Without progress, the remaining jobs wait for another transaction.

@@ -20,7 +20,7 @@ use crate::{
     driver::{NAME, Shared},
     error::Fault,
     key_permits::{KeysHeld, RowKey},
-    ordering,
+    ordering, routing,
     session::send,
     sql::{BEGIN, COMMIT, Message, chunks, sql},
     unique::{self, Holders},
@@ -45,6 +45,10 @@ impl Shared {
         if !accepted.is_empty() {
             let keys = self.acquire_keys(unique_keys(&accepted)).await?;
             outcomes = self.transact(|| self.store(&accepted, &keys)).await?;
+            for job in &accepted {
+                self.note_priority(&job.queue, &job.body).await;
+            }
+            self.join_pushed(&accepted).await;
         }
         let is_ready = |(job, outcome): &(&&NewJob, &PushOutcome)| {
             job.delay.is_zero() && matches!(outcome, PushOutcome::Stored)
@@ -237,7 +241,7 @@ async fn insert<'a>(
             .bind(job.ordering_key.as_deref().map(str::as_bytes))
             .bind(job.unique.as_ref().map(|unique| unique.key.as_bytes()))
             .bind(&job.body[..])
-            .bind(clock::delay(job.delay) + if is_blocked { clock::HELD } else { 0 });
+            .bind(routing::visible_in(job) + if is_blocked { clock::HELD } else { 0 });
     }
     query.execute(connection).await?;
     Ok(())

@@ -7,7 +7,7 @@ use std::{
 };
 
 use goqueue_core::{
-    JobId,
+    JobId, QueueName,
     dead_letter::DeadReason,
     driver::{Lease, LeaseOutcome, Settlement, Verdict},
 };
@@ -18,6 +18,7 @@ use crate::{
     clock,
     driver::Shared,
     error::Fault,
+    groups,
     ordering::{self, OrderedJob, OrderingKey},
     row,
     session::Session,
@@ -188,10 +189,21 @@ impl Shared {
                 keys = unique::rows_of(&keys)
             ));
         }
+        let mut leaving = Vec::new();
+        for End { delivery, verdict } in &valid {
+            if let Some(group) = delivery.group.filter(|group| !group.keeps_place(verdict)) {
+                leaving.push((
+                    groups::group(&jobs[&delivery.seq].queue, group),
+                    delivery.seq,
+                ));
+            }
+        }
+        self.leave_groups(session, &leaving, &mut message).await?;
         self.put_ends(&mut message, &valid);
         message.add(COMMIT);
         session.finish(message).await?;
         self.scan_starts.reset(&unblocked);
+        unblocked.extend(leaving.into_iter().map(|((queue, _), _)| queue));
         self.dispatcher.wake(&unblocked);
         Ok(valid.iter().map(|end| end.delivery.key()).collect())
     }
@@ -336,6 +348,7 @@ pub(crate) fn shortened(error: &str) -> &str {
 
 /// The columns of a job that are needed to settle it.
 struct Job {
+    queue: QueueName,
     seq: u64,
     id: JobId,
     token: u32,
@@ -349,6 +362,7 @@ impl Job {
         let (id, queue) = (row::id(row)?, row::queue(row)?);
         let key: Option<Vec<u8>> = row::get(row, "unique_key")?;
         Ok(Self {
+            queue: queue.clone(),
             seq: row::get(row, "seq")?,
             id,
             token: row::get(row, "token")?,

@@ -13,7 +13,7 @@ use crate::{
     MysqlDriver, clock,
     driver::{NAME, Shared},
     error::Fault,
-    ordering, row,
+    ordering, routing, row,
     session::{Answer, send_in_given},
     sql::{BACK_TO_MARK, Hex, MARK, Message, Name, by_key, chunks, joined, sql},
     unique,
@@ -41,6 +41,9 @@ impl Shared {
         self.transaction_queues
             .lock()
             .extend(jobs.iter().map(|job| job.queue.clone()));
+        for job in jobs {
+            self.note_priority(&job.queue, &job.body).await;
+        }
         let holders = self.committed_holders(jobs).await?;
         self.with_timeout(async {
             let stored = self.insert_in(connection, jobs, holders).await;
@@ -119,7 +122,7 @@ impl Shared {
                 literal(job.unique.as_ref().map(|unique| &*unique.key)),
                 Hex(job.body.chunks(most).next().unwrap_or_default()),
                 clock::NOW,
-                clock::delay(job.delay)
+                routing::visible_in(job)
             )
         });
         message.add(sql!("insert_jobs", prefix, rows = rows));

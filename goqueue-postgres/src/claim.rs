@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use goqueue_core::{
     JobId, QueueName, Result,
     driver::{Claim, ClaimRequest, Lease, LeaseToken, QueueShare, Reserved},
+    job::{GroupRoute, Route},
 };
 use sqlx::postgres::PgRow;
 use tokio::time::sleep;
@@ -13,6 +14,7 @@ use crate::{
     PostgresDriver,
     connections::column,
     push::{job_id, secs},
+    routing,
 };
 
 /// When to ask again if jobs are ready but locked by another worker.
@@ -34,6 +36,7 @@ type Scan = goqueue_sql::Scan<f64>;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Delivery {
     pub(crate) id: JobId,
+    pub(crate) group: Option<GroupRoute>,
     pub(crate) seq: i64,
     /// A random number that is stored with the job while it is leased.
     pub(crate) token: i64,
@@ -62,6 +65,14 @@ impl From<Delivery> for LeaseToken {
 impl PostgresDriver {
     pub(crate) async fn claim_jobs(&self, request: &ClaimRequest) -> Result<Vec<Claim>> {
         let queues = &request.queues;
+        if request.priority.is_some() {
+            let begin =
+                |from: &QueueShare| self.scan_starts_of(request.priority).begin(&from.queue);
+            let claims = queues
+                .iter()
+                .map(|from| self.claim_from(from, begin(from), request));
+            return Claim::all(join_all(claims).await);
+        }
         if !request.wait.is_zero() {
             self.listen();
         }
@@ -85,7 +96,7 @@ impl PostgresDriver {
                     ..Claim::default()
                 });
             }
-            self.claim_from(from, *scan, request.lease).await
+            self.claim_from(from, *scan, request).await
         });
         let mut claims = Claim::all(join_all(claims).await)?;
         let has_found = claims
@@ -135,15 +146,28 @@ impl PostgresDriver {
         next.collect()
     }
 
-    async fn claim_from(&self, from: &QueueShare, scan: Scan, lease: Duration) -> Result<Claim> {
+    async fn claim_from(
+        &self,
+        from: &QueueShare,
+        scan: Scan,
+        request: &ClaimRequest,
+    ) -> Result<Claim> {
         let token = Delivery::new_token();
         let claim = || {
-            sqlx::query(sql!("claim"))
-                .bind(from.queue.as_str())
-                .bind(scan.start().unwrap_or(FRONT))
-                .bind(i64::try_from(from.share).unwrap_or(i64::MAX))
-                .bind(secs(lease))
-                .bind(token)
+            let claim = sqlx::query(
+                request
+                    .priority
+                    .map_or(sql!("claim"), |_| sql!("claim_priority")),
+            )
+            .bind(from.queue.as_str())
+            .bind(scan.start().unwrap_or(FRONT))
+            .bind(i64::try_from(from.share).unwrap_or(i64::MAX))
+            .bind(secs(request.lease))
+            .bind(token);
+            match request.priority {
+                Some(priority) => claim.bind(routing::offset(priority)),
+                None => claim,
+            }
         };
         let rows = self.connections().rows("claim", claim).await?;
         let Some(last) = rows.last() else {
@@ -153,21 +177,23 @@ impl PostgresDriver {
                 ..Claim::default()
             });
         };
-        self.scan_starts().end(
+        self.scan_starts_of(request.priority).end(
             &from.queue,
             scan,
             column::<f64>(last, "due")? - SLACK,
             rows.len(),
         );
         self.remember([&from.queue]).await.ok();
-        let (blocked, postponed) = self.blocked(&rows, token).await?;
+        let (mut blocked, postponed) = self.blocked(&rows, token).await?;
+        let joined = self.join_claimed(&from.queue, &rows, token).await?;
+        blocked.extend(&joined);
         let jobs = rows.iter().map(|row| reserved(row, from, token));
         let jobs: Result<Vec<_>> = jobs.collect();
         let mut jobs = jobs?;
         jobs.retain(|(seq, _)| !blocked.contains(seq));
         Ok(Claim {
             jobs: jobs.into_iter().map(|(_, job)| job).collect(),
-            has_more: rows.len() == from.share && postponed < rows.len(),
+            has_more: rows.len() == from.share && postponed < rows.len() || !joined.is_empty(),
             next: Some(RETRY),
         })
     }
@@ -248,6 +274,7 @@ fn reserved(row: &PgRow, from: &QueueShare, token: i64) -> Result<(i64, Reserved
     let (id, seq) = (job_id(row)?, column(row, "seq")?);
     let delivery = Delivery {
         id,
+        group: Route::of(column(row, "body")?).group,
         seq,
         token,
         is_ordered: column(row, "is_ordered")?,

@@ -2,11 +2,11 @@ use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use goqueue_core::{
-    Config, QueueName, Result,
+    Config, Priority, QueueName, Result,
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
-        Reserved, Settlement, StateStore, Transfer, UniqueCapability,
+        Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
 };
 use goqueue_sql::ScanStarts;
@@ -73,6 +73,8 @@ struct Inner {
     settings: PostgresConfig,
     retention: Duration,
     scan_starts: ScanStarts<f64>,
+    /// Those of the claims for one priority.
+    priority_starts: [ScanStarts<f64>; 3],
     /// The queues that are stored in `goqueue_queues`.
     known_queues: Mutex<HashSet<QueueName>>,
     changes: Arc<Changes>,
@@ -103,6 +105,7 @@ impl PostgresDriver {
             settings,
             retention: config.dead_letter.retention,
             scan_starts: ScanStarts::default(),
+            priority_starts: Default::default(),
             known_queues: Mutex::default(),
             changes: Arc::clone(&changes),
             closed: closed.clone(),
@@ -124,6 +127,12 @@ impl PostgresDriver {
 
     pub(crate) fn scan_starts(&self) -> &ScanStarts<f64> {
         &self.0.scan_starts
+    }
+
+    pub(crate) fn scan_starts_of(&self, priority: Option<Priority>) -> &ScanStarts<f64> {
+        priority.map_or(&self.0.scan_starts, |priority| {
+            &self.0.priority_starts[usize::from(priority.steps())]
+        })
     }
 
     pub(crate) fn retention(&self) -> Duration {
@@ -189,6 +198,7 @@ impl Driver for PostgresDriver {
         } else {
             push::push(&mut Runner::Own(self.connections()), &jobs).await?
         };
+        self.join_pushed(&jobs).await;
         self.wake(queues());
         Ok(outcomes)
     }
@@ -224,6 +234,10 @@ impl Driver for PostgresDriver {
 
     async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance> {
         self.clean_up(queues).await
+    }
+
+    fn routing(&self) -> Option<&dyn Routing> {
+        Some(self)
     }
 
     fn transfer(&self) -> Option<&dyn Transfer> {

@@ -1,11 +1,11 @@
-//! Builds the index that finds jobs by id, while a large table is in use.
+//! Builds the indexes that find jobs by id, group and priority, while a large table is in use.
 //!
 //! Such a build waits for all older transactions, which may take hours. Every statement works without the
-//! index, so only `migrate` waits for it. An interrupted build leaves an invalid index, which the next one replaces.
+//! indexes, so only `migrate` waits. An interrupted build leaves an invalid index, which the next one replaces.
 
 use std::time::Duration;
 
-use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection};
+use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection, Row};
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -15,9 +15,23 @@ use crate::{
     servers::Servers,
 };
 
-pub(crate) const MISSING: &str =
-    "the index of job ids is not built yet, so `status` and `cancel` read all jobs";
+pub(crate) const MISSING: &str = "an index of jobs is not built yet, so `status`, `cancel` and groups read all jobs, and \
+     scheduled jobs lose their priority";
 pub(crate) const FIX: &str = "run `goqueue migrate` as the owner of the tables, without a pooler";
+
+/// The names and definitions, as in the migrations.
+const INDEXES: [(&str, &str); 3] = [
+    ("goqueue_jobs_ids", "goqueue_jobs (id)"),
+    (
+        "goqueue_jobs_groups",
+        "goqueue_jobs (group_key, seq) WHERE group_key IS NOT NULL",
+    ),
+    (
+        "goqueue_jobs_priorities",
+        r#"goqueue_jobs ((queue || ''), (visible_after AT TIME ZONE 'UTC'))
+           WHERE substring(body FOR 11) IN ('{"route":"h', '{"route":"l')"#,
+    ),
+];
 
 /// How often to ask whether the build of another program has ended.
 const POLL: Duration = Duration::from_millis(500);
@@ -26,8 +40,20 @@ pub(crate) async fn exists(
     connection: &mut PgConnection,
     settings: &PostgresConfig,
 ) -> Result<bool, Fault> {
+    Ok(missing(connection, settings).await?.is_empty())
+}
+
+async fn missing(
+    connection: &mut PgConnection,
+    settings: &PostgresConfig,
+) -> Result<Vec<(&'static str, &'static str)>, Fault> {
     let query = schema::set_local(settings.schema.as_deref()) + sql!("has_index");
-    Ok(!connection.fetch_all(AssertSqlSafe(query)).await?.is_empty())
+    let mut missing = INDEXES.to_vec();
+    for row in connection.fetch_all(AssertSqlSafe(query)).await? {
+        let complete: String = row.try_get(0)?;
+        missing.retain(|(name, _)| *name != complete);
+    }
+    Ok(missing)
 }
 
 /// Starts a build in the background if the index is missing and the settings allow it.
@@ -83,19 +109,20 @@ async fn try_build(
     if connection.fetch_all(lock).await?.is_empty() {
         return Ok(false);
     }
-    if exists(connection, settings).await? {
-        return Ok(true);
-    }
-    tracing::info!("building the index of job ids");
     // A later schema of the search path may have the index of another program.
-    let found = Location::read(connection, settings).await?.found;
-    let drop = "DROP INDEX CONCURRENTLY IF EXISTS goqueue_jobs_ids";
-    for statement in [
-        "SET lock_timeout = 0; SET statement_timeout = 0".into(),
-        schema::qualified(drop, &found.unwrap_or_default()),
-        "CREATE INDEX CONCURRENTLY goqueue_jobs_ids ON goqueue_jobs (id)".into(),
-    ] {
-        connection.execute(AssertSqlSafe(statement)).await?;
+    let found = Location::read(connection, settings)
+        .await?
+        .found
+        .unwrap_or_default();
+    for (name, definition) in missing(connection, settings).await? {
+        tracing::info!(name, "building an index");
+        for statement in [
+            "SET lock_timeout = 0; SET statement_timeout = 0".into(),
+            schema::qualified(&format!("DROP INDEX CONCURRENTLY IF EXISTS {name}"), &found),
+            format!("CREATE INDEX CONCURRENTLY {name} ON {definition}"),
+        ] {
+            connection.execute(AssertSqlSafe(statement)).await?;
+        }
     }
     Ok(true)
 }

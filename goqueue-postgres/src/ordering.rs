@@ -7,7 +7,7 @@ use goqueue_core::{
     driver::{NewJob, PushOutcome},
 };
 
-use crate::{connections::Connections, push::secs};
+use crate::{connections::Connections, routing::visible_in};
 
 /// Returns whether [`push`] can store these jobs, and is of use for them.
 pub(crate) fn applies_to(jobs: &[NewJob]) -> bool {
@@ -22,7 +22,7 @@ pub(crate) async fn push(connections: &Connections, jobs: &[NewJob]) -> Result<V
         sqlx::query(sql!("push_ordered"))
             .bind(each(jobs, |job| job.queue.as_str()))
             .bind(each(jobs, |job| job.id.to_string()))
-            .bind(each(jobs, |job| secs(job.delay)))
+            .bind(each(jobs, visible_in))
             .bind(each(jobs, |job| job.ordering_key.as_deref()))
             .bind(each(jobs, |job| &job.body[..]))
             .bind(each(jobs, |job| {

@@ -12,6 +12,7 @@ use crate::{
     claim::{Delivery, FRONT},
     connections::column,
     driver::NAME,
+    routing::visible_in,
     runner::{Array, Runner},
 };
 
@@ -128,7 +129,7 @@ fn arrays<'a>(jobs: &[&'a NewJob]) -> Vec<Array<'a>> {
     vec![
         Array::Texts(jobs.iter().map(|job| Some(job.queue.as_str())).collect()),
         Array::Ids(jobs.iter().map(|job| job.id.to_string()).collect()),
-        Array::Seconds(jobs.iter().map(|job| Some(secs(job.delay))).collect()),
+        Array::Seconds(jobs.iter().map(|job| Some(visible_in(job))).collect()),
         Array::Texts(jobs.iter().map(|job| job.ordering_key.as_deref()).collect()),
         Array::Bytes(jobs.iter().map(|job| &job.body[..]).collect()),
     ]
@@ -166,6 +167,7 @@ impl PostgresDriver {
         };
         let delivery = Delivery {
             id: job.id,
+            group: None,
             seq,
             token,
             is_ordered: false,

@@ -10,6 +10,7 @@ use crate::{
     PostgresDriver,
     claim::{Delivery, keys},
     connections::column,
+    groups,
     push::secs,
 };
 
@@ -37,8 +38,10 @@ impl PostgresDriver {
         let leases = || settlements.iter().map(|one| &one.lease);
         let verdicts = || settlements.iter().map(|one| &one.verdict);
         let (seqs, tokens) = keys(leases());
+        let left: Vec<_> = settlements.iter().map(groups::left_by).collect();
+        let frees_places = left.iter().any(Option::is_some);
         let settle = || {
-            if verdicts().all(|verdict| *verdict == Verdict::Ack) {
+            if !frees_places && verdicts().all(|verdict| *verdict == Verdict::Ack) {
                 return sqlx::query(sql!("ack"))
                     .bind(seqs.clone())
                     .bind(tokens.clone());
@@ -52,10 +55,20 @@ impl PostgresDriver {
                 _ => None,
             });
             let reasons: Vec<_> = reasons.collect();
-            let leases = sqlx::query(sql!("settle"))
+            let statement = if frees_places {
+                sql!("settle_groups")
+            } else {
+                sql!("settle")
+            };
+            let leases = sqlx::query(statement)
                 .bind(seqs.clone())
                 .bind(tokens.clone());
-            leases.bind(delays).bind(errors).bind(reasons)
+            let settle = leases.bind(delays).bind(errors).bind(reasons);
+            if frees_places {
+                settle.bind(left.clone())
+            } else {
+                settle
+            }
         };
         let rows = self.connections().rows("settle", settle).await?;
         for Settlement { lease, verdict } in settlements {
@@ -67,6 +80,9 @@ impl PostgresDriver {
             if is_ordered || delay(verdict).is_some() {
                 self.wake([&lease.queue]);
             }
+        }
+        if frees_places {
+            self.wake(leases().map(|lease| &lease.queue));
         }
         outcomes(leases(), &rows)
     }

@@ -2,8 +2,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use goqueue_core::{
-    QueueName, Result,
+    Priority, QueueName, Result,
     driver::{Claim, ClaimRequest, Lease, LeaseToken, QueueShare, Reserved},
+    job::Route,
 };
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -55,7 +56,8 @@ impl Inner {
                 .arg(millis(request.lease))
                 .arg(&token.to_be_bytes()[..6])
                 .arg(millis(notified_for))
-                .arg(has_old);
+                .arg(has_old)
+                .arg(request.priority.map(Priority::as_str));
             match self.connection.run("claim", &CLAIM, &command).await? {
                 Some(reply) => break reply,
                 None => (has_old, has_more_old) = (true, self.move_some(queue).await?),
@@ -73,10 +75,18 @@ impl Inner {
         };
         let next_due = next_due.map_or(Duration::MAX, Duration::from_millis);
         let tokens = (token + 2..).step_by(2);
-        let reserved = |(record, token)| reserved(queue, record, token);
+        let (mut jobs, mut without_place) = (Vec::with_capacity(records.len()), Vec::new());
+        for (record, token) in records.into_iter().zip(tokens) {
+            if record.ordering_key.is_empty() && Route::of(&record.body).group.is_some() {
+                without_place.push(reserved(queue, record, token).lease);
+            } else {
+                jobs.push(reserved(queue, record, token));
+            }
+        }
+        let has_joined = !without_place.is_empty() && self.join_groups(queue, &without_place).await;
         Ok(Claim {
-            jobs: records.into_iter().zip(tokens).map(reserved).collect(),
-            has_more: has_more || has_more_old,
+            jobs,
+            has_more: has_more || has_more_old || has_joined,
             next: Some(next_due.min(poll_interval)),
         })
     }

@@ -6,7 +6,7 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
-        Reserved, Settlement, StateStore, Transfer, UniqueCapability,
+        Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
 };
 use parking_lot::Mutex;
@@ -180,6 +180,10 @@ impl Driver for RedisDriver {
 
     async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance> {
         self.0.maintain(queues).await
+    }
+
+    fn routing(&self) -> Option<&dyn Routing> {
+        Some(self)
     }
 
     fn transfer(&self) -> Option<&dyn Transfer> {

@@ -32,6 +32,7 @@ mod listener;
 mod maintain;
 mod push;
 mod record;
+mod routing;
 mod scripts;
 mod sentinel;
 mod settle;

@@ -9,6 +9,7 @@ use futures_util::future::{Either, select};
 use goqueue_core::{
     Error, JobId, QueueName, Result,
     driver::{Lease, LeaseToken, NewJob, PushOutcome, Reserved},
+    job::Route,
 };
 use redis::{Cmd, FromRedisValue, cmd};
 use tokio::time::{Instant, timeout};
@@ -69,7 +70,10 @@ impl Inner {
     }
 
     async fn push_to(&self, queue: &QueueName, jobs: Vec<&NewJob>) -> Result<Vec<PushOutcome>> {
-        if jobs.iter().all(|job| job.is_plain()) {
+        if jobs
+            .iter()
+            .all(|job| job.is_plain() && Route::of(&job.body).is_plain())
+        {
             let now = now();
             let mut command = PUSH.command(&self.prefix, queue);
             for job in &jobs {

@@ -81,7 +81,7 @@ fn verdict_args(verdict: &Verdict) -> (&'static str, Duration, String) {
 
 /// Returns a lease as it is stored: the id of the job and the token. A lease of another driver has
 /// no number, and becomes one that does not exist.
-fn stored(lease: &Lease) -> [u8; 24] {
+pub(crate) fn stored(lease: &Lease) -> [u8; 24] {
     let token = lease.token.as_number().unwrap_or_default();
     let mut stored = [0; 24];
     stored[..16].copy_from_slice(lease.id.as_uuid().as_bytes());

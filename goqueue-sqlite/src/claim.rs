@@ -1,10 +1,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use goqueue_core::driver::{Claim, ClaimRequest, Lease, LeaseToken, QueueShare, Reserved};
+use goqueue_core::{
+    driver::{Claim, ClaimRequest, Lease, LeaseToken, QueueShare, Reserved},
+    job::{GroupRoute, Route},
+};
 use rusqlite::params;
 
-use crate::{column::count, push::job_id, time, writer::Tx};
+use crate::{column::count, groups, push::job_id, routing, time, writer::Tx};
+
+/// How many jobs a claim passes to their groups before it lets other calls run.
+const MOST_JOINED: usize = 1_000;
 
 /// The contents of a lease token.
 #[derive(Clone, Copy, Debug)]
@@ -14,6 +20,7 @@ pub(crate) struct Delivery {
     pub(crate) token: i64,
     /// Whether the job has an ordering key, so that its end makes another job ready.
     pub(crate) is_ordered: bool,
+    pub(crate) group: Option<GroupRoute>,
 }
 
 impl Delivery {
@@ -35,30 +42,51 @@ impl From<Delivery> for LeaseToken {
 
 pub(crate) fn claim(tx: &mut Tx<'_>, request: &ClaimRequest) -> rusqlite::Result<Vec<Claim>> {
     let until = tx.now + time::micros(request.lease);
-    let claims = request
-        .queues
-        .iter()
-        .map(|from| claim_from(tx, from, until));
+    let range = routing::range(request.priority, tx.now);
+    let claims = request.queues.iter().map(|from| {
+        for _ in 0..=MOST_JOINED / from.share.max(1) {
+            if let Some(claim) = claim_from(tx, from, range, until)? {
+                return Ok(claim);
+            }
+        }
+        Ok(Claim {
+            has_more: true,
+            ..Claim::default()
+        })
+    });
     claims.collect()
 }
 
-fn claim_from(tx: &Tx<'_>, from: &QueueShare, until: i64) -> rusqlite::Result<Claim> {
+/// Returns `None` if some of the first jobs had to ask for a place in their groups.
+fn claim_from(
+    tx: &Tx<'_>,
+    from: &QueueShare,
+    (first, last): (i64, i64),
+    until: i64,
+) -> rusqlite::Result<Option<Claim>> {
     let queue = from.queue.as_str();
     let token = Delivery::new_token();
-    let (mut jobs, mut seqs) = (Vec::new(), Vec::new());
+    let (mut jobs, mut seqs, mut without_place) = (Vec::new(), Vec::new(), Vec::new());
     let mut ready = tx.connection.prepare_cached(sql!("ready"))?;
     let limit = i64::try_from(from.share).unwrap_or(i64::MAX);
-    let mut rows = ready.query(params![queue, tx.now, limit])?;
+    let mut rows = ready.query(params![queue, last, limit, first])?;
     while let Some(row) = rows.next()? {
         let seq = row.get("seq")?;
+        let body = Bytes::from(row.get::<_, Vec<u8>>("body")?);
         let delivery = Delivery {
             seq,
             token,
             is_ordered: row.get("is_ordered")?,
+            group: Route::of(&body).group,
         };
         seqs.push(seq);
+        if let Some(group) = delivery.group
+            && !row.get::<_, bool>("has_place")?
+        {
+            without_place.push((seq, group));
+        }
         jobs.push(Reserved {
-            body: Bytes::from(row.get::<_, Vec<u8>>("body")?),
+            body,
             attempt: count(row, "attempt")? + 1,
             lost: count(row, "lost")?,
             lease: Lease {
@@ -67,6 +95,13 @@ fn claim_from(tx: &Tx<'_>, from: &QueueShare, until: i64) -> rusqlite::Result<Cl
                 token: delivery.into(),
             },
         });
+    }
+    let mut has_joined = false;
+    for (seq, group) in without_place {
+        has_joined |= groups::join(tx.connection, &from.queue, group, seq)?;
+    }
+    if has_joined {
+        return Ok(None);
     }
     let mut lease = tx.connection.prepare_cached(sql!("lease"))?;
     for seq in seqs {
@@ -78,9 +113,9 @@ fn claim_from(tx: &Tx<'_>, from: &QueueShare, until: i64) -> rusqlite::Result<Cl
     } else {
         None
     };
-    Ok(Claim {
+    Ok(Some(Claim {
         has_more: jobs.len() == from.share,
         jobs,
         next: next.map(|next| time::until(next, tx.now)),
-    })
+    }))
 }

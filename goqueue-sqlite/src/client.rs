@@ -6,6 +6,7 @@ use goqueue_core::{
     Result,
     config::ConfigError,
     driver::{NewJob, PushOutcome},
+    job::Route,
     transaction::{Connection, SqlClient, Statement},
 };
 use uuid::Uuid;
@@ -69,6 +70,9 @@ async fn store(client: &mut dyn SqlClient, now: i64, job: &NewJob) -> Result<Pus
     let (zero, body) = (Number(0), Blob(&job.body));
     let row = [queue, due, zero, zero, id, ordering_key, key, body];
     run(client, sql!("insert"), &row).await?;
+    if !Route::of(&job.body).priority.is_normal() {
+        run(client, sql!("set_priority"), &[Number(now)]).await?;
+    }
     // Last, so that a commit after an interrupted call never leaves a key without its job.
     if let Some(unique) = job.unique.as_ref().filter(|unique| !unique.hold.is_zero()) {
         let until = Number(now + time::micros(unique.hold));

@@ -11,7 +11,7 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
-        Reserved, Settlement, StateStore, Transfer, UniqueCapability,
+        Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
 };
 use rusqlite::Connection;
@@ -195,6 +195,10 @@ impl Driver for SqliteDriver {
                 maintain::maintain(tx, &queues, retention)
             })
             .await
+    }
+
+    fn routing(&self) -> Option<&dyn Routing> {
+        Some(self)
     }
 
     fn transfer(&self) -> Option<&dyn Transfer> {

@@ -322,6 +322,7 @@ fn requeue(tx: &mut Tx<'_>, queue: &QueueName, id: JobId) -> rusqlite::Result<bo
     if tx.execute(sql!("requeue"), params![name, bytes, tx.now])? == 0 {
         return Ok(false);
     }
+    tx.execute(sql!("set_priority"), [tx.now])?;
     tx.execute(sql!("retake_key"), params![name, bytes])?;
     tx.wake(queue);
     delete(tx, queue, id)

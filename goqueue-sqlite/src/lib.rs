@@ -31,12 +31,14 @@ mod error;
 mod estimate;
 mod file;
 mod folder;
+mod groups;
 #[cfg(test)]
 mod growth;
 mod inspect;
 mod maintain;
 mod migrate;
 mod push;
+mod routing;
 mod settle;
 mod state;
 mod time;

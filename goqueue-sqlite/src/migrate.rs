@@ -16,11 +16,12 @@ use crate::{
     file, folder,
 };
 
-const MIGRATIONS: [&str; 4] = [
+const MIGRATIONS: [&str; 5] = [
     include_str!("../migrations/0001_jobs.sql"),
     include_str!("../migrations/0002_records.sql"),
     include_str!("../migrations/0003_format.sql"),
     include_str!("../migrations/0004_ids.sql"),
+    include_str!("../migrations/0005_routes.sql"),
 ];
 
 /// The schema version of this release.

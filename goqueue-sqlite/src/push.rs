@@ -3,11 +3,12 @@ use std::time::Duration;
 use goqueue_core::{
     JobId,
     driver::{Lease, NewJob, PushOutcome, Reserved},
+    job::Route,
 };
 use rusqlite::{Connection, OptionalExtension, params};
 use uuid::Uuid;
 
-use crate::{claim::Delivery, time, writer::Tx};
+use crate::{claim::Delivery, groups, time, writer::Tx};
 
 pub(crate) fn push(tx: &mut Tx<'_>, jobs: &[NewJob]) -> rusqlite::Result<Vec<PushOutcome>> {
     let mut outcomes = Vec::with_capacity(jobs.len());
@@ -52,6 +53,7 @@ pub(crate) fn push_leased(
         seq: tx.connection.last_insert_rowid(),
         token,
         is_ordered: false,
+        group: None,
     };
     Ok(Some(Reserved {
         body: job.body.clone(),
@@ -90,6 +92,20 @@ fn store(connection: &Connection, now: i64, job: &NewJob) -> rusqlite::Result<Pu
         }
     }
     insert(connection, job, now + time::micros(job.delay), 0, 0)?;
+    let route = Route::of(&job.body);
+    if !route.priority.is_normal() {
+        connection
+            .prepare_cached(sql!("set_priority"))?
+            .execute([now])?;
+    }
+    if let Some(group) = route.group.filter(|_| job.delay.is_zero()) {
+        groups::join(
+            connection,
+            &job.queue,
+            group,
+            connection.last_insert_rowid(),
+        )?;
+    }
     Ok(PushOutcome::Stored)
 }
 

@@ -3,7 +3,7 @@ use std::time::Duration;
 use goqueue_core::driver::{Lease, LeaseOutcome, Settlement, Verdict};
 use rusqlite::params;
 
-use crate::{claim::Delivery, time, writer::Tx};
+use crate::{claim::Delivery, groups, time, writer::Tx};
 
 pub(crate) fn extend(
     tx: &mut Tx<'_>,
@@ -60,7 +60,16 @@ fn settle_one(
         }
     };
     let is_waiting = matches!(verdict, Verdict::Retry { .. } | Verdict::Release { .. });
-    if is_waiting || delivery.is_ordered {
+    if let Some(group) = delivery
+        .group
+        .filter(|group| changed > 0 && !group.keeps_place(verdict))
+    {
+        if is_waiting {
+            tx.execute(sql!("leave_group"), [seq])?;
+        }
+        groups::fill(tx.connection, &lease.queue, group, Some(tx.now))?;
+    }
+    if is_waiting || delivery.is_ordered || delivery.group.is_some() {
         tx.wake(&lease.queue);
     }
     Ok(outcome(changed))

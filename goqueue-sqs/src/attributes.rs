@@ -103,7 +103,9 @@ pub(crate) fn job_message(
     if dropped > 0 {
         tracing::warn!(job = %id, dropped, "attributes of a foreign message dropped");
     }
-    Ok(draft.build())
+    let mut message = draft.build();
+    message.message_group_id = crate::routing::fair_group(body);
+    Ok(message)
 }
 
 /// Builds the message of a dead letter. The body takes precedence, then foreign attributes, then

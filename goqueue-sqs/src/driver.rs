@@ -7,7 +7,7 @@ use goqueue_core::{
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Gate, Inspect, InspectCapability, Lease, LeaseOutcome, LongPoll, Maintenance, NewJob,
-        PushOutcome, ReserveRequest, Reserved, Settlement, Transfer, UniqueCapability,
+        PushOutcome, ReserveRequest, Reserved, Routing, Settlement, Transfer, UniqueCapability,
     },
 };
 use tokio_util::task::TaskTracker;
@@ -197,6 +197,10 @@ impl Driver for SqsDriver {
             next: Duration::from_secs(60),
             ..Maintenance::default()
         })
+    }
+
+    fn routing(&self) -> Option<&dyn Routing> {
+        Some(self)
     }
 
     fn transfer(&self) -> Option<&dyn Transfer> {

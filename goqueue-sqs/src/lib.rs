@@ -37,6 +37,7 @@ mod message;
 mod names;
 mod push;
 mod queues;
+mod routing;
 mod scan;
 mod settle;
 mod sweep;

@@ -84,10 +84,10 @@ pub mod prelude;
 pub use goqueue_core::{
     BoxError, Config, DeadLetter, DeadLetterMode, DeadLetters, EnqueueHook, Enqueued, Envelope,
     Error, Handler, Job, JobContext, JobError, JobErrorKind, JobId, JobMetrics, JobOptions,
-    JobOutcome, JobRef, JobResult, JobStatus, Queue, QueueName, Report, Result, RetryPolicy,
-    Schedule, Worker, WorkerBuilder, WorkerHandle, WorkerStats, async_trait, config, context,
-    dead_letter, driver, error, job, queue, registry, retry, schedule, shutdown_signal, state,
-    telemetry, worker,
+    JobOutcome, JobRef, JobResult, JobStatus, Priority, Queue, QueueName, Report, Result,
+    RetryPolicy, Schedule, Worker, WorkerBuilder, WorkerHandle, WorkerStats, async_trait, config,
+    context, dead_letter, driver, error, job, queue, registry, retry, schedule, shutdown_signal,
+    state, telemetry, worker,
 };
 /// Makes a type a job:
 ///

@@ -239,6 +239,21 @@ pub(crate) struct Enqueue {
     /// Jobs of the queue with the same key run one at a time, in order
     #[arg(long, value_name = "KEY")]
     pub(crate) ordering_key: Option<String>,
+    /// Replace the waiting job that has the unique key; if it is running, run after it
+    #[arg(long, requires = "unique_key")]
+    pub(crate) replace: bool,
+    /// Priority within the queue: high, normal or low
+    #[arg(long)]
+    pub(crate) priority: Option<goqueue::Priority>,
+    /// Group of the job, such as a tenant; the groups of a queue take turns
+    #[arg(long, value_name = "KEY", conflicts_with_all = ["ordering_key", "replace"])]
+    pub(crate) group: Option<String>,
+    /// Maximum number of running jobs of the group, 100 if omitted
+    #[arg(long, value_name = "N", requires = "group")]
+    pub(crate) group_concurrency: Option<u32>,
+    /// Maximum number of starts of the group, such as 10/s
+    #[arg(long, value_name = "RATE", requires = "group")]
+    pub(crate) group_rate: Option<String>,
     /// Maximum number of attempts, including the first
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) max_attempts: Option<u32>,

@@ -17,6 +17,18 @@ macro_rules! with_options {
         if let Some(key) = &$args.ordering_key {
             enqueue = enqueue.ordering_key(key);
         }
+        if let Some(priority) = $args.priority {
+            enqueue = enqueue.priority(priority);
+        }
+        if let Some(key) = &$args.group {
+            enqueue = enqueue.group(key);
+        }
+        if let Some(jobs) = $args.group_concurrency {
+            enqueue = enqueue.group_concurrency(jobs);
+        }
+        if let Some(rate) = &$args.group_rate {
+            enqueue = enqueue.group_rate(rate);
+        }
         if let Some(attempts) = $args.max_attempts {
             enqueue = enqueue.max_attempts(attempts);
         }
@@ -50,6 +62,9 @@ pub(super) async fn run(backend: &Backend, args: Enqueue) -> Result {
     let mut enqueue = with_options!(queue.enqueue_raw(&args.name, payload), args);
     if let Some(key) = args.unique_key {
         enqueue = enqueue.unique_key(key);
+    }
+    if args.replace {
+        enqueue = enqueue.replace();
     }
     let enqueued = enqueue.await.map_err(|error| {
         Failure::from(error).instead(

@@ -2,6 +2,11 @@
 
 use std::{io::Write, process::Stdio};
 
+use goqueue::{
+    Envelope, Priority, QueueName,
+    driver::{JobState, PageRequest},
+};
+
 use super::{
     golden,
     jobs::{enqueue_numbers, three_die, work},
@@ -144,6 +149,33 @@ async fn a_name_that_nobody_used_is_pointed_out() {
     assert!(
         answer.stderr.contains("`goqueue queues` lists all queues"),
         "{answer:?}"
+    );
+    place.leave().await;
+}
+
+on_backends!(enqueue_takes_groups_priorities_and_replace: listing);
+async fn enqueue_takes_groups_priorities_and_replace(kind: Kind) {
+    let place = Place::new(kind).await;
+    for line in [
+        "enqueue n 1 --unique-key k",
+        "enqueue n 2 --unique-key k --replace --priority low",
+        "enqueue n 3 --group a --group-concurrency 2 --group-rate 5/s",
+    ] {
+        place.run(&Vec::from_iter(line.split(' '))).out();
+    }
+    let (queue, name) = (place.queue().await, QueueName::new("default").unwrap());
+    let ready = queue
+        .inspect()
+        .unwrap()
+        .peek(&name, JobState::Ready, PageRequest::first(9));
+    let ready = ready.await.unwrap().items;
+    let mut jobs = Vec::from_iter(ready.iter().map(|job| Envelope::decode(&job.body).unwrap()));
+    jobs.sort_by_key(|job| job.payload.to_string());
+    assert_eq!((jobs.len(), jobs[0].priority), (2, Priority::Low));
+    let group = jobs[1].group.take().unwrap();
+    assert_eq!(
+        (&*group.key, group.concurrency, group.rate.as_deref()),
+        ("a", Some(2), Some("5/s"))
     );
     place.leave().await;
 }

@@ -3,6 +3,7 @@
 
 mod driver;
 mod harness;
+mod routing;
 mod state;
 mod table;
 
@@ -12,6 +13,7 @@ use crate::{clause::Clause, harness::Harness, suite::Case, verdict};
 
 use driver::Fault;
 use harness::MutantHarness;
+pub use routing::ROUTING_MUTANTS;
 pub use state::STATE_MUTANTS;
 pub use table::MUTANTS;
 

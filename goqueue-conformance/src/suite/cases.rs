@@ -185,6 +185,11 @@ macro_rules! for_each_case {
                 batches_share_keys_without_errors: real_time,
                 a_duplicate_returns_the_existing_job,
             }
+            C11 c11_replace {
+                payload_and_time_of_a_waiting_job_are_replaced,
+                one_more_run_follows_a_running_job,
+                the_last_of_concurrent_replacements_runs_last,
+            }
             C12 c12_bulk {
                 thousands_are_stored_in_order,
                 a_full_batch_is_stored,
@@ -202,6 +207,23 @@ macro_rules! for_each_case {
                 queues_get_their_shares,
                 blocked_jobs_do_not_reduce_a_share,
                 strict_order_serves_the_highest_weight_first,
+            }
+            C13 c23_groups {
+                a_group_without_limits_runs,
+                a_backlog_delays_another_group_by_its_concurrency,
+                a_place_is_only_kept_while_a_job_is_ready_or_running,
+                jobs_that_become_due_ask_for_a_place,
+                a_new_concurrency_applies_to_later_jobs,
+                cancelled_and_purged_jobs_free_their_places,
+                moved_jobs_keep_their_group_and_priority,
+                workers_and_producers_together_keep_the_concurrency,
+                a_rate_holds_over_all_workers_and_only_for_its_group,
+            }
+            C13 c24_priorities {
+                priorities_are_served_16_to_4_to_1,
+                strict_priorities_are_served_in_order,
+                a_job_keeps_its_priority,
+                keys_and_counts_belong_to_the_queue,
             }
             C14 c14_honest_failure {
                 an_unreachable_backend_is_an_error,

@@ -121,6 +121,10 @@ impl Driver for FaultyDriver {
         self.inner.inspect()
     }
 
+    fn routing(&self) -> Option<&dyn goqueue_core::driver::Routing> {
+        self.inner.routing()
+    }
+
     fn state(&self) -> Option<&dyn StateStore> {
         self.inner.state().map(|_| self as &dyn StateStore)
     }

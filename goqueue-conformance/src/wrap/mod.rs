@@ -147,6 +147,10 @@ impl<A: Around> Driver for Wrapped<A> {
         self.0.state()
     }
 
+    fn routing(&self) -> Option<&dyn goqueue_core::driver::Routing> {
+        self.0.inner().routing()
+    }
+
     fn transfer(&self) -> Option<&dyn Transfer> {
         self.0.inner().transfer()
     }

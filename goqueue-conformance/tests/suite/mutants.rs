@@ -13,6 +13,13 @@ fn every_mutant_is_detected() {
 }
 
 #[test]
+fn every_routing_mutant_is_detected() {
+    for mutant in goqueue_conformance::mutants::ROUTING_MUTANTS {
+        mutant.check();
+    }
+}
+
+#[test]
 fn every_case_passes_without_a_fault() {
     // This case cuts the connection of a worker that waits for jobs. Direct dispatch reaches the worker all
     // the same, since both are in this process.

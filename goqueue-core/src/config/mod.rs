@@ -114,6 +114,8 @@ pub struct WorkerConfig {
     pub queues: BTreeMap<QueueName, u32>,
     /// Whether a queue is served only while all queues of higher weight are empty.
     pub strict: bool,
+    /// Whether a priority is served only while the higher ones of its queue have no ready job.
+    pub strict_priorities: bool,
 }
 
 /// What to do with dead letters.
@@ -162,6 +164,7 @@ impl Default for WorkerConfig {
             unknown_job_timeout: Duration::from_secs(24 * 3600),
             queues: BTreeMap::new(),
             strict: false,
+            strict_priorities: false,
         }
     }
 }

@@ -97,6 +97,7 @@ impl Config {
             list.put(&format!("worker.queues.{name}"), weight);
         }
         list.put("worker.strict", &worker.strict);
+        list.put("worker.strict_priorities", &worker.strict_priorities);
     }
 
     fn put_retry(&self, list: &mut List<'_>) {

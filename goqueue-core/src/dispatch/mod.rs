@@ -5,6 +5,7 @@
 //! All of it is available as methods of `dyn Driver`. The state is the driver's [`Dispatcher`], so
 //! that all handles of a driver share it.
 
+mod priorities;
 mod push;
 mod reserve;
 mod waiters;
@@ -13,6 +14,7 @@ use crate::job::QueueName;
 
 pub use reserve::ReserveRequest;
 
+use priorities::Priorities;
 use push::Pushes;
 use waiters::Waiters;
 
@@ -22,6 +24,7 @@ use waiters::Waiters;
 pub struct Dispatcher {
     waiters: Waiters,
     pushes: Pushes,
+    priorities: Priorities,
 }
 
 impl Dispatcher {

@@ -158,7 +158,7 @@ impl dyn Driver {
                 break;
             }
             let queues = asked.iter().map(|(_, share)| share.clone()).collect();
-            let claims = self.claim(ClaimRequest {
+            let claims = self.claim_by_priority(ClaimRequest {
                 idle,
                 wait: if found.jobs.is_empty() {
                     wait

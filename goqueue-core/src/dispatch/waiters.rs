@@ -84,7 +84,7 @@ impl Waiters {
     /// Finds a reservation to pass this job to directly. The job must be due at once and have no
     /// keys, and the reservation must have polled its queue and found nothing.
     pub(super) fn recipient(&self, job: &NewJob) -> Option<Recipient> {
-        if !job.is_plain() {
+        if !job.is_plain() || !crate::job::Route::of(&job.body).is_plain() {
             return None;
         }
         let waiters = self.0.lock();

@@ -8,7 +8,7 @@ use super::{Lease, Reserved};
 use crate::{
     dead_letter::DeadReason,
     error::{Error, Result},
-    job::{JobId, QueueName},
+    job::{JobId, Priority, QueueName},
 };
 
 /// A job to be stored.
@@ -81,6 +81,8 @@ pub struct ClaimRequest {
     pub idle: Duration,
     /// How long the caller continues to wait if there is no job. Zero if it does not wait.
     pub wait: Duration,
+    /// Takes only jobs of this priority. `None` takes any, high ones first where that costs nothing.
+    pub priority: Option<Priority>,
 }
 
 impl ClaimRequest {
@@ -92,6 +94,7 @@ impl ClaimRequest {
             lease,
             idle: Duration::ZERO,
             wait: Duration::ZERO,
+            priority: None,
         }
     }
 }

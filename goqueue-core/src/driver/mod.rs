@@ -11,6 +11,7 @@ mod gate;
 mod inspect;
 mod lease;
 mod quick_stats;
+mod routing;
 mod state;
 pub(crate) mod transaction;
 mod transfer;
@@ -37,6 +38,7 @@ pub use inspect::{
 };
 pub use lease::{Lease, LeaseToken, Reserved};
 pub use quick_stats::{QuickStats, StateSample};
+pub use routing::{Feature, ReadyPriorities, Routing};
 pub use state::{
     DueRecords, MAX_RECORD, Record, RecordKey, RecordWrite, StateStore, WriteCondition,
     WriteOutcome,
@@ -163,6 +165,11 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
 
     /// Returns the calls that move jobs to another backend, if the backend has them.
     fn transfer(&self) -> Option<&dyn Transfer> {
+        None
+    }
+
+    /// Returns the calls for groups, priorities and debouncing. Without them, jobs with these options are refused.
+    fn routing(&self) -> Option<&dyn Routing> {
         None
     }
 

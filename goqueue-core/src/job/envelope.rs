@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::{JobId, QueueName, membership::Membership};
+use super::{Group, JobId, Priority, QueueName, Route, membership::Membership};
 use crate::retry::RetryPolicy;
 
 /// The envelope version that this program writes. It reads all versions up to this one.
@@ -87,6 +87,19 @@ pub struct Envelope {
     /// The batch or workflow of the job.
     #[serde(rename = "member_of", default, skip_serializing_if = "Option::is_none")]
     pub(crate) batch: Option<Box<Membership>>,
+    /// The priority within the queue.
+    #[serde(
+        rename = "with_priority",
+        default,
+        skip_serializing_if = "Priority::is_normal"
+    )]
+    pub priority: Priority,
+    /// The group.
+    #[serde(rename = "in_group", default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<Box<Group>>,
+    /// Whether it was enqueued with `replace`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_debounced: bool,
 }
 
 /// The word in [`Envelope::requires`] for jobs whose outcome is kept.
@@ -95,8 +108,11 @@ pub(crate) const TRACKED: &str = "tracked";
 /// The word for the jobs of batches and workflows.
 pub(crate) const BATCH: &str = "batch";
 
+/// The word for the jobs of groups.
+pub(crate) const GROUP: &str = "group";
+
 /// All words in [`Envelope::requires`] that this version understands.
-const UNDERSTOOD: [&str; 2] = [TRACKED, BATCH];
+const UNDERSTOOD: [&str; 3] = [TRACKED, BATCH, GROUP];
 
 impl Envelope {
     /// Returns the first requirement that this version does not understand.
@@ -130,6 +146,9 @@ impl Envelope {
             requires: Vec::new(),
             tracked_for: None,
             batch: None,
+            priority: Priority::Normal,
+            group: None,
+            is_debounced: false,
         }
     }
 
@@ -142,6 +161,10 @@ impl Envelope {
             reason = "no field can fail: text, numbers, encoded JSON"
         )]
         serde_json::to_writer(&mut bytes, self).expect("an envelope always encodes");
+        if !self.priority.is_normal() || self.group.is_some() {
+            let route = Route::encode(self.priority, self.group.as_deref());
+            bytes = [route.as_bytes(), &bytes[1..]].concat();
+        }
         // Without spare capacity, since the memory driver keeps the buffer as long as the job.
         bytes.into_boxed_slice().into()
     }

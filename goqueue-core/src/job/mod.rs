@@ -2,11 +2,14 @@
 
 mod envelope;
 mod error;
+mod group;
 mod id;
 mod json;
 pub(crate) mod membership;
 mod names;
 mod options;
+mod priority;
+mod route;
 mod unique;
 
 use std::future::Future;
@@ -15,15 +18,19 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{context::JobContext, schedule::Declared};
 
-pub(crate) use envelope::{BATCH, TRACKED, name_in, requirement_in};
+pub(crate) use envelope::{BATCH, GROUP, TRACKED, name_in, requirement_in};
 pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARENT};
 pub use error::{JobError, JobErrorKind, JobResult};
+pub use group::{DEFAULT_GROUP_CONCURRENCY, Group, MAX_GROUP_CONCURRENCY};
+pub(crate) use group::{hash_key, parse_group_rate};
 pub use id::JobId;
 pub(crate) use json::to_json;
 pub use names::{DEFAULT_QUEUE, MAX_HEADER_NAME, MAX_JOB_NAME, MAX_KEY, MAX_QUEUE_NAME, QueueName};
 pub(crate) use names::{check_header, check_job_name, check_key};
 pub use options::JobOptions;
 pub(crate) use options::check_whole_millis;
+pub use priority::Priority;
+pub use route::{GroupId, GroupRoute, Route};
 pub use unique::key_of_type;
 pub(crate) use unique::note_shared_key;
 

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use super::{QueueName, membership::Membership};
+use super::{Priority, QueueName, membership::Membership};
 use crate::{
     error::{Error, Result},
     retry::RetryPolicy,
@@ -30,6 +30,14 @@ pub struct JobOptions {
     pub unique_for: Option<Duration>,
     /// How long to keep the outcome of the job. `None` keeps none.
     pub tracked_for: Option<Duration>,
+    /// The priority within the queue. `None` means normal.
+    pub priority: Option<Priority>,
+    /// The key of the job's group, such as its tenant.
+    pub group: Option<String>,
+    /// The maximum number of running jobs of the group, over all workers.
+    pub group_concurrency: Option<u32>,
+    /// The maximum number of starts of the group in a time, such as `10/s`.
+    pub group_rate: Option<String>,
     /// Replaces the default queue of the type.
     pub(crate) queue: Option<QueueName>,
     pub(crate) batch: Option<Box<Membership>>,
@@ -46,6 +54,10 @@ impl JobOptions {
             unique_key: over.unique_key.or(self.unique_key),
             unique_for: over.unique_for.or(self.unique_for),
             tracked_for: over.tracked_for.or(self.tracked_for),
+            priority: over.priority.or(self.priority),
+            group: over.group.or(self.group),
+            group_concurrency: over.group_concurrency.or(self.group_concurrency),
+            group_rate: over.group_rate.or(self.group_rate),
             ..self
         }
     }

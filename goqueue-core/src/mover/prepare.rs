@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::{Mode, Mover};
 use crate::{
     driver::{ExportedJob, NewJob, UniqueCapability, UniqueKey},
-    job::{Envelope, TRACKED, check_key},
+    job::{Envelope, GROUP, Route, TRACKED, check_key},
     state::now,
 };
 
@@ -36,7 +36,10 @@ pub(super) struct Needs {
 
 impl Needs {
     pub(super) fn of(body: &[u8]) -> Self {
-        serde_json::from_slice(body).unwrap_or_default()
+        let mut needs: Self = serde_json::from_slice(body).unwrap_or_default();
+        // A group needs no existing record.
+        needs.requires.retain(|word| word != GROUP);
+        needs
     }
 
     /// Returns a requirement that may refer to existing records, such as that of a member of a batch.
@@ -117,6 +120,13 @@ impl Mover {
         let limit = self.target.capabilities().max_payload;
         if body.len() > limit {
             return Err(format!("larger than the target's limit of {limit} bytes"));
+        }
+        if !Route::of(body).is_plain()
+            && let Ok(job) = Envelope::decode(body)
+        {
+            self.target
+                .check_routing(&job)
+                .map_err(|error| error.to_string())?;
         }
         if !self.shares_state.load(Relaxed)
             && let Some(word) = Needs::of(body).of_records()

@@ -130,6 +130,30 @@ macro_rules! setters {
                 self
             }
 
+            /// Sets the priority within the queue.
+            pub fn priority(mut self, priority: $crate::Priority) -> Self {
+                self.over.options.priority = Some(priority);
+                self
+            }
+
+            /// Sets the group, such as a tenant. The groups of a queue take turns.
+            pub fn group(mut self, key: impl ::std::fmt::Display) -> Self {
+                self.over.options.group = Some(key.to_string());
+                self
+            }
+
+            /// Sets how many jobs of the group may run at once, over all workers: 1 to 1,000. The default is 100.
+            pub fn group_concurrency(mut self, jobs: u32) -> Self {
+                self.over.options.group_concurrency = Some(jobs);
+                self
+            }
+
+            /// Sets how many jobs of the group may start in a time, over all workers, such as `10/s` or `90/10m`.
+            pub fn group_rate(mut self, rate: impl Into<String>) -> Self {
+                self.over.options.group_rate = Some(rate.into());
+                self
+            }
+
             /// Sets the timeout of one run.
             pub fn timeout(mut self, timeout: Duration) -> Self {
                 self.over.options.timeout = Some(timeout);
@@ -208,6 +232,26 @@ macro_rules! enqueue_in_setters {
             self.map(|enqueue| enqueue.max_attempts(attempts))
         }
 
+        /// Sets the priority within the queue.
+        pub fn priority(self, priority: $crate::Priority) -> Self {
+            self.map(|enqueue| enqueue.priority(priority))
+        }
+
+        /// Sets the group, such as a tenant. The groups of a queue take turns.
+        pub fn group(self, key: impl ::std::fmt::Display) -> Self {
+            self.map(|enqueue| enqueue.group(key))
+        }
+
+        /// Sets how many jobs of the group may run at once, over all workers: 1 to 1,000. The default is 100.
+        pub fn group_concurrency(self, jobs: u32) -> Self {
+            self.map(|enqueue| enqueue.group_concurrency(jobs))
+        }
+
+        /// Sets how many jobs of the group may start in a time, over all workers, such as `10/s` or `90/10m`.
+        pub fn group_rate(self, rate: impl Into<String>) -> Self {
+            self.map(|enqueue| enqueue.group_rate(rate))
+        }
+
         /// Sets the timeout of one run.
         pub fn timeout(self, timeout: ::std::time::Duration) -> Self {
             self.map(|enqueue| enqueue.timeout(timeout))
@@ -261,6 +305,11 @@ impl Enqueue {
 
     /// Runs the hooks, validates the job and encodes it.
     pub(crate) fn prepare(self) -> Result<Prepared> {
+        if self.over.replaces {
+            return Err(self
+                .queue
+                .unsupported("replace in a transaction, batch or workflow"));
+        }
         prepare(&self.queue, self.draft, &self.over)
     }
 
@@ -283,6 +332,9 @@ impl IntoFuture for Enqueue {
         // are fast.
         let Self { queue, draft, over } = self;
         let prepared = prepare(&queue, draft, &over);
+        if over.replaces {
+            return Box::pin(super::replace::push(queue, prepared));
+        }
         push(queue, prepared)
     }
 }

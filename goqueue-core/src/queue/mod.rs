@@ -9,7 +9,9 @@ mod inspect;
 mod members;
 mod payload;
 mod reads;
+mod replace;
 mod request;
+mod routing;
 
 use std::{sync::Arc, time::Duration};
 

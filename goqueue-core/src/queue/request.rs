@@ -9,8 +9,8 @@ use crate::{
     driver::{NewJob, UniqueCapability, UniqueKey},
     error::{Error, Result},
     job::{
-        BATCH, Envelope, Headers, Job, JobId, JobOptions, QueueName, TRACKED, check_header,
-        check_job_name, check_key, check_whole_millis, note_shared_key, to_json,
+        BATCH, Envelope, GROUP, Group, Headers, Job, JobId, JobOptions, QueueName, TRACKED,
+        check_header, check_job_name, check_key, check_whole_millis, note_shared_key, to_json,
     },
 };
 
@@ -47,6 +47,7 @@ pub(crate) struct Overrides {
     pub(crate) due: Due,
     pub(crate) headers: Headers,
     pub(crate) options: JobOptions,
+    pub(crate) replaces: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -108,14 +109,24 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
     for name in job.headers.keys() {
         check_header(name)?;
     }
+    if over.replaces {
+        super::replace::prepare(queue, &mut job.options)?;
+    }
     check_options(queue, &job.options, job.delay)?;
     job.options.batch = batch;
-    encode(queue, job)
+    encode(queue, job, over.replaces)
 }
 
-fn encode(queue: &Queue, job: IncomingJob) -> Result<Prepared> {
-    let options = job.options;
+fn encode(queue: &Queue, job: IncomingJob, replaces: bool) -> Result<Prepared> {
+    let mut options = job.options;
     let mut envelope = Envelope::new(job.id, job.name, job.queue, job.payload);
+    envelope.priority = options.priority.unwrap_or_default();
+    envelope.group = Group::take(&mut options)?;
+    envelope.is_debounced = replaces;
+    queue.check_routing(&envelope)?;
+    if envelope.group.is_some() {
+        envelope.requires.push(GROUP.into());
+    }
     envelope.headers = job.headers;
     envelope.max_attempts = options.max_attempts;
     envelope.retry = options.retry;

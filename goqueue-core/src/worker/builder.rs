@@ -69,6 +69,7 @@ impl WorkerBuilder {
                 .map(|(name, weight)| (name.clone(), *weight))
                 .collect(),
             strict: worker.strict,
+            strict_priorities: worker.strict_priorities,
             lease: worker.lease,
             shutdown_grace: worker.shutdown_grace,
             timeout: worker.timeout,
@@ -110,6 +111,14 @@ impl WorkerBuilder {
     /// served in the order they were added.
     pub fn strict(mut self) -> Self {
         self.settings.strict = true;
+        self
+    }
+
+    /// Serves a [`Priority`](crate::Priority) only while the higher ones of its queue have no ready job, instead of
+    /// 16 : 4 : 1. Costs a further call for each claim. Also applies to other workers of the same [`Queue`] that serve
+    /// these queues.
+    pub fn strict_priorities(mut self) -> Self {
+        self.settings.strict_priorities = true;
         self
     }
 
@@ -291,6 +300,7 @@ impl WorkerBuilder {
             slots: Slots::new(settings.concurrency),
             running: RunningSet::new(settings.lease),
             unknown: Unknown::default(),
+            group_rates: Default::default(),
             ready: ReadyJobs::default(),
             tasks: TaskTracker::new(),
             settlements,

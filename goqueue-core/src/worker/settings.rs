@@ -13,6 +13,7 @@ pub(crate) struct Settings {
     /// The queues with their weights, in order of preference.
     pub(crate) queues: Vec<(QueueName, u32)>,
     pub(crate) strict: bool,
+    pub(crate) strict_priorities: bool,
     pub(crate) lease: Duration,
     pub(crate) shutdown_grace: Duration,
     pub(crate) timeout: Option<Duration>,

@@ -51,6 +51,7 @@ pub(crate) struct Shared {
     pub(crate) ready: ReadyJobs,
     pub(crate) running: RunningSet,
     pub(crate) unknown: Unknown,
+    pub(crate) group_rates: crate::group_rate::GroupRates,
     pub(crate) tasks: TaskTracker,
     pub(crate) settlements: Settlements,
     pub(crate) outcomes: Outcomes,

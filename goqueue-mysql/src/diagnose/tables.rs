@@ -50,6 +50,14 @@ const OF_RECORDS: Tables = Tables {
 /// The schema version with this table.
 const RECORDS_SINCE: u32 = 8;
 
+const OF_GROUPS: Tables = Tables {
+    names: &["group_jobs", "group_locks"],
+    column: "queue",
+    engine: "group tables",
+    rights: "group permissions",
+};
+const GROUPS_SINCE: u32 = 10;
+
 pub(super) async fn look(
     connection: &mut MySqlConnection,
     settings: &MysqlConfig,
@@ -75,6 +83,10 @@ pub(super) async fn look(
     if state.version >= RECORDS_SINCE {
         findings.push(engine(connection, settings, &OF_RECORDS).await?);
         findings.push(rights(connection, settings, &OF_RECORDS).await?);
+    }
+    if state.version >= GROUPS_SINCE {
+        findings.push(engine(connection, settings, &OF_GROUPS).await?);
+        findings.push(rights(connection, settings, &OF_GROUPS).await?);
     }
     if state.version >= log::SINCE {
         findings.extend(log::look(connection, settings).await?);

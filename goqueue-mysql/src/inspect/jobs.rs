@@ -307,6 +307,12 @@ impl Shared {
         }
         if !seqs.is_empty() {
             let seqs = list(seqs.iter().copied());
+            if self
+                .leave_any_groups(&mut session, &seqs, &mut message)
+                .await?
+            {
+                unblocked.insert(queue.clone());
+            }
             message.add(sql!("purge_jobs", self.settings.prefix, seqs = seqs));
         }
         message.add(sql!(

@@ -1,7 +1,7 @@
 -- Like stats.sql, but reads at most `limit` entries in each of four ranges of `ready`: due or not, and
 -- blocked or not.
 SELECT COUNT(*) AS ready, 0 AS scheduled, 0 AS running,
-    CAST({now} - MIN(ABS(visible_after)) AS SIGNED) AS waited, 0 AS dead
+    CAST({now} - MIN(ABS((visible_after - 500000000000000) % 1000000000000000 + 500000000000000)) AS SIGNED) AS waited, 0 AS dead
 FROM (
     SELECT visible_after, leased FROM {prefix}_jobs FORCE INDEX (ready)
     WHERE queue = {queue} AND visible_after <= {now}
@@ -15,7 +15,8 @@ FROM (
     ORDER BY queue, visible_after LIMIT {limit}
 ) jobs
 UNION ALL
-SELECT COUNT(*), 0, 0, CAST({now} - MIN(visible_after - {held}) AS SIGNED), 0
+SELECT COUNT(*), 0, 0,
+    CAST({now} - MIN(ABS((visible_after - {held} - 500000000000000) % 1000000000000000 + 500000000000000)) AS SIGNED), 0
 FROM (
     SELECT visible_after, leased FROM {prefix}_jobs FORCE INDEX (ready)
     WHERE queue = {queue} AND visible_after BETWEEN {held_from} AND {held} + {now}

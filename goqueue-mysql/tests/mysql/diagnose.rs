@@ -116,6 +116,8 @@ async fn a_user_without_rights_is_told_which_are_missing() {
         "jobs",
         "lanes",
         "lane_jobs",
+        "group_jobs",
+        "group_locks",
         "unique_keys",
         "dead_letters",
         "queues",

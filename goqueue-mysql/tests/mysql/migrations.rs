@@ -74,7 +74,7 @@ async fn a_migration_does_not_hold_up_those_who_work() {
     assert_eq!((bodies_of(&taken), taken[0].lost), (vec!["old".into()], 0));
     // As after restoring a dump without data.
     database.run("DELETE FROM goqueue_migrations").await;
-    assert_eq!(migrate(&database.config()).await.unwrap().to, 8);
+    assert_eq!(migrate(&database.config()).await.unwrap().to, 10);
     database.drop().await;
 }
 
@@ -83,7 +83,7 @@ async fn a_newer_program_may_share_its_tables_until_it_says_otherwise() {
     let database = Database::new().await;
     let driver = database.driver().await;
     database
-        .run("INSERT INTO goqueue_migrations (version, understood_from) VALUES (10, 1)")
+        .run("INSERT INTO goqueue_migrations (version, understood_from) VALUES (11, 1)")
         .await;
     database
         .run("ALTER TABLE goqueue_jobs ADD COLUMN added INT NOT NULL DEFAULT 7")
@@ -92,7 +92,7 @@ async fn a_newer_program_may_share_its_tables_until_it_says_otherwise() {
     push(&newer, vec![job("q", "x")]).await;
     ack(&driver, &take(&driver, 1).await[0]).await;
     database
-        .run("INSERT INTO goqueue_migrations (version, understood_from) VALUES (11, 11)")
+        .run("INSERT INTO goqueue_migrations (version, understood_from) VALUES (12, 12)")
         .await;
     let error = MysqlDriver::connect(&database.config()).await.unwrap_err();
     assert_eq!(
@@ -100,9 +100,9 @@ async fn a_newer_program_may_share_its_tables_until_it_says_otherwise() {
         error.to_string()
     );
     assert!(matches!(error, Error::Config(_)), "{error:?}");
-    assert!(error.to_string().contains("version 11"), "{error}");
+    assert!(error.to_string().contains("version 12"), "{error}");
     assert!(
-        error.to_string().contains("supports up to 8: upgrade it"),
+        error.to_string().contains("supports up to 10: upgrade it"),
         "{error}"
     );
     database.drop().await;

@@ -125,3 +125,22 @@ async fn counters_at_their_limit_stop_nothing() {
     ack(&driver, &take(&driver, 1).await[0]).await;
     database.drop().await;
 }
+
+#[tokio::test]
+async fn maintenance_frees_the_places_of_jobs_that_were_deleted_by_hand() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    let jobs = Queue::new(driver.clone()).enqueue_all((0..5).map(|n| Good { n }));
+    let jobs = jobs.group("g").group_concurrency(1).await.unwrap();
+    database
+        .run("DELETE FROM goqueue_jobs ORDER BY seq LIMIT 3")
+        .await;
+    driver.maintain(&[queue("q")]).await.unwrap();
+    for expected in &jobs[3..] {
+        let taken = take(&driver, 9).await;
+        assert_eq!((taken.len(), taken[0].lease.id), (1, expected.id()));
+        ack(&driver, &taken[0]).await;
+    }
+    database.is_empty().await;
+    database.drop().await;
+}

@@ -5,7 +5,12 @@ SELECT ready, scheduled, running,
     (SELECT count(*) FROM goqueue_dead_letters WHERE queue = $1) AS dead,
     extract(epoch FROM statement_timestamp() - since)::float8 AS oldest_ready
 FROM (
-    SELECT count(*) AS ready, min(since) FILTER (WHERE isfinite(since)) AS since FROM ((
+    SELECT count(*) AS ready, min(since + CASE
+        -- The ranges of priorities.
+        WHEN since > statement_timestamp() - interval '500000000 s' THEN interval '0'
+        WHEN since > statement_timestamp() - interval '1500000000 s' THEN interval '1000000000 s'
+        ELSE interval '2000000000 s'
+    END) FILTER (WHERE isfinite(since)) AS since FROM ((
         SELECT visible_after AS since FROM goqueue_jobs
         WHERE queue = $1 AND visible_after <= statement_timestamp()
         ORDER BY visible_after LIMIT (SELECT $2)

@@ -91,6 +91,81 @@ async fn ordered_jobs_and_lookups_read_few_rows_with_any_statistics() {
 }
 
 #[tokio::test]
+async fn groups_and_priorities_read_few_rows_with_any_statistics() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    database.run(NO_AUTOVACUUM).await;
+    let body = |group: usize| format!(r#"{{"route":"hc0001{group:032}"}}"#);
+    let grouped = (0..600).map(|n| goqueue_core::driver::NewJob {
+        body: body(n / 300).into(),
+        ..job("")
+    });
+    push(
+        &driver,
+        grouped.chain((0..300).map(|_| job("plain"))).collect(),
+    )
+    .await;
+    // Without the entries that the push has left behind, whatever other transactions are open.
+    database
+        .run(
+            "CREATE TABLE copy AS TABLE goqueue_jobs; TRUNCATE goqueue_jobs;
+        INSERT INTO goqueue_jobs OVERRIDING SYSTEM VALUE TABLE copy",
+        )
+        .await;
+    for setup in [
+        "SET plan_cache_mode = force_generic_plan",
+        "ANALYZE goqueue_jobs",
+        "SET plan_cache_mode = force_generic_plan",
+    ] {
+        let mut tx = database.connection().await;
+        tx.execute(setup).await.unwrap();
+        tx.execute(BEGIN).await.unwrap();
+        let (groups, token, none) = (
+            [0, 1].map(|n| format!("q {n:032}")),
+            7_i64,
+            [None::<&str>; 2],
+        );
+        let claim = || {
+            query!(
+                "claim_priority",
+                "q",
+                f64::NEG_INFINITY,
+                100,
+                600.0,
+                token,
+                2e9
+            )
+        };
+        let steps = [
+            (1, query!("sort", "q", 1_000_i64)),
+            (2, claim()),
+            (
+                2,
+                query!(
+                    "settle_groups",
+                    [1_i64, 301],
+                    [token; 2],
+                    [None::<f64>; 2],
+                    none,
+                    none,
+                    groups
+                ),
+            ),
+            (2, claim()),
+        ];
+        for (step, (expected, query)) in steps.into_iter().enumerate() {
+            let (rows, read) = reading(&mut tx, query).await;
+            assert!(
+                rows == expected && read < 100,
+                "{setup}, step {step}: {rows} rows, {read} read"
+            );
+        }
+        tx.execute("ROLLBACK").await.unwrap();
+    }
+    database.drop().await;
+}
+
+#[tokio::test]
 async fn a_job_is_not_stored_as_blocked_behind_one_that_is_being_deleted() {
     let database = Database::new().await;
     let driver = database.driver().await;

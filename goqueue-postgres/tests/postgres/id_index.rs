@@ -11,7 +11,11 @@ async fn a_build_blocks_no_call_and_is_repeated_after_an_interruption() {
     let database = Database::on(&server_url("GOQUEUE_TEST_POSTGRES_URL")).await;
     let config = database.config();
     database.driver().await;
-    let large_and_old = "DROP INDEX goqueue_jobs_ids; UPDATE goqueue_schema SET version = 4;
+    let definitions =
+        "SELECT sum(hashtext(indexdef)) FROM pg_indexes WHERE tablename = 'goqueue_jobs'";
+    let as_migrated = database.number(definitions).await;
+    let large_and_old = "DROP INDEX goqueue_jobs_ids, goqueue_jobs_groups, goqueue_jobs_priorities;
+        UPDATE goqueue_schema SET version = 4;
         INSERT INTO goqueue_jobs (queue, body) SELECT 'other', repeat('x', 1500)::bytea FROM generate_series(1, 700)";
     database.run(large_and_old).await;
     let mut backup = database.connection().await;
@@ -35,6 +39,7 @@ async fn a_build_blocks_no_call_and_is_repeated_after_an_interruption() {
     assert!(is_missing().await);
     tokio::try_join!(migrate(&config), migrate(&config)).unwrap();
     assert!(!is_missing().await);
+    assert_eq!(database.number(definitions).await, as_migrated);
     database.drop().await;
 }
 

@@ -1,8 +1,8 @@
 -- Leases ready jobs, after moving those there that became due or whose lease has expired.
 --
 -- ARGV: the maximum number of jobs, the duration of the lease in milliseconds, a token for this call
--- (6 bytes), for how many milliseconds a worker that finds no job is notified, and 1 if the client has
--- just moved jobs of layout 1.
+-- (6 bytes), for how many milliseconds a worker that finds no job is notified, 1 if the client has
+-- just moved jobs of layout 1, and optionally the only priority to take.
 -- Returns the milliseconds until the next job is due if there is none now, whether there are more,
 -- the records of the jobs, and the number of jobs of a later format, which were postponed. Returns nil
 -- if the client has to move jobs first.
@@ -17,10 +17,20 @@ local now = clock()
 -- A write that needs no memory. After it, a server that is out of memory permits the others, so that
 -- workers can drain it.
 redis.call('ZREM', leases, '')
-promote(now)
-recover(now)
+local has_due, high, low = redis.call('ZCOUNT', scheduled, '-inf', now) > 0, 0, 0
+if has_due then
+  promote(now)
+end
+if recover(now) > 0 or has_due then
+  high, low = count_priorities()
+end
+local normal = redis.call('LLEN', ready)
+local priority = ARGV[6] or high > 0 and 'high' or normal > 0 and 'normal' or 'low'
+local available = priority == 'normal' and normal or priority == 'high' and high or low
 
-if redis.call('LLEN', ready) == 0 then
+if available == 0 and ARGV[6] then
+  return { false, false, {}, 0 }
+elseif available == 0 then
   local next_due = math.huge
   for _, key in ipairs({ scheduled, leases }) do
     next_due = math.min(next_due, redis.call('ZRANGE', key, 0, 0, 'WITHSCORES')[2] or math.huge)
@@ -34,11 +44,17 @@ if redis.call('LLEN', ready) == 0 then
   return { next_due < math.huge and next_due - now, false, {}, 0 }
 end
 
+local range, source, first = 'LRANGE', ready, 0
+if priority ~= 'normal' then
+  range, source, first = 'ZRANGE', scheduled, priority == 'low' and high or 0
+end
+most = math.min(most, available)
+
 -- Stops after four megabytes. Reads one first, and then as many as fit if they are no larger than the largest so far.
 local records, size, largest, step = {}, 0, 0, 1
 repeat
   local asked = math.min(most - #records, step)
-  local more = redis.call('LRANGE', ready, #records, #records + asked - 1)
+  local more = redis.call(range, source, first + #records, first + #records + asked - 1)
   for _, record in ipairs(more) do
     records[#records + 1] = record
     size, largest = size + #record, math.max(largest, #record)
@@ -75,5 +91,10 @@ if #jobs > 0 then
   end
 end
 -- Removed last: if the script fails, no job is lost.
-redis.call('LTRIM', ready, #records, -1)
-return { false, #jobs == 0 or redis.call('LLEN', ready) > 0, jobs, #records - #jobs }
+if source == ready then
+  redis.call('LTRIM', ready, #records, -1)
+elseif #jobs > 0 then
+  redis.call('ZREMRANGEBYRANK', scheduled, first, first + #jobs - 1)
+end
+local left = (ARGV[6] and available or high + normal + low) - #records
+return { false, #jobs == 0 or left > 0, jobs, #records - #jobs }

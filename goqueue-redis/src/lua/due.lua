@@ -3,10 +3,20 @@ local MOST = 500
 
 -- Moves scheduled jobs that are due. Returns how many.
 local function promote(now)
-  local due = redis.call('ZRANGEBYSCORE', scheduled, '-inf', now, 'LIMIT', 0, MOST)
-  if #due > 0 then
-    push_back(due)
-    redis.call('ZREMRANGEBYRANK', scheduled, 0, #due - 1)
+  local due, normal = redis.call('ZRANGEBYSCORE', scheduled, 0, now, 'LIMIT', 0, MOST), {}
+  for _, record in ipairs(due) do
+    local is_whole, format, _, _, _, _, _, _, _, at = pcall(struct.unpack, FORMAT, record)
+    local offset = is_whole and format == 1 and offset_of(record, at)
+    if offset then
+      schedule(record, now - offset)
+    else
+      normal[#normal + 1] = record
+    end
+  end
+  if #normal > 0 then
+    push_back(normal)
+    local first = redis.call('ZCOUNT', scheduled, '-inf', '(0')
+    redis.call('ZREMRANGEBYRANK', scheduled, first, first + #normal - 1)
   end
   return #due
 end
@@ -19,7 +29,7 @@ local function recover(now)
     if record then
       local job = decode(record, now)
       job.due, job.attempts, job.lost = now, job.attempts + 1, math.min(job.lost + 1, 255)
-      push_back({ encode(job) })
+      make_ready(job, now)
       redis.call('HDEL', running, lease)
     end
     redis.call('ZREM', leases, lease)

@@ -12,7 +12,19 @@ local function is_full()
 end
 
 local function append(place, value, record)
-  page[#page + 1] = { place, value, valid(record, 0), is_newer(record) }
+  local listed = valid(record, 0)
+  if string.sub(listed, 28, 31) ~= '\0\0\0\0' then
+    -- Neither a place in a group moves, nor a unique key that a later job has taken.
+    local job = decode(listed, now)
+    if string.byte(job.ordering_key) == 1 then
+      job.ordering_key = ''
+    end
+    if job.unique_key ~= '' and string.sub(redis.call('HGET', unique, job.unique_key) or job.id, 1, 16) ~= job.id then
+      job.unique_key = ''
+    end
+    listed = encode(job)
+  end
+  page[#page + 1] = { place, value, listed, is_newer(record) }
   size, largest = size + #value, math.max(largest, #value)
 end
 
@@ -33,11 +45,15 @@ local function each(at, range, visit)
   end
 end
 
+-- Several jobs of a group block the same ones.
+local seen = {}
+
 local function append_with_blocked(place, record)
   append(place, record, record)
   local key = decode(record, now).ordering_key
   local number = key ~= '' and redis.call('HGET', ordering, key)
-  if number then
+  if number and not seen[key] then
+    seen[key] = true
     each(0, function(at, count)
       return redis.call('ZRANGEBYSCORE', blocked, number, number, 'LIMIT', at, count)
     end, function(_, member)

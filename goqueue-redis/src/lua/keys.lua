@@ -5,6 +5,9 @@
 -- `blocked`, scored by the number of their key, each after a number of its own (6 bytes). Those that
 -- are not due yet are also in `blocked_due`, by due time.
 --
+-- A group is an ordering key with several places: the byte 1 and the id of the group. A job only has it
+-- while it has a place or is blocked. The key and '#' is a field of `ordering` that counts the places.
+--
 -- `unique` maps each unique key to the id of its job (16 bytes) and the time until which the key
 -- is taken even if the job ends earlier (6 bytes). Keys whose job has ended are in `unique_held`,
 -- by that time.
@@ -18,16 +21,11 @@ local function store(job, now)
   if job.due > now then
     schedule(encode(job), job.due)
   else
-    push_back({ encode(job) })
+    make_ready(job, now)
   end
 end
 
--- Stores a new job, blocked if its ordering key has an earlier one.
-local function add(job, now)
-  if job.ordering_key == '' then
-    return store(job, now)
-  end
-  local key_number = redis.call('HGET', ordering, job.ordering_key)
+local function next_number()
   local number = redis.call('HINCRBY', ordering, '', 1)
   if is_indexed() then
     if number == 1 then
@@ -36,16 +34,93 @@ local function add(job, now)
       drop_index()
     end
   end
-  if not key_number then
-    redis.call('HSET', ordering, job.ordering_key, number)
-    return store(job, now)
-  end
-  local member = struct.pack('>I6', number) .. encode(job)
+  return number
+end
+
+local function block(job, key_number, now)
+  local member = struct.pack('>I6', next_number()) .. encode(job)
   redis.call('ZADD', blocked, key_number, member)
   index_member('b', member, key_number)
   if job.due > now then
     redis.call('ZADD', blocked_due, job.due, member)
   end
+end
+
+local function first_blocked(key_number)
+  return redis.call('ZRANGEBYSCORE', blocked, key_number, key_number, 'LIMIT', 0, 1)[1]
+end
+
+local function forget_key(...)
+  redis.call('HDEL', ordering, ...)
+  if redis.call('HLEN', ordering) == 1 then
+    redis.call('DEL', ordering)
+  end
+end
+
+-- Returns the concurrency and the key of a job's group, and whether it has a rate.
+local function group_of(job)
+  local kind, concurrency, id = string.match(job.body, '^{"route":"[hnl]([cr])(%d%d%d%d)([0-9a-f]+)')
+  if id and #id >= 32 then
+    return math.max(1, concurrency), '\1' .. string.sub(id, 1, 32), kind == 'r'
+  end
+end
+
+-- Blocks a due job if its group has no place for it. Otherwise returns true, and the caller stores it.
+local function join_group(job, now)
+  local concurrency, key = group_of(job)
+  if not key then
+    return true
+  end
+  job.ordering_key = key
+  local key_number, places = unpack(redis.call('HMGET', ordering, key, key .. '#'))
+  if not key_number then
+    redis.call('HSET', ordering, key, next_number(), key .. '#', 1)
+  elseif tonumber(places or 1) < concurrency and not first_blocked(key_number) then
+    redis.call('HSET', ordering, key .. '#', (places or 1) + 1)
+  else
+    return block(job, key_number, now)
+  end
+  return true
+end
+
+-- Frees the place of a job, if it has one. Blocked jobs get the free places, and join the end of the queue.
+local function leave_group(job, now)
+  local key = job.ordering_key
+  if string.byte(key) ~= 1 then
+    return
+  end
+  job.ordering_key = ''
+  local key_number, before = unpack(redis.call('HMGET', ordering, key, key .. '#'))
+  local places, member = (before or 1) - 1, key_number and first_blocked(key_number)
+  while member do
+    local next_job = decode(string.sub(member, 7), now)
+    local concurrency = group_of(next_job) or 1
+    if places < concurrency then
+      make_ready(next_job, now)
+      redis.call('ZREM', blocked, member)
+      places, first_due = places + 1, now
+    end
+    member = places < concurrency and first_blocked(key_number)
+  end
+  if places == 0 then
+    forget_key(key, key .. '#')
+  elseif places ~= tonumber(before) then
+    redis.call('HSET', ordering, key .. '#', places)
+  end
+end
+
+-- Stores a new job, blocked if its ordering key has an earlier one, or its group no place.
+local function add(job, now)
+  if job.ordering_key ~= '' then
+    local key_number = redis.call('HGET', ordering, job.ordering_key)
+    if key_number then
+      return block(job, key_number, now)
+    end
+    redis.call('HSET', ordering, job.ordering_key, next_number())
+  elseif job.due <= now and not join_group(job, now) then
+    return
+  end
+  store(job, now)
 end
 
 -- Returns whether the place of a job in `ready` is in the front half and among the first 500. Comparing it with the
@@ -73,13 +148,13 @@ local function unblock_next(ordering_key, now)
   if not key_number then
     return
   end
-  local member = redis.call('ZRANGEBYSCORE', blocked, key_number, key_number, 'LIMIT', 0, 1)[1]
+  local member = first_blocked(key_number)
   if member then
     local job = decode(string.sub(member, 7), now)
-    if job.due <= now and belongs_in_front(job) then
+    if job.due <= now and (offset_of(job.body, 1) or belongs_in_front(job)) then
       -- It goes to the front, so that the jobs of one key do not wait for the whole queue one after the
       -- other.
-      push_front(encode(job))
+      make_ready(job, now, true)
       first_due = job.due
     else
       store(job, now)
@@ -87,10 +162,7 @@ local function unblock_next(ordering_key, now)
     redis.call('ZREM', blocked, member)
     redis.call('ZREM', blocked_due, member)
   else
-    redis.call('HDEL', ordering, ordering_key)
-    if redis.call('HLEN', ordering) == 1 then
-      redis.call('DEL', ordering)
-    end
+    forget_key(ordering_key)
   end
 end
 
@@ -134,6 +206,7 @@ local function finish(job, now)
   if job.unique_key ~= '' then
     free_unique(job, now)
   end
+  leave_group(job, now)
   if job.ordering_key ~= '' then
     unblock_next(job.ordering_key, now)
   end

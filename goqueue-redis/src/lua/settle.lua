@@ -13,19 +13,24 @@ local verdicts = {
   end,
   retry = function(job, due, error)
     job.due, job.attempts, job.error = due, job.attempts + 1, error
+    leave_group(job, now)
     store(job, now)
   end,
   release = function(job, due)
     if due > now then
       job.due = due
+      if not select(3, group_of(job)) then
+        leave_group(job, now)
+      end
       store(job, now)
     else
-      push_front(encode(job))
+      make_ready(job, now, true)
       first_due = now
     end
   end,
   dead = function(job, _, error)
     job.due, job.attempts, job.error = now, job.attempts + 1, error
+    leave_group(job, now)
     add_dead(job, now)
     finish(job, now)
   end,

@@ -17,9 +17,13 @@ local function count(ready, scheduled, leases, blocked, blocked_due, dead_ids)
     oldest,
     first_ready and #first_ready > 6 and struct.unpack('>I6', first_ready, 2) or now,
     first_blocked and #first_blocked > 12 and struct.unpack('>I6', first_blocked, 8) or now,
-    redis.call('ZRANGE', scheduled, 0, 0, 'WITHSCORES')[2] or now,
     redis.call('ZRANGE', leases, 0, 0, 'WITHSCORES')[2] or now
   )
+  -- The ranges of priority.lua.
+  for offset = 0, due > 0 and 2 ^ 44 or -1, 2 ^ 43 do
+    local score = redis.call('ZRANGEBYSCORE', scheduled, 0 - offset, now, 'WITHSCORES', 'LIMIT', 0, 1)[2]
+    oldest = math.min(oldest, (score or now) + offset)
+  end
   counts = {
     counts[1] + redis.call('LLEN', ready) + due + expired + redis.call('ZCARD', blocked) - blocked_later,
     counts[2] + redis.call('ZCARD', scheduled) - due + blocked_later,

@@ -1,6 +1,8 @@
 -- Counts up to ?3 jobs in each of four ranges of `goqueue_ready`: due or not, and blocked or not.
 WITH due AS (
-    SELECT count(*) AS jobs, min(abs(visible_after)) AS since FROM (
+    SELECT count(*) AS jobs,
+        min(abs((visible_after - 50000000000000000) % 100000000000000000 + 50000000000000000)) AS since
+    FROM (
         SELECT visible_after FROM goqueue_jobs WHERE queue = ?1 AND visible_after <= ?2
         ORDER BY visible_after LIMIT ?3
     )

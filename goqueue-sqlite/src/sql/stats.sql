@@ -6,7 +6,8 @@ SELECT
         ELSE 'running'
     END AS state,
     count(*) AS jobs,
-    min(abs(visible_after % 4000000000000000000)) AS since
+    -- Without the priority.
+    min(abs((visible_after % 4000000000000000000 - 50000000000000000) % 100000000000000000 + 50000000000000000)) AS since
 FROM goqueue_jobs INDEXED BY goqueue_ready
 WHERE queue = ?1
 GROUP BY state

@@ -7,6 +7,8 @@ mod log;
 mod moving;
 mod refusals;
 mod retry_trace;
+#[cfg(feature = "memory")]
+mod routing;
 mod scale;
 mod sinks;
 mod state_url;

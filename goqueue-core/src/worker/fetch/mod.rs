@@ -44,6 +44,10 @@ pub(crate) enum Mode {
 
 /// Reserves a job for each free slot and starts them.
 pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
+    let _strict = shared.settings.strict_priorities.then(|| {
+        let dispatcher = shared.driver().dispatcher();
+        dispatcher.strict_priorities(shared.settings.queue_names())
+    });
     if mode == Mode::Drain && !shared.schedules.is_empty() {
         // The jobs of schedules that are due now are to be run as well.
         scheduler::pass(&shared, &mut None).await?;

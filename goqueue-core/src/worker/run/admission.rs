@@ -82,6 +82,16 @@ pub(super) async fn admit(
     if !shared.has_handler(context.name()) {
         return without_handler(shared, running, context);
     }
+    if super::options::need_check(context)
+        && let Some(refusal) = Box::pin(super::options::check(
+            &shared.queue,
+            &shared.group_rates,
+            context,
+        ))
+        .await
+    {
+        return refusal;
+    }
     if let Some(error) = lost_too_often(shared, running, context) {
         return Admission::Never(Decision::dead(DeadReason::WorkerLost, error));
     }

@@ -7,6 +7,7 @@
 mod admission;
 pub(crate) mod decision;
 pub(crate) mod executor;
+mod options;
 pub(super) mod suspects;
 pub(super) mod unknown;
 

@@ -135,7 +135,14 @@ impl Database {
 
     /// Requires that the driver's tables are empty, except for queues and migrations.
     pub async fn is_empty(&self) {
-        for table in ["jobs", "lanes", "lane_jobs", "unique_keys", "dead_letters"] {
+        for table in [
+            "jobs",
+            "lanes",
+            "lane_jobs",
+            "group_jobs",
+            "unique_keys",
+            "dead_letters",
+        ] {
             let rows = self
                 .number(&format!("SELECT COUNT(*) FROM goqueue_{table}"))
                 .await;

@@ -1,0 +1,148 @@
+//! Higher priorities go first, and none starves.
+
+use std::time::Duration;
+
+use goqueue_core::{
+    Priority::{High, Low, Normal},
+    driver::{Feature, JobState, PageRequest, Selection},
+};
+
+use crate::{
+    check::{not_applicable, promise},
+    harness::Harness,
+    tools::{Bench, FAR, RESOLUTION, tags},
+};
+
+async fn fill(b: &Bench<'_>, count: usize) {
+    for (tag, priority) in [("l", Low), ("n", Normal), ("h", High)] {
+        b.jobs(tag, count)
+            .priority(priority)
+            .await
+            .expect("enqueue");
+    }
+}
+
+pub(crate) async fn priorities_are_served_16_to_4_to_1(h: &dyn Harness) {
+    let Some(b) = Bench::with(h, Feature::Priorities).await else {
+        return;
+    };
+    fill(&b, 42).await;
+    let client = b.client();
+    for most in [1, 21] {
+        let mut order = String::new();
+        while order.len() < 21 {
+            order += &tags(&client.take(most).await);
+        }
+        let counts = ["h", "n", "l"].map(|tag| order.matches(tag).count());
+        promise!(counts == [16, 4, 1], "21 jobs are 16 : 4 : 1, taken {most} at a time"; "{order}");
+    }
+    let rest = client.reserve(100).await.len();
+    promise!(rest == 84, "the share of an empty priority goes to the others"; "{rest} of 84 jobs");
+}
+
+pub(crate) async fn strict_priorities_are_served_in_order(h: &dyn Harness) {
+    let Some(b) = Bench::with(h, Feature::Priorities).await else {
+        return;
+    };
+    fill(&b, 5).await;
+    let worker = b.worker(|worker| worker.concurrency(1).strict_priorities());
+    b.records.ended(15, b.patience()).await;
+    worker.stop(b.patience()).await;
+    let order = b.records.tags().concat();
+    promise!(order == "hhhhhnnnnnlllll", "each priority is emptied before the next"; "{order}");
+}
+
+pub(crate) async fn a_job_keeps_its_priority(h: &dyn Harness) {
+    let Some(b) = Bench::with(h, Feature::Priorities).await else {
+        return;
+    };
+    b.jobs("n", 20).await.expect("enqueue");
+    b.job("h")
+        .priority(High)
+        .delay(RESOLUTION)
+        .await
+        .expect("enqueue");
+    let client = b.client();
+    let overtake = async |what: &str| {
+        client
+            .counts("no scheduled job", |stats| stats.scheduled == 0)
+            .await;
+        // A new worker does not wait for its next poll of the priorities.
+        let jobs = b.another().await.take(2).await;
+        promise!(tags(&jobs).starts_with('h'), "a {what} job overtakes the backlog"; "{}", tags(&jobs));
+        jobs[0].clone()
+    };
+    client
+        .retry(&overtake("delayed").await.lease, RESOLUTION)
+        .await;
+    client
+        .release(&overtake("retried").await.lease, Duration::ZERO)
+        .await;
+    client.expire(&[overtake("released").await]).await;
+    client.dead_letter(&overtake("recovered").await.lease).await;
+    if let Some(admin) = client.inspect() {
+        admin
+            .requeue_dead(&client.queue, Selection::All)
+            .await
+            .expect("requeue");
+        overtake("requeued").await;
+    }
+}
+
+pub(crate) async fn keys_and_counts_belong_to_the_queue(h: &dyn Harness) {
+    let Some(b) = Bench::with(h, Feature::Priorities).await else {
+        return;
+    };
+    let client = b.client();
+    let Some(admin) = client.inspect() else {
+        return not_applicable("the backend has no counts");
+    };
+    b.job("l")
+        .priority(Low)
+        .ordering_key("o")
+        .unique_key("u")
+        .await
+        .expect("enqueue");
+    b.job("h")
+        .priority(High)
+        .ordering_key("o")
+        .await
+        .expect("enqueue");
+    let again = b
+        .job("again")
+        .priority(High)
+        .unique_key("u")
+        .await
+        .expect("enqueue");
+    promise!(again.is_duplicate(), "a unique key holds for all priorities"; "{again:?}");
+    b.job("later")
+        .priority(High)
+        .delay(FAR)
+        .await
+        .expect("enqueue");
+    b.elapse(RESOLUTION * 2).await;
+    let exact = admin.stats(&client.queue).await.expect("stats");
+    for stats in [
+        exact,
+        admin.quick_stats(&client.queue).await.expect("stats").stats,
+    ] {
+        let is_recent = stats
+            .oldest_ready
+            .is_some_and(|age| (RESOLUTION..FAR).contains(&age));
+        promise!((stats.ready, stats.scheduled) == (2, 1) && is_recent, "2 jobs are ready since their push"; "{stats:?}");
+    }
+    let page = admin
+        .peek(&client.queue, JobState::Ready, PageRequest::first(9))
+        .await
+        .expect("peek");
+    promise!(page.items.len() == 2, "both are listed"; "{page:?}");
+    for tag in ["l", "h"] {
+        let jobs = client.take(1).await;
+        promise!(tags(&jobs) == tag, "an ordering key holds for all priorities"; "{}", tags(&jobs));
+        client.finds_nothing("the other jobs have to wait").await;
+        client.ack(&jobs[0].lease).await;
+    }
+    fill(&b, 1).await;
+    admin.purge(&client.queue).await.expect("purge");
+    client.is_over(0).await;
+}

@@ -1,0 +1,99 @@
+//! The calls for groups, priorities and debouncing.
+
+use async_trait::async_trait;
+
+use super::{Driver, Verdict};
+use crate::{
+    error::{Error, Result},
+    job::{GroupRoute, JobId, Priority, QueueName},
+};
+
+/// An option of jobs that needs the support of the driver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Feature {
+    /// The groups of a queue take turns.
+    Groups,
+    /// Only a job with a *place* in its group is claimed, and a group has as many places as its concurrency. A job asks
+    /// for one when it is due, and is blocked until it gets one. When a job gives up its place, the next one joins the
+    /// end of the queue.
+    GroupLimits,
+    /// Claims follow [`ClaimRequest::priority`](super::ClaimRequest::priority), and
+    /// [`ready_priorities`](Routing::ready_priorities) is implemented.
+    Priorities,
+    /// [`key_holder`](Routing::key_holder) and [`free_key`](Routing::free_key) are implemented, as well as ordering keys
+    /// and [`Inspect::remove`](super::Inspect::remove).
+    Replace,
+}
+
+/// What a driver adds for groups, priorities and debouncing. It finds the first two with
+/// [`Route::of`](crate::job::Route::of).
+#[async_trait]
+pub trait Routing: Send + Sync {
+    /// Returns whether the driver has a feature. Must be false for those that it does not know.
+    fn supports(&self, feature: Feature) -> bool;
+
+    /// Sorts jobs that have become due by their priority, if the backend needs that, and returns the priorities that
+    /// have ready jobs. Called up to ten times a second while a queue has a backlog.
+    ///
+    /// # Errors
+    /// If the backend cannot be reached. The defaults of all methods return [`Error::Unsupported`].
+    async fn ready_priorities(&self, _queue: &QueueName) -> Result<ReadyPriorities> {
+        Err(unsupported::<Self>("priority"))
+    }
+
+    /// Returns the job that has a unique key.
+    async fn key_holder(&self, _queue: &QueueName, _key: &str) -> Result<Option<JobId>> {
+        Err(unsupported::<Self>("replace"))
+    }
+
+    /// Takes a unique key away from a job, if it has it, and ends its hold. The job stays, in whatever state.
+    async fn free_key(&self, _queue: &QueueName, _key: &str, _holder: JobId) -> Result<()> {
+        Err(unsupported::<Self>("replace"))
+    }
+}
+
+fn unsupported<D: ?Sized>(capability: &'static str) -> Error {
+    let driver = std::any::type_name::<D>();
+    Error::Unsupported { driver, capability }
+}
+
+/// The result of [`Routing::ready_priorities`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ReadyPriorities {
+    /// The priorities with ready jobs, highest first. `Normal` may be left out if it is the only one.
+    pub priorities: Vec<Priority>,
+    /// Whether jobs are left to sort, so that the call is repeated before the next claim.
+    pub has_unsorted: bool,
+}
+
+impl ReadyPriorities {
+    /// Creates the result from whether high, normal and low have ready jobs.
+    #[must_use]
+    pub fn new(has_jobs: [bool; 3], has_unsorted: bool) -> Self {
+        let all = Priority::ALL.iter().zip(has_jobs);
+        let priorities = all.filter_map(|(one, has)| has.then_some(*one)).collect();
+        Self {
+            priorities,
+            has_unsorted,
+        }
+    }
+}
+
+impl GroupRoute {
+    /// Returns whether a job keeps its place in the group after this verdict: if it is ready again at once, or waits
+    /// for the rate, as the next job would.
+    #[must_use]
+    pub fn keeps_place(&self, verdict: &Verdict) -> bool {
+        matches!(verdict, Verdict::Release { delay } if self.has_rate || delay.is_zero())
+    }
+}
+
+impl dyn Driver {
+    /// Returns [`routing`](Driver::routing) if the driver has this feature.
+    #[must_use]
+    pub fn routing_for(&self, feature: Feature) -> Option<&dyn Routing> {
+        self.routing().filter(|routing| routing.supports(feature))
+    }
+}

@@ -1,0 +1,147 @@
+//! The rates of groups: one record for each group, with its recent starts.
+//!
+//! A job that comes too early gets a turn, and is released until then. It keeps its place in the group, so the backlog
+//! behind it stays blocked.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+
+use crate::{
+    driver::{RecordKey, RecordWrite, StateStore, WriteOutcome},
+    error::Result,
+    job::{Envelope, MAX_GROUP_CONCURRENCY, hash_key},
+    retry::TransientBackoff,
+    state::{after_conflict, read, replace, store_time},
+};
+
+/// Starts within this fraction of the rate's time share an entry, which bounds the size of a record.
+const SLICES: u64 = 64;
+
+/// Keeps the jobs of one worker from competing for a record.
+#[derive(Debug, Default)]
+pub(crate) struct GroupRates([Mutex<()>; 31]);
+
+impl GroupRates {
+    /// Counts the start of a job, or returns how long it has to wait.
+    pub(crate) async fn start(
+        &self,
+        store: &dyn StateStore,
+        job: &Envelope,
+        group: &str,
+        (most, time): (u32, Duration),
+    ) -> Result<Option<Duration>> {
+        let (hash, period) = (hash_key(group), time.as_micros() as u64);
+        let key = RecordKey::new("grouprate", format!("{} {hash:032x} {period}", job.queue));
+        let _writer = self.0[hash as usize % self.0.len()].lock().await;
+        let mut backoff = TransientBackoff::new();
+        loop {
+            let found = read::<Starts>(store, &key).await?;
+            let (stored, starts) = found.map(|found| (found.stored, found.value)).unzip();
+            let (mut starts, now) = (starts.unwrap_or_default(), store_time(store).await? * 1_000);
+            // The end of an id is random.
+            let turn = starts.ask(job.id.as_uuid().as_u128() as u32, now, most.into(), period);
+            let (condition, record) = replace(stored.as_ref(), &starts);
+            let waiting = Duration::from_micros(starts.last_turn().saturating_sub(now));
+            let write = RecordWrite {
+                expires_in: Some(waiting + time * 2),
+                ..RecordWrite::new(key.clone(), condition, Some(record))
+            };
+            if store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done) {
+                return Ok(
+                    (turn > now).then(|| Duration::from_millis((turn - now).div_ceil(1_000)))
+                );
+            }
+            after_conflict(&mut backoff).await;
+        }
+    }
+}
+
+/// Times are microseconds since the Unix epoch, by the clock of the store.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Starts {
+    /// Until when starts count, and how many. Oldest first.
+    recent: Vec<(u64, u64)>,
+    /// Waiting jobs and their turns.
+    waiting: Vec<(u32, u64)>,
+}
+
+impl Starts {
+    fn last_turn(&self) -> u64 {
+        self.waiting
+            .iter()
+            .map(|(_, turn)| *turn)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Returns the turn of a job. If that is now, the start is counted.
+    fn ask(&mut self, job: u32, now: u64, most: u64, period: u64) -> u64 {
+        let (spacing, slice) = (period / most, period / SLICES);
+        let has_waited = self.waiting.iter().any(|(other, _)| *other == job);
+        self.waiting
+            .retain(|(other, turn)| *other != job && turn + period > now);
+        self.recent.retain(|(until, _)| *until > now);
+
+        let mut used = 0;
+        let full = self.recent.iter().rfind(|(_, starts)| {
+            used += starts;
+            used >= most
+        });
+        let free = full.map_or(now, |(until, _)| *until);
+        let is_next = has_waited && free <= now + spacing + slice;
+        let turn = if is_next || used + (self.waiting.len() as u64) < most {
+            free
+        } else {
+            free.max(self.last_turn() + spacing)
+        };
+
+        // The clock is rounded down to milliseconds.
+        let until = now + period + 1_000;
+        match self.recent.last_mut() {
+            _ if turn > now => self.waiting.push((job, turn)),
+            Some(last) if last.0 / slice >= until / slice => {
+                *last = (last.0.max(until), last.1 + 1);
+            }
+            _ => self.recent.push((until, 1)),
+        }
+        self.waiting.truncate(MAX_GROUP_CONCURRENCY as usize);
+        turn
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn a_backlog_uses_the_rate_without_exceeding_it_and_waits_few_times() {
+        const PERIOD: u64 = 2_000_000;
+        for (most, places) in [(1, 100), (20, 1), (20, 5), (20, 100), (200, 100)] {
+            let mut due: BTreeSet<_> = (0..places).map(|job| (PERIOD * 9, job)).collect();
+            let (mut record, mut starts, mut asked) = (Starts::default(), Vec::new(), 0);
+            while starts.len() < 1_000 {
+                let (now, job) = due.pop_first().unwrap();
+                asked += 1;
+                let (turn, late) = (record.ask(job, now, most, PERIOD), asked % 5 * 1_000);
+                if turn > now {
+                    due.insert((turn + late, job));
+                } else {
+                    starts.push(now);
+                    due.insert((now + late, job + places));
+                }
+            }
+            let case = format!("{most} starts, {places} places: asked {asked} times");
+            let mut windows = starts.windows(most as usize + 1);
+            assert!(
+                windows.all(|all| all[most as usize] - all[0] > PERIOD),
+                "{case}"
+            );
+            assert!(starts[999] - starts[0] < 1_100 * PERIOD / most, "{case}");
+            assert!(asked < 4_000, "{case}");
+        }
+    }
+}

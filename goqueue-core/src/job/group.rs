@@ -1,0 +1,94 @@
+//! The group of a job, and its limits.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{JobOptions, check_key};
+use crate::{
+    config::parse_duration,
+    error::{Error, Result},
+};
+
+/// The concurrency of a group that sets none.
+pub const DEFAULT_GROUP_CONCURRENCY: u32 = 100;
+/// The highest concurrency of a group.
+pub const MAX_GROUP_CONCURRENCY: u32 = 1_000;
+
+/// The group of a job, such as its tenant. The groups of a queue take turns.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Group {
+    /// Identifies the group within its queue.
+    pub key: String,
+    /// The maximum number of its jobs that are ready or running. `None` means [`DEFAULT_GROUP_CONCURRENCY`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub concurrency: Option<u32>,
+    /// The maximum number of starts in a time, such as `10/s`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate: Option<String>,
+}
+
+impl Group {
+    /// Takes the group out of the options of a job, and validates it.
+    pub(crate) fn take(options: &mut JobOptions) -> Result<Option<Box<Self>>> {
+        let invalid = |setting, given: &str, allowed| {
+            Err(Error::InvalidSetting {
+                setting,
+                given: given.into(),
+                allowed,
+            })
+        };
+        let (concurrency, rate) = (options.group_concurrency, options.group_rate.take());
+        let Some(key) = options.group.take() else {
+            return match (concurrency, rate) {
+                (Some(_), _) => invalid("group_concurrency", "none", "a `group` as well"),
+                (_, Some(_)) => invalid("group_rate", "none", "a `group` as well"),
+                (None, None) => Ok(None),
+            };
+        };
+        check_key("group", &key)?;
+        if options.ordering_key.is_some() {
+            return invalid("group", "both", "either `group` or `ordering_key`");
+        }
+        if let Some(given) = concurrency.filter(|n| !(1..=MAX_GROUP_CONCURRENCY).contains(n)) {
+            return invalid("group_concurrency", &given.to_string(), "1 to 1000");
+        }
+        rate.as_deref().map(parse_group_rate).transpose()?;
+        Ok(Some(Box::new(Self {
+            key,
+            concurrency,
+            rate,
+        })))
+    }
+}
+
+/// Returns the number of starts and the time of a rate. The derive macro has the same rules.
+pub(crate) fn parse_group_rate(text: &str) -> Result<(u32, Duration)> {
+    let parts = text.split_once('/').and_then(|(starts, time)| {
+        let time = time.trim();
+        let one = if time.starts_with(char::is_alphabetic) {
+            "1"
+        } else {
+            ""
+        };
+        let time = parse_duration(&format!("{one}{time}"))?;
+        Some((starts.trim().parse().ok()?, time))
+    });
+    let times = Duration::from_millis(1)..=Duration::from_secs(7 * 86_400);
+    let rate = parts.filter(|(starts, time)| *starts > 0 && times.contains(time));
+    rate.ok_or_else(|| Error::InvalidSetting {
+        setting: "group_rate",
+        given: format!("`{text}`"),
+        allowed: "at least 1 start in 1ms to 7 days, such as `10/s` or `90/10m`",
+    })
+}
+
+/// Returns the 128-bit FNV-1a hash of a key. It is stored, and must never change.
+pub(crate) fn hash_key(key: &str) -> u128 {
+    const START: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    const PRIME: u128 = (1 << 88) + 0x13b;
+    key.bytes().fold(START, |hash, byte| {
+        (hash ^ u128::from(byte)).wrapping_mul(PRIME)
+    })
+}

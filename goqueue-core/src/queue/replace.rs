@@ -1,0 +1,94 @@
+//! Debouncing: a new job takes the unique key of an earlier one.
+//!
+//! The earlier job is only removed after the new one is stored, so a crash at any point loses neither. Both have the
+//! same ordering key: if the earlier one is running, the new one follows it.
+
+use super::{Enqueue, Enqueued, Prepared, Queue, answer};
+use crate::{
+    driver::{Feature, NewJob},
+    error::{Error, Result},
+    job::{Envelope, JobId, JobOptions, hash_key},
+};
+
+impl Enqueue {
+    /// Replaces the waiting job that has the same unique key, instead of being dropped as its duplicate. If that job is
+    /// running, this one runs after it. With a [`delay`](Self::delay), this debounces: the job runs once the calls have
+    /// paused for that long.
+    ///
+    /// The new job has its own id, and the replaced one counts as cancelled. Refused with `unique_for` or `group`, and in
+    /// transactions, batches and workflows.
+    pub fn replace(mut self) -> Self {
+        self.over.replaces = true;
+        self
+    }
+}
+
+/// Validates the options of a job that replaces others, and adds its ordering key.
+pub(super) fn prepare(queue: &Queue, options: &mut JobOptions) -> Result<()> {
+    let invalid = |given: &str, allowed| {
+        Err(Error::InvalidSetting {
+            setting: "replace",
+            given: given.into(),
+            allowed,
+        })
+    };
+    if queue.driver().routing_for(Feature::Replace).is_none() {
+        return Err(queue.unsupported("replace"));
+    }
+    let Some(key) = &options.unique_key else {
+        return invalid("none", "a `unique_key` as well");
+    };
+    if options.unique_for.is_some() {
+        return invalid("both", "either `replace` or `unique_for`");
+    }
+    if options.group.is_some() {
+        return invalid("both", "either `replace` or `group`");
+    }
+    let own = || format!("goqueue.replace:{:032x}", hash_key(key));
+    options.ordering_key.get_or_insert_with(own);
+    Ok(())
+}
+
+pub(super) async fn push(queue: Queue, prepared: Result<Prepared>) -> Result<Enqueued> {
+    let (Prepared { job, noted }, mut replaced) = (prepared?, Vec::new());
+    let stored = queue
+        .within_deadline("enqueue", store(&queue, &job, &mut replaced))
+        .await;
+    queue.hooks().after(noted.as_ref(), &stored);
+    let stored = stored?;
+    for id in replaced {
+        if let Err(error) = queue.job(job.queue.as_str(), id).remove(&job.queue).await {
+            tracing::warn!(%error, job = %id, "failed to remove a replaced job; it may run before the new one");
+        }
+    }
+    Ok(stored)
+}
+
+/// Stores a job, and notes those that had its key. Each further try means that another caller has stored its job.
+async fn store(queue: &Queue, job: &NewJob, replaced: &mut Vec<JobId>) -> Result<Enqueued> {
+    let (Some(routing), Some(unique)) = (queue.driver().routing(), &job.unique) else {
+        return Err(queue.unsupported("replace"));
+    };
+    loop {
+        match answer(job.id, queue.driver().push_one(job.clone()).await?)? {
+            Enqueued::Duplicate(holder) if holder != job.id => {
+                routing.free_key(&job.queue, &unique.key, holder).await?;
+                replaced.push(holder);
+            }
+            stored => return Ok(stored),
+        }
+    }
+}
+
+impl Queue {
+    /// Returns whether a later job has taken the unique key of this one.
+    pub(crate) async fn is_replaced(&self, job: &Envelope) -> Result<bool> {
+        match (self.driver().routing_for(Feature::Replace), &job.unique_key) {
+            (Some(routing), Some(key)) if job.is_debounced => {
+                let holder = routing.key_holder(&job.queue, key).await?;
+                Ok(holder.is_some_and(|holder| holder != job.id))
+            }
+            _ => Ok(false),
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Options that may keep a delivered job from starting: `replace` and `group_rate`.
+
+use super::{
+    admission::{Admission, WITHOUT_STORE},
+    decision::Decision,
+};
+use crate::{
+    context::JobContext, dead_letter::DeadReason, error::Result, group_rate::GroupRates,
+    job::parse_group_rate, queue::Queue,
+};
+
+pub(super) fn need_check(context: &JobContext) -> bool {
+    let job = context.envelope();
+    job.is_debounced || job.group.as_ref().is_some_and(|group| group.rate.is_some())
+}
+
+/// Returns `None` if the job may start.
+pub(super) async fn check(
+    queue: &Queue,
+    rates: &GroupRates,
+    context: &JobContext,
+) -> Option<Admission> {
+    let refusal = queue.within_deadline("check a job", refusal(queue, rates, context));
+    refusal.await.unwrap_or_else(|error| {
+        tracing::warn!(%error, job = %context.id(), "failed to check whether a job may start; postponing it");
+        Some(Admission::Later(WITHOUT_STORE))
+    })
+}
+
+async fn refusal(
+    queue: &Queue,
+    rates: &GroupRates,
+    context: &JobContext,
+) -> Result<Option<Admission>> {
+    let job = context.envelope();
+    // It was running when it was replaced, and its retries would block the new job.
+    if context.attempt() > 1 && queue.is_replaced(job).await? {
+        tracing::info!(job = %job.id, name = job.name, "job was replaced; not running it again");
+        return Ok(Some(Admission::Never(Decision::cancelled())));
+    }
+    let group = job.group.as_ref();
+    let Some((key, rate)) = group.and_then(|group| Some((&group.key, group.rate.as_ref()?))) else {
+        return Ok(None);
+    };
+    Ok(match parse_group_rate(rate) {
+        Ok(rate) => rates
+            .start(queue.state("group_rate")?, job, key, rate)
+            .await?
+            .map(Admission::Later),
+        Err(error) => Some(Admission::Never(Decision::dead(
+            DeadReason::Undecodable,
+            error.to_string(),
+        ))),
+    })
+}

@@ -1,0 +1,70 @@
+//! Priorities, and the calls for debouncing.
+
+use async_trait::async_trait;
+use goqueue_core::{
+    JobId, Priority, QueueName, Result,
+    driver::{Feature, ReadyPriorities, Routing},
+};
+
+use crate::{
+    MemoryDriver,
+    queue::{Queue, Rank},
+};
+
+impl Queue {
+    /// Returns the first jobs of one priority that can be claimed.
+    pub(crate) fn first_with(&self, priority: Priority, limit: usize) -> Vec<(Rank, JobId)> {
+        let now = self.last_due();
+        let mut ready = self.waiting.first_with(priority, now, limit);
+        let mut expired = self.running.first_with(priority, now, limit);
+        if !expired.is_empty() {
+            ready.append(&mut expired);
+            ready.sort_unstable();
+            ready.truncate(limit);
+        }
+        ready
+    }
+}
+
+#[async_trait]
+impl Routing for MemoryDriver {
+    fn supports(&self, feature: Feature) -> bool {
+        matches!(
+            feature,
+            Feature::Groups | Feature::GroupLimits | Feature::Priorities | Feature::Replace
+        )
+    }
+
+    async fn ready_priorities(&self, queue: &QueueName) -> Result<ReadyPriorities> {
+        let mut store = self.store()?;
+        let queue = store.queue(queue);
+        let all = [Priority::High, Priority::Normal, Priority::Low];
+        Ok(ReadyPriorities::new(
+            all.map(|one| !queue.first_with(one, 1).is_empty()),
+            false,
+        ))
+    }
+
+    async fn key_holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
+        Ok(self.store()?.queue(queue).holder(key))
+    }
+
+    async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {
+        let mut store = self.store()?;
+        let queue = store.queue(queue);
+        if queue.holder(key) != Some(holder) {
+            return Ok(());
+        }
+        queue.unique_keys.remove(key);
+        for jobs in [&mut queue.waiting, &mut queue.blocked, &mut queue.running] {
+            if let Some((rank, mut job)) = jobs
+                .rank_of(holder)
+                .and_then(|rank| jobs.remove_entry(&rank))
+            {
+                job.unique_key = None;
+                jobs.insert(rank, job);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,228 @@
+//! Priorities, and the calls for debouncing.
+//!
+//! While a job with low priority is ready, its `visible_after` is one [`STEP`] lower, and with high priority two. So each
+//! priority has its own range of the index `ready`. The server has no partial index that would find such jobs when they
+//! become due. Instead, workers read each job that becomes due, in the queues that have ever had a priority.
+
+use std::collections::{HashMap, HashSet};
+
+use async_trait::async_trait;
+use goqueue_core::{
+    JobId, Priority, QueueName, Result,
+    driver::{Feature, NewJob, ReadyPriorities, Routing},
+    job::Route,
+};
+use goqueue_sql::ScanStarts;
+use parking_lot::Mutex;
+
+use crate::{
+    MysqlDriver,
+    claim::Position,
+    clock::{self, NEVER},
+    driver::Shared,
+    error::Fault,
+    row,
+    sql::{BEGIN, COMMIT, Hex, Message, Name, list, sql},
+};
+
+const STEP: i64 = 1_000_000_000_000_000;
+/// The most jobs that one call reads.
+const MOST: usize = 1_000;
+/// How long after it is due a job may be committed and is still sorted, in milliseconds.
+const SLACK: i64 = 200;
+
+/// The columns `visible_after` and `seq`.
+type Cursor = (i64, u64);
+
+#[derive(Default)]
+pub(crate) struct Priorities {
+    /// The queues for which `note_priorities.sql` was sent.
+    noted: Mutex<HashSet<QueueName>>,
+    /// Up to where each queue is sorted.
+    sorted: Mutex<HashMap<QueueName, Cursor>>,
+    scan_starts: [ScanStarts<Position>; 3],
+}
+
+pub(crate) fn offset(priority: Priority) -> i64 {
+    STEP * i64::from(priority.steps())
+}
+
+/// Returns the milliseconds from now to the `visible_after` of a new job.
+pub(crate) fn visible_in(job: &NewJob) -> i64 {
+    if job.delay.is_zero() {
+        -offset(Route::of(&job.body).priority)
+    } else {
+        clock::delay(job.delay)
+    }
+}
+
+/// Returns the condition for the range of a priority.
+pub(crate) fn range(priority: Priority) -> String {
+    let first = -offset(priority) - STEP / 2;
+    format!(" AND visible_after BETWEEN {first} AND {}", first + STEP)
+}
+
+impl Shared {
+    pub(crate) fn scan_starts_of(&self, priority: Option<Priority>) -> &ScanStarts<Position> {
+        priority.map_or(&self.scan_starts, |priority| {
+            &self.priorities.scan_starts[usize::from(priority.steps())]
+        })
+    }
+
+    /// Notes a queue if this job has a priority. Pushes and claims both do so, which makes up for a failure.
+    pub(crate) async fn note_priority(&self, queue: &QueueName, body: &[u8]) {
+        if Route::of(body).priority.is_normal()
+            || !self.priorities.noted.lock().insert(queue.clone())
+        {
+            return;
+        }
+        let note = sql!(
+            "note_priorities",
+            self.settings.prefix,
+            queue = Name(queue),
+            never = NEVER
+        );
+        if let Err(error) = Box::pin(self.ask(|| Message::of(&note))).await {
+            tracing::debug!(%error, %queue, "failed to note that a queue has priorities");
+        }
+    }
+
+    /// Returns the routes of the next ready jobs after a position.
+    pub(crate) async fn routes(
+        &self,
+        queue: &QueueName,
+        (time, seq): Cursor,
+    ) -> Result<Vec<(Cursor, Route)>, Fault> {
+        let read = sql!(
+            "routes",
+            self.settings.prefix,
+            queue = Name(queue),
+            time = time,
+            seq = seq,
+            limit = MOST
+        );
+        let answers = self.ask(|| Message::of(&read)).await?;
+        let job = |row| {
+            let cursor = (row::get(row, "visible_after")?, row::get(row, "seq")?);
+            Ok((cursor, Route::of(row::get(row, "route")?)))
+        };
+        answers[0].rows.iter().map(job).collect()
+    }
+
+    async fn ready_priorities(&self, queue: &QueueName) -> Result<ReadyPriorities, Fault> {
+        let prefix = &self.settings.prefix;
+        let noted = sql!("has_priorities", prefix, queue = Name(queue));
+        let now: i64 = match self.ask(|| Message::of(&noted)).await?[0].rows.first() {
+            Some(row) => row::get(row, "now")?,
+            None => {
+                self.priorities.noted.lock().remove(queue);
+                return Ok(ReadyPriorities::new([false; 3], false));
+            }
+        };
+        let start = self.priorities.sorted.lock().get(queue).copied();
+        let (jobs, mut message) = (
+            self.routes(queue, start.unwrap_or((-STEP / 2, 0))).await?,
+            Message::new(),
+        );
+        for priority in [Priority::High, Priority::Low] {
+            let own = jobs.iter().filter(|(_, route)| route.priority == priority);
+            let seqs = list(own.map(|((_, seq), _)| *seq));
+            if !seqs.is_empty() {
+                message.add(sql!(
+                    "sort",
+                    prefix,
+                    offset = offset(priority),
+                    seqs = seqs,
+                    normal = range(Priority::Normal)
+                ));
+            }
+        }
+        let found = [Priority::High, Priority::Normal, Priority::Low].map(|priority| {
+            message.add(sql!(
+                "any_ready",
+                prefix,
+                queue = Name(queue),
+                range = range(priority)
+            ))
+        });
+        let answers = self.ask(|| message.clone()).await?;
+        let last = jobs.get(MOST - 1).map(|(cursor, _)| *cursor);
+        self.priorities
+            .sorted
+            .lock()
+            .insert(queue.clone(), last.unwrap_or((now - SLACK, 0)));
+        Ok(ReadyPriorities::new(
+            found.map(|at| !answers[at].rows.is_empty()),
+            last.is_some(),
+        ))
+    }
+
+    async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<(), Fault> {
+        let (prefix, uuid) = (&self.settings.prefix, holder.as_uuid());
+        let (queue, key, id) = (Name(queue), Hex(key.as_bytes()), Hex(uuid.as_bytes()));
+        let (mut session, mut question, mut message) =
+            (self.pool.session().await?, Message::new(), Message::new());
+        question.add(BEGIN);
+        let found = question.add(sql!(
+            "seq_of_job",
+            prefix,
+            queue = queue,
+            key = key,
+            id = id
+        ));
+        let seq: u64 = session.open(question).await?[found]
+            .rows
+            .first()
+            .map_or(Ok(0), |row| row::get(row, "seq"))?;
+        message.add(sql!(
+            "free_key",
+            prefix,
+            seq = seq,
+            queue = queue,
+            key = key,
+            id = id
+        ));
+        message.add(COMMIT);
+        session.finish(message).await.map(drop)
+    }
+}
+
+#[async_trait]
+impl Routing for MysqlDriver {
+    fn supports(&self, feature: Feature) -> bool {
+        matches!(
+            feature,
+            Feature::Groups | Feature::GroupLimits | Feature::Priorities | Feature::Replace
+        )
+    }
+
+    async fn ready_priorities(&self, queue: &QueueName) -> Result<ReadyPriorities> {
+        let shared = self.shared();
+        shared.call("claim", shared.ready_priorities(queue)).await
+    }
+
+    async fn key_holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
+        let shared = self.shared();
+        let find = sql!(
+            "key_holder",
+            shared.settings.prefix,
+            queue = Name(queue),
+            key = Hex(key.as_bytes())
+        );
+        let holder = async {
+            let answers = shared.ask(|| Message::of(&find)).await?;
+            answers[0].rows.first().map(row::id).transpose()
+        };
+        shared.call("read a unique key", holder).await
+    }
+
+    async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {
+        let shared = self.shared();
+        shared
+            .call(
+                "push",
+                shared.transact(|| shared.free_key(queue, key, holder)),
+            )
+            .await
+    }
+}

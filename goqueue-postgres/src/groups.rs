@@ -1,0 +1,72 @@
+//! The places of groups. `0006_routes.sql` has the storage and the rules.
+
+use goqueue_core::{
+    QueueName, Result,
+    driver::{NewJob, Settlement},
+    job::Route,
+};
+use sqlx::postgres::PgRow;
+
+use crate::{PostgresDriver, claim::Delivery, connections::column};
+
+/// Returns the group in which a settlement frees a place.
+pub(crate) fn left_by(Settlement { lease, verdict }: &Settlement) -> Option<String> {
+    let delivery = Delivery::of(lease).filter(|one| !one.is_ordered)?;
+    let group = delivery.group.filter(|group| !group.keeps_place(verdict))?;
+    Some(format!("{} {}", lease.queue, group.id))
+}
+
+impl PostgresDriver {
+    /// Blocks the new jobs that get no place, so that claims do not have to pass them.
+    pub(crate) async fn join_pushed(&self, jobs: &[NewJob]) {
+        let joins = |job: &&NewJob| job.delay.is_zero() && Route::of(&job.body).group.is_some();
+        let ids: Vec<_> = jobs
+            .iter()
+            .filter(joins)
+            .map(|job| job.id.to_string())
+            .collect();
+        let join = || sqlx::query(sql!("join_pushed")).bind(ids.clone());
+        if !ids.is_empty()
+            && let Err(error) = self.connections().rows("push", join).await
+        {
+            tracing::debug!(%error, "failed to add jobs to their groups; claims will");
+        }
+    }
+
+    /// Takes back the claimed jobs that have no place in their groups, and returns their row numbers.
+    pub(crate) async fn join_claimed(
+        &self,
+        queue: &QueueName,
+        rows: &[PgRow],
+        token: i64,
+    ) -> Result<Vec<i64>> {
+        let (mut seqs, mut first) = (Vec::new(), f64::INFINITY);
+        for row in rows {
+            if Route::of(column(row, "body")?).group.is_some()
+                && !(column(row, "has_key")? || column(row, "is_ordered")?)
+            {
+                seqs.push(column(row, "seq")?);
+                first = first.min(column(row, "due")?);
+            }
+        }
+        if seqs.is_empty() {
+            return Ok(seqs);
+        }
+        let join = || {
+            sqlx::query(sql!("join_claimed"))
+                .bind(seqs.clone())
+                .bind(token)
+                .bind(queue.as_str())
+                .bind(first)
+        };
+        match self.connections().rows("claim", join).await {
+            Ok(_) => self.scan_starts().reset([queue]),
+            Err(error) if seqs.len() == rows.len() => return Err(error),
+            // The other jobs have to be delivered.
+            Err(error) => {
+                tracing::warn!(%error, "failed to add jobs to their groups; they run when their leases expire");
+            }
+        }
+        Ok(seqs)
+    }
+}

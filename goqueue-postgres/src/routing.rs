@@ -1,0 +1,67 @@
+//! Priorities, and the calls for debouncing.
+
+use async_trait::async_trait;
+use goqueue_core::{
+    JobId, Priority, QueueName, Result,
+    driver::{Feature, NewJob, ReadyPriorities, Routing},
+    job::Route,
+};
+
+use crate::{PostgresDriver, connections::column, push::secs};
+
+/// The most jobs that one call sorts.
+const MOST: i64 = 1_000;
+
+/// Returns how many seconds in the past the ready jobs of a priority are; see `0006_routes.sql`.
+pub(crate) fn offset(priority: Priority) -> f64 {
+    1e9 * f64::from(priority.steps())
+}
+
+/// Returns the seconds from now to the `visible_after` of a new job.
+pub(crate) fn visible_in(job: &NewJob) -> f64 {
+    if job.delay.is_zero() {
+        0.0 - offset(Route::of(&job.body).priority)
+    } else {
+        secs(job.delay)
+    }
+}
+
+#[async_trait]
+impl Routing for PostgresDriver {
+    fn supports(&self, feature: Feature) -> bool {
+        matches!(
+            feature,
+            Feature::Groups | Feature::GroupLimits | Feature::Priorities | Feature::Replace
+        )
+    }
+
+    async fn ready_priorities(&self, queue: &QueueName) -> Result<ReadyPriorities> {
+        let sort = || sqlx::query(sql!("sort")).bind(queue.as_str()).bind(MOST);
+        let row = &self.connections().rows("claim", sort).await?[0];
+        let [high, normal, low] = ["high", "normal", "low"].map(|name| column(row, name));
+        Ok(ReadyPriorities::new(
+            [high?, normal?, low?],
+            column::<i64>(row, "sorted")? == MOST,
+        ))
+    }
+
+    async fn key_holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
+        let find = || {
+            sqlx::query(sql!("key_holders"))
+                .bind(vec![queue.as_str()])
+                .bind(vec![key])
+        };
+        let row = &self.connections().rows("read a unique key", find).await?[0];
+        Ok(column::<&str>(row, "value")?.parse().ok())
+    }
+
+    async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {
+        let free = || {
+            sqlx::query(sql!("free_key"))
+                .bind(queue.as_str())
+                .bind(key)
+                .bind(holder.to_string())
+        };
+        self.connections().rows("push", free).await.map(drop)
+    }
+}

@@ -1,0 +1,24 @@
+-- Like claim.sql, for the priority whose range is $6 seconds in the past.
+WITH ready AS MATERIALIZED (
+    SELECT seq FROM goqueue_jobs
+    WHERE queue = $1 AND visible_after
+        BETWEEN greatest(to_timestamp($2), statement_timestamp() - make_interval(secs => $6 + 5e8::float8))
+        AND statement_timestamp() - make_interval(secs => greatest(0, $6 - 5e8::float8))
+    ORDER BY visible_after
+    LIMIT $3
+    FOR NO KEY UPDATE SKIP LOCKED
+), claimed AS (
+    UPDATE goqueue_jobs
+    SET visible_after = statement_timestamp() + make_interval(secs => $4),
+        due_at = visible_after,
+        token = $5,
+        -- An overflow in one row would fail every claim of the queue.
+        attempt = least(attempt, 2147483646) + 1,
+        lost = least(lost, 2147483646) + (token IS NOT NULL)::integer
+    -- Not a join: a plan that was made for an empty table would scan all jobs for it.
+    WHERE seq = ANY (ARRAY(SELECT seq FROM ready))
+    RETURNING *
+)
+SELECT seq, id::text, attempt, lost, ordering_key IS NOT NULL AS is_ordered, has_key, body,
+    extract(epoch FROM due_at)::float8 AS due
+FROM claimed ORDER BY due_at

@@ -1,0 +1,74 @@
+//! Priorities, and the calls for debouncing.
+
+use async_trait::async_trait;
+use goqueue_core::{
+    JobId, Priority, QueueName, Result,
+    driver::{Feature, ReadyPriorities, Routing},
+};
+use rusqlite::{OptionalExtension, params};
+
+use crate::{SqliteDriver, push::job_id, writer::Tx};
+
+/// The distance between the ranges of two priorities; see `0005_routes.sql`.
+const STEP: i64 = 100_000_000_000_000_000;
+/// The most jobs that one call sorts.
+const MOST: usize = 1_000;
+
+/// Returns the first and the last `visible_after` of the ready jobs with a priority, or with any.
+pub(crate) fn range(priority: Option<Priority>, now: i64) -> (i64, i64) {
+    priority.map_or((i64::MIN, now), |priority| {
+        let zero = -STEP * i64::from(priority.steps());
+        (zero - STEP / 2, now.min(zero + STEP / 2))
+    })
+}
+
+fn ready_priorities(tx: &Tx<'_>, queue: &str) -> rusqlite::Result<ReadyPriorities> {
+    let sorted = tx.execute(sql!("sort"), params![queue, tx.now, MOST as i64])?;
+    let mut any = tx.connection.prepare_cached(sql!("any_between"))?;
+    let [high, normal, low] = [Priority::High, Priority::Normal, Priority::Low].map(|priority| {
+        let (first, last) = range(Some(priority), tx.now);
+        any.exists(params![queue, first, last])
+    });
+    Ok(ReadyPriorities::new([high?, normal?, low?], sorted == MOST))
+}
+
+#[async_trait]
+impl Routing for SqliteDriver {
+    fn supports(&self, feature: Feature) -> bool {
+        matches!(
+            feature,
+            Feature::Groups | Feature::GroupLimits | Feature::Priorities | Feature::Replace
+        )
+    }
+
+    async fn ready_priorities(&self, queue: &QueueName) -> Result<ReadyPriorities> {
+        let queue = queue.clone();
+        self.writer()
+            .run("claim", move |tx| ready_priorities(tx, queue.as_str()))
+            .await
+    }
+
+    async fn key_holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
+        let (queue, key) = (queue.to_string(), key.to_owned());
+        let find = self.writer().run("read a unique key", move |tx| {
+            let mut holder = tx.connection.prepare_cached(sql!("key_holder"))?;
+            holder
+                .query_row(params![queue, key, tx.now], |row| row.get(0))
+                .optional()
+        });
+        Ok(find.await?.map(job_id))
+    }
+
+    async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {
+        let (queue, key, id) = (
+            queue.to_string(),
+            key.to_owned(),
+            holder.as_uuid().into_bytes(),
+        );
+        let free = self.writer().run("push", move |tx| {
+            tx.execute(sql!("drop_key"), params![queue, key, id])?;
+            tx.execute(sql!("free_key"), params![queue, key, id])
+        });
+        free.await.map(drop)
+    }
+}

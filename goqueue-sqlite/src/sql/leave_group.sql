@@ -1,0 +1,1 @@
+UPDATE goqueue_jobs SET group_key = NULL WHERE seq = ?1
