@@ -45,7 +45,7 @@ const KINDS: [Kind; 5] = [
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// The backend
-    #[arg(value_parser = ["memory", "sqlite", "redis", "postgres", "mariadb"])]
+    #[arg(value_parser = ["memory", "sqlite", "redis", "postgres", "mariadb", "mysql"])]
     backend: String,
     /// The number of jobs of each kind, which also limits the number of groups
     #[arg(long, default_value_t = 100_000)]
@@ -57,7 +57,7 @@ pub(crate) struct Options {
 
 impl Options {
     pub(crate) fn services(&self) -> Vec<&'static str> {
-        let all = ["redis", "postgres", "mariadb"].into_iter();
+        let all = ["redis", "postgres", "mariadb", "mysql"].into_iter();
         all.filter(|service| *service == self.backend).collect()
     }
 }
@@ -117,6 +117,7 @@ async fn url(backend: &str) -> Result<String, Failure> {
         "redis" => servers::redis().await?.0,
         "postgres" => servers::postgres().await?,
         "mariadb" => servers::mysql(servers::ServerKind::Mariadb).await?,
+        "mysql" => servers::mysql(servers::ServerKind::Mysql).await?,
         "sqlite" => {
             let folder = servers::target()?.join("bench-groups");
             if folder.exists() {

@@ -66,11 +66,7 @@ impl PostgresDriver {
     pub(crate) async fn claim_jobs(&self, request: &ClaimRequest) -> Result<Vec<Claim>> {
         let queues = &request.queues;
         if request.priority.is_some() {
-            let begin =
-                |from: &QueueShare| self.scan_starts_of(request.priority).begin(&from.queue);
-            let claims = queues
-                .iter()
-                .map(|from| self.claim_from(from, begin(from), request));
+            let claims = queues.iter().map(|from| self.claim_priority(from, request));
             return Claim::all(join_all(claims).await);
         }
         if !request.wait.is_zero() {
@@ -196,6 +192,18 @@ impl PostgresDriver {
             has_more: rows.len() == from.share && postponed < rows.len() || !joined.is_empty(),
             next: Some(RETRY),
         })
+    }
+
+    async fn claim_priority(&self, from: &QueueShare, request: &ClaimRequest) -> Result<Claim> {
+        let starts = self.scan_starts_of(request.priority);
+        let scan = starts.begin(&from.queue);
+        let mut claim = self.claim_from(from, scan, request).await?;
+        // Released and unblocked jobs may be before the scan start, and must not yield to lower priorities.
+        if !claim.has_more && scan.start().is_some() {
+            starts.reset([&from.queue]);
+            claim.has_more = true;
+        }
+        Ok(claim)
     }
 
     /// Returns which of the claimed jobs are blocked by another job with their ordering key, and how

@@ -52,11 +52,11 @@ pub(crate) async fn one_more_run_follows_a_running_job(h: &dyn Harness) {
 
     let running = client.take_one().await;
     replace("4").await;
-    client.retry(&running.lease, Duration::ZERO).await;
+    client.release(&running.lease, Duration::ZERO).await;
     let worker = b.worker(|worker| worker);
     client.is_over(0).await;
     worker.stop(b.patience()).await;
-    promise!(b.records.tags() == ["4"], "a job that was replaced while it ran is not retried"; "{:?}", b.records.tags());
+    promise!(b.records.tags() == ["4"], "a job that was replaced while it ran does not run again"; "{:?}", b.records.tags());
 }
 
 pub(crate) async fn the_last_of_concurrent_replacements_runs_last(h: &dyn Harness) {

@@ -67,8 +67,12 @@ pub(crate) async fn a_job_keeps_its_priority(h: &dyn Harness) {
         client
             .counts("no scheduled job", |stats| stats.scheduled == 0)
             .await;
-        // A new worker does not wait for its next poll of the priorities.
-        let jobs = b.another().await.take(2).await;
+        let other = b.another().await;
+        // A new connection polls the priorities at once, and a shared one within a second.
+        if std::ptr::eq(other.driver.dispatcher(), b.driver.dispatcher()) {
+            b.elapse(Duration::from_secs(1)).await;
+        }
+        let jobs = other.take(2).await;
         promise!(tags(&jobs).starts_with('h'), "a {what} job overtakes the backlog"; "{}", tags(&jobs));
         jobs[0].clone()
     };

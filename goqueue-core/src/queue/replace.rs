@@ -58,7 +58,7 @@ pub(super) async fn push(queue: Queue, prepared: Result<Prepared>) -> Result<Enq
     let stored = stored?;
     for id in replaced {
         if let Err(error) = queue.job(job.queue.as_str(), id).remove(&job.queue).await {
-            tracing::warn!(%error, job = %id, "failed to remove a replaced job; it may run before the new one");
+            tracing::warn!(%error, job = %id, "failed to remove a replaced job; the new one waits until it is due");
         }
     }
     Ok(stored)

@@ -1,7 +1,10 @@
--- Releases jobs without counting an attempt: to the front of their queue, or due later. One lookup
+-- Releases jobs without counting an attempt: to the front of their priority, or due later. One lookup
 -- in the primary key per row of `verdict`.
 -- `verdicts`: SELECT 1 AS seq, 1 AS token, x'…' AS id, 100 AS delay UNION ALL SELECT …
 UPDATE ({verdicts}) verdict STRAIGHT_JOIN {prefix}_jobs job ON job.seq = verdict.seq
-SET job.visible_after = IF(verdict.delay = 0, -{now}, {now} + verdict.delay), job.leased = 0,
+SET job.visible_after = IF(verdict.delay = 0,
+        -{now} - 1000000000000000 * FIELD(LEFT(job.body, 11), '{{"route":"l', '{{"route":"h'),
+        {now} + verdict.delay),
+    job.leased = 0,
     job.attempt = GREATEST(job.attempt, 1) - 1
 WHERE job.leased = 1 AND job.token = verdict.token AND job.id = verdict.id;

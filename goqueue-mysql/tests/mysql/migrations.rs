@@ -21,21 +21,21 @@ async fn any_number_of_programs_may_migrate_at_once() {
             if n % 2 == 0 {
                 migrate(&config).await.map(|migrated| migrated.to)
             } else {
-                MysqlDriver::connect(&config).await.map(|_| 8)
+                MysqlDriver::connect(&config).await.map(|_| 10)
             }
         });
     }
     while let Some(done) = tasks.join_next().await {
-        assert_eq!(done.unwrap().unwrap(), 8);
+        assert_eq!(done.unwrap().unwrap(), 10);
     }
     assert_eq!(
         database
             .number("SELECT COUNT(*) FROM goqueue_migrations")
             .await,
-        8
+        9
     );
     let again = migrate(&database.config()).await.unwrap();
-    assert_eq!((again.from, again.to), (8, 8));
+    assert_eq!((again.from, again.to), (10, 10));
     push(&database.driver().await, vec![job("q", "x")]).await;
     database.drop().await;
 }

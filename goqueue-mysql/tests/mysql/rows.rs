@@ -144,3 +144,14 @@ async fn maintenance_frees_the_places_of_jobs_that_were_deleted_by_hand() {
     database.is_empty().await;
     database.drop().await;
 }
+
+#[tokio::test]
+async fn a_released_job_returns_to_the_range_of_its_priority() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    push(&driver, vec![job("q", r#"{"route":"h"}"#)]).await;
+    end(&driver, &take(&driver, 1).await[0], release()).await;
+    let range = "SELECT visible_after DIV 1000000000000000 FROM goqueue_jobs";
+    assert_eq!(database.number(range).await, -2);
+    database.drop().await;
+}

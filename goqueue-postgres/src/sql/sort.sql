@@ -7,7 +7,7 @@ WITH sorted AS (
         SELECT seq FROM goqueue_jobs
         WHERE queue || '' = $1 AND substring(body FOR 11) IN ('{"route":"h', '{"route":"l')
             AND visible_after AT TIME ZONE 'UTC'
-                BETWEEN statement_timestamp() AT TIME ZONE 'UTC' - interval '500000000 s'
+                BETWEEN (statement_timestamp() AT TIME ZONE 'UTC') - interval '500000000 s'
                 AND statement_timestamp() AT TIME ZONE 'UTC'
             -- Without the index, this would read all jobs.
             AND (SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass('goqueue_jobs_priorities'))

@@ -13,11 +13,12 @@ use crate::{
     support::Folder,
 };
 
-const MIGRATIONS: [&str; 4] = [
+const MIGRATIONS: [&str; 5] = [
     include_str!("../../migrations/0001_jobs.sql"),
     include_str!("../../migrations/0002_records.sql"),
     include_str!("../../migrations/0003_format.sql"),
     include_str!("../../migrations/0004_ids.sql"),
+    include_str!("../../migrations/0005_routes.sql"),
 ];
 
 const INSERT_LONG_ID: &str =
@@ -67,12 +68,12 @@ async fn additions_do_not_lock_out_programs_of_version_2() {
 
 #[tokio::test]
 async fn newer_tables_are_used_if_they_allow_it() {
-    let (folder, _) = tables(4, &newer(3));
+    let (folder, _) = tables(MIGRATIONS.len(), &newer(3));
     runs_a_job(&folder).await;
     let change = migrate(&folder.config()).await.unwrap();
     assert_eq!((change.from, change.to), (99, 99));
 
-    let (folder, _) = tables(4, &newer(98));
+    let (folder, _) = tables(MIGRATIONS.len(), &newer(98));
     let error = SqliteDriver::connect(&folder.config()).await.unwrap_err();
     assert!(error.to_string().contains("knows schema 98"), "{error}");
 }

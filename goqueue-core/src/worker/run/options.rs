@@ -33,9 +33,9 @@ async fn refusal(
     context: &JobContext,
 ) -> Result<Option<Admission>> {
     let job = context.envelope();
-    // It was running when it was replaced, and its retries would block the new job.
-    if context.attempt() > 1 && queue.is_replaced(job).await? {
-        tracing::info!(job = %job.id, name = job.name, "job was replaced; not running it again");
+    // It was running when it was replaced, and its retries or snoozes would block the new job.
+    if queue.is_replaced(job).await? {
+        tracing::info!(job = %job.id, name = job.name, "job was replaced; not running it");
         return Ok(Some(Admission::Never(Decision::cancelled())));
     }
     let group = job.group.as_ref();
