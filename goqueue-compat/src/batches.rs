@@ -1,9 +1,9 @@
-//! A batch and a workflow in a queue that a former release drains. It has their handler, and must leave them alone.
+//! A batch, a workflow and a group in a queue that a former release drains. It has their handler, and must leave them alone.
 //! The queue has a limit, which that release does not know.
 
 use std::time::Duration;
 
-use goqueue::{BatchState, Queue, Worker, limit::Limit};
+use goqueue::{BatchState, Priority, Queue, Worker, driver::Feature, limit::Limit};
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -40,6 +40,16 @@ pub async fn beside_batches(settings: &str, read: impl FnOnce() -> Result) -> Re
     let limit = Limit::new([QUEUE]).concurrency(1);
     queue.set_limit("limit", limit.clone()).await?;
     queue.hold_limit("limit", PATIENCE * 10).await?;
+    let mut grouped = Vec::new();
+    if queue.driver().routing_for(Feature::GroupLimits).is_some() {
+        for priority in Priority::ALL {
+            let job = job("tenant")
+                .group(1)
+                .group_concurrency(2)
+                .priority(*priority);
+            grouped.push(job.await?);
+        }
+    }
 
     read()?;
 
@@ -55,6 +65,12 @@ pub async fn beside_batches(settings: &str, read: impl FnOnce() -> Result) -> Re
             flow.wait(PATIENCE).await,
             packed.wait(PATIENCE).await,
         ]);
+        let all_ran = async {
+            while runs.len() < 3 + grouped.len() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let _ = tokio::time::timeout(PATIENCE, all_ran).await;
     };
     Worker::builder(&queue)
         .queue(QUEUE, 1)
@@ -67,6 +83,7 @@ pub async fn beside_batches(settings: &str, read: impl FnOnce() -> Result) -> Re
     }
     let mut runs = Vec::from_iter(std::iter::from_fn(|| runs.try_recv().ok()));
     runs.sort();
+    assert_eq!(runs.split_off(3), vec![("tenant".into(), 1); grouped.len()]);
     assert_eq!(
         runs,
         ["first", "member", "packed"].map(|name| (name.into(), 1))

@@ -16,6 +16,7 @@ mod dispatch;
 pub mod driver;
 pub mod error;
 pub mod history;
+mod group_rate;
 pub mod job;
 pub mod limit;
 pub mod middleware;
@@ -41,7 +42,8 @@ pub use context::JobContext;
 pub use dead_letter::{DeadLetter, DeadLetterMode, DeadLetters};
 pub use error::{BoxError, Error, Result};
 pub use job::{
-    Envelope, Handler, Job, JobError, JobErrorKind, JobId, JobOptions, JobResult, QueueName,
+    Envelope, Handler, Job, JobError, JobErrorKind, JobId, JobOptions, JobResult, Priority,
+    QueueName,
 };
 pub use queue::{EnqueueHook, Enqueued, Queue};
 pub use retry::RetryPolicy;

@@ -120,6 +120,8 @@ pub struct WorkerConfig {
     pub strict: bool,
     /// How many jobs a worker may reserve beyond its free slots.
     pub prefetch: u16,
+    /// Whether a priority is served only while the higher ones of its queue have no ready job.
+    pub strict_priorities: bool,
 }
 
 /// What to do with dead letters.
@@ -170,6 +172,7 @@ impl Default for WorkerConfig {
             queues: BTreeMap::new(),
             strict: false,
             prefetch: 0,
+            strict_priorities: false,
         }
     }
 }

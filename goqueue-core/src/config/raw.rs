@@ -52,6 +52,7 @@ struct RawWorker {
     queues: BTreeMap<String, u32>,
     strict: bool,
     prefetch: u16,
+    strict_priorities: bool,
 }
 
 #[derive(Deserialize)]
@@ -100,6 +101,7 @@ impl Default for RawWorker {
             unknown_job_timeout,
             strict,
             prefetch,
+            strict_priorities,
             ..
         } = WorkerConfig::default();
         Self {
@@ -112,6 +114,7 @@ impl Default for RawWorker {
             queues: BTreeMap::new(),
             strict,
             prefetch,
+            strict_priorities,
         }
     }
 }
@@ -201,6 +204,7 @@ impl TryFrom<RawWorker> for WorkerConfig {
             queues,
             strict: raw.strict,
             prefetch: raw.prefetch,
+            strict_priorities: raw.strict_priorities,
         })
     }
 }

@@ -99,6 +99,7 @@ impl Config {
         }
         list.put("worker.strict", &worker.strict);
         list.put("worker.prefetch", &worker.prefetch);
+        list.put("worker.strict_priorities", &worker.strict_priorities);
     }
 
     fn put_limits(&self, list: &mut List<'_>) {

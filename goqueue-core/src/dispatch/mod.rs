@@ -5,6 +5,7 @@
 //! All of it is available as methods of `dyn Driver`. The state is the driver's [`Dispatcher`], so
 //! that all handles of a driver share it.
 
+mod priorities;
 mod push;
 mod quota;
 mod reserve;
@@ -15,6 +16,7 @@ use crate::job::QueueName;
 pub(crate) use quota::Quota;
 pub use reserve::ReserveRequest;
 
+use priorities::Priorities;
 use push::Pushes;
 use waiters::Waiters;
 
@@ -24,6 +26,7 @@ use waiters::Waiters;
 pub struct Dispatcher {
     waiters: Waiters,
     pushes: Pushes,
+    priorities: Priorities,
 }
 
 impl Dispatcher {

@@ -175,7 +175,7 @@ impl dyn Driver {
                 continue;
             }
             let queues = asked.iter().map(|(_, share)| share.clone()).collect();
-            let claims = self.claim(ClaimRequest {
+            let claims = self.claim_by_priority(ClaimRequest {
                 idle,
                 wait: if found.jobs.is_empty() {
                     wait

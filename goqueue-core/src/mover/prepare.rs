@@ -11,7 +11,7 @@ use super::{Mode, Mover};
 use crate::{
     batch::BatchStart,
     driver::{ExportedJob, NewJob, UniqueCapability, UniqueKey},
-    job::{Envelope, Job, TRACKED, check_key},
+    job::{Envelope, GROUP, Job, Route, TRACKED, check_key},
     state::now,
 };
 
@@ -37,7 +37,10 @@ pub(super) struct Needs {
 
 impl Needs {
     pub(super) fn of(body: &[u8]) -> Self {
-        serde_json::from_slice(body).unwrap_or_default()
+        let mut needs: Self = serde_json::from_slice(body).unwrap_or_default();
+        // A group needs no existing record.
+        needs.requires.retain(|word| word != GROUP);
+        needs
     }
 
     /// Returns a requirement that may refer to existing records, such as that of a member of a batch.
@@ -124,6 +127,13 @@ impl Mover {
         let limit = self.target.capabilities().max_payload;
         if body.len() > limit {
             return Err(format!("larger than the target's limit of {limit} bytes"));
+        }
+        if !Route::of(body).is_plain()
+            && let Ok(job) = Envelope::decode(body)
+        {
+            self.target
+                .check_routing(&job)
+                .map_err(|error| error.to_string())?;
         }
         if !self.shares_state.load(Relaxed)
             && let Some(word) = Needs::of(body).of_records()

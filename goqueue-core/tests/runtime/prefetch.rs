@@ -7,6 +7,7 @@ use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     Config, JobRef, JobStatus, QueueName, WorkerHandle,
     driver::{QueueShare, ReserveRequest},
+    limit::Limit,
     state::Cancelled,
 };
 use tokio::time::sleep;
@@ -93,4 +94,16 @@ async fn paused_and_cancelled_ones_do_not_start() {
         (rig.runs("waiting"), job.status().await.unwrap()),
         (2, JobStatus::Cancelled)
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_prefetched_under_a_limit() {
+    let rig = Rig::new();
+    let limit = Limit::new(["default"]).concurrency(10);
+    rig.queue.set_limit("limit", limit).await.unwrap();
+    let jobs = tasks(4, "short", 0).chain(tasks(4, "long", 60));
+    rig.queue.enqueue_all(jobs).await.unwrap();
+    let worker = rig.start(|worker| worker.concurrency(1).prefetch(50));
+    sleep(Duration::from_millis(500)).await;
+    assert_eq!((rig.runs("long"), worker.stats().in_flight), (1, 1));
 }
