@@ -6,6 +6,7 @@
 //! inside the [`middleware`] stack. The result and the [`RetryPolicy`] determine a
 //! [`Verdict`](driver::Verdict), which the driver stores.
 
+mod attempts;
 pub mod batch;
 pub mod config;
 pub mod context;

@@ -107,6 +107,26 @@ impl Queue {
         })
     }
 
+    /// Makes a job due now. Returns false if it is not scheduled.
+    fn run_now(&mut self, id: JobId) -> bool {
+        let now = self.last_due();
+        for jobs in [&mut self.waiting, &mut self.blocked] {
+            let later = jobs.rank_of(id).filter(|rank| *rank > now);
+            let Some(((_, number), job)) = later.and_then(|rank| jobs.remove_entry(&rank)) else {
+                continue;
+            };
+            if let Some(key) = &job.ordering_key
+                && let Some(blocked) = self.ordering_keys.get_mut(key)
+                && let Ok(at) = blocked.binary_search_by_key(&number, |(_, number)| *number)
+            {
+                blocked[at].0 = now.0;
+            }
+            jobs.insert((now.0, number), job);
+            return true;
+        }
+        false
+    }
+
     /// Deletes one job and frees its keys, unless it is running.
     pub fn remove(&mut self, id: JobId) -> Removal {
         let now = self.last_due();
@@ -293,6 +313,12 @@ impl Inspect for MemoryDriver {
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
         Ok(self.store()?.queue(queue).job(id))
+    }
+
+    async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
+        let mut store = self.change([queue])?;
+        let queue = store.queue(queue);
+        Ok(ids.iter().filter(|id| queue.run_now(**id)).count() as u64)
     }
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {

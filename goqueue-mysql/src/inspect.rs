@@ -3,6 +3,7 @@
 mod estimate;
 mod jobs;
 mod letters;
+mod run_now;
 mod transfer;
 
 use async_trait::async_trait;
@@ -28,6 +29,8 @@ use crate::{
 const CHUNK: usize = 500;
 /// The most items per page.
 const MAX_PAGE: usize = 1_000;
+/// The number of scheduled jobs that a quick listing of running ones passes. They share a range of the index.
+const WINDOW: i64 = 10_000;
 
 #[async_trait]
 impl Inspect for MysqlDriver {
@@ -60,13 +63,29 @@ impl Inspect for MysqlDriver {
         page: PageRequest,
     ) -> Result<Page<JobInfo>> {
         self.shared()
-            .call("list jobs", self.shared().peek(queue, state, &page))
+            .call("list jobs", self.shared().peek(queue, state, &page, None))
             .await
+    }
+
+    async fn quick_peek(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        page: PageRequest,
+    ) -> Result<Page<JobInfo>> {
+        let peek = self.shared().peek(queue, state, &page, Some(WINDOW));
+        self.shared().call("list jobs", peek).await
     }
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
         self.shared()
             .call("read a job", self.shared().job(queue, id))
+            .await
+    }
+
+    async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
+        self.shared()
+            .call("run jobs now", self.shared().run_now(queue, ids))
             .await
     }
 

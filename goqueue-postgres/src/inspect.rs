@@ -20,6 +20,8 @@ use crate::{
 
 /// The maximum number of rows that one statement changes.
 const CHUNK: usize = 1_000;
+/// The number of scheduled jobs that a quick listing of running ones passes. They share a range of the index.
+const WINDOW: i64 = 10_000;
 /// Below all ids.
 const FIRST_ID: &str = "00000000-0000-0000-0000-000000000000";
 const LAST_ID: &str = "ffffffff-ffff-ffff-ffff-ffffffffffff";
@@ -58,28 +60,16 @@ impl Inspect for PostgresDriver {
         state: JobState,
         page: PageRequest,
     ) -> Result<Page<JobInfo>> {
-        // A cursor is the `seq` and the `visible_after` of a job.
-        let (seq, visible_after) = match &page.after {
-            None => (0, "-infinity"),
-            Some(after) => {
-                let parts = after.split_once('/');
-                let parts = parts.and_then(|(seq, at)| Some((seq.parse::<i64>().ok()?, at)));
-                parts.ok_or_else(|| not_a_page(after))?
-            }
-        };
-        let list = || {
-            let list = rare(sql!("peek"))
-                .bind(queue.as_str())
-                .bind(state.to_string());
-            list.bind(visible_after.to_owned())
-                .bind(seq)
-                .bind(limit(&page))
-        };
-        let rows = self.connections().rows("list jobs", list).await?;
-        paged(&page, &rows, |row| {
-            let (seq, at): (i64, String) = (column(row, "seq")?, column(row, "visible_after")?);
-            Ok((job(row, state)?, format!("{seq}/{at}")))
-        })
+        self.jobs_page(queue, state, &page, None).await
+    }
+
+    async fn quick_peek(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        page: PageRequest,
+    ) -> Result<Page<JobInfo>> {
+        self.jobs_page(queue, state, &page, Some(WINDOW)).await
     }
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
@@ -87,6 +77,17 @@ impl Inspect for PostgresDriver {
         let rows = self.connections().rows("look up a job", find).await?;
         let state = |row| column::<String>(row, "state")?.parse();
         rows.first().map(|row| job(row, state(row)?)).transpose()
+    }
+
+    async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
+        let mut changed = 0;
+        for chunk in ids.chunks(CHUNK) {
+            let ids: Vec<String> = chunk.iter().map(JobId::to_string).collect();
+            let change = || rare(sql!("run_now")).bind(queue.as_str()).bind(&ids);
+            changed += self.connections().rows("run jobs now", change).await?.len() as u64;
+            self.wake([queue]);
+        }
+        Ok(changed)
     }
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
@@ -165,6 +166,52 @@ impl Inspect for PostgresDriver {
 }
 
 impl PostgresDriver {
+    /// Returns a page of jobs. One of running jobs ends after about `window` scheduled ones.
+    async fn jobs_page(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        page: &PageRequest,
+        window: Option<i64>,
+    ) -> Result<Page<JobInfo>> {
+        // A cursor is the `seq` and the `visible_after` of a job.
+        let (seq, visible_after) = match &page.after {
+            None => (0, "-infinity"),
+            Some(after) => {
+                let parts = after.split_once('/');
+                let parts = parts.and_then(|(seq, at)| Some((seq.parse::<i64>().ok()?, at)));
+                parts.ok_or_else(|| not_a_page(after))?
+            }
+        };
+        let mut end: Option<String> = None;
+        if state == JobState::Running && window.is_some() {
+            let find = || {
+                rare(sql!("peek_window"))
+                    .bind(queue.as_str())
+                    .bind(visible_after)
+                    .bind(window)
+            };
+            let rows = self.connections().rows("list jobs", find).await?;
+            end = rows.first().map(|row| column(row, "until")).transpose()?;
+        }
+        let list = || {
+            let list = rare(sql!("peek"))
+                .bind(queue.as_str())
+                .bind(state.to_string());
+            list.bind(visible_after.to_owned())
+                .bind(seq)
+                .bind(limit(page))
+                .bind(end.as_deref().unwrap_or("infinity"))
+        };
+        let rows = self.connections().rows("list jobs", list).await?;
+        let mut page = paged(page, &rows, |row| {
+            let (seq, at): (i64, String) = (column(row, "seq")?, column(row, "visible_after")?);
+            Ok((job(row, state)?, format!("{seq}/{at}")))
+        })?;
+        page.next = page.next.or(end.map(|end| format!("{}/{end}", i64::MAX)));
+        Ok(page)
+    }
+
     /// Returns the page that `list` selects. `start` is before the first id in its order.
     async fn dead_page(
         &self,

@@ -24,6 +24,14 @@ use crate::{
 /// The maximum number of items of a page, and of dead letters per call.
 const PAGE: usize = 500;
 
+/// What `find.lua` does with a job that is not running.
+#[derive(Clone, Copy)]
+enum Action {
+    Read = 0,
+    Delete = 1,
+    RunNow = 2,
+}
+
 #[async_trait]
 impl Inspect for RedisDriver {
     async fn queues(&self) -> Result<Vec<QueueName>> {
@@ -63,27 +71,44 @@ impl Inspect for RedisDriver {
     ) -> Result<Page<JobInfo>> {
         // Moves jobs that became due, so that they are listed as ready.
         self.0.catch_up(queue).await?;
-        let skip: u64 = page.after.as_deref().map_or(Ok(0), cursor)?;
+        let after = page.after.as_deref().unwrap_or("0");
+        let numbers: Result<Vec<u64>, _> = after.split('.').map(str::parse).collect();
+        let numbers = match numbers.as_deref() {
+            Ok(numbers @ [_, 1..=4, _]) if state == JobState::Scheduled => numbers.to_vec(),
+            _ => vec![cursor(after)?],
+        };
         let mut command = PEEK.command(&self.0.prefix, queue);
-        command.arg(state.to_string()).arg(skip).arg(limit(&page)?);
+        command
+            .arg(state.to_string())
+            .arg(limit(&page)?)
+            .arg(numbers);
         let reply = self.0.connection.run("list jobs", &PEEK, &command).await?;
-        let (now, next, records): (u64, Option<u64>, Vec<Record>) = reply;
+        let (now, next, records): (u64, Option<String>, Vec<Record>) = reply;
         let info = |record: Record| {
             let attempts = record.attempts + u32::from(state == JobState::Running);
             job_info(record, state, attempts, now)
         };
         Ok(Page {
             items: records.into_iter().map(info).collect(),
-            next: next.map(|next| next.to_string()),
+            next,
         })
     }
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
-        self.0.find(queue, id, false).await
+        self.0.find(queue, id, Action::Read).await
+    }
+
+    async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
+        let mut changed = 0;
+        for id in ids {
+            let found = self.0.find(queue, *id, Action::RunNow).await?;
+            changed += u64::from(found.is_some_and(|job| job.state == JobState::Scheduled));
+        }
+        Ok(changed)
     }
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
-        let found = self.0.find(queue, id, true).await?;
+        let found = self.0.find(queue, id, Action::Delete).await?;
         Ok(match found {
             None => Removal::Missing,
             Some(job) if job.state == JobState::Running => Removal::Running,
@@ -144,13 +169,13 @@ impl Inner {
         Ok(())
     }
 
-    /// Returns a live job, and deletes it if asked to, unless it is running.
-    async fn find(&self, queue: &QueueName, id: JobId, delete: bool) -> Result<Option<JobInfo>> {
+    /// Returns a live job as it was before the action.
+    async fn find(&self, queue: &QueueName, id: JobId, action: Action) -> Result<Option<JobInfo>> {
         let (mut part, mut cursor) = (1_i8, 0_u64);
         let mut has_built = false;
         while part > 0 {
             let mut command = FIND.command(&self.prefix, queue);
-            command.arg(id.as_uuid()).arg(u8::from(delete));
+            command.arg(id.as_uuid()).arg(action as u8);
             command.arg(part).arg(cursor);
             let reply = self.connection.run("find a job", &FIND, &command).await?;
             let found: Option<(u64, Option<u64>, Record)>;

@@ -6,7 +6,7 @@ use goqueue_core::{
 };
 use rusqlite::{Connection, StatementStatus, params_from_iter, types::Value};
 
-use crate::{estimate::estimate, migrate::migrate};
+use crate::{estimate::estimate, migrate::migrate, peek::peek};
 
 /// Creates tables with rows `n` from 1. `values` are `seq`, `queue`, `visible_after` and `ordering_key`.
 fn tables(jobs: u32, values: &str) -> Connection {
@@ -88,4 +88,40 @@ fn queues_that_take_turns_are_estimated() {
 #[test]
 fn a_sample_with_few_hits_gives_no_estimate() {
     assert_eq!(counts(&tables(10_001, "n * 1000, 'q', n, NULL")), None);
+}
+
+#[test]
+fn a_listing_takes_the_same_steps_in_any_backlog() {
+    for jobs in [
+        "n, NULL",
+        "n, 'k'",
+        "1e17 + n * 100, NULL",
+        "1e17 + n * 100, 'k'",
+    ] {
+        let [short, long] = [50, 300].map(|count| {
+            let connection = tables(count, &format!("n, 'q', {jobs}"));
+            [JobState::Ready, JobState::Scheduled, JobState::Running].map(|state| {
+                peek(&connection, "q", state, (i64::MIN, 0), 5, Some(20)).unwrap();
+                steps(&connection, sql!("peek"))
+            })
+        });
+        assert!(short == long && short[0] > 0, "{jobs}: {short:?}, {long:?}");
+    }
+}
+
+#[test]
+fn quick_pages_have_each_running_job_once() {
+    let connection = tables(50, "n, 'q', 1e17 + n / 2 * 100, NULL");
+    connection
+        .execute_batch("UPDATE goqueue_jobs SET token = 1, attempt = seq WHERE seq % 7 = 0")
+        .unwrap();
+    let (mut after, mut found) = ((i64::MIN, 0), Vec::new());
+    loop {
+        let page = peek(&connection, "q", JobState::Running, after, 5, Some(3)).unwrap();
+        found.extend(page.items.iter().map(|job| job.attempts));
+        let Some(next) = page.next else { break };
+        let (at, seq) = next.split_once('.').unwrap();
+        after = (at.parse().unwrap(), seq.parse().unwrap());
+    }
+    assert_eq!(found, [7, 14, 21, 28, 35, 42, 49]);
 }

@@ -21,6 +21,8 @@ use crate::{
 
 /// The maximum number of jobs that one transaction changes.
 const CHUNK: usize = 1_000;
+/// The number of scheduled jobs that a quick listing of running ones passes. They share a range of the index.
+const WINDOW: i64 = 10_000;
 
 #[async_trait]
 impl Inspect for SqliteDriver {
@@ -49,23 +51,26 @@ impl Inspect for SqliteDriver {
         state: JobState,
         page: PageRequest,
     ) -> Result<Page<JobInfo>> {
-        let after = match &page.after {
-            None => (i64::MIN, 0),
-            Some(after) => {
-                let parts = after.split_once('.');
-                let parts = parts.and_then(|(at, seq)| Some((at.parse().ok()?, seq.parse().ok()?)));
-                parts.ok_or_else(|| not_a_page(after))?
-            }
-        };
-        let queue = queue.clone();
-        let peek = move |connection: &_| peek(connection, &queue, state, after, page.limit);
-        self.read("list jobs", peek).await
+        self.jobs_page(queue, state, &page, None).await
+    }
+
+    async fn quick_peek(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        page: PageRequest,
+    ) -> Result<Page<JobInfo>> {
+        self.jobs_page(queue, state, &page, Some(WINDOW)).await
     }
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
         let queue = queue.clone();
         let find = move |connection: &_| find(connection, time::now(), &queue, id);
         self.read("look up a job", find).await
+    }
+
+    async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
+        self.change_each("run jobs now", queue, ids, run_now).await
     }
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
@@ -166,6 +171,17 @@ impl SqliteDriver {
                     .await?
             }
         };
+        self.change_each(operation, queue, &ids, change).await
+    }
+
+    /// Applies `change` to each id, a chunk per transaction, and returns how many it changed.
+    async fn change_each(
+        &self,
+        operation: &'static str,
+        queue: &QueueName,
+        ids: &[JobId],
+        change: fn(&mut Tx<'_>, &QueueName, JobId) -> rusqlite::Result<bool>,
+    ) -> Result<u64> {
         let mut changed = 0;
         for chunk in ids.chunks(CHUNK) {
             let (queue, chunk) = (queue.clone(), chunk.to_vec());
@@ -212,32 +228,7 @@ fn stats(connection: &Connection, queue: &QueueName) -> rusqlite::Result<QueueSt
     Ok(stats)
 }
 
-fn peek(
-    connection: &Connection,
-    queue: &QueueName,
-    state: JobState,
-    after: (i64, i64),
-    limit: usize,
-) -> rusqlite::Result<Page<JobInfo>> {
-    let now = time::now();
-    let mut peek = connection.prepare(sql!("peek"))?;
-    let params = params![
-        queue.as_str(),
-        now,
-        state.to_string(),
-        after.0,
-        after.1,
-        limit as i64
-    ];
-    let rows = peek.query_map(params, |row| {
-        let job = job(row, state, now)?;
-        let (visible_after, seq): (i64, i64) = (row.get("visible_after")?, row.get("seq")?);
-        Ok((job, format!("{visible_after}.{seq}")))
-    })?;
-    Ok(page(rows.collect::<rusqlite::Result<_>>()?, limit))
-}
-
-fn job(row: &Row<'_>, state: JobState, now: i64) -> rusqlite::Result<JobInfo> {
+pub(crate) fn job(row: &Row<'_>, state: JobState, now: i64) -> rusqlite::Result<JobInfo> {
     Ok(JobInfo {
         id: job_id(row.get("id")?),
         state,
@@ -263,6 +254,15 @@ fn find(
         job(row, state, now)
     });
     found.optional()
+}
+
+fn run_now(tx: &mut Tx<'_>, queue: &QueueName, id: JobId) -> rusqlite::Result<bool> {
+    let params = params![queue.as_str(), id.as_uuid().into_bytes(), tx.now];
+    let is_changed = tx.execute(sql!("run_now"), params)? > 0;
+    if is_changed {
+        tx.wake(queue);
+    }
+    Ok(is_changed)
 }
 
 /// Deletes a job with its unique key, unless it is running.
@@ -362,7 +362,7 @@ pub(crate) fn page<T>(items: Vec<(T, String)>, limit: usize) -> Page<T> {
     Page { items, next }
 }
 
-fn not_a_page(given: &str) -> Error {
+pub(crate) fn not_a_page(given: &str) -> Error {
     Error::Invalid {
         what: "page",
         given: given.into(),

@@ -36,6 +36,7 @@ mod growth;
 mod inspect;
 mod maintain;
 mod migrate;
+mod peek;
 mod push;
 mod settle;
 mod state;

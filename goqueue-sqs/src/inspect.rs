@@ -81,6 +81,13 @@ impl Inspect for SqsDriver {
         })
     }
 
+    async fn run_now(&self, _: &QueueName, _: &[JobId]) -> Result<u64> {
+        Err(Error::Unsupported {
+            driver: NAME,
+            capability: "running a job now: SQS lets only the receiver of a message change its time",
+        })
+    }
+
     async fn remove(&self, _: &QueueName, _: JobId) -> Result<Removal> {
         Err(Error::Unsupported {
             driver: NAME,

@@ -4,11 +4,14 @@
 //! feature, the case checks that it is refused.
 
 pub(crate) mod c01_at_least_once;
+pub(crate) mod c01_listings;
 pub(crate) mod c01_quick_counts;
 pub(crate) mod c02_one_holder;
 pub(crate) mod c03_attempts;
+pub(crate) mod c03_earlier_errors;
 pub(crate) mod c04_retry_schedule;
 pub(crate) mod c05_never_early;
+pub(crate) mod c05_run_now;
 pub(crate) mod c06_dead_letters;
 pub(crate) mod c07_answers;
 pub(crate) mod c08_long_jobs;

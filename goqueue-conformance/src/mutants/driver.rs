@@ -35,6 +35,7 @@ pub(super) enum Step<'a> {
     ListedDead(&'a mut Vec<DeadLetterInfo>),
     RequeueDead(&'a QueueName, &'a Selection),
     Removed(&'a mut Removal),
+    RanNow(&'a QueueName, &'a [JobId]),
     ReadRecords(&'a mut Vec<Option<Record>>),
     WriteRecords(&'a mut Vec<RecordWrite>),
     /// How long the records that are due stay with one caller.
@@ -61,6 +62,24 @@ impl Memory {
     pub(super) fn push(&self, job: NewJob) {
         // The in-memory driver never waits.
         let _ = self.store.push(vec![job]).now_or_never();
+    }
+
+    /// Removes a waiting job and pushes its body again, as a new job without keys.
+    pub(super) fn push_again(&self, queue: &QueueName, id: JobId) {
+        let removal = self
+            .store
+            .inspect()
+            .and_then(|store| store.remove(queue, id).now_or_never());
+        if let Some(Ok(Removal::Removed(body))) = removal {
+            self.push(NewJob {
+                id,
+                queue: queue.clone(),
+                body,
+                delay: Duration::ZERO,
+                ordering_key: None,
+                unique: None,
+            });
+        }
     }
 
     /// Ends a lease.
@@ -259,6 +278,12 @@ impl Inspect for Mutated {
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
         self.admin().job(queue, id).await
+    }
+
+    async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
+        let changed = self.admin().run_now(queue, ids).await;
+        self.apply(Step::RanNow(queue, ids));
+        changed
     }
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use goqueue_core::driver::{RecordWrite, Removal, WriteCondition};
+use goqueue_core::driver::{RecordWrite, Removal, Verdict, WriteCondition};
 
 use super::{
     Mutant,
@@ -11,6 +11,34 @@ use crate::clause::Clause::*;
 
 /// The mutants with faults in the state that processes share.
 pub const STATE_MUTANTS: &[Mutant] = &[
+    Mutant {
+        name: "runs_jobs_now_by_pushing_them_again",
+        cases: &[
+            (C5, "run_now_changes_only_the_due_time"),
+            (C5, "run_now_keeps_the_order_of_a_key"),
+        ],
+        fault: |memory, step| {
+            if let RanNow(queue, ids) = step {
+                ids.iter().for_each(|id| memory.push_again(queue, *id));
+            }
+        },
+    },
+    Mutant {
+        name: "runs_running_jobs_now",
+        cases: &[(C5, "run_now_changes_only_the_due_time")],
+        fault: |memory, step| match step {
+            Claimed(claims) => memory
+                .jobs
+                .extend(claims.iter().flat_map(|claim| claim.jobs.clone())),
+            RanNow(_, ids) => {
+                let delay = Duration::ZERO;
+                for job in memory.jobs.iter().filter(|job| ids.contains(&job.lease.id)) {
+                    memory.settle(&job.lease, Verdict::Release { delay });
+                }
+            }
+            _ => {}
+        },
+    },
     Mutant {
         name: "ignores_the_conditions_of_writes",
         cases: &[

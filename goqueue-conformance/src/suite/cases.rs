@@ -33,6 +33,9 @@ macro_rules! for_each_case {
                 random_faults_lose_nothing,
                 random_histories_match_the_model,
             }
+            C1 c01_listings {
+                pages_list_each_job_once_in_its_state,
+            }
             C1 c01_quick_counts {
                 quick_counts_of_a_short_queue_are_exact,
             }
@@ -70,6 +73,9 @@ macro_rules! for_each_case {
                 suspects_run_one_at_a_time,
                 a_requeued_job_starts_over,
             }
+            C3 c03_earlier_errors {
+                the_last_errors_stay_with_a_dead_letter,
+            }
             C4 c04_retry_schedule {
                 exponential_retry_delays_are_exact,
                 jittered_retry_delays_are_exact,
@@ -92,6 +98,11 @@ macro_rules! for_each_case {
                 a_wait_can_be_cancelled,
                 many_due_jobs_do_not_delay_a_claim,
                 an_idle_worker_does_not_spin,
+            }
+            C5 c05_run_now {
+                run_now_changes_only_the_due_time,
+                run_now_keeps_the_order_of_a_key,
+                run_now_reaches_a_waiting_reservation,
             }
             C6 c06_dead_letters {
                 a_dead_letter_keeps_everything,

@@ -1,8 +1,9 @@
-//! Pausing queues and cancelling jobs. The public types are exported by [`state`](crate::state).
+//! Pausing queues, and cancelling jobs or running them now. The public types are exported by [`state`](crate::state).
 
 mod cancel;
 mod pause;
 mod requeue;
+mod run_now;
 pub(crate) mod watch;
 
 pub use cancel::MAX_CANCELLED;

@@ -40,6 +40,17 @@ pub trait Inspect: Send + Sync {
         page: PageRequest,
     ) -> Result<Page<JobInfo>>;
 
+    /// Like [`peek`](Inspect::peek), but passes only a bounded number of jobs in other states. So a page may be short or
+    /// empty although there is a next one. The default calls `peek`.
+    async fn quick_peek(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        page: PageRequest,
+    ) -> Result<Page<JobInfo>> {
+        self.peek(queue, state, page).await
+    }
+
     /// Returns one live job. Supported with [`InspectCapability::Full`](super::InspectCapability::Full).
     /// The default returns [`Error::Unsupported`].
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
@@ -51,6 +62,14 @@ pub trait Inspect: Send + Sync {
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
         let _ = (queue, id);
         Err(unsupported::<Self>("removing a job by its id"))
+    }
+
+    /// Makes those of these jobs due now that are [`Scheduled`](JobState::Scheduled), and returns their number. Changes
+    /// nothing else: a job keeps its attempts and its keys, and stays behind earlier jobs with its ordering key. The default
+    /// returns [`Error::Unsupported`].
+    async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
+        let _ = (queue, ids);
+        Err(unsupported::<Self>("running a job now"))
     }
 
     /// Returns dead letters, oldest job first.

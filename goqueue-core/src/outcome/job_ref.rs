@@ -30,8 +30,8 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// ```
 #[derive(Clone, Debug)]
 pub struct JobRef {
-    queue: Queue,
-    name: String,
+    pub(crate) queue: Queue,
+    pub(crate) name: String,
     id: JobId,
 }
 
@@ -176,12 +176,14 @@ impl JobRef {
     /// Stores the outcome of a job that was removed, if it is tracked.
     async fn note_cancelled(&self, body: &[u8]) -> Result<()> {
         let envelope = Envelope::decode(body).ok();
-        let Some(keep) = envelope.and_then(|envelope| envelope.tracked_for) else {
+        let Some(keep) = envelope.as_ref().and_then(|envelope| envelope.tracked_for) else {
             return Ok(());
         };
         let outcome = Some(Outcome::Cancelled);
         let record = encode(&JobRecord {
             outcome,
+            name: envelope.map(|envelope| envelope.name),
+            queue: QueueName::new(&self.name).ok(),
             ..JobRecord::default()
         });
         let write = RecordWrite {
@@ -228,7 +230,7 @@ impl JobRef {
         }))
     }
 
-    async fn record(&self) -> Result<Option<JobRecord>> {
+    pub(super) async fn record(&self) -> Result<Option<JobRecord>> {
         let key = outcome_key(self.id);
         let record = self.queue.read_shared(&key);
         let record = self

@@ -1,10 +1,12 @@
 //! The status, progress and result of tracked jobs. The public types are exported by [`state`](crate::state).
 
+mod details;
 mod job_ref;
 mod record;
 pub(crate) mod recorder;
 mod value;
 
+pub use details::JobDetails;
 pub use job_ref::{Cancelled, JobRef, JobStatus};
 pub(crate) use record::Tracked;
 use record::{JobRecord, Outcome, outcome_key};

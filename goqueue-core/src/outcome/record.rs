@@ -9,7 +9,7 @@ use super::StoredValue;
 use crate::{
     dead_letter::DeadReason,
     driver::{Record, RecordKey, RecordWrite},
-    job::{JobError, JobId},
+    job::{JobError, JobId, QueueName},
     state::{Versioned, replace},
 };
 
@@ -63,6 +63,10 @@ pub(crate) struct JobRecord {
     pub(crate) progress: Option<Progress>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) output: Option<Box<RawValue>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) queue: Option<QueueName>,
 }
 
 impl Outcome {
@@ -75,6 +79,8 @@ impl Outcome {
 /// What a run of a tracked job reports.
 #[derive(Debug)]
 pub(crate) struct Tracked {
+    name: String,
+    queue: QueueName,
     /// How long to keep the outcome.
     keep: Duration,
     /// Notified about new progress.
@@ -97,8 +103,10 @@ struct Report {
 }
 
 impl Tracked {
-    pub(crate) fn new(keep: Duration, reported: Arc<Notify>) -> Self {
+    pub(crate) fn new(name: &str, queue: QueueName, keep: Duration, reported: Arc<Notify>) -> Self {
         Self {
+            name: name.into(),
+            queue,
             keep,
             reported,
             report: Mutex::default(),
@@ -177,6 +185,8 @@ impl Tracked {
                     .filter(|_| outcome == Some(Outcome::Done)),
                 outcome,
                 progress: report.progress.clone(),
+                name: Some(self.name.clone()),
+                queue: Some(self.queue.clone()),
             },
         );
         let keep = if has_ended {
@@ -207,7 +217,8 @@ mod tests {
 
     #[test]
     fn late_progress_does_not_replace_the_outcome() {
-        let (tracked, id) = (Tracked::new(KEEP_PROGRESS, Arc::default()), JobId::new());
+        let (queue, id) = (QueueName::new("q").unwrap(), JobId::new());
+        let tracked = Tracked::new("a", queue, KEEP_PROGRESS, Arc::default());
         tracked.progress(Progress::new(1, 2, "first"));
         assert!(tracked.take_progress(id).is_some());
         tracked.end(id, Outcome::Done);

@@ -65,8 +65,21 @@ impl Inspect for Inner {
         self.of_driver()?.peek(queue, state, page).await
     }
 
+    async fn quick_peek(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        page: PageRequest,
+    ) -> Result<Page<JobInfo>> {
+        self.of_driver()?.quick_peek(queue, state, page).await
+    }
+
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
         self.of_driver()?.job(queue, id).await
+    }
+
+    async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
+        self.of_driver()?.run_now(queue, ids).await
     }
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {

@@ -16,8 +16,9 @@ use crate::{
 };
 
 pub use crate::{
+    attempts::FailedAttempt,
     control::{MAX_CANCELLED, Pause, PauseInfo},
-    outcome::{Cancelled, JobRef, JobStatus, MAX_OUTPUT, Progress},
+    outcome::{Cancelled, JobDetails, JobRef, JobStatus, MAX_OUTPUT, Progress},
 };
 pub(crate) use format::{Versioned, encode, newer_format, replace};
 pub use workers::WorkerInfo;

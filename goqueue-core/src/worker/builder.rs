@@ -15,6 +15,7 @@ use super::{
     shared::{OnComplete, Shared},
 };
 use crate::{
+    attempts::AttemptWriter,
     batch::{self, member::Batches},
     config::{MAX_CONCURRENCY, MAX_LEASE, MAX_WEIGHT, MIN_LEASE},
     context::StateMap,
@@ -280,6 +281,7 @@ impl WorkerBuilder {
         let shared = Shared {
             batches: Batches::new(&self.queue),
             member_ends,
+            attempts: AttemptWriter::new(&self.queue, &stop),
             queue: self.queue,
             service,
             registry,

@@ -15,6 +15,7 @@ use super::{
     signal::second_signal,
 };
 use crate::{
+    attempts::AttemptWriter,
     batch::member::Batches,
     context::StateMap,
     control::watch::Controls,
@@ -53,6 +54,7 @@ pub(crate) struct Shared {
     pub(crate) unknown: Unknown,
     pub(crate) tasks: TaskTracker,
     pub(crate) settlements: Settlements,
+    pub(crate) attempts: AttemptWriter,
     pub(crate) outcomes: Outcomes,
     pub(crate) batches: Batches,
     /// The final results of the jobs of batches and workflows.

@@ -42,14 +42,16 @@ impl Shared {
         stats_of(&answers)
     }
 
+    /// Returns a page of jobs. One of running jobs ends after about `window` scheduled ones.
     pub(super) async fn peek(
         &self,
         queue: &QueueName,
         state: JobState,
         page: &PageRequest,
+        window: Option<i64>,
     ) -> Result<Page<JobInfo>, Fault> {
         let limit = page.limit.clamp(1, MAX_PAGE);
-        let which = match state {
+        let mut which = match state {
             JobState::Ready => format!(
                 "(visible_after <= {NOW} OR visible_after BETWEEN {HELD_FROM} AND {HELD} + {NOW})"
             ),
@@ -71,6 +73,22 @@ impl Shared {
                 )
             }
         };
+        let mut end = None;
+        if let (JobState::Running, Some(window)) = (state, window) {
+            let find = sql!(
+                "peek_window",
+                self.settings.prefix,
+                queue = Name(queue),
+                after = after,
+                window = window,
+                held_from = HELD_FROM
+            );
+            if let Some(row) = self.ask(|| Message::of(&find)).await?[0].rows.first() {
+                let until: i64 = row::get(row, "visible_after")?;
+                which += &format!(" AND visible_after <= {until}");
+                end = Some(format!("{until}.{}", i64::MAX));
+            }
+        }
         let answers = self
             .ask(|| {
                 let mut message = Message::new();
@@ -101,7 +119,7 @@ impl Shared {
                 let seq: u64 = row::get(row, "seq")?;
                 Some(format!("{visible_after}.{seq}"))
             }
-            _ => None,
+            _ => end,
         };
         Ok(Page { items, next })
     }

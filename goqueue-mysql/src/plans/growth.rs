@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use goqueue_core::{
     JobId, QueueName,
-    driver::{Driver, Inspect, JobState, NewJob, Removal, Settlement, Verdict},
+    driver::{Driver, Inspect, JobState, NewJob, PageRequest, Removal, Settlement, Verdict},
 };
 use sqlx::Row;
 
@@ -61,6 +61,8 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
         let (acked, read) = reading(driver, driver.settle(acks.collect())).await;
         assert!(acked.is_ok() && read < 100, "{read}");
     }
+    let (changed, read) = reading(driver, driver.run_now(&queue, &[id])).await;
+    assert!(changed.unwrap() == 0 && read < 10, "{read}");
     for exists in [true, false] {
         let (found, read) = reading(driver, driver.job(&queue, id)).await;
         assert!(found.unwrap().is_some() == exists && read < 10, "{read}");
@@ -69,6 +71,31 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
             (removal.unwrap() != Removal::Missing) == exists && read < 30,
             "{read}"
         );
+    }
+    tables.drop().await;
+}
+
+#[tokio::test]
+async fn a_listing_passes_a_bounded_number_of_other_jobs() {
+    let (mut tables, queue) = (Tables::on(SERVER).await, queue());
+    tables.fill(500, "n").await;
+    tables.fill(10_000, "9e12 + n").await;
+    tables.fill(1_000, "9e13 + n").await;
+    let driver = &tables.driver;
+    let last = || Message::of("UPDATE goqueue_jobs SET leased = 1 ORDER BY seq DESC LIMIT 1");
+    driver.shared().ask(last).await.unwrap();
+    let mut request = PageRequest::first(5);
+    for state in [JobState::Ready, JobState::Scheduled] {
+        let (page, read) = reading(driver, driver.quick_peek(&queue, state, request.clone())).await;
+        assert!(page.unwrap().items.len() == 5 && read < 20, "{read}");
+    }
+    for expected in [(0, true), (1, false)] {
+        let page = driver
+            .quick_peek(&queue, JobState::Running, request.clone())
+            .await
+            .unwrap();
+        assert_eq!((page.items.len(), page.next.is_some()), expected);
+        request.after = page.next;
     }
     tables.drop().await;
 }

@@ -4,7 +4,7 @@
 
 use goqueue_core::{
     JobId,
-    driver::{Inspect, JobState, Verdict},
+    driver::{Inspect, JobState, PageRequest, Verdict},
 };
 use goqueue_postgres::sqlx::{
     self, Executor, PgConnection, Postgres, postgres::PgArguments, query::Query,
@@ -74,6 +74,7 @@ async fn ordered_jobs_and_lookups_read_few_rows_with_any_statistics() {
                 ),
             ),
             (1, query!("job", "q", &id)),
+            (0, query!("run_now", "q", [id.as_str()])),
             (1, query!("remove_job", "q", &id)),
             (0, query!("job", "q", &id)),
             (0, query!("remove_job", "q", &id)),
@@ -123,6 +124,71 @@ async fn a_job_is_not_stored_as_blocked_behind_one_that_is_being_deleted() {
         other.execute("COMMIT").await.unwrap();
     });
     assert_eq!(bodies_of(&take(&driver, 9).await), ["third"]);
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn a_listing_reads_few_rows_with_any_statistics() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    database.run(NO_AUTOVACUUM).await;
+    // Ready jobs, scheduled ones, and behind them one that is running.
+    let fill = "SET goqueue.notify = off;
+        INSERT INTO goqueue_jobs (queue, body, visible_after, token)
+        SELECT 'q', 'x', now() + n * interval '1 hour', nullif(n / 10100, 0) FROM generate_series(-1000, 10100) n";
+    database.run(fill).await;
+    for setup in ["SELECT", "ANALYZE goqueue_jobs"] {
+        let mut tx = database.connection().await;
+        tx.execute(setup).await.unwrap();
+        tx.execute("BEGIN").await.unwrap();
+        let steps = [
+            (
+                20,
+                query!("peek", "q", "ready", "-infinity", 0_i64, 20_i64, "infinity"),
+            ),
+            (
+                20,
+                query!(
+                    "peek",
+                    "q",
+                    "scheduled",
+                    "-infinity",
+                    0_i64,
+                    20_i64,
+                    "infinity"
+                ),
+            ),
+            (
+                0,
+                query!(
+                    "peek",
+                    "q",
+                    "running",
+                    "-infinity",
+                    0_i64,
+                    20_i64,
+                    "tomorrow"
+                ),
+            ),
+            (1, query!("peek_window", "q", "-infinity", 20_i64)),
+        ];
+        for (step, (expected, query)) in steps.into_iter().enumerate() {
+            let (rows, read) = reading(&mut tx, query).await;
+            assert!(
+                rows == expected && read < 200,
+                "{setup}, step {step}: {rows} rows, {read} read"
+            );
+        }
+    }
+    let mut request = PageRequest::first(5);
+    for expected in [(0, true), (1, false)] {
+        let page = driver
+            .quick_peek(&queue("q"), JobState::Running, request.clone())
+            .await
+            .unwrap();
+        assert_eq!((page.items.len(), page.next.is_some()), expected);
+        request.after = page.next;
+    }
     database.drop().await;
 }
 

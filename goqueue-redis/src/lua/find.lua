@@ -1,9 +1,10 @@
--- Finds a job that is waiting or running, and deletes it if asked to, unless it is running. Without an index of
+-- Finds a job that is waiting or running, and deletes it or makes it due, unless it is running. Without an index of
 -- ids, this reads the queue, a bounded part of it per call.
 --
--- ARGV: the id, 1 to delete the job, and where to continue: the number of a part, from 1, and its cursor.
+-- ARGV: the id, 1 to delete the job or 2 to make it due, and where to continue: the number of a part, from 1, and
+-- its cursor.
 -- Returns where to continue, or part 0 at the end, and, if the job was found, the time, the end of its lease if it
--- has one, and its record. Part -1 means that the job has to be moved from layout 1 before it can be deleted.
+-- has one, and its record. Part -1 means that the job has to be moved from layout 1 before it can be changed.
 local id, delete, part, cursor = ARGV[1], ARGV[2] == '1', tonumber(ARGV[3]), ARGV[4]
 local now = clock()
 local size = 0
@@ -93,12 +94,35 @@ if not record then
   return { part, cursor, false }
 end
 delete = delete and (expiry or 0) <= now
-if delete and is_newer(record) then
+local run_now = ARGV[2] == '2' and not expiry
+if (delete or run_now) and is_newer(record) then
   return refuse_newer()
 end
 local is_old = key == old_blocked or key == old_scheduled or key == old_ready or key == old_leases
 record = (is_old and converted or valid)(record, now)
-if delete and key == old_blocked then
+run_now = run_now and struct.unpack('>I6', record, 2) > now
+if run_now and (key == blocked or key == old_blocked) then
+  -- It keeps its place among the jobs of its key. The time is at the same position in both layouts.
+  local score = redis.call('ZSCORE', key, member)
+  local changed = string.sub(member, 1, 7) .. struct.pack('>I6', now) .. string.sub(member, 14)
+  redis.call('ZADD', key, score, changed)
+  redis.call('ZREM', key, member)
+  redis.call('ZREM', key == blocked and blocked_due or old_blocked_due, member)
+  if key == blocked then
+    index_member('b', changed, score)
+  end
+elseif run_now and key == scheduled then
+  local job = decode(record)
+  job.due = now
+  store(job, now)
+  redis.call('ZREM', scheduled, member)
+  notify(now)
+elseif run_now and key == old_scheduled then
+  return { -1, 0, false }
+elseif run_now then
+  -- It is ready. Its time is a client's estimate.
+  record = struct.pack('>BI6', 1, now) .. string.sub(record, 8)
+elseif delete and key == old_blocked then
   delete_old_blocked(member, decode(record), now)
 elseif delete and is_old then
   return { -1, 0, false }

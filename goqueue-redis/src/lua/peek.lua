@@ -1,11 +1,41 @@
 -- Lists jobs: first those that no other one blocks, then those blocked by their ordering key. Reads
 -- only.
 --
--- ARGV: `ready`, `scheduled` or `running`, how many jobs to skip, and the maximum number.
--- Returns the time, how many jobs to skip for the next page if there is one, and the records. The time
+-- ARGV: `ready`, `scheduled` or `running`, the maximum number, and the numbers of the cursor.
+-- Returns the time, the cursor of the next page if there is one, and the records. The time
 -- of a running job is the end of its lease.
-local state, skip, most = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
+local state, most, skip = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
 local now = clock()
+
+-- A cursor is the number of jobs to skip. For scheduled jobs, it counts from a time in one of these sets, which both
+-- follow. So no job is left out when earlier ones become due.
+local sets = { old_scheduled, old_blocked_due, scheduled, blocked_due }
+
+local function not_due(set, last)
+  return redis.call('ZCOUNT', sets[set], '(' .. now, last or '+inf')
+end
+
+if ARGV[5] then
+  local set, time = tonumber(ARGV[4]), ARGV[5]
+  skip = tonumber(time) > now and skip + not_due(set, '(' .. time) or 0
+  for earlier = 1, set - 1 do
+    skip = skip + not_due(earlier)
+  end
+end
+local skipped = skip
+
+local function cursor_at(position)
+  for set, key in ipairs(state == 'scheduled' and sets or {}) do
+    local rank = position - not_due(set)
+    if rank < 0 then
+      local time = redis.call('ZRANGE', key, rank, rank, 'WITHSCORES')[2]
+      return string.format('%d.%d.%.0f', position - not_due(set, '(' .. time), set, time)
+    end
+    position = rank
+  end
+  return string.format('%d', position)
+end
+
 local records = {}
 -- For each record, the function that makes it readable for the client.
 local readers = {}
@@ -22,8 +52,11 @@ local function append(count, range, read)
 end
 
 local function append_between(key, first, last, read)
-  append(redis.call('ZCOUNT', key, first, last), function(number)
-    return redis.call('ZRANGEBYSCORE', key, first, last, 'LIMIT', skip, number)
+  local count = redis.call('ZCOUNT', key, first, last)
+  append(count, function(number)
+    -- By rank, since LIMIT passes each skipped member.
+    local before = redis.call('ZCOUNT', key, '-inf', last) - count
+    return redis.call('ZRANGE', key, before + skip, before + math.min(skip + number, count) - 1)
   end, read)
 end
 
@@ -63,7 +96,7 @@ list(valid, ready, scheduled, running, leases, blocked, blocked_due)
 local page, size = {}, 0
 for i, record in ipairs(records) do
   if i > most or size > 2 ^ 22 then
-    return { now, ARGV[2] + i - 1, page }
+    return { now, cursor_at(skipped + i - 1), page }
   end
   record = readers[i](record, now)
   if record then

@@ -56,6 +56,12 @@ async fn work(driver: &RedisDriver, live: &mut BTreeSet<JobId>) {
     driver.push(vec![plain]).await.unwrap();
     driver.push_leased(leased, LEASE).await.unwrap();
     live.extend(push(driver, 5).await);
+    let blocked = NewJob {
+        delay: HOUR,
+        ..any_job(2)
+    };
+    live.insert(blocked.id);
+    driver.push(vec![blocked]).await.unwrap();
     let jobs = take(driver, "q", 9).await;
     let release = Verdict::Release { delay: now };
     let soon = Duration::from_millis(1);
@@ -82,6 +88,8 @@ async fn work(driver: &RedisDriver, live: &mut BTreeSet<JobId>) {
         .await
         .unwrap();
     driver.requeue_dead(&queue, Selection::All).await.unwrap();
+    let newest: Vec<_> = live.iter().rev().take(7).copied().collect();
+    assert!(driver.run_now(&queue, &newest).await.unwrap() > 0);
     let some: Vec<_> = live.iter().rev().step_by(301).copied().collect();
     for id in some {
         match driver.remove(&queue, id).await.unwrap() {

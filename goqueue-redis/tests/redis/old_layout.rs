@@ -266,3 +266,22 @@ async fn a_step_moves_few_large_jobs_and_none_if_it_fails() {
     );
     assert_eq!(counts(&driver).await, [3, 0, 0, 0]);
 }
+
+#[tokio::test]
+async fn scheduled_jobs_run_now_also_behind_a_running_one() {
+    let (_server, mut old, driver) = start().await;
+    old.push(&ordered(1)).await;
+    let lease = old.reserve(HOUR).await;
+    let jobs = [ordered(2), job("q", "plain")].map(delayed);
+    for job in &jobs {
+        old.push(job).await;
+    }
+    let ids = jobs.map(|job| job.id);
+    assert_eq!(driver.run_now(&queue("q"), &ids).await.unwrap(), 2);
+    assert_eq!(counts(&driver).await, [2, 0, 1, 0]);
+    assert_eq!(run_all(&driver).await, ["plain"]);
+    old.extend(&lease, Duration::ZERO).await;
+    sleep(Duration::from_millis(5)).await;
+    driver.maintain(&[queue("q")]).await.unwrap();
+    assert_eq!(run_all(&driver).await, ["1", "2"]);
+}

@@ -89,9 +89,10 @@ impl RunningJob {
         self.tracked.get()
     }
 
-    pub(crate) fn track(&self, keep: Duration, reported: &Arc<Notify>) {
+    pub(crate) fn track(&self, name: &str, keep: Duration, reported: &Arc<Notify>) {
         // Set once, before the job starts.
-        let _ = self.tracked.set(Tracked::new(keep, Arc::clone(reported)));
+        let tracked = Tracked::new(name, self.lease().queue.clone(), keep, Arc::clone(reported));
+        let _ = self.tracked.set(tracked);
     }
 
     pub(crate) fn member(&self) -> Option<&Arc<Member>> {

@@ -58,7 +58,7 @@ pub(super) async fn admit(
     if let Some(keep) = context.envelope().tracked_for {
         // If this worker is lost before it acknowledges the job, the next one has to find the outcome.
         let keep = keep.max(shared.settings.lease);
-        running.track(keep, &shared.outcomes.reported);
+        running.track(context.name(), keep, &shared.outcomes.reported);
     }
     if is_refused {
         return by_batch;

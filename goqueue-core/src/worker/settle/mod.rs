@@ -80,6 +80,9 @@ pub(super) async fn submit(shared: &Shared, mut run: Run) {
             DeadLettered::Interrupted => run.decision = Decision::released(),
         }
     }
+    shared
+        .attempts
+        .note(&run.running, &run.decision, &shared.tasks);
     let is_new = |tracked: &Tracked| !tracked.keeps_outcome();
     if run.decision.outcome.is_final() && run.running.tracked().is_some_and(is_new) {
         // The store may be unreachable for long, and other jobs wait for this one.

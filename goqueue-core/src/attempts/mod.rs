@@ -1,0 +1,80 @@
+//! The errors of earlier attempts: one state record for each job that was retried.
+
+mod writer;
+
+use serde::{Deserialize, Serialize};
+
+pub(crate) use writer::AttemptWriter;
+
+use crate::{
+    driver::RecordKey,
+    error::Result,
+    job::JobId,
+    queue::Queue,
+    state::{Versioned, now},
+};
+
+/// The number of errors of one job, and the length of each in bytes. They fit into a record even if JSON escapes every byte.
+const MAX_ERRORS: usize = 10;
+const MAX_ERROR: usize = 1024;
+
+/// An attempt that failed and led to a retry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FailedAttempt {
+    /// The number of the delivery. It starts at 1 again when a dead letter is requeued.
+    pub attempt: u32,
+    /// When it failed, in milliseconds since the Unix epoch, by the clock of its worker.
+    pub at: u64,
+    /// The error, cut after 1 KiB.
+    pub error: String,
+}
+
+impl FailedAttempt {
+    fn new(attempt: u32, error: &str) -> Self {
+        let error = if error.len() > MAX_ERROR {
+            let start = &error[..error.floor_char_boundary(MAX_ERROR)];
+            // The password in half of a URL could not be recognized and hidden.
+            let end = start
+                .rfind("://")
+                .filter(|at| !start[*at..].contains(char::is_whitespace));
+            format!("{}…", &start[..end.unwrap_or(start.len())])
+        } else {
+            error.into()
+        };
+        Self {
+            attempt,
+            at: now(),
+            error,
+        }
+    }
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Attempts {
+    #[serde(default)]
+    errors: Vec<FailedAttempt>,
+}
+
+impl Attempts {
+    fn add(&mut self, errors: impl IntoIterator<Item = FailedAttempt>) {
+        self.errors.extend(errors);
+        // The worker of a later attempt may write first.
+        self.errors.sort_by_key(|failed| failed.at);
+        self.errors
+            .drain(..self.errors.len().saturating_sub(MAX_ERRORS));
+    }
+}
+
+fn key(id: JobId) -> RecordKey {
+    RecordKey::new("attempts", id.to_string())
+}
+
+pub(crate) async fn failed_attempts(queue: &Queue, id: JobId) -> Result<Vec<FailedAttempt>> {
+    let key = key(id);
+    let record = queue
+        .within_deadline("read earlier errors", queue.read_shared(&key))
+        .await?;
+    let found = record.and_then(|record| Versioned::<Attempts>::decode_or_warn(&key, &record));
+    Ok(found.map(|found| found.value.errors).unwrap_or_default())
+}

@@ -1,0 +1,183 @@
+//! Stores the errors of a worker's jobs in the background. No job waits for it.
+
+use std::{collections::BTreeMap, iter, mem, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::{Attempts, FailedAttempt, key};
+use crate::{
+    driver::{Record, RecordWrite, Verdict, WriteOutcome},
+    error::Result,
+    job::{Envelope, JobId},
+    queue::Queue,
+    state::{Versioned, replace},
+    worker::{RunningJob, run::decision::Decision},
+};
+
+/// How long errors are kept after their job is due. No worker sees the end of a job that is removed from its queue.
+const KEEP: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The longest expiry, which every store accepts.
+const LONGEST: Duration = Duration::from_secs(400 * 24 * 3600);
+/// The number of jobs whose changes may wait. Further ones are dropped.
+const MAX_PENDING: usize = 4_096;
+/// The number of records that a worker creates in one period, so that an outage cannot fill the store.
+const MAX_NEW: u32 = 1_000;
+const PERIOD: Duration = Duration::from_secs(3600);
+/// The number of jobs per call.
+const CHUNK: usize = 256;
+/// How often to write a record that other workers change as well.
+const TRIES: usize = 3;
+/// How long a stopping worker waits for the store.
+const LAST_WRITES: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug)]
+pub(crate) struct AttemptWriter {
+    queue: Queue,
+    stop: CancellationToken,
+    pending: Arc<Mutex<Pending>>,
+}
+
+#[derive(Debug, Default)]
+struct Pending {
+    changes: BTreeMap<JobId, Change>,
+    has_task: bool,
+    period_began: Option<Instant>,
+    created: u32,
+}
+
+impl Pending {
+    /// Counts a new record. Returns false if there were too many.
+    fn may_create(&mut self) -> bool {
+        if self.period_began.is_none_or(|at| at.elapsed() >= PERIOD) {
+            (self.period_began, self.created) = (Some(Instant::now()), 0);
+        }
+        self.created = self.created.saturating_add(1);
+        self.created <= MAX_NEW
+    }
+}
+
+#[derive(Debug, Default)]
+struct Change {
+    new: Attempts,
+    /// Zero deletes the record.
+    keep: Duration,
+}
+
+impl AttemptWriter {
+    pub(crate) fn new(queue: &Queue, stop: &CancellationToken) -> Self {
+        Self {
+            queue: queue.clone(),
+            stop: stop.clone(),
+            pending: Arc::default(),
+        }
+    }
+
+    /// Notes the end of a run. Does nothing for a job that ends with its first attempt.
+    pub(crate) fn note(&self, running: &RunningJob, decision: &Decision, tasks: &TaskTracker) {
+        let (failed, keep) = match &decision.verdict {
+            Verdict::Retry { delay, error } => (
+                Some(FailedAttempt::new(running.attempt(), error)),
+                delay.saturating_add(KEEP),
+            ),
+            _ if running.run_number() <= 1 || !decision.outcome.is_final() => return,
+            Verdict::Dead { .. } => (None, self.queue.config().dead_letter.retention),
+            _ => {
+                let envelope = Envelope::decode(running.body()).ok();
+                (
+                    None,
+                    envelope.and_then(|job| job.tracked_for).unwrap_or_default(),
+                )
+            }
+        };
+        let (id, mut pending) = (running.lease().id, self.pending.lock());
+        let is_full = pending.changes.len() >= MAX_PENDING && !pending.changes.contains_key(&id);
+        if is_full || self.queue.state_store().is_none() {
+            return;
+        }
+        let change = pending.changes.entry(id).or_default();
+        change.new.add(failed);
+        change.keep = keep.min(LONGEST);
+        if !mem::replace(&mut pending.has_task, true) {
+            tasks.spawn(self.clone().run());
+        }
+    }
+
+    async fn run(self) {
+        let write_all = async {
+            while let Some(chunk) = self.next_chunk() {
+                let write = self
+                    .queue
+                    .within_deadline("store errors", self.write(chunk));
+                if let Err(error) = write.await {
+                    tracing::debug!(%error, "failed to store the errors of attempts");
+                }
+            }
+        };
+        let stopped = async {
+            self.stop.cancelled().await;
+            sleep(LAST_WRITES).await;
+        };
+        tokio::select! {
+            biased;
+            () = write_all => {}
+            () = stopped => {}
+        }
+    }
+
+    fn next_chunk(&self) -> Option<Vec<(JobId, Change)>> {
+        let mut pending = self.pending.lock();
+        let chunk: Vec<_> = iter::from_fn(|| pending.changes.pop_first())
+            .take(CHUNK)
+            .collect();
+        pending.has_task = !chunk.is_empty();
+        pending.has_task.then_some(chunk)
+    }
+
+    async fn write(&self, mut changes: Vec<(JobId, Change)>) -> Result<()> {
+        let store = self.queue.state("errors of attempts")?;
+        for _ in 0..TRIES {
+            let records = store
+                .read(changes.iter().map(|(id, _)| key(*id)).collect())
+                .await?;
+            let (writes, tried): (Vec<_>, Vec<_>) = iter::zip(changes, records)
+                .filter_map(|((id, change), stored)| {
+                    let write = change.write(id, stored.as_ref())?;
+                    let fits = stored.is_some() || self.pending.lock().may_create();
+                    fits.then_some((write, (id, change)))
+                })
+                .unzip();
+            if writes.is_empty() {
+                break;
+            }
+            changes = iter::zip(tried, store.write(writes).await?)
+                .filter_map(|(change, outcome)| {
+                    (outcome == WriteOutcome::Conflict).then_some(change)
+                })
+                .collect();
+            if changes.is_empty() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Change {
+    /// Returns `None` if there is nothing to write, or the stored record cannot be read.
+    fn write(&self, id: JobId, stored: Option<&Record>) -> Option<RecordWrite> {
+        let (key, is_kept) = (key(id), !self.keep.is_zero());
+        let mut all = match stored {
+            Some(record) => Versioned::decode(&key, record).ok()?.value,
+            None if is_kept && !self.new.errors.is_empty() => Attempts::default(),
+            None => return None,
+        };
+        all.add(self.new.errors.iter().cloned());
+        let (condition, record) = replace(stored, &all);
+        Some(RecordWrite {
+            expires_in: is_kept.then_some(self.keep),
+            ..RecordWrite::new(key, condition, is_kept.then_some(record))
+        })
+    }
+}

@@ -1,0 +1,35 @@
+//! Running jobs before their time.
+
+use crate::{
+    error::Result,
+    job::{JobId, QueueName},
+    outcome::JobRef,
+    queue::Queue,
+};
+
+impl Queue {
+    /// Makes jobs due now that wait for their time or for a retry, and returns their number. Ignores jobs that are ready,
+    /// running or gone.
+    ///
+    /// Only the due time changes. A job keeps its attempts, and still waits for the jobs that are ready, for earlier ones
+    /// with its ordering key, and for the end of a pause.
+    ///
+    /// # Errors
+    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, or the error of the backend. Some
+    /// of the jobs may be due after an error.
+    pub async fn run_now(&self, queue: &str, ids: &[JobId]) -> Result<u64> {
+        self.inspect()?.run_now(&QueueName::new(queue)?, ids).await
+    }
+}
+
+impl JobRef {
+    /// Makes the job due now, as [`Queue::run_now`] does. Returns false if it is ready, running or gone.
+    ///
+    /// # Errors
+    /// As for [`Queue::run_now`].
+    pub async fn run_now(&self) -> Result<bool> {
+        let ids = [self.id()];
+        let run = self.queue.run_now(&self.name, &ids);
+        Ok(self.queue.within_deadline("run a job now", run).await? > 0)
+    }
+}

@@ -1,0 +1,41 @@
+//! What is known of a job besides its status.
+
+use serde_json::value::RawValue;
+
+use super::JobRef;
+use crate::{
+    attempts::{FailedAttempt, failed_attempts},
+    error::Result,
+    job::QueueName,
+};
+
+/// What the state store has about a job, from [`JobRef::details`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct JobDetails {
+    /// The name of a tracked job that has reported progress or has ended.
+    pub name: Option<String>,
+    /// The queue of such a job.
+    pub queue: Option<QueueName>,
+    /// The output of a tracked job that has succeeded, as JSON.
+    pub output: Option<Box<RawValue>>,
+    /// The last ten attempts that failed and led to a retry, oldest first. Workers store them in the background, and leave
+    /// some out rather than wait for the store or fill it.
+    pub errors: Vec<FailedAttempt>,
+}
+
+impl JobRef {
+    /// Returns the errors of earlier attempts, and what remains of a tracked job. Empty without a state store.
+    ///
+    /// # Errors
+    /// The error of the backend.
+    pub async fn details(&self) -> Result<JobDetails> {
+        let record = self.record().await?.unwrap_or_default();
+        Ok(JobDetails {
+            name: record.name,
+            queue: record.queue,
+            output: record.output,
+            errors: failed_attempts(&self.queue, self.id()).await?,
+        })
+    }
+}

@@ -1,0 +1,28 @@
+//! Pages of jobs that change meanwhile.
+
+use goqueue_core::driver::{Driver, Inspect, JobState, NewJob, PageRequest};
+
+use crate::support::*;
+
+#[tokio::test]
+async fn no_scheduled_job_is_left_out_when_earlier_ones_become_due() {
+    let server = Server::start().await;
+    let (driver, queue) = (connect(&server.url()).await, queue("q"));
+    let jobs = [1, 2, 2, 2, 2, 3].map(|hours| NewJob {
+        delay: HOUR * hours,
+        ..job("q", "x")
+    });
+    driver.push(jobs.to_vec()).await.unwrap();
+    let (mut request, mut found) = (PageRequest::first(2), Vec::new());
+    for _ in 0..3 {
+        let page = driver
+            .peek(&queue, JobState::Scheduled, request.clone())
+            .await
+            .unwrap();
+        found.extend(page.items.iter().map(|job| job.id));
+        request.after = page.next;
+        driver.run_now(&queue, &found[..1]).await.unwrap();
+    }
+    assert_eq!(found, jobs.map(|job| job.id));
+    assert_eq!(request.after, None);
+}
