@@ -8,12 +8,14 @@ use crate::{
     dashboard::{Reply, RequestContext, invalid},
     link::{Params, link},
     report::human::counted,
+    selection::{self, Action},
 };
 
 /// Does what a form asks for. `by` is the user who sent it, if the browser gave a name.
 pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>) -> Result<Reply> {
     let action = match form.get("retry") {
         Some(_) => "retry",
+        None if form.has("run-now") => "run-now",
         None => form.get("action").unwrap_or_default(),
     };
     if let Some(name) = form.get("schedule") {
@@ -21,6 +23,9 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
     }
     if let "retry-all" | "delete-all" = action {
         return bulk::run(cx, form, action, by).await;
+    }
+    if let Some(action) = Action::of(action) {
+        return selection::run(cx, form, action, by).await;
     }
     let (queue, name) = (
         cx.queue(),
@@ -35,6 +40,7 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
             }
         }
         "resume" => queue.resume(name.as_str()).await?,
+        // For programs. The buttons send `cancel-jobs`, which asks first.
         "cancel" => {
             let id = form.get("id").unwrap_or_default().parse()?;
             queue.job(name.as_str(), id).cancel().await?;

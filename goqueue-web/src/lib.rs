@@ -20,12 +20,15 @@ mod bulk;
 mod causes;
 mod change;
 mod dashboard;
+mod filter;
 mod link;
 mod pages;
 #[doc(hidden)]
 pub mod report;
 mod sampler;
+mod scan;
 mod secrets;
+mod selection;
 mod service;
 
 pub use access::{Access, Right, has_known_host, has_password};

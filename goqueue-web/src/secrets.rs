@@ -65,7 +65,7 @@ fn hide(mut content: Content) -> Content {
 
 /// Replaces the values of secret names at any depth of valid JSON, and secrets inside strings. Leaves all other
 /// bytes unchanged, since parsing would change numbers and the order of names.
-fn hide_json(json: &str) -> String {
+pub(crate) fn hide_json(json: &str) -> String {
     let bytes = json.as_bytes();
     let mut shown = String::with_capacity(json.len());
     let mut at = 0;

@@ -6,16 +6,21 @@ const number = new Intl.NumberFormat('en');
 const local = new Intl.DateTimeFormat('sv', { dateStyle: 'short', timeStyle: 'medium' });
 
 // Times come in UTC. Shows them in the time zone of the browser, with its offset.
-for (const time of document.querySelectorAll('time')) {
-  const date = new Date(time.dateTime);
-  const minutes = -date.getTimezoneOffset();
-  const part = (n) => String(Math.trunc(Math.abs(n))).padStart(2, '0');
-  const offset = `${minutes < 0 ? '-' : '+'}${part(minutes / 60)}:${part(minutes % 60)}`;
-  time.title = time.textContent;
-  time.textContent = `${local.format(date)} ${offset}`;
+function localize(root) {
+  for (const time of root.querySelectorAll('time')) {
+    const date = new Date(time.dateTime);
+    const minutes = -date.getTimezoneOffset();
+    const part = (n) => String(Math.trunc(Math.abs(n))).padStart(2, '0');
+    const offset = `${minutes < 0 ? '-' : '+'}${part(minutes / 60)}:${part(minutes % 60)}`;
+    time.title = time.textContent;
+    time.textContent = time.dataset.format === 'clock'
+      ? `${part(date.getHours())}:${part(date.getMinutes())}`
+      : `${local.format(date)} ${offset}`;
+  }
 }
+localize(document);
 
-// Polls the counts: every 2 seconds, every 15 if the page was not touched for a minute, never in a hidden tab.
+// Polls: every 2 seconds, every 15 if the page was not touched for a minute, never in a hidden tab.
 let touched = Date.now();
 for (const event of ['pointermove', 'keydown', 'scroll']) {
   addEventListener(event, () => { touched = Date.now(); }, { passive: true });
@@ -43,19 +48,39 @@ function say(problem) {
   document.body.classList.toggle('stale', Boolean(problem));
 }
 
+// Replaces the elements with `data-live` by those of the same page as it is now, until they lose that attribute.
+const live = () => document.querySelectorAll('[id][data-live]');
+
+function refresh(text) {
+  const page = new DOMParser().parseFromString(text, 'text/html');
+  localize(page);
+  for (const element of live()) {
+    const fresh = page.getElementById(element.id);
+    if (!fresh) delete element.dataset.live;
+    else if (!fresh.isEqualNode(element)) element.replaceWith(fresh);
+  }
+  const problem = page.getElementById('notice');
+  say(!problem.hidden && problem.textContent);
+}
+
+async function ask(link, accept, use) {
+  try {
+    const answer = await fetch(link, { headers: { accept } });
+    if (answer.ok) use(await answer.text());
+    else say(`The dashboard answers with status ${answer.status}.`);
+  } catch {
+    say('The dashboard does not answer.');
+  }
+}
+
 async function poll() {
   if (!document.hidden) {
-    try {
-      const answer = await fetch('?', { headers: { accept: 'application/json' } });
-      if (answer.ok) show(await answer.json());
-      else say(`The dashboard answers with status ${answer.status}.`);
-    } catch {
-      say('The dashboard does not answer.');
-    }
+    if (counts.length) await ask('?', 'application/json', (text) => show(JSON.parse(text)));
+    if (live().length) await ask(location.search || '?', 'text/html', refresh);
   }
   setTimeout(poll, Date.now() - touched < 60000 ? 2000 : 15000);
 }
-if (counts.length) setTimeout(poll, 2000);
+if (counts.length || live().length) setTimeout(poll, 2000);
 
 // Continues an action on many jobs until it is done or stopped.
 const next = document.querySelector('form[data-next]');
@@ -64,20 +89,20 @@ if (next) {
   document.getElementById('stop').addEventListener('click', () => clearTimeout(timer));
 }
 
-// Keys: / searches, j and k choose a row, Enter opens it, x marks it, r runs it again. None deletes.
-const rows = [...document.querySelectorAll('tr[data-row]')];
+// Keys: / searches, j and k choose a row, Enter opens it, x marks it, r runs it again or now. None deletes.
+const rows = () => document.querySelectorAll('tr[data-row]');
 let chosen = -1;
 
 addEventListener('keydown', (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey || event.target.matches('input, textarea')) return;
-  const row = rows[chosen];
+  const row = rows()[chosen];
   const keys = {
-    '/': () => document.querySelector('input[type=search]')?.focus(),
+    '/': () => [...document.querySelectorAll('input[type=search]')].at(-1)?.focus(),
     j: () => choose(chosen + 1),
     k: () => choose(chosen - 1),
     Enter: () => !event.target.matches('a, button') && row?.querySelector('a')?.click(),
     x: () => row?.querySelector('input[type=checkbox]')?.click(),
-    r: () => row?.querySelector('button[name=retry], button[value=retry-all]')?.click(),
+    r: () => row?.querySelector('button[name=retry], button[name=run-now], button[value=retry-all]')?.click(),
   };
   if (Object.hasOwn(keys, event.key)) {
     if (event.key === '/') event.preventDefault();
@@ -86,9 +111,9 @@ addEventListener('keydown', (event) => {
 });
 
 function choose(index) {
-  if (!rows[index]) return;
-  rows[chosen]?.classList.remove('chosen');
+  if (!rows()[index]) return;
+  rows()[chosen]?.classList.remove('chosen');
   chosen = index;
-  rows[chosen].classList.add('chosen');
-  rows[chosen].scrollIntoView({ block: 'nearest' });
+  rows()[chosen].classList.add('chosen');
+  rows()[chosen].scrollIntoView({ block: 'nearest' });
 }

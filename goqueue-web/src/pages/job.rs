@@ -1,18 +1,26 @@
-//! One job: its error, payload and attempts.
+//! One job: its state, errors, payload and output.
 
-use goqueue_core::{JobId, JobStatus, QueueName, Result, driver::InspectCapability};
+use goqueue_core::{
+    BatchId, JobId, JobRef, JobStatus, QueueName, Result,
+    driver::DeadLetterInfo,
+    state::{FailedAttempt, JobDetails},
+};
 use maud::{Markup, html};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
-use super::parts::{age, button, mark, time};
+use super::parts::{age, button, count, meter, state, time};
 use crate::{
     dashboard::{Reply, RequestContext},
     link::link,
     report::{
-        human::{plain, plain_lines},
+        can_page,
+        human::{self, counted, plain, plain_lines},
         job::pretty,
-        json::{Content, Shown},
+        json::{Content, DeadLetter, Detailed, Shown},
     },
-    secrets::{hide_text, redacted_dead_letter, redacted_job},
+    scan::State,
+    secrets::{hide_json, hide_text, redacted_dead_letter, redacted_job},
 };
 
 /// The longest payload or error that is shown, in bytes.
@@ -20,40 +28,15 @@ const MAX_SHOWN: usize = 256 * 1024;
 
 pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Result<Reply> {
     let (name, id): (QueueName, JobId) = (QueueName::new(queue)?, id.parse()?);
-    let queue = cx.queue();
+    let (queue, reference) = (cx.queue(), cx.queue().job(queue, id));
     if let Some(letter) = queue.inspect()?.dead_letter(&name, id).await? {
-        let shown = redacted_dead_letter(&letter);
-        if cx.wants_json {
-            return Ok(Reply::json(&shown));
-        }
-        let command = format!("goqueue dead show {name} {id}");
-        let id = id.to_string();
-        let title = title(&shown.content, &id);
-        return Ok(cx.page(
-            &title,
-            &command,
-            &html! {
-                p.bad { (mark("dead")) " Dead: " (shown.reason) }
-                pre { (long(&shown.error)) }
-                @if cx.can_change { div.actions {
-                    (button("Run again", "retry", &[("queue", name.as_str()), ("id", &id)]))
-                    (button("Delete", "delete", &[("queue", name.as_str()), ("id", &id)]))
-                } }
-                dl {
-                    dt { "Died" } dd { (time(shown.died_at, cx.now)) }
-                    dt { "Attempts" } dd { (shown.attempts) }
-                    (facts(cx, &name, &shown.content))
-                }
-                (body(&shown.content))
-            },
-        ));
+        return Ok(dead(cx, &letter, details(&reference).await));
     }
-    let reference = queue.job(name.as_str(), id);
     let status = reference.status().await?;
-    let can_look_up = queue.capabilities().inspect == InspectCapability::Full;
-    let info = match can_look_up {
-        true => reference.info().await?,
-        false => None,
+    let info = if can_page(queue) {
+        reference.info().await?
+    } else {
+        None
     };
     let shown = Shown {
         id: id.to_string(),
@@ -61,54 +44,184 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
         status: plain(&hide_text(&status.to_string())),
         job: info.as_ref().map(redacted_job),
     };
-    let title = shown
-        .job
-        .as_ref()
-        .map_or_else(|| shown.id.clone(), |job| title(&job.content, &shown.id));
-    let command = format!("goqueue show {name} {id}");
-    if cx.wants_json {
-        return Ok(Reply::json(&shown));
+    let mut all = Detailed::new(shown, &status, details(&reference).await?);
+    if let Some(progress) = &mut all.progress {
+        progress.text = hide_text(&progress.text).into();
     }
-    Ok(cx.page(&title, &command, &html! {
-        p {
-            @match &status {
-                JobStatus::Gone => {
-                    "Job not found. It may have finished: only jobs enqueued with `tracked` keep their outcome."
-                }
-                JobStatus::Unknown => {
-                    "Driver `" (queue.capabilities().driver) "` does not support looking up a job, and this "
-                    "one has no outcome yet."
-                }
-                _ => { "Status: " (shown.status) }
-            }
+    if cx.wants_json {
+        return Ok(Reply::json(&all));
+    }
+    let live = info.as_ref().zip(all.shown.job.as_ref());
+    let now = live.map(|(info, job)| State::of(info.state, job));
+    let jobs = format!("{name} {id}");
+    let can_cancel = now.is_some_and(|now| now != State::Running) || queue.state_store().is_some();
+    let buttons = html! {
+        @if now.is_some_and(State::can_run_now) { (button("Run now", "run-now", &[("jobs", &jobs)])) }
+        @if !status.has_ended() && can_cancel { (button("Cancel", "cancel-jobs", &[("jobs", &jobs)])) }
+    };
+    let results = html! {
+        @if let Some(output) = &all.output { h2 { "Output" } pre { (long(&pretty(output.get()))) } }
+        @let last = live.and_then(|(_, job)| job.last_error.as_ref());
+        @if let Some(error) = last && all.errors.last().is_none_or(|failed| failed.error != *error) {
+            h2 { "Last error" } pre.error { (long(error)) }
         }
-        @if let JobStatus::Running(Some(progress)) = &status {
-            p { (progress.done) " of " (progress.total) " " (plain(&progress.text)) }
+        (attempts(&all.errors))
+    };
+    // A job that has died since the first lookup gets its buttons with the next refresh.
+    let may_change = !status.has_ended() || matches!(status, JobStatus::Dead { .. });
+    let content = html! {
+        (changing(cx, may_change && can_page(queue), &summary(cx, &status, now, &all), &buttons, &results))
+        dl {
+            (place(name.as_str(), id, info.as_ref().map_or(&[], |info| &info.body)))
+            @if let Some((_, job)) = live { (facts(cx, &job.content)) }
         }
-        @if let Some(job) = &shown.job {
-            @if let Some(error) = &job.last_error { h2 { "Last error" } pre { (long(error)) } }
-            @if cx.can_change { div.actions {
-                (button("Cancel", "cancel", &[("queue", name.as_str()), ("id", &shown.id)]))
-            } }
-            dl {
-                dt { "Attempts" } dd { (job.attempts) }
-                @if status == JobStatus::Waiting && job.due_in_ms > 0 { dt { "Due in" } dd { (age(job.due_in_ms)) } }
-                (facts(cx, &name, &job.content))
-            }
-            (body(&job.content))
-        }
-    }))
+        @if let Some((_, job)) = live { (body(&job.content)) }
+    };
+    let title = plain(all.name.as_ref().unwrap_or(&all.shown.id));
+    Ok(cx.page(&title, &format!("goqueue show {name} {id}"), &content))
 }
 
-fn title(content: &Content, id: &str) -> String {
-    let name = content.name.as_deref();
-    name.map_or_else(|| id.into(), plain)
+/// Returns the details of a job as they may be shown.
+async fn details(job: &JobRef) -> Result<JobDetails> {
+    let mut details = job.details().await?;
+    details.output = details
+        .output
+        .and_then(|output| RawValue::from_string(hide_json(output.get())).ok());
+    for failed in &mut details.errors {
+        failed.error = hide_text(&failed.error).into();
+    }
+    Ok(details)
+}
+
+/// Shows a dead letter, also while the state store is unavailable.
+fn dead(cx: &RequestContext<'_>, letter: &DeadLetterInfo, details: Result<JobDetails>) -> Reply {
+    #[derive(Serialize)]
+    struct WithErrors {
+        #[serde(flatten)]
+        shown: DeadLetter,
+        errors: Option<Vec<FailedAttempt>>,
+    }
+    let (shown, errors) = (
+        redacted_dead_letter(letter),
+        details.map(|details| details.errors),
+    );
+    if cx.wants_json {
+        return Reply::json(&WithErrors {
+            shown,
+            errors: errors.ok(),
+        });
+    }
+    let summary = html! {
+        p.lead { (state("dead")) " after " (counted(shown.attempts.into(), "attempt")) ": " (shown.reason) }
+        pre.error { (long(&shown.error)) }
+    };
+    let fields = [("queue", &*shown.queue), ("id", &shown.id)];
+    let buttons =
+        html! { (button("Run again", "retry", &fields)) (button("Delete", "delete", &fields)) };
+    let results = match errors {
+        Ok(errors) => attempts(&errors),
+        Err(error) => {
+            html! { p.notice { "Earlier attempts cannot be read: " (plain(&error.to_string())) } }
+        }
+    };
+    let content = html! {
+        (changing(cx, false, &summary, &buttons, &results))
+        dl {
+            (place(&shown.queue, letter.id, &letter.body))
+            dt { "Died" } dd { (time(shown.died_at, cx.now)) }
+            (facts(cx, &shown.content))
+        }
+        (body(&shown.content))
+    };
+    let title = plain(shown.content.name.as_ref().unwrap_or(&shown.id));
+    cx.page(
+        &title,
+        &format!("goqueue dead show {} {}", shown.queue, shown.id),
+        &content,
+    )
+}
+
+/// The parts that the script refreshes. Each is replaced only if it has changed.
+fn changing(
+    cx: &RequestContext<'_>,
+    is_live: bool,
+    summary: &Markup,
+    buttons: &Markup,
+    results: &Markup,
+) -> Markup {
+    html! {
+        div #summary data-live[is_live] { (summary) }
+        div #buttons .actions data-live[is_live] { @if cx.can_change { (buttons) } }
+        div #results data-live[is_live] { (results) }
+        h2 { "Details" }
+    }
+}
+
+fn summary(
+    cx: &RequestContext<'_>,
+    status: &JobStatus,
+    now: Option<State>,
+    all: &Detailed,
+) -> Markup {
+    html! {
+        p.lead { @match (status, now.zip(all.shown.job.as_ref())) {
+            (JobStatus::Gone, _) => {
+                "Job not found. It may have finished or been cancelled: only jobs enqueued with `tracked` keep their outcome."
+            }
+            (JobStatus::Unknown, _) => {
+                "Driver `" (cx.queue().capabilities().driver) "` does not support looking up a job, and this "
+                "one has no outcome yet."
+            }
+            (JobStatus::Done, _) => { (state("succeeded")) }
+            (JobStatus::Cancelled, _) => { (state("cancelled")) }
+            (JobStatus::Waiting | JobStatus::Running(_), Some((now, job))) => {
+                (state(now.as_str())) ", attempt " (u64::from(job.attempts) + u64::from(now != State::Running))
+                @if now.can_run_now() { " is due in " (age(job.due_in_ms)) }
+            }
+            _ => { (all.shown.status) }
+        } }
+        @if let Some(progress) = &all.progress {
+            @let separator = if progress.text.is_empty() { "" } else { " · " };
+            (meter(progress.done, progress.total, &(count(progress.total) + separator + &plain(&progress.text))))
+        }
+    }
+}
+
+fn attempts(errors: &[FailedAttempt]) -> Markup {
+    html! {
+        @if !errors.is_empty() {
+            h2 { "Earlier attempts" }
+            ol.attempts reversed { @for failed in errors.iter().rev() { li {
+                // Without its age, so that a refresh leaves selected text alone.
+                @let at = human::time(failed.at);
+                p { b { "Attempt " (failed.attempt) } " " time datetime=(at) { (at) } }
+                pre.error { (long(&failed.error)) }
+            } } }
+        }
+    }
+}
+
+/// Shows the id of a job, its queue, and its batch or workflow.
+fn place(queue: &str, id: JobId, body: &[u8]) -> Markup {
+    #[derive(Deserialize)]
+    struct Member {
+        member_of: Batch,
+    }
+    #[derive(Deserialize)]
+    struct Batch {
+        id: BatchId,
+    }
+    let batch = serde_json::from_slice(body).map(|job: Member| job.member_of.id.to_string());
+    html! {
+        dt { "Id" } dd { (id) }
+        dt { "Queue" } dd { a href=(link(&[("queue", queue)])) { (queue) } }
+        @if let Ok(batch) = batch { dt { "Part of" } dd { a href=(link(&[("view", "batches"), ("id", &batch)])) { (batch) } } }
+    }
 }
 
 /// What both live jobs and dead letters have.
-fn facts(cx: &RequestContext<'_>, queue: &QueueName, content: &Content) -> Markup {
+fn facts(cx: &RequestContext<'_>, content: &Content) -> Markup {
     html! {
-        dt { "Queue" } dd { a href=(link(&[("queue", queue.as_str())])) { (queue) } }
         @if let Some(at) = content.enqueued_at { dt { "Enqueued" } dd { (time(at, cx.now)) } }
         @if let Some(most) = content.max_attempts { dt { "Maximum attempts" } dd { (most) } }
         @if let Some(timeout) = content.timeout_ms { dt { "Timeout" } dd { (age(timeout)) } }

@@ -1,34 +1,23 @@
 //! The lists of jobs on the page of a queue, with their search.
 
-use std::{pin::Pin, time::Duration};
-
-use goqueue_core::{
-    QueueName, Result,
-    driver::{JobState, Page, PageRequest},
-};
+use goqueue_core::{QueueName, Result};
 use maud::{Markup, html};
-use tokio::time::Instant;
 
 use super::{
     failures,
-    parts::{age, button, cell, count, time},
+    parts::{button, cell, time},
+    rows::{self, job_name, payload},
 };
 use crate::{
-    causes::{CauseKey, PageSize},
+    causes::CauseKey,
     dashboard::{Reply, RequestContext},
-    link::link,
+    filter::Filter,
     report::{
-        can_page,
-        json::{Content, DeadLetters, Peek},
+        human::counted,
+        json::{DeadLetters, Peek},
     },
-    secrets::{redacted_dead_letter, redacted_job},
+    scan::{Found, Limits, Source, State, scan},
 };
-
-/// The number of rows of a page. A search can find some more.
-const ROWS: usize = 50;
-/// How many jobs a search reads before it shows what it has found, and for how long.
-const MAX_READ: usize = 5_000;
-const SEARCH_TIME: Duration = Duration::from_secs(3);
 
 /// A list of jobs, ready to be shown.
 #[derive(Default)]
@@ -43,123 +32,37 @@ pub(super) struct List {
     pub(super) json: Option<Reply>,
 }
 
-/// What a job has to meet to be listed.
-struct Filter<'a> {
-    search: Option<&'a str>,
-    cause: Option<CauseKey>,
-}
-
-impl<'a> Filter<'a> {
-    fn new(cx: &'a RequestContext<'_>) -> Self {
-        Self {
-            search: cx.params.get("search").map(str::trim),
-            cause: cx.params.cause(),
-        }
-    }
-
-    fn is_empty(&self) -> bool {
-        self.search.is_none() && self.cause.is_none()
-    }
-
-    fn has_cause(&self, body: &[u8], error: &str) -> bool {
-        let cause = self.cause.as_ref();
-        cause.is_none_or(|cause| CauseKey::new(body, error) == *cause)
-    }
-
-    /// Searches what is shown and not what is stored, which would confirm guesses of hidden values.
-    fn has_text(&self, id: &str, error: &str, content: &Content) -> bool {
-        let Some(search) = self.search else {
-            return true;
-        };
-        if let Some((path, value)) = search
-            .strip_prefix("payload.")
-            .and_then(|condition| condition.split_once('='))
-        {
-            let payload = content.payload.as_ref();
-            let payload = payload.and_then(|payload| serde_json::from_str(payload.get()).ok());
-            let payload: serde_json::Value = payload.unwrap_or_default();
-            let found = payload.pointer(&format!("/{}", path.trim().replace('.', "/")));
-            let found = found.map(|found| match found {
-                serde_json::Value::String(text) => text.clone(),
-                other => other.to_string(),
-            });
-            return found.as_deref() == Some(value.trim());
-        }
-        let search = search.to_lowercase();
-        let name = content.name.as_deref().unwrap_or_default();
-        [id, error, name]
-            .iter()
-            .any(|text| text.to_lowercase().contains(&search))
-    }
-}
-
-/// A call of the driver that reads a page.
-type Reading<'a, S> = Pin<Box<dyn Future<Output = Result<Page<S>>> + Send + 'a>>;
-
-/// The jobs of a page.
-struct Found<T> {
-    items: Vec<T>,
-    next: Option<String>,
-    /// How many jobs were read to find them.
-    read: usize,
-}
-
-/// Reads pages until there are enough rows. `row` returns `None` for jobs that do not match.
-async fn collect<'a, S, T>(
+/// Returns the jobs of a page, and the cursor of the next one.
+async fn collect(
     cx: &RequestContext<'_>,
-    filter: &Filter<'_>,
-    read_page: impl Fn(PageRequest) -> Reading<'a, S>,
-    bytes: fn(&S) -> usize,
-    row: impl Fn(&S) -> Option<T>,
-) -> Result<Found<T>> {
-    let can_page = can_page(cx.queue());
-    let (started, mut size) = (Instant::now(), PageSize::new());
-    let mut found = Found {
-        items: Vec::new(),
+    name: &QueueName,
+    state: State,
+) -> Result<(Found, Option<String>)> {
+    let source = Source {
         next: cx.params.get("after").map(String::from),
-        read: 0,
+        ..Source::new(name, state)
     };
-    loop {
-        let limit = match filter.is_empty() {
-            true => ROWS - found.items.len(),
-            false => MAX_READ,
-        };
-        let limit = if can_page { size.within(limit) } else { limit };
-        let after = found.next.take();
-        let page = read_page(PageRequest { limit, after }).await?;
-        size.adapt(page.items.iter().map(bytes));
-        found.read += page.items.len();
-        found.items.extend(page.items.iter().filter_map(&row));
-        found.next = page.next;
-        let is_enough = found.items.len() >= ROWS || found.read >= MAX_READ;
-        if found.next.is_none() || is_enough || started.elapsed() > SEARCH_TIME {
-            return Ok(found);
-        }
+    let mut limits = Limits::PAGE;
+    if !is_filtered(cx, state) {
+        limits.matches = limits.enough;
     }
+    let mut found = scan(cx, vec![source], limits).await?;
+    let source = found.lists.remove(0);
+    source.refusal.map_or(Ok((found, source.next)), Err)
+}
+
+fn is_filtered(cx: &RequestContext<'_>, state: State) -> bool {
+    state == State::Retrying || !Filter::new(cx).is_empty()
 }
 
 pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<List> {
-    let inspect = cx.queue().inspect()?;
     let filter = Filter::new(cx);
-    let read_page = |page| inspect.newest_dead_letters(name, page);
-    let found = collect(
-        cx,
-        &filter,
-        read_page,
-        |letter| letter.body.len(),
-        |letter| {
-            let shown = redacted_dead_letter(letter);
-            let is_match = filter.has_cause(&letter.body, &letter.error)
-                && filter.has_text(&shown.id, &shown.error, &shown.content);
-            is_match.then_some(shown)
-        },
-    )
-    .await?;
+    let (found, next) = collect(cx, name, State::Dead).await?;
     if cx.wants_json {
         let json = DeadLetters {
             queue: name.to_string(),
-            dead_letters: found.items,
-            next: found.next,
+            dead_letters: found.dead_letters,
+            next,
         };
         return Ok(List {
             json: Some(Reply::json(&json)),
@@ -175,23 +78,23 @@ pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<Li
             h2 { "Causes" } (failures::table(cx, &causes, Some(name.as_str())))
             h2 { "Newest jobs first" }
         }
-        @if found.items.is_empty() { p { (nothing("dead letters", &filter, &found)) } }
-        @else {
+        (summary("dead letter", !filter.is_empty(), &found))
+        @if !found.dead_letters.is_empty() {
             form method="post" {
                 // What Enter does in a checkbox.
                 @if cx.can_change { button name="action" value="retry" hidden {} }
                 input type="hidden" name="queue" value=(name);
-                div.scroll { table {
+                div.scroll { table.stack {
                     tr { th {} th { "Job" } th { "Error" } th { "Died" } th.number { "Attempts" } th { "Payload" } th {} }
-                    @for letter in &found.items {
+                    @for letter in &found.dead_letters {
                         tr data-row {
                             td { @if cx.can_change {
                                 input type="checkbox" name="id" value=(letter.id) aria-label="Select";
                             } }
-                            (job_name(name, &letter.id, &letter.content))
+                            (job_name(name.as_str(), &letter.id, &letter.content))
                             td.text title=(cell(&letter.error)) { (cell(&letter.error)) }
                             td { (time(letter.died_at, cx.now)) }
-                            td.number { (letter.attempts) }
+                            td.number data-label="Attempts" { (letter.attempts) }
                             (payload(&letter.content))
                             td { @if cx.can_change { button name="retry" value=(letter.id) { "Run again" } } }
                         }
@@ -208,7 +111,7 @@ pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<Li
     Ok(List {
         rows,
         command: format!("goqueue dead list {name}"),
-        next: found.next,
+        next,
         is_filtered: !filter.is_empty(),
         json: None,
     })
@@ -231,90 +134,48 @@ fn all(cx: &RequestContext<'_>, name: &QueueName, cause: Option<&CauseKey>) -> M
     }
 }
 
-pub(super) async fn live(
-    cx: &RequestContext<'_>,
-    name: &QueueName,
-    state: JobState,
-) -> Result<List> {
-    let inspect = cx.queue().inspect()?;
-    let filter = Filter::new(cx);
-    let read_page = |page| inspect.peek(name, state, page);
-    let found = collect(
-        cx,
-        &filter,
-        read_page,
-        |info| info.body.len(),
-        |info| {
-            let shown = redacted_job(info);
-            let error = shown.last_error.as_deref().unwrap_or_default();
-            let is_match = filter
-                .has_cause(&info.body, info.last_error.as_deref().unwrap_or_default())
-                && filter.has_text(&shown.id, error, &shown.content);
-            is_match.then_some(shown)
-        },
-    )
-    .await?;
+pub(super) async fn live(cx: &RequestContext<'_>, name: &QueueName, state: State) -> Result<List> {
+    let (found, next) = collect(cx, name, state).await?;
     if cx.wants_json {
         let json = Peek {
             queue: name.to_string(),
-            state: state.to_string(),
-            jobs: found.items,
-            next: found.next,
+            state: state.as_str().into(),
+            jobs: found.jobs.into_iter().map(|row| row.job).collect(),
+            next,
         };
         return Ok(List {
             json: Some(Reply::json(&json)),
             ..List::default()
         });
     }
-    let due = match state {
-        JobState::Ready => "Due",
-        JobState::Scheduled => "Due in",
-        JobState::Running => "Lease expires in",
-    };
+    let listed = state.listed().as_str();
     let rows = html! {
-        @if found.items.is_empty() { p { (nothing(&format!("{state} jobs"), &filter, &found)) } }
-        @else { div.scroll { table {
-            tr { th { "Job" } th.number { (due) } th.number { "Attempts" } th { "Last error" } th { "Payload" } }
-            @for job in &found.items {
-                tr data-row {
-                    (job_name(name, &job.id, &job.content))
-                    td.number { @if state == JobState::Ready { "now" } @else { (age(job.due_in_ms)) } }
-                    td.number { (job.attempts) }
-                    td.text { (cell(job.last_error.as_deref().unwrap_or_default())) }
-                    (payload(&job.content))
-                }
-            }
-        } } }
+        (summary(&format!("{listed} job"), is_filtered(cx, state), &found))
+        @if !found.jobs.is_empty() { (rows::table(cx, &found.jobs, Some(state))) }
     };
     Ok(List {
         rows,
-        command: format!("goqueue peek {name} --state {state}"),
-        next: found.next,
-        is_filtered: !filter.is_empty(),
+        command: format!("goqueue peek {name} --state {listed}"),
+        next,
+        is_filtered: !Filter::new(cx).is_empty(),
         json: None,
     })
 }
 
-fn job_name(queue: &QueueName, id: &str, content: &Content) -> Markup {
+/// Says how many jobs were checked, or that there is none. `what` is one of them.
+fn summary(what: &str, is_filtered: bool, found: &Found) -> Markup {
+    let checked = counted(found.checked as u64, what);
+    let end = if found.complete {
+        "."
+    } else {
+        " so far. The search continues on the next page."
+    };
     html! {
-        td { a href=(link(&[("queue", queue.as_str()), ("job", id)])) {
-            (cell(content.name.as_deref().unwrap_or("(unreadable)")))
-        } }
-    }
-}
-
-fn payload(content: &Content) -> Markup {
-    let payload = content.payload.as_ref().map(|payload| payload.get());
-    html! { td.text { (cell(payload.unwrap_or_default())) } }
-}
-
-fn nothing<T>(what: &str, filter: &Filter<'_>, found: &Found<T>) -> String {
-    let read = count(found.read as u64);
-    match filter.is_empty() {
-        true => format!("No {what}."),
-        false if found.next.is_some() => {
-            format!("Not found among {read} {what} so far. The search continues on the next page.")
+        @match (found.matches(), is_filtered) {
+            (0, false) => { p.empty { "No " (what) "s" (end) } }
+            (0, true) => { p.empty { "None found among " (checked) (end) } }
+            (matches, true) => { p.faint { (matches) " found among " (checked) (end) } }
+            (_, false) => {}
         }
-        false => format!("Not found among {read} {what}."),
     }
 }

@@ -7,7 +7,10 @@ mod jobs;
 pub(crate) mod parts;
 mod queue;
 mod queues;
+mod retries;
+mod rows;
 mod schedules;
+mod search;
 mod workers;
 
 use goqueue_core::{Error, Result};
@@ -20,9 +23,10 @@ use crate::{
 };
 
 /// The pages that the navigation lists, by the parameter `view`.
-const VIEWS: [(&str, &str); 5] = [
+const VIEWS: &[(&str, &str)] = &[
     ("", "Queues"),
     ("failures", "Failures"),
+    ("retries", "Retries"),
     ("schedules", "Schedules"),
     ("workers", "Workers"),
     ("backend", "Backend"),
@@ -36,6 +40,8 @@ pub(crate) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         (Some(queue), None, _) => queue::show(cx, queue).await,
         (None, _, None) => queues::show(cx).await,
         (None, _, Some("failures")) => failures::show(cx).await,
+        (None, _, Some("retries")) => retries::show(cx).await,
+        (None, _, Some("search")) => search::show(cx).await,
         (None, _, Some("schedules")) => schedules::show(cx).await,
         (None, _, Some("workers")) => workers::show(cx).await,
         (None, _, Some("backend")) => backend::show(cx).await,
@@ -73,7 +79,7 @@ pub(crate) fn layout(
             }
             body class=[problem.map(|_| "stale")] {
                 nav {
-                    @for (name, label) in VIEWS {
+                    @for &(name, label) in VIEWS {
                         a href=(if name.is_empty() { "?".into() } else { link(&[("view", name)]) })
                             aria-current=[is_current(name).then_some("page")] {
                             (label)

@@ -43,11 +43,23 @@ pub(crate) fn cell(text: &str) -> String {
 /// The mark of a state, which does not depend on colours.
 pub(crate) fn mark(state: &str) -> &'static str {
     match state {
-        "running" => "●",
-        "ready" => "○",
-        "scheduled" => "◔",
+        "running" | "enqueued" => "●",
+        "ready" | "pending" | "waiting" => "○",
+        "scheduled" | "retrying" => "◔",
+        "succeeded" => "✓",
+        "cancelled" | "skipped" => "⊘",
         _ => "✕",
     }
+}
+
+/// Shows a state with its mark and its colour.
+pub(crate) fn state(state: &str) -> Markup {
+    html! { span.state.(state) { (mark(state)) " " (state) } }
+}
+
+/// Shows how much of a capacity is used. `of` describes the capacity.
+pub(crate) fn meter(used: u64, capacity: u64, of: &str) -> Markup {
+    html! { div.progress { progress max=(capacity) value=(used) {} span { (count(used)) " of " (of) } } }
 }
 
 /// Draws the last numbers, oldest first.

@@ -11,6 +11,7 @@ use crate::{
     dashboard::{Reply, RequestContext},
     link::link,
     report::human::{counted, plain},
+    scan::State,
 };
 
 pub(super) async fn show(cx: &RequestContext<'_>, queue: &str) -> Result<Reply> {
@@ -20,7 +21,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str) -> Result<Reply> 
     let state = cx.params.get("state").unwrap_or(first);
     let list = match state {
         "dead" => jobs::dead(cx, &name).await,
-        state => jobs::live(cx, &name, state.parse()?).await,
+        state => jobs::live(cx, &name, State::parse(state)?).await,
     };
     let list = match list {
         // A backend that cannot list jobs can still count them.
@@ -47,7 +48,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str) -> Result<Reply> 
                 }
             }
             input type="search" name="search" aria-label="Search" value=[cx.params.get("search")]
-                placeholder="id, name, error or payload.user_id=42";
+                placeholder="id, text or payload.user_id=42";
             button { "Search" }
             @if list.is_filtered { a href=(link(&[("queue", queue), ("state", state)])) { "Show all" } }
         }
@@ -102,6 +103,9 @@ fn tabs(cx: &RequestContext<'_>, queue: &str, current: &str) -> Markup {
                         @if let Some(counts) = counts { (count(counts[at])) } @else { "–" }
                     }
                 }
+            }
+            a href=(link(&[("queue", queue), ("state", "retrying")])) aria-current=[(current == "retrying").then_some("page")] {
+                (mark("retrying")) " retrying"
             }
         }
     }

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 use goqueue_core::{
     driver::{Finding, QueueStats},
     schedule::ScheduleInfo,
-    state::{PauseInfo, WorkerInfo},
+    state::{FailedAttempt, JobDetails, JobStatus, PauseInfo, Progress, WorkerInfo},
 };
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -120,6 +120,34 @@ pub struct Shown {
     pub queue: String,
     pub status: String,
     pub job: Option<Job>,
+}
+
+/// One job, with what the state store has about it.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Detailed {
+    #[serde(flatten)]
+    pub shown: Shown,
+    pub name: Option<String>,
+    pub progress: Option<Progress>,
+    pub output: Option<Box<RawValue>>,
+    pub errors: Vec<FailedAttempt>,
+}
+
+impl Detailed {
+    pub fn new(shown: Shown, status: &JobStatus, details: JobDetails) -> Self {
+        let name = shown.job.as_ref().and_then(|job| job.content.name.clone());
+        Self {
+            shown,
+            name: name.or(details.name),
+            progress: match status {
+                JobStatus::Running(progress) => progress.clone(),
+                _ => None,
+            },
+            output: details.output,
+            errors: details.errors,
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]

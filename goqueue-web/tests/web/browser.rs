@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use tokio::{net::TcpListener, time::sleep};
 
 /// Serves a dashboard under `/jobs`, and opens it in a browser of this width.
-async fn open(queue: &Queue, width: u32) -> Client {
+pub(crate) async fn open(queue: &Queue, width: u32) -> Client {
     let dashboard = Dashboard::new(queue, Access::by(|_| Right::Change));
     let app = Router::new().nest_service("/jobs", dashboard);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -45,7 +45,7 @@ async fn open(queue: &Queue, width: u32) -> Client {
 }
 
 /// Runs a script until it returns true.
-async fn until(client: &Client, script: &str) {
+pub(crate) async fn until(client: &Client, script: &str) {
     for _ in 0..600 {
         // Fails while a page is loading.
         if let Ok(Value::Bool(true)) = client.execute(script, Vec::new()).await {

@@ -6,6 +6,9 @@
 )]
 
 mod guards;
+mod job_page;
+mod retries;
+mod search;
 
 use std::{collections::BTreeSet, time::Duration};
 

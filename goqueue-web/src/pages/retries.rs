@@ -1,0 +1,39 @@
+//! The jobs of all queues that have failed and will run again.
+
+use goqueue_core::Result;
+use maud::html;
+
+use super::rows::{coverage, search_form, table};
+use crate::{
+    dashboard::{Reply, RequestContext},
+    filter::Filter,
+    report::{can_page, human::counted},
+    scan::{Limits, Source, State, scan},
+};
+
+pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
+    let mut found = scan(cx, Source::all(cx, &[State::Retrying]).await?, Limits::PAGE).await?;
+    found.jobs.sort_by_key(|row| row.job.due_in_ms);
+    if cx.wants_json {
+        return Ok(Reply::json(&found));
+    }
+    let what = if Filter::new(cx).is_empty() {
+        "job"
+    } else {
+        "matching job"
+    };
+    let content = html! {
+        @if can_page(cx.queue()) { (search_form(cx, "retries", "Filter")) }
+        @if !found.jobs.is_empty() {
+            p.lead {
+                @if !found.complete { "At least " }
+                (counted(found.jobs.len() as u64, what)) " failed and will run again."
+            }
+            (table(cx, &found.jobs, Some(State::Retrying)))
+        }
+        @else if found.complete { p.empty { "No " (what) " waits for a retry." } }
+        @else if found.checked > 0 { p.empty { "None found so far." } }
+        (coverage(cx, &found, "scheduled job"))
+    };
+    Ok(cx.page("Retries", "goqueue peek QUEUE --state scheduled", &content))
+}

@@ -1,0 +1,138 @@
+//! Tables of live jobs with their buttons, and how far a scan has looked.
+
+use std::collections::BTreeSet;
+
+use maud::{Markup, html};
+
+use super::parts::{age, cell, count, state};
+use crate::{
+    dashboard::RequestContext,
+    filter::Filter,
+    link::link,
+    report::{
+        human::{counted, plain},
+        json::Content,
+    },
+    scan::{Found, Row, State},
+};
+
+/// The number of unfinished lists that are named.
+const MAX_LISTS: usize = 200;
+
+/// Lists jobs. `all` is the state that the page lists, if it has only one: then it has buttons for all of its jobs.
+pub(super) fn table(cx: &RequestContext<'_>, rows: &[Row], all: Option<State>) -> Markup {
+    let has_queues = !cx.params.has("queue");
+    let which = if Filter::new(cx).is_empty() {
+        "all"
+    } else {
+        "all matches"
+    };
+    html! {
+        form method="post" {
+            @if let Some(all) = all { input type="hidden" name="state" value=(all.as_str()); }
+            // Enter in a checkbox does nothing.
+            @if cx.can_change { button disabled hidden {} }
+            div.scroll { table.stack {
+                tr {
+                    th {} th { "Job" } @if has_queues { th { "Queue" } } @if all.is_none() { th { "State" } }
+                    th { "Due" } th.number { "Attempts" } th { "Last error" } th { "Payload" } th {}
+                }
+                @for Row { queue, state: now, job } in rows {
+                    @let value = format!("{queue} {}", job.id);
+                    @let error = cell(job.last_error.as_deref().unwrap_or_default());
+                    tr data-row {
+                        td { @if cx.can_change { input type="checkbox" name="jobs" value=(value) aria-label="Select"; } }
+                        (job_name(queue.as_str(), &job.id, &job.content))
+                        @if has_queues {
+                            td { a href=(link(&[("queue", queue.as_str()), ("state", now.as_str())])) { (queue) } }
+                        }
+                        @if all.is_none() { td { (state(now.as_str())) } }
+                        td { @match now {
+                            State::Ready => { "now" }
+                            State::Running => { "lease expires in " (age(job.due_in_ms)) }
+                            _ => { "in " (age(job.due_in_ms)) }
+                        } }
+                        td.number data-label="Attempts" { (job.attempts) }
+                        td.text title=(error) { (error) }
+                        (payload(&job.content))
+                        td { @if cx.can_change && now.can_run_now() { button name="run-now" value=(value) { "Run now" } } }
+                    }
+                }
+            } }
+            @if cx.can_change { div.actions {
+                @if rows.iter().any(|row| row.state.can_run_now()) {
+                    button name="action" value="run-now" { "Run selected now" }
+                }
+                @if all.is_some_and(State::can_run_now) { button name="action" value="run-now-all" { "Run " (which) " now" } }
+                button.bad name="action" value="cancel-jobs" { "Cancel selected" }
+                @if all.is_some() { button.bad name="action" value="cancel-all" { "Cancel " (which) } }
+            } }
+        }
+    }
+}
+
+pub(super) fn job_name(queue: &str, id: &str, content: &Content) -> Markup {
+    html! {
+        td { a href=(link(&[("queue", queue), ("job", id)])) {
+            (cell(content.name.as_deref().unwrap_or("(unreadable)")))
+        } }
+    }
+}
+
+pub(super) fn payload(content: &Content) -> Markup {
+    let payload = content.payload.as_ref().map(|payload| payload.get());
+    html! { td.text { (cell(payload.unwrap_or_default())) } }
+}
+
+/// The search box of a page for all queues.
+pub(super) fn search_form(cx: &RequestContext<'_>, view: &str, label: &str) -> Markup {
+    html! {
+        form.actions method="get" {
+            input type="hidden" name="view" value=(view);
+            input type="search" name="search" aria-label=(label) value=[cx.params.get("search")]
+                placeholder="id, text or payload.user_id=42";
+            button { (label) }
+        }
+    }
+}
+
+/// Says how many jobs were checked, with a link to the rest of each list. `what` is one of them.
+pub(super) fn coverage(cx: &RequestContext<'_>, found: &Found, what: &str) -> Markup {
+    let errors: BTreeSet<_> = found
+        .lists
+        .iter()
+        .filter_map(|list| list.error.as_ref())
+        .collect();
+    let rest = found
+        .lists
+        .iter()
+        .filter(|list| !list.complete && list.error.is_none());
+    let rest: Vec<_> = rest.collect();
+    let checked = counted(found.checked as u64, what);
+    html! {
+        @for error in errors { p.notice { "Not checked: " (plain(error)) } }
+        @if found.complete { p.faint { "Checked every queue to its end: " (checked) "." } }
+        @else if !rest.is_empty() {
+            h2 { "Checked " (checked) ". These lists may have more:" }
+            div.scroll { table.stack {
+                tr { th { "Queue" } th { "State" } th { "Checked" } th {} }
+                @for list in rest.iter().take(MAX_LISTS) {
+                    tr {
+                        td { (list.queue) }
+                        td { (state(list.state.listed().as_str())) }
+                        td data-label="Checked" {
+                            (count(list.checked as u64))
+                            @if let Some(size) = list.size(cx) { " of about " (count(size.max(list.checked as u64))) }
+                        }
+                        td { a href=(cx.params.with(&[
+                            ("view", None), ("queue", Some(list.queue.as_str())), ("state", Some(list.state.as_str())),
+                            ("after", list.next.as_deref()),
+                        ])) { "Continue" } }
+                    }
+                }
+            } }
+            @if rest.len() > MAX_LISTS { p.faint { (counted((rest.len() - MAX_LISTS) as u64, "more list")) } }
+        }
+        @else if found.checked > 0 { p.faint { "Checked " (checked) "." } }
+    }
+}

@@ -1,0 +1,247 @@
+//! The list of retries, running jobs now, and cancelling them.
+
+use super::*;
+
+pub(super) const HOUR: Duration = Duration::from_secs(3_600);
+
+impl Browser {
+    /// Creates a job that waits for its retry.
+    pub(super) async fn retrying(&self, queue: &str, payload: Value, error: &str) -> JobId {
+        let id = self
+            .queue
+            .enqueue_raw("a", payload)
+            .queue(queue)
+            .await
+            .unwrap()
+            .id();
+        self.settle(
+            queue,
+            Verdict::Retry {
+                delay: HOUR,
+                error: error.into(),
+            },
+        )
+        .await;
+        id
+    }
+
+    pub(super) async fn delayed(&self, queue: &str, jobs: usize) {
+        for _ in 0..jobs {
+            self.queue
+                .enqueue_raw("later", "1")
+                .queue(queue)
+                .delay(HOUR / 2)
+                .await
+                .unwrap();
+        }
+    }
+
+    /// Returns the numbers of ready and of scheduled jobs.
+    async fn waiting(&self, queue: &str) -> [u64; 2] {
+        let stats = self
+            .queue
+            .inspect()
+            .unwrap()
+            .stats(&QueueName::new(queue).unwrap())
+            .await
+            .unwrap();
+        [stats.ready, stats.scheduled]
+    }
+
+    /// Sends the form of a question or of a step.
+    async fn submit(&self, page: &Page) -> Page {
+        let (_, form) = page.text.split_once("method=\"post\"").unwrap();
+        let inputs = form.split("<input").skip(1).map(|input| {
+            let parts: Vec<_> = input.split('"').collect();
+            (parts[3], parts[5])
+        });
+        self.post("?", &inputs.collect::<Vec<_>>()).await
+    }
+}
+
+#[track_caller]
+pub(super) fn says(page: &str, text: &str) {
+    assert!(page.contains(text), "{text}: {page}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_of_all_queues_are_listed_and_run_now() {
+    let browser = Browser::open();
+    browser.delayed("mail", 20).await;
+    let first = browser.retrying("mail", json!(1), "refused").await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let second = browser.retrying("import", json!(2), "refused").await;
+    let list = browser.json("?view=retries").await;
+    let ids: Vec<_> = list["jobs"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|job| &job["id"])
+        .collect();
+    assert_eq!(
+        json!([ids, list["checked"], list["complete"]]),
+        json!([[first, second], 22, true])
+    );
+    assert_eq!(
+        browser.json("?queue=mail&state=retrying").await["jobs"][0]["id"],
+        json!(first)
+    );
+
+    let (first, second) = (format!("mail {first}"), format!("import {second}"));
+    // The button of a row ignores what is selected.
+    browser
+        .post("?", &[("run-now", &first), ("jobs", &second)])
+        .await;
+    assert_eq!(
+        [
+            browser.waiting("mail").await,
+            browser.waiting("import").await
+        ],
+        [[1, 20], [0, 1]]
+    );
+    let done = browser
+        .post(
+            "?",
+            &[("action", "run-now"), ("jobs", &first), ("jobs", &second)],
+        )
+        .await;
+    says(&done.text, "1 job made due now");
+    says(&done.text, "1 job unchanged");
+    says(
+        &browser.see("?view=retries").await,
+        "No job waits for a retry",
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_means_the_confirmed_jobs_each_once() {
+    let browser = Browser::open();
+    browser.delayed("mail", 1).await;
+    browser.retrying("mail", json!(0), "timeout").await;
+    for n in 0..501 {
+        browser.retrying("mail", json!(n), "refused").await;
+    }
+    let form = [("action", "run-now-all"), ("state", "retrying")];
+    let question = browser.post("?view=retries&search=refused", &form).await;
+    says(&question.text, "Run 501 jobs now?");
+    browser.retrying("mail", json!("late"), "refused").await;
+    assert_eq!(browser.waiting("mail").await, [0, 504]);
+    let step = browser.submit(&question).await;
+    says(&step.text, "1 job left");
+    browser
+        .settle(
+            "mail",
+            Verdict::Retry {
+                delay: HOUR,
+                error: "refused".into(),
+            },
+        )
+        .await;
+    says(&browser.submit(&step).await.text, "501 jobs made due now");
+    assert_eq!(browser.waiting("mail").await, [500, 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancelling_asks_first_and_says_what_happened() {
+    let browser = Browser::open();
+    for _ in 0..4 {
+        browser
+            .queue
+            .enqueue_raw("a", "1")
+            .queue("mail")
+            .await
+            .unwrap();
+    }
+    browser.delayed("mail", 1).await;
+    let question = browser
+        .post(
+            "?queue=mail",
+            &[("action", "cancel-all"), ("state", "ready")],
+        )
+        .await;
+    says(&question.text, "Cancel 4 jobs?");
+    browser.settle("mail", Verdict::Ack).await;
+    let share = QueueShare::new(QueueName::new("mail").unwrap(), 1);
+    browser
+        .queue
+        .driver()
+        .claim(ClaimRequest::new(vec![share], HOUR))
+        .await
+        .unwrap();
+    let done = browser.submit(&question).await.text;
+    for text in [
+        "2 jobs cancelled",
+        "1 job told to stop",
+        "1 job had already ended",
+    ] {
+        says(&done, text);
+    }
+    assert_eq!(browser.waiting("mail").await, [0, 1]);
+
+    browser.queue.close().await.unwrap();
+    let failed = browser.submit(&question).await.text;
+    says(&failed, "4 jobs left");
+    assert!(!failed.contains("data-next"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bad_or_unconfirmed_form_changes_nothing() {
+    let browser = Browser::open();
+    let good = format!("mail {}", browser.retrying("mail", json!(1), "x").await);
+    for bad in ["mail", "mail x", "a/b x"] {
+        let page = browser
+            .post(
+                "?",
+                &[("action", "run-now"), ("jobs", &good), ("jobs", bad)],
+            )
+            .await;
+        assert_eq!(page.response.status(), 400, "{bad}");
+    }
+    says(
+        &browser.post("?", &[("action", "cancel-jobs")]).await.text,
+        "Nothing is selected",
+    );
+    let request = Request::post("/")
+        .header("sec-fetch-site", "same-origin")
+        .header(header::ACCEPT, "application/json");
+    let question = browser
+        .send(request, &format!("action=cancel-jobs&jobs={good}"))
+        .await
+        .json();
+    assert_eq!(question["jobs"], json!([good]));
+    assert_eq!(browser.waiting("mail").await, [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn read_only_access_has_no_buttons_and_changes_nothing() {
+    let browser = Browser::new(Access::read_only());
+    let id = browser.retrying("mail", json!(1), "refused").await;
+    for link in [
+        "?view=retries",
+        "?view=search&search=ref",
+        "?queue=mail&state=retrying",
+        &format!("?queue=mail&job={id}"),
+    ] {
+        let page = browser.see(link).await;
+        says(&page, "refused");
+        assert!(
+            !["run-now", "cancel-", "checkbox"]
+                .iter()
+                .any(|text| page.contains(text)),
+            "{page}"
+        );
+    }
+    for action in ["run-now", "run-now-all", "cancel-jobs", "cancel-all"] {
+        let form = [
+            ("action", action),
+            ("state", "retrying"),
+            ("confirmed", "yes"),
+            ("jobs", &format!("mail {id}")),
+        ];
+        assert_eq!(
+            browser.post("?view=retries", &form).await.response.status(),
+            403
+        );
+    }
+    assert_eq!(browser.waiting("mail").await, [0, 1]);
+}
