@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use goqueue::{JobId, QueueName};
 
 use super::{
@@ -37,6 +37,34 @@ pub(crate) struct Resume {
     pub(crate) queue: QueueName,
 }
 
+/// Run jobs now that wait for a retry or for their time
+///
+/// Only the due time changes. A job keeps its attempts, and still waits for earlier jobs with its ordering key.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("which").required(true), after_help = "Examples:
+  goqueue run-now mail 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e
+  goqueue run-now mail --retries --name mail.welcome")]
+pub(crate) struct RunNow {
+    #[arg(value_parser = queue_name)]
+    pub(crate) queue: QueueName,
+    /// IDs of the jobs
+    #[arg(value_name = "ID", value_parser = job_id, group = "which")]
+    pub(crate) ids: Vec<JobId>,
+    /// All jobs that wait for a retry
+    #[arg(long, group = "which")]
+    pub(crate) retries: bool,
+    /// All scheduled jobs, also those that were enqueued for a later time
+    #[arg(long, group = "which")]
+    pub(crate) all: bool,
+    /// With `--retries` or `--all`: only jobs with this name
+    #[arg(long, value_parser = some_text, conflicts_with = "ids")]
+    pub(crate) name: Option<String>,
+    #[command(flatten)]
+    pub(crate) confirm: Confirm,
+    #[command(flatten)]
+    pub(crate) output: Output,
+}
+
 /// Cancel jobs: waiting ones do not start, and running ones are stopped
 ///
 /// With `--name`, all jobs with this name that were enqueued before now, no matter how many.
@@ -57,7 +85,7 @@ pub(crate) struct Cancel {
     pub(crate) confirm: Confirm,
 }
 
-/// Show one job: its status, attempts, last error and payload
+/// Show one job: its status, attempts, errors, payload and output
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue show mail 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e

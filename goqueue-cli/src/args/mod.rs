@@ -88,6 +88,7 @@ pub(crate) enum Command {
     Show(control::Show),
     Pause(control::Pause),
     Resume(control::Resume),
+    RunNow(control::RunNow),
     Cancel(control::Cancel),
     /// List, run and pause schedules
     #[command(subcommand, after_help = control::SCHEDULES)]

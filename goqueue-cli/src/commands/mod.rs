@@ -11,6 +11,7 @@ mod moving;
 mod peek;
 mod purge;
 mod queues;
+mod run_now;
 mod schedule;
 mod show;
 mod stats;
@@ -71,6 +72,7 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
         Command::Show(args) => show::run(backend, &args).await,
         Command::Pause(args) => control::pause(backend, args).await,
         Command::Resume(args) => control::resume(backend, &args).await,
+        Command::RunNow(args) => run_now::run(backend, &args).await,
         Command::Cancel(args) => control::cancel(backend, &args).await,
         Command::Schedule(command) => schedule::run(backend, command).await,
         Command::Batch(command) => batch::batch(backend, command).await,

@@ -24,13 +24,15 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
     }
     // Not all backends can look up jobs; then the status is all there is.
     let info = reference.info().await.ok().flatten();
+    let details = reference.details().await?;
     if args.output.json {
-        return output::json(&json::Shown {
+        let shown = json::Shown {
             id: id.to_string(),
             queue: queue.to_string(),
             status: status.to_string(),
             job: info.as_ref().map(job),
-        });
+        };
+        return output::json(&json::Detailed::new(shown, &status, details));
     }
     let mut text = format!(
         "id            {id}\nqueue         {queue}\nstatus        {}\n",
@@ -59,6 +61,22 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         if let Some(payload) = &content.payload {
             text += &format!("\npayload\n{}\n", plain_lines(&pretty(payload.get())));
         }
+    } else if let Some(name) = &details.name {
+        text += &format!("name          {}\n", plain(name));
+    }
+    if let Some(output) = &details.output {
+        text += &format!("\noutput\n{}\n", plain_lines(&pretty(output.get())));
+    }
+    if !details.errors.is_empty() {
+        text += "\nearlier attempts\n";
+    }
+    for failed in &details.errors {
+        text += &format!(
+            "{:>3}  {}  {}\n",
+            failed.attempt,
+            time(failed.at),
+            plain(&failed.error)
+        );
     }
     output::text(&text)
 }

@@ -152,6 +152,7 @@ async fn the_outcome_of_a_tracked_job_is_shown(kind: Kind) {
         (cancelled, "cancelled"),
     ] {
         let shown = place.run(&["show", "mail", &id, "--json"]).json();
+        assert_eq!(shown["name"], Receipt::NAME);
         assert!(
             shown["status"].as_str().unwrap().contains(status),
             "{shown}"

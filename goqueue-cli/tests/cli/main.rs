@@ -27,6 +27,7 @@ mod places;
 mod program;
 mod queues;
 mod released;
+mod run_now;
 mod schema;
 mod secrets;
 mod sqs;
