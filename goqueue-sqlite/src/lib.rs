@@ -37,6 +37,7 @@ mod growth;
 mod inspect;
 mod maintain;
 mod migrate;
+mod peek;
 mod push;
 mod routing;
 mod settle;

@@ -15,6 +15,7 @@ use super::{
     shared::{OnComplete, Shared},
 };
 use crate::{
+    attempts::AttemptWriter,
     batch::{self, member::Batches},
     bulk::Gatherer,
     config::{MAX_CONCURRENCY, MAX_LEASE, MAX_WEIGHT, MIN_LEASE},
@@ -329,6 +330,7 @@ impl WorkerBuilder {
             batches: Batches::new(&self.queue),
             member_ends,
             history: Reporter::new(&self.queue, &job_names, self.history),
+            attempts: AttemptWriter::new(&self.queue, &stop),
             queue: self.queue,
             service,
             registry,

@@ -15,6 +15,7 @@ use super::{
     signal::second_signal,
 };
 use crate::{
+    attempts::AttemptWriter,
     batch::member::Batches,
     context::StateMap,
     control::watch::Controls,
@@ -56,6 +57,7 @@ pub(crate) struct Shared {
     pub(crate) group_rates: crate::group_rate::GroupRates,
     pub(crate) tasks: TaskTracker,
     pub(crate) settlements: Settlements,
+    pub(crate) attempts: AttemptWriter,
     pub(crate) outcomes: Outcomes,
     pub(crate) batches: Batches,
     /// The final results of the jobs of batches and workflows.

@@ -11,7 +11,10 @@ mod limits;
 pub(crate) mod parts;
 mod queue;
 mod queues;
+mod retries;
+mod rows;
 mod schedules;
+mod search;
 mod workers;
 
 use goqueue_core::{Error, Result};
@@ -28,6 +31,7 @@ use crate::{
 const VIEWS: &[(&str, &str)] = &[
     ("", "Queues"),
     ("failures", "Failures"),
+    ("retries", "Retries"),
     ("schedules", "Schedules"),
     ("batches", "Batches"),
     ("workflows", "Workflows"),
@@ -45,6 +49,8 @@ pub(crate) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         (Some(queue), None, _) => queue::show(cx, queue).await,
         (None, _, None) => queues::show(cx).await,
         (None, _, Some("failures")) => failures::show(cx).await,
+        (None, _, Some("retries")) => retries::show(cx).await,
+        (None, _, Some("search")) => search::show(cx).await,
         (None, _, Some("schedules")) => schedules::show(cx).await,
         (None, _, Some(view @ ("batches" | "workflows"))) => batches::show(cx, view).await,
         (None, _, Some("limits")) => limits::show(cx).await,

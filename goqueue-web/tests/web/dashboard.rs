@@ -7,6 +7,9 @@
 
 mod guards;
 mod work;
+mod job_page;
+mod retries;
+mod search;
 
 use std::{collections::BTreeSet, time::Duration};
 
