@@ -9,3 +9,9 @@ use goqueue_conformance::InProcess;
 mod driver;
 
 goqueue_conformance::suite!(InProcess::new("list", || Arc::new(ListDriver::default())));
+
+#[tokio::test]
+async fn its_scheme_is_registered() {
+    let queue = goqueue::Queue::connect_url("list://").await.unwrap();
+    assert_eq!(queue.capabilities().driver, "list");
+}

@@ -53,14 +53,28 @@ fn the_code_of_every_page_is_compiled() {
     }
 }
 
+/// Only rustdoc and mdBook hide lines that start with `# `, and the pages are also read as plain Markdown.
+#[test]
+fn no_code_has_hidden_lines() {
+    for page in pages() {
+        let text = fs::read_to_string(guides().join(&page)).unwrap();
+        for block in text.split("```rust").skip(1) {
+            let mut lines = block
+                .lines()
+                .map(str::trim)
+                .take_while(|line| *line != "```");
+            assert_eq!(lines.find(|line| line.starts_with("# ")), None, "{page}");
+        }
+    }
+}
+
 /// Checks that the driver in the guide is the one in `list_driver.rs`, which passes the suite.
 #[test]
 fn the_driver_of_the_guide_is_the_one_that_is_tested() {
     let guide = fs::read_to_string(guides().join("writing-a-driver.md")).unwrap();
-    let (_, block) = guide.split_once("```rust\n").unwrap();
+    let (_, block) = guide.split_once("```rs\n").unwrap();
     let (block, _) = block.split_once("\n```\n").unwrap();
-    let is_shown = |line: &&str| !line.starts_with("# ");
-    let shown: Vec<_> = block.lines().filter(is_shown).collect();
+    let shown: Vec<_> = block.lines().collect();
     let tested: Vec<_> = include_str!("../../list_driver.rs").lines().collect();
     assert_eq!(shown, tested);
 }
