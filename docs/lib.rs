@@ -8,6 +8,15 @@ mod guides {
     #[doc = include_str!("src/getting-started.md")]
     mod getting_started {}
 
+    #[doc = include_str!("src/web-applications.md")]
+    mod web_applications {}
+
+    #[doc = include_str!("src/backends.md")]
+    mod backends {}
+
+    #[doc = include_str!("src/keys.md")]
+    mod keys {}
+
     #[doc = include_str!("src/retries-and-dead-letters.md")]
     mod retries_and_dead_letters {}
 
