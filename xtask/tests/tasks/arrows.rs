@@ -48,6 +48,7 @@ const RULES: &[Rule] = &[
     // Tests the public crate with the servers and proxies of the conformance suite.
     ("goqueue-chaos", &["goqueue", "goqueue-conformance"]),
     ("goqueue-compat", &["goqueue"]),
+    ("goqueue-shop", &["goqueue"]),
     ("goqueue-examples", &["goqueue"]),
     ("goqueue-examples-observability", &["goqueue"]),
     ("goqueue-guides", &["goqueue"]),

@@ -1,0 +1,42 @@
+#!/usr/bin/env bash
+# Runs the shop on a new database, and takes the pictures of the README and the guides with headless Chromium.
+# Usage: pictures.sh [SECONDS OF TRAFFIC] [FOLDER]. SHOP and CHROMIUM may name the programs.
+set -euo pipefail
+root=$(cd "$(dirname "$0")/../.." && pwd)
+seconds=${1:-420}
+folder=${2:-$root/docs/src/images}
+chromium=$(command -v "${CHROMIUM:-chromium}") || { echo "install chromium, or set CHROMIUM" >&2; exit 1; }
+mkdir -p "$folder"
+work=$(mktemp -d)
+
+shop=(cargo run --quiet --manifest-path "$root/Cargo.toml" -p goqueue-shop --)
+[[ -z ${SHOP:-} ]] || shop=("$SHOP")
+"${shop[@]}" --port 0 --driver "sqlite://$work/shop.db" >"$work/log" 2>&1 &
+pid=$!
+trap 'kill $pid 2>/dev/null && wait $pid; rm -rf "$work"' EXIT
+
+check() { kill -0 $pid 2>/dev/null || { cat "$work/log" >&2; exit 1; }; }
+until url=$(grep -som1 'http://127.0.0.1:[0-9]*/jobs' "$work/log"); do
+    check
+    sleep 1
+done
+# The carrier is down at first, so this order fails halfway.
+order=$(curl -fsS --noproxy '*' -X POST "${url%/jobs}/tenants/acme/orders/42")
+echo "waiting for $seconds s of traffic on $url"
+sleep "$seconds"
+
+flags=(--headless --hide-scrollbars --disable-background-networking --user-data-dir="$work/profile")
+# Chromium does not start its sandbox as root.
+((EUID)) || flags+=(--no-sandbox)
+
+# Takes a name, a query and a height.
+picture() {
+    check
+    "$chromium" "${flags[@]}" --window-size="1200,$3" --screenshot="$work/$1.png" "$url$2" >"$work/browser" 2>&1 ||
+        { cat "$work/browser" >&2; exit 1; }
+    mv -v "$work/$1.png" "$folder"
+}
+picture queues "" 800
+picture failures "?view=failures" 560
+picture history "?view=history" 900
+picture workflow "?view=workflows&id=${order#/orders/}" 720

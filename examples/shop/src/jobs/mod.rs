@@ -1,0 +1,6 @@
+//! The job types. A worker finds them by itself.
+
+pub mod import;
+pub mod order;
+pub mod rates;
+pub mod webhook;

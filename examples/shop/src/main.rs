@@ -1,0 +1,70 @@
+//! Runs the web server and the worker in one process, until Ctrl-C.
+
+use std::{error::Error, net::Ipv4Addr, process::ExitCode};
+
+use clap::Parser;
+use goqueue::{middleware::default_stack, prelude::*, shutdown_signal};
+use goqueue_shop::{demo, http, services::Services};
+use tokio::net::TcpListener;
+
+/// An example application of goqueue.
+#[derive(Parser)]
+struct Args {
+    /// Where the jobs are stored
+    #[arg(long, default_value = "sqlite://shop.db")]
+    driver: String,
+    /// The port on 127.0.0.1, or 0 for any free one
+    #[arg(long, default_value_t = 3000)]
+    port: u16,
+    /// Simulate no customers and no outages
+    #[arg(long)]
+    no_demo: bool,
+}
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    tracing_subscriber::fmt()
+        .with_max_level(tracing::Level::WARN)
+        .with_writer(std::io::stderr)
+        .init();
+    if let Err(error) = run(Args::parse()).await {
+        eprintln!("error: {error}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+async fn run(args: Args) -> Result<(), Box<dyn Error>> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port))
+        .await
+        .map_err(|error| {
+            format!(
+                "failed to listen on port {}: {error}; choose another with --port",
+                args.port
+            )
+        })?;
+    let address = listener.local_addr()?;
+
+    let queue = Queue::connect(&Config::load()?.with_driver(args.driver.as_str())).await?;
+    let services = Services::default();
+    let worker = default_stack(Worker::builder(&queue))
+        .state(services.clone())
+        .build()?;
+    let worker = worker.run_until(shutdown_signal());
+    let server =
+        axum::serve(listener, http::routes(&queue)).with_graceful_shutdown(shutdown_signal());
+    if !args.no_demo {
+        tokio::spawn(demo::run(queue.clone(), services));
+    }
+
+    println!("dashboard: http://{address}/jobs");
+    let (report, ()) = tokio::try_join!(
+        async { worker.await.map_err(Box::<dyn Error>::from) },
+        async { Ok(server.await?) },
+    )?;
+    println!(
+        "stopped: {} runs finished, {} jobs released",
+        report.finished, report.released
+    );
+    Ok(())
+}

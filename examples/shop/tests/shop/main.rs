@@ -1,0 +1,5 @@
+//! Tests of the shop.
+
+mod jobs;
+#[cfg(unix)]
+mod program;
