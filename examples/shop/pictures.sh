@@ -10,8 +10,8 @@ mkdir -p "$folder"
 work=$(mktemp -d)
 
 shop=(cargo run --quiet --manifest-path "$root/Cargo.toml" -p goqueue-shop --)
-[[ -z ${SHOP:-} ]] || shop=("$SHOP")
-"${shop[@]}" --port 0 --driver "sqlite://$work/shop.db" >"$work/log" 2>&1 &
+[[ -z ${SHOP:-} ]] || shop=("$(realpath "$SHOP")")
+(cd "$work" && exec "${shop[@]}" --port 0) >"$work/log" 2>&1 &
 pid=$!
 trap 'kill $pid 2>/dev/null && wait $pid; rm -rf "$work"' EXIT
 
@@ -31,12 +31,12 @@ flags=(--headless --hide-scrollbars --disable-background-networking --user-data-
 
 # Takes a name, a query and a height.
 picture() {
-    check
+    curl -fsS --noproxy '*' -o /dev/null "$url$2"
     "$chromium" "${flags[@]}" --window-size="1200,$3" --screenshot="$work/$1.png" "$url$2" >"$work/browser" 2>&1 ||
         { cat "$work/browser" >&2; exit 1; }
     mv -v "$work/$1.png" "$folder"
 }
 picture queues "" 800
-picture failures "?view=failures" 560
+picture failures "?view=failures" 420
 picture history "?view=history" 900
 picture workflow "?view=workflows&id=${order#/orders/}" 720
