@@ -74,9 +74,6 @@ mod guides {
     #[doc = include_str!("src/benchmarks.md")]
     mod benchmarks {}
 
-    #[doc = include_str!("src/benchmarks/table.md")]
-    mod figures_of_one_run {}
-
     #[doc = include_str!("src/writing-a-driver.md")]
     mod writing_a_driver {}
 

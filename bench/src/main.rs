@@ -1,4 +1,4 @@
-//! Benchmarks of goqueue, compared with the limits of the backends and with other queues.
+//! Benchmarks of goqueue, compared with baselines and with other queues.
 //! `cargo run --release -p goqueue-bench -- memory` runs the benchmark of the in-process driver.
 //! `redis`, `mysql`, `postgres`, `sqlite` and `log` run those of the durable drivers and the log, on private
 //! servers.
@@ -13,7 +13,6 @@ mod measures;
 mod memory;
 mod moving;
 mod mysql;
-mod peers;
 mod postgres;
 mod process;
 mod redis;
@@ -128,20 +127,13 @@ enum What {
     },
     /// Compare a batch with plain jobs, and measure a chain of jobs and waiting workflows
     Batches(batches::Options),
-    /// Benchmark all durable drivers and write the results and plots for the docs
-    Compare {
-        /// The number of jobs per measurement on Redis
-        #[arg(long, default_value_t = 100_000)]
-        redis_jobs: usize,
-        /// The number of jobs per measurement on SQL databases
-        #[arg(long, default_value_t = 40_000)]
-        sql_jobs: usize,
-        /// The server for the MySQL driver; apalis-mysql needs MySQL
-        #[arg(long, value_enum, default_value = "mysql")]
-        server: ServerKind,
-        #[command(flatten)]
-        how: How,
-    },
+    /// Run the benchmarks of the docs, and write the benchmark page and the README's table
+    Compare(compare::Options),
+    /// Measure the processor time of a steady load under an open PostgreSQL transaction
+    OpenTransaction(contest::open_transaction::Options),
+    /// Run goqueue's process of a comparison with other queues
+    #[command(hide = true)]
+    Contend { task: String },
     /// Benchmark the log on a private server, compared with bare statements
     Log {
         /// The number of messages per measurement
@@ -166,9 +158,6 @@ enum What {
 
 #[derive(Debug, Args)]
 struct How {
-    /// The number of jobs per measurement of other queues, which may be much slower
-    #[arg(long, default_value_t = 5_000)]
-    peer_jobs: usize,
     /// The size of a payload, in bytes of JSON
     #[arg(long, default_value_t = 100)]
     payload: usize,
@@ -184,7 +173,6 @@ impl How {
     fn amount(&self, jobs: usize) -> Amount {
         Amount {
             jobs,
-            peer_jobs: self.peer_jobs,
             payload: self.payload,
             rounds: self.rounds,
         }
@@ -204,13 +192,18 @@ impl What {
             Self::Postgres { .. } => vec!["postgres"],
             Self::Sqs { .. } => vec!["sqs"],
             Self::Batches(options) => vec![options.service()],
-            Self::Compare { server, .. } => vec!["redis", server.service(), "postgres"],
+            Self::Compare(options) => vec!["redis", options.server.service(), "postgres"],
+            Self::OpenTransaction(_) => vec!["postgres"],
+            Self::Contend { .. } => vec![],
         }
     }
 }
 
 fn main() -> Result<(), Failure> {
     let what = Arguments::parse().what;
+    if let What::Contend { .. } = what {
+        return contest::contend();
+    }
     servers::start(&what.services())?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -248,15 +241,8 @@ async fn run(what: What) -> Result<(), Failure> {
             sql::run(&sqlite, how.amount(jobs), &only).await?
         }
         What::Sqs { jobs } => sqs::run(jobs).await?,
-        What::Compare {
-            redis_jobs,
-            sql_jobs,
-            server,
-            how,
-        } => {
-            let (redis, sql) = (how.amount(redis_jobs), how.amount(sql_jobs));
-            compare::run(redis, sql, server, !how.no_peers).await?
-        }
+        What::Compare(options) => return compare::run(&options).await,
+        What::OpenTransaction(options) => contest::open_transaction::run(options).await?,
         What::Workload(workload) => workload.run().await?,
         What::Move { jobs, kills } => return moving::run(jobs, kills).await,
         What::Mover { source, target } => return moving::mover(&source, &target).await,
@@ -271,7 +257,7 @@ async fn run(what: What) -> Result<(), Failure> {
             let url = servers::mysql(server).await?;
             return log::run(&url, messages, rounds, &only).await;
         }
-        What::Work { .. } => return Ok(()),
+        What::Work { .. } | What::Contend { .. } => return Ok(()),
     };
     report::summary(&figures);
     Ok(())

@@ -23,25 +23,6 @@ pub(crate) const REST: Duration = Duration::from_millis(20);
 /// A pause that is too short for the processor to enter a sleep state.
 pub(crate) const SHORT_REST: Duration = Duration::from_millis(1);
 
-/// Enqueues with `callers` tasks that await each of their calls.
-pub(crate) async fn enqueue(
-    queue: &Queue,
-    callers: usize,
-    jobs: usize,
-    payload: usize,
-) -> Result<Sample, Failure> {
-    by_callers(callers, jobs, |each| {
-        let queue = queue.clone();
-        async move {
-            for _ in 0..each {
-                queue.enqueue(Noop::of(payload)).await?;
-            }
-            Ok(())
-        }
-    })
-    .await
-}
-
 /// Measures tasks that run at the same time. `work` gets the number of jobs of each.
 pub(crate) async fn by_callers<F>(
     callers: usize,

@@ -24,6 +24,32 @@ fn ticks(stat: &str) -> Option<Duration> {
     Some(Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
 }
 
+/// Returns the id of the parent of a process.
+pub(crate) fn parent_of(pid: u32) -> Option<u32> {
+    family(pid).map(|(parent, _)| parent)
+}
+
+/// Returns the user and system time of some processes and of their children, running or ended.
+pub(crate) fn cpu_time_of_families(parents: &[u32]) -> Duration {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let ticks = entries.filter_map(|entry| {
+        let pid = entry.file_name().to_str()?.parse().ok()?;
+        let (parent, ticks) = family(pid)?;
+        (parents.contains(&pid) || parents.contains(&parent)).then_some(ticks)
+    });
+    Duration::from_millis(ticks.sum::<u64>() * 1000 / TICKS_PER_SECOND)
+}
+
+/// Returns the parent of a process, and the ticks of the process and its ended children: fields 4 and 14 to 17 of
+/// proc(5).
+fn family(pid: u32) -> Option<(u32, u64)> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let fields: Vec<_> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+    let times = fields.get(11..15)?.iter();
+    let ticks: Option<u64> = times.map(|ticks| ticks.parse::<u64>().ok()).sum();
+    Some((fields[1].parse().ok()?, ticks?))
+}
+
 /// Returns the peak resident memory, in megabytes.
 pub(crate) fn peak_resident_mb() -> Option<f64> {
     status_mb("VmHWM:")

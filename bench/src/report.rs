@@ -2,9 +2,40 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::{process, sample::percentile};
+use crate::{process, sample::percentile, series::Plot};
+
+/// If this variable is set, each [`Record`] is printed as JSON, on a line that starts with its name.
+pub(crate) const RECORDS: &str = "GOQUEUE_BENCH_RECORDS";
+
+/// A piece of the benchmark page.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Record {
+    Figure(Figure),
+    Plot(Plot),
+    Note(String),
+    Failure(String),
+}
+
+pub(crate) fn record(record: &Record) {
+    if std::env::var_os(RECORDS).is_some() {
+        println!("{RECORDS}{}", serde_json::json!(record));
+    }
+}
+
+/// Prints a sentence that belongs to the results.
+pub(crate) fn note(text: &str) {
+    println!("{text}");
+    record(&Record::Note(text.into()));
+}
+
+/// Prints why results are missing.
+pub(crate) fn failure(text: &str) {
+    println!("{text}");
+    record(&Record::Failure(text.into()));
+}
 
 /// The results of the rounds of one measurement.
 #[derive(Debug, Default)]
@@ -29,31 +60,33 @@ impl Runs {
 pub(crate) enum Target {
     AtLeast(f64),
     AtMost(f64),
-    OfLimit(f64),
+    OfBaseline(f64),
     TimesPeer(&'static str, f64),
 }
 
 /// The result of a measurement.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Figure {
     pub(crate) name: String,
-    pub(crate) unit: &'static str,
+    pub(crate) unit: String,
     /// The median.
     pub(crate) value: f64,
     pub(crate) low: f64,
     pub(crate) high: f64,
-    /// The ratio to the bare loop.
-    pub(crate) of_limit: Option<f64>,
-    pub(crate) times_peer: Vec<(String, f64)>,
-    /// The processor seconds of the client per 100,000 jobs.
-    pub(crate) cpu_per_100k: Option<f64>,
+    /// The median of the baseline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) baseline: Option<f64>,
+    /// The medians of other queues.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) peers: Vec<(String, f64)>,
     /// The load average of the machine during the measurement.
     pub(crate) load: f64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) verdicts: Vec<Verdict>,
 }
 
 /// A target, and whether it is met.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Verdict {
     pub(crate) target: String,
     pub(crate) is_met: bool,
@@ -64,13 +97,12 @@ impl Figure {
     pub(crate) fn plain(name: impl Into<String>, unit: &'static str, value: f64) -> Self {
         Self {
             name: name.into(),
-            unit,
+            unit: unit.into(),
             value,
             low: value,
             high: value,
-            of_limit: None,
-            times_peer: Vec::new(),
-            cpu_per_100k: None,
+            baseline: None,
+            peers: Vec::new(),
             load: process::load(),
             verdicts: Vec::new(),
         }
@@ -89,26 +121,32 @@ impl Figure {
         figure
     }
 
+    /// Returns how many times as fast this result is as another one.
+    pub(crate) fn times(&self, other: f64) -> f64 {
+        if self.unit == "ms" {
+            other / self.value
+        } else {
+            self.value / other
+        }
+    }
+
     pub(crate) fn judge(&mut self, targets: &[Target]) {
         for target in targets {
             let (target, is_met) = match target {
                 Target::AtLeast(least) => (format!(">= {least}"), self.value >= *least),
                 Target::AtMost(most) => (format!("<= {most}"), self.value <= *most),
-                Target::OfLimit(least) => match self.of_limit {
-                    Some(of_limit) => (format!(">= {least} of the limit"), of_limit >= *least),
+                Target::OfBaseline(least) => match self.baseline {
+                    Some(baseline) => (
+                        format!(">= {least} x the baseline"),
+                        self.times(baseline) >= *least,
+                    ),
                     None => continue,
                 },
                 Target::TimesPeer(peer, least) => {
                     // Skip the target if the peer was not measured.
-                    let measured = self.times_peer.iter().find(|(name, _)| name == peer);
-                    let Some((_, times)) = measured else { continue };
-                    let mut target = format!(">= {least} x {peer}");
-                    // Mention the limit if it is below the target, which is then out of reach.
-                    let limit = self.of_limit.map(|of_limit| times / of_limit);
-                    if let Some(limit) = limit.filter(|limit| limit < least) {
-                        target += &format!(" (the limit itself: {limit:.1} x)");
-                    }
-                    (target, times >= least)
+                    let measured = self.peers.iter().find(|(name, _)| name == peer);
+                    let Some((_, value)) = measured else { continue };
+                    (format!(">= {least} x {peer}"), self.times(*value) >= *least)
                 }
             };
             self.verdicts.push(Verdict { target, is_met });
@@ -118,6 +156,10 @@ impl Figure {
 
 /// Prints a result and its targets.
 pub(crate) fn print(figure: &Figure) {
+    // A run that is too short for a figure has no number for it.
+    if figure.value.is_finite() {
+        record(&Record::Figure(figure.clone()));
+    }
     let mut line = format!(
         "{:<46} {:>12} {}",
         figure.name,
@@ -127,14 +169,11 @@ pub(crate) fn print(figure: &Figure) {
     if figure.low < figure.high {
         line += &format!("   {} to {}", number(figure.low), number(figure.high));
     }
-    if let Some(of_limit) = figure.of_limit {
-        line += &format!("   {of_limit:.2} of the limit");
+    if let Some(baseline) = figure.baseline {
+        line += &format!("   {:.2} x the baseline", figure.times(baseline));
     }
-    for (peer, times) in &figure.times_peer {
-        line += &format!("   {times:.1} x {peer}");
-    }
-    if let Some(cpu) = figure.cpu_per_100k {
-        line += &format!("   {cpu:.2} cpu s per 100,000");
+    for (peer, value) in &figure.peers {
+        line += &format!("   {:.2} x {peer}", figure.times(*value));
     }
     println!("{line}   (load {:.1})", figure.load);
     for Verdict { target, is_met } in &figure.verdicts {
@@ -180,10 +219,15 @@ pub(crate) fn figure(name: &str, value: f64, unit: &'static str, at_most: f64) {
 
 /// Formats a number with thousands separators, or with three decimals if it is below 100.
 pub(crate) fn number(value: f64) -> String {
-    if value.abs() < 100.0 {
+    if value < 100.0 || !value.is_finite() {
         return format!("{value:.3}");
     }
-    let digits = format!("{value:.0}");
+    count(value.round() as usize)
+}
+
+/// Formats a whole number with thousands separators.
+pub(crate) fn count(value: usize) -> String {
+    let digits = value.to_string();
     let mut text = String::new();
     for (at, digit) in digits.chars().enumerate() {
         if at > 0 && (digits.len() - at).is_multiple_of(3) {

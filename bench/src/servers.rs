@@ -7,7 +7,7 @@ use sqlx::{Connection, Executor, MySqlConnection, PgConnection};
 use crate::sample::Failure;
 
 /// Set when this program was started with its servers.
-const STARTED: &str = "GOQUEUE_BENCH_HAS_SERVERS";
+pub(crate) const STARTED: &str = "GOQUEUE_BENCH_HAS_SERVERS";
 const REDIS_URL: &str = "GOQUEUE_TEST_REDIS_URL";
 const POSTGRES_URL: &str = "GOQUEUE_TEST_POSTGRES_URL";
 pub(crate) const SQS_URL: &str = "GOQUEUE_TEST_SQS_URL";
@@ -17,7 +17,7 @@ pub(crate) const SQS_URL: &str = "GOQUEUE_TEST_SQS_URL";
 pub(crate) enum ServerKind {
     /// MariaDB from Debian stable
     Mariadb,
-    /// MySQL from Debian unstable
+    /// MySQL 9
     Mysql,
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn start(services: &[&str]) -> Result<(), Failure> {
     Err(command.exec().into())
 }
 
-/// Returns the URL of the Redis server and its process id. Turns its persistence off, so that the disk does
+/// Returns the URL of an empty Redis server and its process id. Turns its persistence off, so that the disk does
 /// not affect the results.
 pub(crate) async fn redis() -> Result<(String, u32), Failure> {
     let url = env::var(REDIS_URL)?;
@@ -71,6 +71,7 @@ pub(crate) async fn redis() -> Result<(String, u32), Failure> {
     let mut off = redis::cmd("CONFIG");
     off.arg(&["SET", "appendonly", "no"]);
     off.exec_async(&mut connection).await?;
+    redis::cmd("FLUSHALL").exec_async(&mut connection).await?;
     let info: redis::InfoDict = redis::cmd("INFO").query_async(&mut connection).await?;
     let id = info
         .get("process_id")

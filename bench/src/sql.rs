@@ -5,19 +5,19 @@ use std::time::Duration;
 use goqueue::prelude::*;
 
 use crate::{
-    backend::{Amount, Backend, Limit, Measure, Part, contest, is_in},
-    child,
+    backend::{Amount, Backend, Baseline, Part, is_in},
+    child, contest,
     measures::{self, CONCURRENCY, REST, SHORT_REST},
-    peers::Question,
     report::{self, Figure, Target},
     sample::{Failure, percentile},
+    series,
 };
 
 /// The number of jobs in the size measurement.
 const PENDING: usize = 100_000;
 
 /// A database.
-pub(crate) trait Sql: Limit {
+pub(crate) trait Sql: Baseline {
     /// The name in the results.
     const NAME: &'static str;
     const TARGETS: Targets;
@@ -55,6 +55,8 @@ pub(crate) async fn run<D: Sql>(
     }
     if is_in(Part::Latency, only) {
         figures.extend(latency(database, amount).await?);
+    }
+    if is_in(Part::Idle, only) {
         figures.extend(idle(database).await?);
     }
     if is_in(Part::FailOnce, only) {
@@ -63,15 +65,14 @@ pub(crate) async fn run<D: Sql>(
     if is_in(Part::Memory, only) {
         figures.extend(memory(database, amount).await?);
     }
+    if is_in(Part::Plots, only) {
+        series::plots(D::NAME, database, amount).await?;
+    }
     Ok(figures)
 }
 
 /// Runs the measurements in alternating rounds.
 async fn rates<D: Sql>(database: &Backend<D>, amount: Amount) -> Result<Vec<Figure>, Failure> {
-    let one_by_one = Amount {
-        jobs: amount.jobs / 4,
-        ..amount
-    };
     let Targets {
         one_caller,
         many_callers,
@@ -79,27 +80,7 @@ async fn rates<D: Sql>(database: &Backend<D>, amount: Amount) -> Result<Vec<Figu
         drain,
         ..
     } = D::TARGETS;
-    let mut figures = Vec::new();
-    for (name, measure, amount, targets) in [
-        (
-            "enqueue, one caller awaiting each",
-            Measure::Enqueue(1),
-            one_by_one,
-            one_caller,
-        ),
-        (
-            "enqueue, 64 callers awaiting each",
-            Measure::Enqueue(64),
-            one_by_one,
-            many_callers,
-        ),
-        ("enqueue_all in thousands", Measure::Bulk, amount, bulk),
-        ("drain, concurrency 100", Measure::Drain, amount, drain),
-    ] {
-        let name = format!("{}: {name}", D::NAME);
-        figures.push(contest(database, &name, measure, amount, targets).await?);
-    }
-    Ok(figures)
+    contest::run(database, amount, [one_caller, many_callers, bulk, drain]).await
 }
 
 /// Measures the latency from enqueue to handler with an idle worker, within one driver and across two
@@ -107,7 +88,7 @@ async fn rates<D: Sql>(database: &Backend<D>, amount: Amount) -> Result<Vec<Figu
 async fn latency<D: Sql>(database: &Backend<D>, amount: Amount) -> Result<Vec<Figure>, Failure> {
     let samples = 100 * amount.rounds;
     let (name, queue, payload) = (D::NAME, &database.queue, amount.payload);
-    database.limit.empty().await?;
+    database.baseline.empty().await?;
     let other = Queue::connect_url(&database.url).await?;
     let across = measures::latencies(&other, queue, samples / 2, payload, REST).await?;
     let mut figures = vec![
@@ -138,24 +119,8 @@ async fn latency<D: Sql>(database: &Backend<D>, amount: Amount) -> Result<Vec<Fi
                 Target::AtMost((D::TARGETS.latency)(call)),
             ),
         ]);
-        database.limit.empty().await?;
+        database.baseline.empty().await?;
     }
-    for peer in D::PEERS {
-        let question = Question {
-            peer,
-            measure: "latency",
-            url: &database.url,
-            // Some peers poll only every few seconds.
-            jobs: 10,
-            callers: CONCURRENCY,
-            payload,
-        };
-        if let Some(theirs) = database.peers.latencies(question).await {
-            let name = format!("{name}: idle latency of {peer}, p50");
-            figures.push(plain(name, percentile(&theirs, 0.5)));
-        }
-    }
-    database.limit.empty().await?;
     Ok(figures)
 }
 
@@ -169,11 +134,11 @@ fn plain(name: String, milliseconds: f64) -> Figure {
 async fn fail_once<D: Sql>(database: &Backend<D>, amount: Amount) -> Result<Figure, Failure> {
     let mut rates = Vec::new();
     for _ in 0..amount.rounds {
-        database.limit.empty().await?;
+        database.baseline.empty().await?;
         let sample = measures::fail_once(&database.queue, amount.jobs / 4, amount.payload).await?;
         rates.push(sample.rate());
     }
-    database.limit.empty().await?;
+    database.baseline.empty().await?;
     Ok(Figure::with_target(
         format!("{}: fail once, then succeed", D::NAME),
         "jobs/s",
@@ -184,12 +149,12 @@ async fn fail_once<D: Sql>(database: &Backend<D>, amount: Amount) -> Result<Figu
 
 /// Measures the bytes per pending job and the memory of a draining worker.
 async fn memory<D: Sql>(database: &Backend<D>, amount: Amount) -> Result<Vec<Figure>, Failure> {
-    database.limit.empty().await?;
-    let before = database.limit.bytes().await?;
+    database.baseline.empty().await?;
+    let before = database.baseline.bytes().await?;
     measures::bulk(&database.queue, PENDING, amount.payload).await?;
-    let after = database.limit.bytes().await?;
+    let after = database.baseline.bytes().await?;
     let mut figures = vec![Figure::with_target(
-        format!("{}: table and indexes, for a pending job", D::NAME),
+        format!("{}: storage of a pending job", D::NAME),
         "bytes",
         (after - before) / PENDING as f64,
         Target::AtMost(400.0),
@@ -197,14 +162,14 @@ async fn memory<D: Sql>(database: &Backend<D>, amount: Amount) -> Result<Vec<Fig
     let jobs = 10 * amount.jobs;
     measures::bulk(&database.queue, jobs - PENDING.min(jobs), amount.payload).await?;
     figures.extend(child::resident(D::NAME, &database.url).await?);
-    database.limit.empty().await?;
+    database.baseline.empty().await?;
     Ok(figures)
 }
 
 /// Measures the statements of an idle worker.
 async fn idle<D: Sql>(database: &Backend<D>) -> Result<Option<Figure>, Failure> {
     const WATCHED: Duration = Duration::from_secs(10);
-    if database.limit.statements().await?.is_none() {
+    if database.baseline.statements().await?.is_none() {
         return Ok(None);
     }
     let worker = Worker::builder(&database.queue)
@@ -213,9 +178,9 @@ async fn idle<D: Sql>(database: &Backend<D>) -> Result<Option<Figure>, Failure> 
     let handle = worker.handle();
     let running = tokio::spawn(worker.run_until(std::future::pending()));
     tokio::time::sleep(Duration::from_secs(2)).await;
-    let before = database.limit.statements().await?;
+    let before = database.baseline.statements().await?;
     tokio::time::sleep(WATCHED).await;
-    let after = database.limit.statements().await?;
+    let after = database.baseline.statements().await?;
     handle.shutdown();
     running.await??;
     let (Some(before), Some(after)) = (before, after) else {
@@ -223,7 +188,7 @@ async fn idle<D: Sql>(database: &Backend<D>) -> Result<Option<Figure>, Failure> 
     };
     // One of the statements is the measurement.
     Ok(Some(Figure::with_target(
-        format!("{}: statements of an idle worker", D::NAME),
+        format!("{}: commands or statements", D::NAME),
         "a second",
         (after - before - 1.0) / WATCHED.as_secs_f64(),
         Target::AtMost(D::TARGETS.idle),

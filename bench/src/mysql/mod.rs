@@ -7,7 +7,7 @@ use goqueue::Queue;
 use self::bare::Bare;
 use crate::{
     backend::Backend,
-    peers::Peers,
+    contest::Place,
     report::Target,
     sample::Failure,
     servers::{self, ServerKind},
@@ -18,13 +18,13 @@ pub(crate) type Mysql = Backend<Bare>;
 
 impl Mysql {
     pub(crate) async fn start(kind: ServerKind, with_peers: bool) -> Result<Self, Failure> {
-        let peers = Peers::build(with_peers, &["mysql"]).await?;
         let url = servers::mysql(kind).await?;
         Ok(Self {
             queue: Queue::connect_url(&url).await?,
-            limit: Bare::connect(&url).await?,
+            baseline: Bare::connect(&url).await?,
             url,
-            peers,
+            place: Place::Mysql,
+            with_peers,
         })
     }
 }
@@ -32,10 +32,16 @@ impl Mysql {
 impl Sql for Bare {
     const NAME: &'static str = "mysql";
     const TARGETS: Targets = Targets {
-        one_caller: &[Target::OfLimit(0.8), Target::TimesPeer("apalis", 2.0)],
+        one_caller: &[
+            Target::OfBaseline(0.8),
+            Target::TimesPeer("apalis-mysql", 2.0),
+        ],
         many_callers: &[],
-        bulk: &[Target::TimesPeer("apalis", 8.0)],
-        drain: &[Target::OfLimit(0.7), Target::TimesPeer("apalis", 8.0)],
+        bulk: &[Target::TimesPeer("apalis-mysql", 8.0)],
+        drain: &[
+            Target::OfBaseline(0.7),
+            Target::TimesPeer("apalis-mysql", 8.0),
+        ],
         latency: |_| 2.0,
         latency_across: 60.0,
         idle: 12.0,

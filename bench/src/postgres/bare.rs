@@ -1,9 +1,9 @@
-//! The limit of the server: a loop with the minimum of statements.
+//! The baseline of the server: a loop with the minimum of statements.
 
 use sqlx::{AssertSqlSafe, PgPool, Postgres, Row, Transaction, postgres::PgPoolOptions};
 
 use crate::{
-    backend::Limit,
+    backend::Baseline,
     measures::{BULK, CONCURRENCY, batches, by_callers},
     sample::{Failure, Meter, Sample},
 };
@@ -52,9 +52,7 @@ impl Bare {
     }
 }
 
-impl Limit for Bare {
-    const PEERS: &[&'static str] = &["apalis", "graphile_worker"];
-
+impl Baseline for Bare {
     async fn empty(&self) -> Result<(), Failure> {
         let tables: Vec<String> = sqlx::query_scalar(include_str!("tables.sql"))
             .fetch_all(&self.0)

@@ -6,9 +6,9 @@ use goqueue::Queue;
 
 use self::bare::Bare;
 use crate::{
-    backend::{Amount, Backend, Limit, Part, is_in},
+    backend::{Amount, Backend, Baseline, Part, is_in},
+    contest::Place,
     measures::{self, CONCURRENCY},
-    peers::Peers,
     report::{Figure, Target},
     sample::{Failure, Sample, percentile},
     servers,
@@ -22,13 +22,13 @@ pub(crate) type Postgres = Backend<Bare>;
 
 impl Postgres {
     pub(crate) async fn start(with_peers: bool) -> Result<Self, Failure> {
-        let peers = Peers::build(with_peers, &["postgres"]).await?;
         let url = servers::postgres().await?;
         Ok(Self {
             queue: Queue::connect_url(&url).await?,
-            limit: Bare::connect(&url).await?,
+            baseline: Bare::connect(&url).await?,
             url,
-            peers,
+            place: Place::Postgres,
+            with_peers,
         })
     }
 
@@ -37,9 +37,9 @@ impl Postgres {
     async fn snapshot(&self, amount: Amount) -> Result<Figure, Failure> {
         let mut ratios = Vec::new();
         for _ in 0..amount.rounds {
-            self.limit.empty().await?;
+            self.baseline.empty().await?;
             let free = self.fill_and_drain(amount.jobs, amount.payload).await?;
-            let snapshot = self.limit.snapshot().await?;
+            let snapshot = self.baseline.snapshot().await?;
             for some in measures::batches(DEAD_ROWS, amount.jobs) {
                 self.fill_and_drain(some, amount.payload).await?;
             }
@@ -47,7 +47,7 @@ impl Postgres {
             snapshot.rollback().await?;
             ratios.push(held.rate() / free.rate());
         }
-        self.limit.empty().await?;
+        self.baseline.empty().await?;
         Ok(Figure::with_target(
             "postgres: drain under an old snapshot",
             "x that without",
@@ -78,10 +78,10 @@ pub(crate) async fn run(
 impl Sql for Bare {
     const NAME: &'static str = "postgres";
     const TARGETS: Targets = Targets {
-        one_caller: &[Target::OfLimit(0.85)],
-        many_callers: &[Target::OfLimit(1.5)],
-        bulk: &[Target::OfLimit(0.8)],
-        drain: &[Target::OfLimit(0.8)],
+        one_caller: &[Target::OfBaseline(0.85)],
+        many_callers: &[Target::OfBaseline(1.5)],
+        bulk: &[Target::OfBaseline(0.8)],
+        drain: &[Target::OfBaseline(0.8)],
         latency: |call| call + 1.0,
         latency_across: 15.0,
         idle: 2.0,

@@ -1,4 +1,4 @@
-//! The limit of Redis: a loop with minimal scripts.
+//! The baseline of Redis: a loop with minimal scripts.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use redis::{Client, Script, aio::MultiplexedConnection};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    backend::Limit,
+    backend::Baseline,
     measures::{BULK, CONCURRENCY, batches, by_callers},
     sample::{Failure, Meter, Sample},
 };
@@ -113,9 +113,7 @@ impl Bare {
     }
 }
 
-impl Limit for Bare {
-    const PEERS: &[&'static str] = &["apalis", "rsmq"];
-
+impl Baseline for Bare {
     async fn empty(&self) -> Result<(), Failure> {
         let mut connection = self.connection.clone();
         redis::cmd("FLUSHALL")

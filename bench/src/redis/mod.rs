@@ -9,30 +9,39 @@ use goqueue::prelude::*;
 
 use self::bare::Bare;
 use crate::{
-    backend::{Amount, Backend, Limit, Measure, Part, contest, is_in},
+    backend::{Amount, Backend, Baseline, Part, is_in},
     child,
+    contest::{self, Place},
     measures::{self, CONCURRENCY, REST, SHORT_REST},
-    peers::{Peers, Question},
-    process::Apart,
     report::{self, Figure, Target},
     sample::{Failure, Watch, percentile},
-    servers,
+    series, servers,
 };
 
 /// The number of jobs in the promotion and size measurements.
 const DUE: usize = 100_000;
 
+const TARGETS: contest::Targets = [
+    &[Target::OfBaseline(0.8)],
+    &[
+        Target::OfBaseline(0.6),
+        Target::TimesPeer("apalis-redis", 2.0),
+    ],
+    &[Target::TimesPeer("apalis-redis", 4.0)],
+    &[Target::TimesPeer("apalis-redis", 1.5)],
+];
+
 pub(crate) type Redis = Backend<Bare>;
 
 impl Redis {
     pub(crate) async fn start(with_peers: bool) -> Result<Self, Failure> {
-        let peers = Peers::build(with_peers, &["redis"]).await?;
         let (url, server) = servers::redis().await?;
         Ok(Self {
             queue: Queue::connect_url(&url).await?,
-            limit: Bare::connect(&url, server).await?,
+            baseline: Bare::connect(&url, server).await?,
             url,
-            peers,
+            place: Place::Redis { pid: server },
+            with_peers,
         })
     }
 }
@@ -45,10 +54,12 @@ pub(crate) async fn run(
 ) -> Result<Vec<Figure>, Failure> {
     let mut figures = Vec::new();
     if is_in(Part::Rates, only) {
-        figures.extend(rates(redis, amount).await?);
+        figures.extend(contest::run(redis, amount, TARGETS).await?);
     }
     if is_in(Part::Latency, only) {
         figures.extend(latency(redis, amount).await?);
+    }
+    if is_in(Part::Idle, only) {
         figures.push(idle(redis).await?);
     }
     if is_in(Part::FailOnce, only) {
@@ -63,50 +74,10 @@ pub(crate) async fn run(
     if is_in(Part::Memory, only) {
         figures.extend(memory(redis, amount).await?);
     }
+    if is_in(Part::Plots, only) {
+        series::plots("redis", redis, amount).await?;
+    }
     Ok(figures)
-}
-
-/// Runs the measurements in alternating rounds.
-async fn rates(redis: &Redis, amount: Amount) -> Result<Vec<Figure>, Failure> {
-    // A single caller is four times as fast on the same processor as the server, so pin both for
-    // stable results.
-    let apart = Apart::from(redis.limit.server);
-    let alone = contest(
-        redis,
-        "redis: enqueue, one caller awaiting each",
-        Measure::Enqueue(1),
-        amount,
-        &[Target::OfLimit(0.8)],
-    )
-    .await?;
-    drop(apart);
-    Ok(vec![
-        alone,
-        contest(
-            redis,
-            "redis: enqueue, 64 callers awaiting each",
-            Measure::Enqueue(64),
-            amount,
-            &[Target::OfLimit(0.6), Target::TimesPeer("apalis", 2.0)],
-        )
-        .await?,
-        contest(
-            redis,
-            "redis: enqueue_all in thousands",
-            Measure::Bulk,
-            amount,
-            &[Target::TimesPeer("apalis", 4.0)],
-        )
-        .await?,
-        contest(
-            redis,
-            "redis: drain, concurrency 100",
-            Measure::Drain,
-            amount,
-            &[Target::TimesPeer("apalis", 1.5)],
-        )
-        .await?,
-    ])
 }
 
 /// Measures the latency from enqueue to handler with an idle worker, within one driver and across two
@@ -120,7 +91,7 @@ async fn latency(redis: &Redis, amount: Amount) -> Result<Vec<Figure>, Failure> 
     for rest in [REST, SHORT_REST] {
         let ours = measures::latencies(queue, queue, samples, amount.payload, rest).await?;
         let across = measures::latencies(&other, queue, samples, amount.payload, rest).await?;
-        let ping = redis.limit.pings(samples, rest).await?;
+        let ping = redis.baseline.pings(samples, rest).await?;
         let after = format!("redis: idle latency after a rest of {rest:?}");
         let ping = Figure::plain(
             format!("{after}: a bare PING, p50"),
@@ -151,32 +122,14 @@ async fn latency(redis: &Redis, amount: Amount) -> Result<Vec<Figure>, Failure> 
             ping,
         ]);
     }
-    let question = Question {
-        peer: "apalis",
-        measure: "latency",
-        url: &redis.url,
-        // Some peers poll only every few seconds.
-        jobs: 10,
-        callers: CONCURRENCY,
-        payload: amount.payload,
-    };
-    redis.limit.empty().await?;
-    if let Some(theirs) = redis.peers.latencies(question).await {
-        for (name, share) in [("p50", 0.5), ("p99", 0.99)] {
-            let name = format!("redis: idle latency of apalis, {name}");
-            let figure = Figure::plain(name, "ms", percentile(&theirs, share));
-            report::print(&figure);
-            figures.push(figure);
-        }
-    }
-    redis.limit.empty().await?;
+    redis.baseline.empty().await?;
     Ok(figures)
 }
 
 async fn fail_once(redis: &Redis, amount: Amount) -> Result<Figure, Failure> {
     let mut rates = Vec::new();
     for _ in 0..amount.rounds {
-        redis.limit.empty().await?;
+        redis.baseline.empty().await?;
         let sample = measures::fail_once(&redis.queue, amount.jobs, amount.payload).await?;
         rates.push(sample.rate());
     }
@@ -196,12 +149,12 @@ async fn backlog(redis: &Redis, amount: Amount) -> Result<Vec<Figure>, Failure> 
     let (mut of_short, mut of_long) = (Vec::new(), Vec::new());
     for _ in 0..amount.rounds {
         for (backlog, rates) in [(short, &mut of_short), (long, &mut of_long)] {
-            redis.limit.empty().await?;
+            redis.baseline.empty().await?;
             measures::bulk(&redis.queue, backlog + run, amount.payload).await?;
             rates.push(measures::run_some(&redis.queue, run).await?.rate());
         }
     }
-    redis.limit.empty().await?;
+    redis.baseline.empty().await?;
     let ratios: Vec<f64> = of_long.iter().zip(&of_short).map(|(l, s)| l / s).collect();
     Ok(vec![Figure::with_target(
         format!("redis: drain before {} jobs", report::number(long as f64)),
@@ -215,14 +168,14 @@ async fn backlog(redis: &Redis, amount: Amount) -> Result<Vec<Figure>, Failure> 
 async fn promotion(redis: &Redis, amount: Amount) -> Result<Figure, Failure> {
     let mut rates = Vec::new();
     for _ in 0..amount.rounds {
-        redis.limit.empty().await?;
+        redis.baseline.empty().await?;
         rates.push(
             measures::promote(&redis.queue, DUE, amount.payload)
                 .await?
                 .rate(),
         );
     }
-    redis.limit.empty().await?;
+    redis.baseline.empty().await?;
     Ok(Figure::with_target(
         "redis: promotion of 100,000 due jobs",
         "jobs/s",
@@ -233,12 +186,12 @@ async fn promotion(redis: &Redis, amount: Amount) -> Result<Figure, Failure> {
 
 /// Measures the bytes per pending job, and the memory of a draining worker.
 async fn memory(redis: &Redis, amount: Amount) -> Result<Vec<Figure>, Failure> {
-    redis.limit.empty().await?;
-    let before = redis.limit.info("memory", "used_memory").await?;
+    redis.baseline.empty().await?;
+    let before = redis.baseline.info("memory", "used_memory").await?;
     measures::bulk(&redis.queue, DUE, amount.payload).await?;
-    let after = redis.limit.info("memory", "used_memory").await?;
+    let after = redis.baseline.info("memory", "used_memory").await?;
     let mut figures = vec![Figure::with_target(
-        "redis: used_memory of a pending job",
+        "redis: storage of a pending job",
         "bytes",
         (after - before) / DUE as f64,
         Target::AtMost(320.0),
@@ -246,7 +199,7 @@ async fn memory(redis: &Redis, amount: Amount) -> Result<Vec<Figure>, Failure> {
     let jobs = 10 * amount.jobs;
     measures::bulk(&redis.queue, jobs - DUE.min(jobs), amount.payload).await?;
     figures.extend(child::resident("redis", &redis.url).await?);
-    redis.limit.empty().await?;
+    redis.baseline.empty().await?;
     Ok(figures)
 }
 
@@ -259,17 +212,17 @@ async fn idle(redis: &Redis) -> Result<Figure, Failure> {
     let handle = worker.handle();
     let running = tokio::spawn(worker.run_until(std::future::pending()));
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let before = redis.limit.calls().await?;
-    let server = Watch::on(redis.limit.server);
+    let before = redis.baseline.calls().await?;
+    let server = Watch::on(redis.baseline.server);
     tokio::time::sleep(WATCHED).await;
-    let after = redis.limit.calls().await?;
+    let after = redis.baseline.calls().await?;
     let cpu = server.so_far();
     handle.shutdown();
     running.await??;
     println!("the server used {cpu:?} of processor time");
     // One of the commands is the measurement.
     Ok(Figure::with_target(
-        "redis: commands of an idle worker",
+        "redis: commands or statements",
         "a second",
         (after - before - 1.0) / WATCHED.as_secs_f64(),
         Target::AtMost(2.0),

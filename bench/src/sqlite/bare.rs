@@ -1,4 +1,4 @@
-//! The limit of SQLite: a loop with the minimum of statements on one connection.
+//! The baseline of SQLite: a loop with the minimum of statements on one connection.
 
 use std::{
     path::Path,

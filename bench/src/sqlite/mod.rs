@@ -8,9 +8,9 @@ use goqueue::Queue;
 
 use self::bare::Bare;
 use crate::{
-    backend::{Backend, Limit},
+    backend::{Backend, Baseline},
+    contest::Place,
     measures::BULK,
-    peers::Peers,
     report::Target,
     sample::{Failure, Sample},
     servers,
@@ -21,9 +21,6 @@ pub(crate) type Sqlite = Backend<Bare>;
 
 impl Sqlite {
     pub(crate) async fn start(with_peers: bool) -> Result<Self, Failure> {
-        // effectum and apalis-sqlite cannot be in one program, because they need different versions of
-        // SQLite.
-        let peers = Peers::build(with_peers, &["sqlite", "effectum"]).await?;
         // Not in the directory for temporary files, which may be in memory.
         let folder = servers::target()?.join("bench-sqlite");
         if folder.exists() {
@@ -34,16 +31,15 @@ impl Sqlite {
         let url = format!("sqlite://{}", file.display());
         Ok(Self {
             queue: Queue::connect_url(&url).await?,
-            limit: Bare::open(&file)?,
+            baseline: Bare::open(&file)?,
             url,
-            peers,
+            place: Place::Sqlite,
+            with_peers,
         })
     }
 }
 
-impl Limit for Bare {
-    const PEERS: &[&'static str] = &["apalis", "effectum"];
-
+impl Baseline for Bare {
     async fn empty(&self) -> Result<(), Failure> {
         self.run(bare::empty).await
     }
@@ -67,10 +63,10 @@ impl Limit for Bare {
 impl Sql for Bare {
     const NAME: &'static str = "sqlite";
     const TARGETS: Targets = Targets {
-        one_caller: &[Target::OfLimit(0.9)],
-        many_callers: &[Target::OfLimit(10.0)],
-        bulk: &[Target::OfLimit(0.8)],
-        drain: &[Target::OfLimit(0.8)],
+        one_caller: &[Target::OfBaseline(0.9)],
+        many_callers: &[Target::OfBaseline(10.0)],
+        bulk: &[Target::OfBaseline(0.8)],
+        drain: &[Target::OfBaseline(0.8)],
         latency: |call| call + 0.2,
         latency_across: 10.0,
         idle: f64::INFINITY,

@@ -1,0 +1,82 @@
+//! graphile_worker with two local queues and batched completions.
+
+use std::time::Duration;
+
+use graphile_worker::{
+    IntoTaskHandlerResult, JobSpec, LocalQueueConfig, TaskHandler, Worker, WorkerContext,
+    WorkerOptions, WorkerUtils,
+};
+use sqlx::PgPool;
+
+use crate::{
+    Noop,
+    harness::{CONCURRENCY, Contender, Outcome, Task, ran, stopped},
+    pools,
+};
+
+impl TaskHandler for Noop {
+    const IDENTIFIER: &'static str = "noop";
+
+    async fn run(self, _: WorkerContext) -> impl IntoTaskHandlerResult {
+        ran();
+        Ok::<(), String>(())
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Graphile {
+    pool: PgPool,
+    utils: WorkerUtils,
+}
+
+async fn worker(task: &Task) -> Outcome<Worker> {
+    let local = LocalQueueConfig::default().with_size(1_000);
+    let options = WorkerOptions::default()
+        .pg_pool(pools::postgres(&task.url).await?)
+        .concurrency(CONCURRENCY)
+        .local_queue(local.with_queue_count(2))
+        .complete_job_batch_delay(Duration::from_millis(5))
+        .listen_os_shutdown_signals(false)
+        .define_job::<Noop>();
+    Ok(options.init().await?)
+}
+
+impl Contender for Graphile {
+    async fn open(task: &Task) -> Outcome<Self> {
+        let worker = worker(task).await?;
+        Ok(Self {
+            pool: worker.pg_pool().clone(),
+            utils: worker.create_utils(),
+        })
+    }
+
+    async fn start(&self, task: &Task) -> Outcome {
+        let worker = worker(task).await?;
+        tokio::spawn(async move { stopped(worker.run().await) });
+        Ok(())
+    }
+
+    async fn enqueue(&mut self, text: String) -> Outcome {
+        self.utils
+            .add_job(Noop { text }, JobSpec::default())
+            .await?;
+        Ok(())
+    }
+
+    async fn enqueue_all(&mut self, texts: Vec<String>) -> Outcome {
+        let spec = JobSpec::default();
+        let jobs: Vec<_> = Noop::all(texts).map(|job| (job, &spec)).collect();
+        self.utils.add_jobs(&jobs).await?;
+        Ok(())
+    }
+
+    async fn enqueue_in_transaction(&mut self, text: String) -> Outcome {
+        let mut transaction = self.pool.begin().await?;
+        self.utils
+            .clone()
+            .with_executor(&mut *transaction)
+            .add_job(Noop { text }, JobSpec::default())
+            .await?;
+        Ok(transaction.commit().await?)
+    }
+}

@@ -1,0 +1,123 @@
+//! The sections of the benchmark page, and the subcommands that measure them.
+
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
+
+use super::Options;
+
+/// A section of the page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Part {
+    Postgres,
+    Redis,
+    Mysql,
+    Sqlite,
+    OpenTransaction,
+    Options,
+    Backlog,
+    Resources,
+    Idle,
+    Memory,
+    Log,
+    Plots,
+}
+
+impl Part {
+    pub(super) fn title(self) -> &'static str {
+        match self {
+            Self::Postgres => "PostgreSQL",
+            Self::Redis => "Redis",
+            Self::Mysql => "MySQL",
+            Self::Sqlite => "SQLite",
+            Self::OpenTransaction => "Under an open PostgreSQL transaction",
+            Self::Options => "The price of each option",
+            Self::Backlog => "Lookups and counts beside a backlog",
+            Self::Resources => "Retries, storage and memory",
+            Self::Idle => "An idle worker",
+            Self::Memory => "The memory driver",
+            Self::Log => "The log",
+            Self::Plots => "Processes, payloads and backlogs",
+        }
+    }
+
+    /// Returns whether it compares goqueue with the peers of a backend.
+    pub(super) fn is_contest(self) -> bool {
+        self <= Self::Sqlite
+    }
+
+    /// Returns whether its steps run at the same time. None of them runs at full speed.
+    pub(super) fn is_concurrent(self) -> bool {
+        matches!(self, Self::OpenTransaction | Self::Idle)
+    }
+
+    /// Returns the column and the arguments of each step.
+    pub(super) fn steps(self, options: &Options) -> Vec<(&'static str, String)> {
+        let Options {
+            jobs,
+            backlog,
+            rounds,
+            open_seconds,
+            ..
+        } = *options;
+        let server = options.server.service();
+        // Slow peers get as many jobs as goqueue, which limits the sizes.
+        let backends = [
+            (Self::Postgres, "postgres", "postgres".to_owned(), jobs),
+            (Self::Redis, "redis", "redis".into(), jobs * 2),
+            (
+                Self::Mysql,
+                server,
+                format!("mysql --server {server}"),
+                jobs / 2,
+            ),
+            (Self::Sqlite, "sqlite", "sqlite".into(), jobs / 2),
+        ];
+        let sized = |command: &str, jobs| format!("{command} --jobs {jobs} --rounds {rounds}");
+        let mut steps = Vec::new();
+        for (backend, name, command, size) in backends {
+            let only = |parts| sized(&format!("{command} --only {parts}"), size);
+            let workload = |command, jobs| sized(&format!("{command} --backend {name}"), jobs);
+            let mut commands = match self {
+                _ if self == backend => vec![only("rates")],
+                Self::Options => vec![workload("tracked", size / 2), workload("ordered", size / 4)],
+                Self::Backlog => vec![workload("lookups", backlog), workload("counts", backlog)],
+                Self::Resources => vec![only("fail-once,memory")],
+                Self::Idle if backend != Self::Sqlite => vec![format!("{command} --only idle")],
+                Self::Plots => vec![format!("{command} --only plots --jobs {}", size / 2)],
+                _ => vec![],
+            };
+            if self == Self::Options {
+                commands.push(format!(
+                    "schedules --backend {name} --jobs {} --rounds 1",
+                    jobs / 2
+                ));
+                if matches!(backend, Self::Postgres | Self::Redis) {
+                    let waiting = jobs / 20;
+                    commands.push(sized(
+                        &format!("batches {name} --waiting {waiting}"),
+                        size / 2,
+                    ));
+                }
+                if backend == Self::Postgres {
+                    commands.push(workload("transactions", size / 5));
+                }
+            }
+            steps.extend(commands.into_iter().map(|text| (backend.title(), text)));
+        }
+        match self {
+            Self::OpenTransaction => steps.extend(["goqueue", "awa"].map(|queue| {
+                let load = format!("--seconds {open_seconds} --rate {}", options.open_rate);
+                (queue, format!("open-transaction --queue {queue} {load}"))
+            })),
+            Self::Memory => steps.push(("memory", sized("memory", jobs * 5))),
+            Self::Log => {
+                let size = format!("--messages {} --rounds {rounds}", jobs / 5);
+                let command = format!("log --server {server} --only publish,consume {size}");
+                steps.push((Self::Mysql.title(), command));
+            }
+            _ => {}
+        }
+        steps
+    }
+}

@@ -1,0 +1,68 @@
+use clap::Parser;
+
+use super::*;
+use crate::{Arguments, What, report::Figure};
+
+fn results(records: Vec<Record>) -> Results {
+    let steps = vec![Step {
+        column: "Redis".into(),
+        command: "redis".into(),
+        records,
+    }];
+    let setting = "a day".into();
+    Results::from([(Part::Redis, Section { setting, steps })])
+}
+
+#[test]
+fn the_readme_quotes_the_strongest_peer_also_where_it_wins() {
+    let figures = [("drain", "jobs/s"), ("pick-up", "ms")].map(|(name, unit)| {
+        let mut figure = Figure::plain(name, unit, 200.0);
+        figure.peers = vec![("low".into(), 50.0), ("high".into(), 400.0)];
+        Record::Figure(figure)
+    });
+    let text = page::summary(&results(figures.into()));
+    assert!(
+        text.contains("| drain (jobs/s) | 200<br>0.50 × high |"),
+        "{text}"
+    );
+    assert!(
+        text.contains("| pick-up (ms) | 200<br>0.25 × low |"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_peer_that_failed_is_named_on_both_pages() {
+    let results = results(vec![Record::Failure("BullMQ failed.".into())]);
+    for text in [page::summary(&results), page::sections(&results)] {
+        assert!(text.contains("**Incomplete:** BullMQ failed."), "{text}");
+    }
+}
+
+#[test]
+fn figures_are_rounded() {
+    let texts = [0.456, 12.34, 100.0, 999.7, 29_799.0].map(page::rounded);
+    assert_eq!(texts, ["0.46", "12.3", "100", "1,000", "29,800"]);
+}
+
+#[test]
+fn every_step_is_a_valid_command() {
+    let What::Compare(options) = Arguments::parse_from(["bench", "compare"]).what else {
+        panic!("expected `compare`");
+    };
+    for part in Part::value_variants() {
+        let steps = part.steps(&options);
+        assert!(!steps.is_empty(), "{part:?}");
+        for (_, command) in steps {
+            let parsed = Arguments::try_parse_from(format!("bench {command}").split(' '));
+            assert!(parsed.is_ok(), "{command}: {parsed:?}");
+        }
+    }
+}
+
+#[test]
+fn the_published_figures_are_the_recorded_ones() {
+    for (path, text) in documents(&load().unwrap()).unwrap() {
+        assert_eq!(fs::read_to_string(&path).unwrap(), text, "{path:?}");
+    }
+}

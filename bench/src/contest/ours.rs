@@ -1,0 +1,90 @@
+//! goqueue as a contender.
+
+use std::time::Duration;
+
+use goqueue::{postgres::EnqueueIn, prelude::*};
+use serde::{Deserialize, Serialize};
+use sqlx::{PgPool, postgres::PgPoolOptions};
+
+use super::harness::{self, CONCURRENCY, Contender, Outcome, Task};
+
+pub(super) const PLAIN: &str = "goqueue";
+pub(super) const PREFETCH: &str = "goqueue with prefetch";
+pub(super) const TRACKED: &str = "goqueue with tracked jobs";
+pub(super) const ALL: [&str; 3] = [PLAIN, PREFETCH, TRACKED];
+
+#[derive(Serialize, Deserialize, Job)]
+#[job(name = "noop")]
+struct Counted {
+    text: String,
+}
+
+impl Handler for Counted {
+    async fn handle(self, _cx: JobContext) -> JobResult {
+        harness::ran();
+        Ok(())
+    }
+}
+
+#[derive(Clone)]
+struct Ours {
+    queue: Queue,
+    /// Whether the jobs of bulk calls are tracked.
+    is_tracked: bool,
+    postgres: Option<PgPool>,
+}
+
+/// Runs the task in the last argument of this process.
+pub(crate) fn contend() -> Outcome {
+    harness::main(harness::measure::<Ours>)
+}
+
+impl Contender for Ours {
+    async fn open(task: &Task) -> Outcome<Self> {
+        let pool = PgPoolOptions::new().test_before_acquire(false);
+        let is_postgres = task.url.starts_with("postgres");
+        Ok(Self {
+            queue: Queue::connect_url(&task.url).await?,
+            is_tracked: task.queue == TRACKED,
+            postgres: is_postgres
+                .then(|| pool.connect_lazy(&task.url))
+                .transpose()?,
+        })
+    }
+
+    async fn start(&self, task: &Task) -> Outcome {
+        let config = match task.queue.as_str() {
+            PREFETCH => Config::from_toml("worker.prefetch = 1000")?,
+            _ => Config::default(),
+        };
+        let queue = Queue::connect(&config.with_driver(task.url.as_str())).await?;
+        let worker = Worker::builder(&queue).concurrency(CONCURRENCY).build()?;
+        let running = worker.run_until(std::future::pending::<()>());
+        tokio::spawn(async { harness::stopped(running.await) });
+        Ok(())
+    }
+
+    async fn enqueue(&mut self, text: String) -> Outcome {
+        self.queue.enqueue(Counted { text }).await?;
+        Ok(())
+    }
+
+    async fn enqueue_all(&mut self, texts: Vec<String>) -> Outcome {
+        let jobs = texts.into_iter().map(|text| Counted { text });
+        let mut call = self.queue.enqueue_all(jobs);
+        if self.is_tracked {
+            call = call.tracked(Duration::from_secs(3_600));
+        }
+        call.await?;
+        Ok(())
+    }
+
+    async fn enqueue_in_transaction(&mut self, text: String) -> Outcome {
+        let pool = self.postgres.as_ref().ok_or("expected PostgreSQL")?;
+        let mut transaction = pool.begin().await?;
+        self.queue
+            .enqueue_in(&mut transaction, Counted { text })
+            .await?;
+        Ok(transaction.commit().await?)
+    }
+}

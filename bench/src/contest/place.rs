@@ -1,0 +1,103 @@
+//! The backends of a contest: their peers, and an empty database for each turn.
+
+use std::{fs, path::Path};
+
+use sqlx::{Connection, Executor, MySqlConnection, PgConnection};
+
+use crate::{process::Apart, sample::Failure, servers};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    Redis { pid: u32 },
+    Postgres,
+    Mysql,
+    Sqlite,
+}
+
+/// Returns whether a peer keeps finished jobs, as goqueue keeps the outcomes of tracked jobs.
+pub(super) fn keeps_finished_jobs(peer: &str) -> bool {
+    !matches!(peer, "BullMQ" | "graphile_worker" | "rsmq_async")
+}
+
+impl Place {
+    pub(super) fn peers(self) -> &'static [&'static str] {
+        match self {
+            Self::Redis { .. } => &["BullMQ", "apalis-redis", "rsmq_async"],
+            Self::Postgres => &["River", "awa", "graphile_worker", "apalis-postgres"],
+            Self::Mysql => &["apalis-mysql"],
+            Self::Sqlite => &["River", "apalis-sqlite", "effectum"],
+        }
+    }
+
+    /// Deletes what the last turn left, and returns the URL of an empty database beside that at `url`.
+    pub(super) async fn empty(self, url: &str) -> Result<String, Failure> {
+        let (server, _) = url.rsplit_once('/').ok_or("expected a URL")?;
+        let beside = format!("{server}/contest");
+        match self {
+            Self::Redis { .. } => return Ok(servers::redis().await?.0),
+            Self::Postgres => {
+                let mut connection = PgConnection::connect(url).await?;
+                connection
+                    .execute("DROP DATABASE IF EXISTS contest (FORCE)")
+                    .await?;
+                connection.execute("CREATE DATABASE contest").await?;
+            }
+            Self::Mysql => {
+                let mut connection = MySqlConnection::connect(url).await?;
+                connection
+                    .execute("DROP DATABASE IF EXISTS contest")
+                    .await?;
+                connection.execute("CREATE DATABASE contest").await?;
+            }
+            Self::Sqlite => {
+                let folder = Path::new(beside.trim_start_matches("sqlite://"));
+                if folder.exists() {
+                    fs::remove_dir_all(folder)?;
+                }
+                fs::create_dir(folder)?;
+                return Ok(format!("{beside}/jobs.db"));
+            }
+        }
+        Ok(beside)
+    }
+
+    /// Gives PostgreSQL's planner the statistics that it would soon gather by itself.
+    pub(super) async fn analyze(self, url: &str) -> Result<(), Failure> {
+        if self == Self::Postgres {
+            PgConnection::connect(url).await?.execute("ANALYZE").await?;
+        }
+        Ok(())
+    }
+
+    /// Keeps a single caller off the processor of Redis, where it would be several times as fast by chance.
+    pub(super) fn apart(self) -> Option<Apart> {
+        match self {
+            Self::Redis { pid } => Apart::from(pid),
+            _ => None,
+        }
+    }
+
+    /// Returns the name and version of the server.
+    pub(super) async fn version(self, url: &str) -> Result<String, Failure> {
+        Ok(match self {
+            Self::Redis { .. } => {
+                let client = redis::Client::open(url)?;
+                let mut connection = client.get_multiplexed_async_connection().await?;
+                let info: redis::InfoDict = redis::cmd("INFO").query_async(&mut connection).await?;
+                let version: String = info.get("redis_version").unwrap_or_default();
+                format!("Redis {version}")
+            }
+            Self::Postgres => {
+                sqlx::query_scalar(r"SELECT substring(version() FROM '^\S+ \S+')")
+                    .fetch_one(&mut PgConnection::connect(url).await?)
+                    .await?
+            }
+            Self::Mysql => {
+                sqlx::query_scalar("SELECT CONCAT('MySQL ', VERSION())")
+                    .fetch_one(&mut MySqlConnection::connect(url).await?)
+                    .await?
+            }
+            Self::Sqlite => format!("SQLite {}; each peer bundles its own", rusqlite::version()),
+        })
+    }
+}
