@@ -3,8 +3,8 @@
 pub(crate) mod batch;
 pub(crate) mod control;
 pub(crate) mod dead;
-pub(crate) mod limit;
 pub(crate) mod history;
+pub(crate) mod limit;
 pub(crate) mod log;
 pub(crate) mod moving;
 pub(crate) mod values;

@@ -6,10 +6,10 @@
 )]
 
 mod guards;
-mod work;
 mod job_page;
 mod retries;
 mod search;
+mod work;
 
 use std::{collections::BTreeSet, time::Duration};
 

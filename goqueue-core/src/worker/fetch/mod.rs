@@ -21,8 +21,8 @@ use crate::{
     batch::timers,
     driver::{ReserveRequest, Reserved},
     error::{Error, Result},
-    outcome::read_ahead,
     limit::Permits,
+    outcome::read_ahead,
     retry::TransientBackoff,
     schedule::scheduler,
 };
