@@ -6,28 +6,22 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     Report,
-    fetch::slots::Slots,
     lease::running::RunningSet,
     monitor::{health::HealthCell, presence::Place, stats::StatsCell},
-    run::{ReadyJobs, unknown::Unknown},
+    run::{self, ReadyJobs},
     settings::Settings,
-    settle::Settlements,
+    settle::{self, Settlements},
     signal::second_signal,
 };
 use crate::{
-    attempts::AttemptWriter,
     batch::member::Batches,
-    context::StateMap,
     control::watch::Controls,
-    dead_letter::DeadLetters,
     driver::Driver,
     error::{Error, Result},
     history::reporter::Reporter,
     limit::Limits,
-    middleware::JobService,
     outcome::recorder::Outcomes,
     queue::Queue,
-    registry::Registry,
     schedule::Declared,
     telemetry::JobMetrics,
 };
@@ -38,54 +32,42 @@ pub(crate) const HANGING: Duration = Duration::from_secs(10);
 /// A callback for the metrics of settled runs.
 pub(crate) type OnComplete = Box<dyn Fn(&JobMetrics) + Send + Sync>;
 
-/// The state shared by the tasks of a worker.
+/// The state shared by the tasks of a worker. What only one stage needs is private to that stage.
 pub(crate) struct Shared {
     pub(crate) queue: Queue,
     pub(crate) settings: Settings,
-    pub(crate) service: JobService,
-    pub(crate) registry: Arc<Registry>,
-    /// Sorted.
-    pub(crate) job_names: Vec<&'static str>,
-    pub(crate) state: Arc<StateMap>,
-    pub(crate) sink: Option<Arc<dyn DeadLetters>>,
-    pub(crate) on_complete: Vec<OnComplete>,
+    pub(super) run: run::Stage,
+    pub(super) settle: settle::Stage,
+    pub(super) on_complete: Vec<OnComplete>,
     pub(crate) schedules: Vec<Declared>,
-    pub(crate) slots: Slots,
     pub(crate) ready: ReadyJobs,
     pub(crate) running: RunningSet,
-    pub(crate) unknown: Unknown,
-    pub(crate) group_rates: crate::group_rate::GroupRates,
-    pub(crate) tasks: TaskTracker,
-    pub(crate) settlements: Settlements,
-    pub(crate) attempts: AttemptWriter,
+    pub(super) tasks: TaskTracker,
+    pub(super) settlements: Settlements,
     pub(crate) outcomes: Outcomes,
-    pub(crate) batches: Batches,
+    pub(super) batches: Batches,
     /// The final results of the jobs of batches and workflows.
-    pub(crate) member_ends: Settlements,
+    pub(super) member_ends: Settlements,
     pub(crate) controls: Arc<Controls>,
     pub(crate) limits: Limits,
-    pub(crate) stats: StatsCell,
-    pub(crate) health: HealthCell,
-    pub(crate) history: Reporter,
+    pub(super) stats: StatsCell,
+    pub(super) health: HealthCell,
+    pub(super) history: Reporter,
     /// Where the worker is listed.
-    pub(crate) place: Mutex<Option<Place>>,
+    pub(super) place: Mutex<Option<Place>>,
     /// Notifies the settler when reserving works again after a failure.
-    pub(crate) reached: watch::Sender<()>,
+    pub(super) reached: watch::Sender<()>,
     /// Stops reserving jobs. A child of `abort`, so that aborting also stops.
     pub(crate) stop: CancellationToken,
     /// Drops all handlers and releases their jobs.
-    pub(crate) abort: CancellationToken,
+    pub(super) abort: CancellationToken,
     /// Cancelled when all tasks of the worker have ended.
-    pub(crate) ended: CancellationToken,
+    pub(super) ended: CancellationToken,
 }
 
 impl Shared {
     pub(crate) fn driver(&self) -> &dyn Driver {
         &**self.queue.driver()
-    }
-
-    pub(crate) fn has_handler(&self, name: &str) -> bool {
-        self.job_names.binary_search(&name).is_ok()
     }
 
     /// Awaits a call that is repeated regularly. It may take much longer than its interval, or it would never succeed on
@@ -127,7 +109,7 @@ impl Shared {
             .collect();
         tracing::info!(
             driver = self.queue.capabilities().driver,
-            jobs = ?self.job_names,
+            jobs = ?self.run.job_names(),
             ?queues,
             concurrency = self.settings.concurrency,
             "worker started"
@@ -155,7 +137,7 @@ impl fmt::Debug for Shared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Worker")
             .field("settings", &self.settings)
-            .field("jobs", &self.job_names)
+            .field("jobs", &self.run.job_names())
             .finish_non_exhaustive()
     }
 }

@@ -11,7 +11,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use self::{prefetch::Prefetch, slots::FreeSlots, weights::Weights};
+use self::{
+    prefetch::Prefetch,
+    slots::{FreeSlots, Slots},
+    weights::Weights,
+};
 use super::{
     run::{Ready, decision::Decision, suspects::is_suspect},
     settle::Run,
@@ -63,6 +67,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
     let mut backoff = TransientBackoff::new();
     let full_call = shared.queue.capabilities().batch.full_call;
     let enough = full_call.min(shared.settings.concurrency);
+    let all_slots = Slots::new(shared.settings.concurrency);
     let mut prefetch = Prefetch::new(shared.settings.prefetch.into());
     let mut has_backlog = false;
     let mut has_failed = false;
@@ -72,7 +77,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
         let mut slots = tokio::select! {
             biased;
             () = shared.stop.cancelled() => return Ok(()),
-            slots = shared.slots.take_free() => slots,
+            slots = all_slots.take_free() => slots,
         };
         if has_backlog && full_call > 1 {
             slots.gather(enough, GATHER).await;
@@ -123,7 +128,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                     last_job = Instant::now();
                 }
                 had_suspect = start_all(&shared, jobs, slots, &mut prefetch, permits, asked).await;
-                start_prefetched(&shared, &mut prefetch).await;
+                start_prefetched(&shared, &all_slots, &mut prefetch).await;
                 if had_suspect {
                     shared
                         .stop
@@ -292,7 +297,7 @@ async fn start_all(
 }
 
 /// Starts the prefetched jobs that get a slot in time, and releases the others.
-async fn start_prefetched(shared: &Arc<Shared>, prefetch: &mut Prefetch) {
+async fn start_prefetched(shared: &Arc<Shared>, slots: &Slots, prefetch: &mut Prefetch) {
     if prefetch.is_empty() {
         return;
     }
@@ -304,7 +309,7 @@ async fn start_prefetched(shared: &Arc<Shared>, prefetch: &mut Prefetch) {
     let start = |jobs: Vec<_>| read_ahead::start(shared, jobs.into_iter().map(ready).collect());
     shared
         .stop
-        .run_until_cancelled(prefetch.feed(&shared.slots, start))
+        .run_until_cancelled(prefetch.feed(slots, start))
         .await;
     for running in prefetch.take_rest() {
         let run = Run::new(running, Decision::released(), None);

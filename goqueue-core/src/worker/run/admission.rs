@@ -79,13 +79,13 @@ pub(super) async fn admit(
     if batch.is_some_and(|of| of.role == Role::Start) {
         return Box::pin(ask_store(shared, running, || shared.batches.start(context))).await;
     }
-    if !shared.has_handler(context.name()) {
+    if !shared.run.has_handler(context.name()) {
         return without_handler(shared, running, context);
     }
     if super::options::need_check(context)
         && let Some(refusal) = Box::pin(super::options::check(
             &shared.queue,
-            &shared.group_rates,
+            &shared.run.group_rates,
             context,
         ))
         .await
@@ -133,7 +133,7 @@ async fn ask_store<F: Future<Output = Result<Option<Decision>>>>(
 
 /// Leaves a job to workers that can store its outcome.
 fn without_store(shared: &Shared, running: &RunningJob, error: &Error) -> Admission {
-    let seen = shared.unknown.see("tracked jobs", Duration::MAX);
+    let seen = shared.run.unknown.see("tracked jobs", Duration::MAX);
     if seen.is_news {
         tracing::warn!(
             %error, job = %running.lease().id,
@@ -147,6 +147,7 @@ fn without_store(shared: &Shared, running: &RunningJob, error: &Error) -> Admiss
 pub(super) fn leave_to_newer(shared: &Shared, running: &RunningJob, requires: &str) -> Duration {
     // No job name contains a space.
     let seen = shared
+        .run
         .unknown
         .see(&format!("requires {requires}"), Duration::MAX);
     if seen.is_news {
@@ -177,10 +178,10 @@ fn spends_attempt(shared: &Shared) -> bool {
 fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) -> Admission {
     let name = context.name();
     let age = SystemTime::now().duration_since(context.enqueued_at());
-    let seen = shared.unknown.see(name, age.unwrap_or_default());
+    let seen = shared.run.unknown.see(name, age.unwrap_or_default());
     let patience = shared.settings.unknown_job_timeout;
     if seen.waited >= patience {
-        let known = shared.job_names.join("`, `");
+        let known = shared.run.job_names.join("`, `");
         let error = format!(
             "no handler for job `{name}`: this worker only handles `{known}`, and no other worker took \
              the job within {} (`worker.unknown_job_timeout`)",
@@ -190,7 +191,7 @@ fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) 
     }
     if seen.is_news {
         tracing::warn!(
-            name, job = %context.id(), queue = context.queue(), known = ?shared.job_names,
+            name, job = %context.id(), queue = context.queue(), known = ?shared.run.job_names,
             "no handler for job, leaving it for another worker"
         );
     }

@@ -58,7 +58,7 @@ pub(crate) async fn run(shared: Arc<Shared>, job: Ready) {
     let (decision, context) = match Envelope::decode(running.body()) {
         Ok(mut envelope) => {
             if !is_suspect(&shared, &running) {
-                shared.registry.add_options(&mut envelope);
+                shared.run.registry.add_options(&mut envelope);
             }
             let plan = Plan::new(&shared, &running, envelope);
             let decision = match admit(&shared, &running, &plan.context).await {
@@ -155,7 +155,7 @@ impl Plan {
             envelope,
             max_attempts,
             Arc::clone(running),
-            Arc::clone(&shared.state),
+            Arc::clone(&shared.run.state),
             shared.queue.clone(),
         );
         Self {
@@ -169,7 +169,7 @@ impl Plan {
 /// Adds the options of the type only now: that may deserialize the payload, which may be what crashes workers.
 async fn run_suspect(shared: &Shared, running: &Arc<RunningJob>, plan: &Plan) -> Decision {
     let mut envelope = plan.context.envelope().clone();
-    shared.registry.add_options(&mut envelope);
+    shared.run.registry.add_options(&mut envelope);
     run_decoded(shared, running, &Plan::new(shared, running, envelope)).await
 }
 
@@ -215,7 +215,7 @@ async fn call(
     running: &RunningJob,
     limit: Option<Duration>,
 ) -> Option<JobResult> {
-    let mut service = shared.service.clone();
+    let mut service = shared.run.service.clone();
     let request = JobRequest::new(context.clone());
     // Inside the block, to catch handlers that panic before their first await as well.
     let handler = async move { service.call(request).await };
@@ -317,7 +317,7 @@ fn metrics(
     JobMetrics {
         id: running.lease().id,
         name: context.map(|context| context.name().to_owned()),
-        has_handler: context.is_some_and(|context| shared.has_handler(context.name())),
+        has_handler: context.is_some_and(|context| shared.run.has_handler(context.name())),
         queue: running.lease().queue.clone(),
         attempt: running.attempt(),
         outcome: decision.outcome,

@@ -9,7 +9,7 @@ pub(crate) mod decision;
 pub(crate) mod executor;
 mod options;
 pub(super) mod suspects;
-pub(super) mod unknown;
+mod unknown;
 
 use std::{
     collections::VecDeque,
@@ -25,9 +25,49 @@ use tokio::{sync::Notify, task::yield_now};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{fetch::slots::Slot, lease::running::RunningJob, shared::Shared};
+use crate::{
+    context::StateMap, group_rate::GroupRates, middleware::JobService, registry::Registry,
+};
 
 /// The maximum number of jobs that a runner starts before other tasks have a turn.
 const MAX_STARTED: usize = 64;
+
+/// What only this stage uses.
+pub(super) struct Stage {
+    service: JobService,
+    registry: Arc<Registry>,
+    /// Sorted.
+    job_names: Vec<&'static str>,
+    state: Arc<StateMap>,
+    unknown: unknown::Unknown,
+    group_rates: GroupRates,
+}
+
+impl Stage {
+    pub(super) fn new(
+        service: JobService,
+        registry: Arc<Registry>,
+        job_names: Vec<&'static str>,
+        state: StateMap,
+    ) -> Self {
+        Self {
+            service,
+            registry,
+            job_names,
+            state: Arc::new(state),
+            unknown: unknown::Unknown::default(),
+            group_rates: GroupRates::default(),
+        }
+    }
+
+    pub(super) fn job_names(&self) -> &[&'static str] {
+        &self.job_names
+    }
+
+    fn has_handler(&self, name: &str) -> bool {
+        self.job_names.binary_search(&name).is_ok()
+    }
+}
 
 /// A job that has a slot.
 #[derive(Debug)]

@@ -41,7 +41,7 @@ pub(crate) async fn dead_letter(
     tracing::warn!(
         job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error, "job is dead"
     );
-    let Some(sink) = &shared.sink else {
+    let Some(sink) = &shared.settle.sink else {
         return DeadLettered::ByDriver;
     };
     let letter = DeadLetter {

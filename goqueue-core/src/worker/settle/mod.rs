@@ -23,6 +23,8 @@ use super::{
     shared::Shared,
 };
 use crate::{
+    attempts::AttemptWriter,
+    dead_letter::DeadLetters,
     driver::{LeaseOutcome, Settlement, Verdict},
     error::{Error, Result},
     history::reporter::Timing,
@@ -40,6 +42,18 @@ const MAX_FAILURES: u32 = 3;
 /// The maximum number of settlements that are retried in the background. With more, the worker
 /// waits.
 const MAX_REFUSED: usize = 1_000;
+
+/// What only this stage uses.
+pub(super) struct Stage {
+    sink: Option<Arc<dyn DeadLetters>>,
+    attempts: AttemptWriter,
+}
+
+impl Stage {
+    pub(super) fn new(sink: Option<Arc<dyn DeadLetters>>, attempts: AttemptWriter) -> Self {
+        Self { sink, attempts }
+    }
+}
 
 /// A job with its decision, on its way to the backend.
 #[derive(Debug)]
@@ -89,6 +103,7 @@ pub(super) async fn submit(shared: &Shared, mut run: Run) {
         }
     }
     shared
+        .settle
         .attempts
         .note(&run.running, &run.decision, &shared.tasks);
     let is_new = |tracked: &Tracked| !tracked.keeps_outcome();
