@@ -114,6 +114,8 @@ pub struct WorkerConfig {
     pub queues: BTreeMap<QueueName, u32>,
     /// Whether a queue is served only while all queues of higher weight are empty.
     pub strict: bool,
+    /// How many jobs a worker may reserve beyond its free slots.
+    pub prefetch: u16,
 }
 
 /// What to do with dead letters.
@@ -162,6 +164,7 @@ impl Default for WorkerConfig {
             unknown_job_timeout: Duration::from_secs(24 * 3600),
             queues: BTreeMap::new(),
             strict: false,
+            prefetch: 0,
         }
     }
 }

@@ -48,6 +48,7 @@ struct RawWorker {
     unknown_job_timeout: Duration,
     queues: BTreeMap<String, u32>,
     strict: bool,
+    prefetch: u16,
 }
 
 #[derive(Deserialize)]
@@ -94,6 +95,7 @@ impl Default for RawWorker {
             max_lost_workers,
             unknown_job_timeout,
             strict,
+            prefetch,
             ..
         } = WorkerConfig::default();
         Self {
@@ -105,6 +107,7 @@ impl Default for RawWorker {
             unknown_job_timeout,
             queues: BTreeMap::new(),
             strict,
+            prefetch,
         }
     }
 }
@@ -192,6 +195,7 @@ impl TryFrom<RawWorker> for WorkerConfig {
             unknown_job_timeout: raw.unknown_job_timeout,
             queues,
             strict: raw.strict,
+            prefetch: raw.prefetch,
         })
     }
 }

@@ -97,6 +97,7 @@ impl Config {
             list.put(&format!("worker.queues.{name}"), weight);
         }
         list.put("worker.strict", &worker.strict);
+        list.put("worker.prefetch", &worker.prefetch);
     }
 
     fn put_retry(&self, list: &mut List<'_>) {

@@ -243,7 +243,7 @@ impl JobRef {
         Ok(self.record().await?.and_then(|record| record.progress))
     }
 
-    async fn outcome(&self) -> Result<Option<JobStatus>> {
+    pub(crate) async fn outcome(&self) -> Result<Option<JobStatus>> {
         let outcome = self.record().await?.and_then(|record| record.outcome);
         Ok(outcome.map(JobStatus::from))
     }
@@ -261,17 +261,9 @@ impl JobRef {
         let (began, mut pause) = (Instant::now(), FIRST_PAUSE);
         loop {
             let left = wait.saturating_sub(began.elapsed());
-            let status = if left.is_zero() {
-                self.status().await
-            } else {
-                self.outcome_so_far().await
-            };
-            match status {
-                Ok(JobStatus::Done) => match self.output().await {
-                    Err(error) if error.is_transient() && !left.is_zero() => {}
-                    output => return output,
-                },
-                Ok(status) if left.is_zero() || status.has_ended() => {
+            match self.poll_result(left.is_zero()).await {
+                Ok(Polled::Done(record)) => return self.output(&record),
+                Ok(Polled::Other(status)) if left.is_zero() || status.has_ended() => {
                     return Err(Error::NoResult {
                         id: self.id,
                         status: Box::new(status),
@@ -285,26 +277,37 @@ impl JobRef {
         }
     }
 
-    /// Returns the stored outcome, if any. Looks for the job itself only if it was a dead letter, which may have been
-    /// requeued: some backends have to go through the whole queue.
-    async fn outcome_so_far(&self) -> Result<JobStatus> {
-        match self.outcome().await? {
-            Some(JobStatus::Dead { .. }) => self.status().await,
-            outcome => Ok(outcome.unwrap_or(JobStatus::Unknown)),
+    /// Reads the record. Looks for the job itself only the last time, or if it was a dead letter, which may have been
+    /// requeued.
+    async fn poll_result(&self, is_last: bool) -> Result<Polled> {
+        let record = self.record().await?.unwrap_or_default();
+        let status = match record.outcome {
+            Some(Outcome::Done) => return Ok(Polled::Done(Box::new(record))),
+            None if !is_last => JobStatus::Unknown,
+            None | Some(Outcome::Dead { .. }) => self.status().await?,
+            Some(outcome) => outcome.into(),
+        };
+        if status != JobStatus::Done {
+            return Ok(Polled::Other(status));
         }
+        // The job has ended since the first read.
+        let record = self.record().await?.map(Box::new);
+        Ok(record.map_or(Polled::Other(JobStatus::Gone), Polled::Done))
     }
 
-    async fn output<T: DeserializeOwned>(&self) -> Result<T> {
-        let record = self.record().await?.ok_or_else(|| Error::NoResult {
-            id: self.id,
-            status: Box::new(JobStatus::Gone),
-        })?;
+    fn output<T: DeserializeOwned>(&self, record: &JobRecord) -> Result<T> {
         let output = record.output.as_ref().map_or("null", |output| output.get());
         serde_json::from_str(output).map_err(|source| Error::Record {
             record: format!("output of job {}", self.id),
             source,
         })
     }
+}
+
+/// What one poll for a result has found.
+enum Polled {
+    Done(Box<JobRecord>),
+    Other(JobStatus),
 }
 
 impl From<Outcome> for JobStatus {

@@ -1,6 +1,7 @@
 //! The status, progress and result of tracked jobs. The public types are exported by [`state`](crate::state).
 
 mod job_ref;
+pub(crate) mod read_ahead;
 mod record;
 pub(crate) mod recorder;
 mod value;

@@ -1,4 +1,4 @@
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use tokio::{
     sync::{Notify, mpsc},
@@ -74,8 +74,10 @@ impl Recorder {
                     if !self.0.is_empty() {
                         self.0.recv_many(&mut group, MAX_GROUP).await;
                     }
-                    for run in record_all(&shared, std::mem::take(&mut group)).await {
-                        after_outcome(&shared, &run).send(run).await;
+                    while !group.is_empty() {
+                        for run in record_all(&shared, take_distinct(&mut group)).await {
+                            after_outcome(&shared, &run).send(run).await;
+                        }
                     }
                 }
                 () = shared.outcomes.reported.notified(), if progress_due.is_none() => {
@@ -90,15 +92,25 @@ impl Recorder {
     }
 }
 
+/// Takes one run of each job. A job that was enqueued twice may end twice, and no call may contain a key twice.
+fn take_distinct(group: &mut Vec<Run>) -> Vec<Run> {
+    let mut ids = HashSet::with_capacity(group.len());
+    let copies = group
+        .extract_if(.., |run| !ids.insert(run.running.lease().id))
+        .collect();
+    std::mem::replace(group, copies)
+}
+
 /// Stores new progress. If that fails, the next progress replaces it.
 async fn record_progress(shared: &Shared) {
     let Some(store) = shared.queue.state_store() else {
         return;
     };
     let jobs = shared.running.matching(|job| job.tracked().is_some());
+    let mut ids = HashSet::new();
     let progress = |job: Arc<RunningJob>| {
         let write = job.tracked()?.take_progress(job.lease().id)?;
-        Some((job, write))
+        ids.insert(job.lease().id).then_some((job, write))
     };
     let (jobs, writes): (Vec<_>, Vec<_>) = jobs.into_iter().filter_map(progress).unzip();
     if writes.is_empty() {
@@ -227,6 +239,9 @@ pub(crate) async fn final_decision(
     shared: &Shared,
     running: &RunningJob,
 ) -> Result<Option<Decision>> {
+    if running.is_without_record() {
+        return Ok(None);
+    }
     let (Some(tracked), Some(outcome)) =
         (running.tracked(), recorded_outcome(shared, running).await?)
     else {

@@ -2,9 +2,9 @@
 
 use tokio::time::Instant;
 
-use super::{HOLD, schedule_key};
+use super::{HOLD, schedule_key, writes::Writes};
 use crate::{
-    driver::{Record, RecordWrite, StateStore, WriteCondition, WriteOutcome},
+    driver::{Record, RecordWrite, WriteCondition},
     error::Result,
 };
 
@@ -22,13 +22,13 @@ impl Hold {
     }
 
     /// Renews the hold if it may end soon. Returns whether this worker still has it.
-    pub(crate) async fn keep(&mut self, store: &dyn StateStore, name: &str) -> Result<bool> {
-        Ok(self.since.elapsed() <= HOLD / 2 || self.renew(store, name).await?)
+    pub(super) async fn keep(&mut self, writes: &Writes, name: &str) -> Result<bool> {
+        Ok(self.since.elapsed() <= HOLD / 2 || self.renew(writes, name).await?)
     }
 
     /// Extends the hold, the longer the slower the backend is. Returns false if the record has changed, as it does when
     /// another worker renews it.
-    pub(crate) async fn renew(&mut self, store: &dyn StateStore, name: &str) -> Result<bool> {
+    pub(super) async fn renew(&mut self, writes: &Writes, name: &str) -> Result<bool> {
         let used = self.since.elapsed();
         let condition = WriteCondition::Version(self.stored.version);
         *self = Self::new(Record::new(self.stored.value.clone()), Instant::now());
@@ -36,6 +36,6 @@ impl Hold {
             wakes_in: Some((HOLD + used * 2).min(HOLD * 4)),
             ..RecordWrite::new(schedule_key(name), condition, Some(self.stored.clone()))
         };
-        Ok(store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done))
+        writes.write(write, self.since).await
     }
 }

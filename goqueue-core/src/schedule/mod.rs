@@ -5,12 +5,14 @@ mod admin;
 mod clock_tests;
 mod declarations;
 mod expression;
+mod fire;
 mod hold;
 mod record;
 pub(crate) mod scheduler;
 #[cfg(test)]
 mod tests;
 mod timetable;
+mod writes;
 
 use std::{
     fmt,

@@ -1,4 +1,4 @@
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -63,6 +63,7 @@ impl WorkerBuilder {
         let worker = &config.worker;
         let settings = Settings {
             concurrency: worker.concurrency,
+            prefetch: worker.prefetch,
             queues: worker
                 .queues
                 .iter()
@@ -94,6 +95,14 @@ impl WorkerBuilder {
     /// Sets the maximum number of jobs running at once.
     pub fn concurrency(mut self, jobs: usize) -> Self {
         self.settings.concurrency = jobs;
+        self
+    }
+
+    /// Sets how many jobs the worker may reserve beyond its free slots; 0 by default. This speeds up a backlog of very
+    /// short jobs. A job that gets no slot within a second is released, so backends that count this as an attempt (SQS)
+    /// do not support it.
+    pub fn prefetch(mut self, jobs: u16) -> Self {
+        self.settings.prefetch = jobs;
         self
     }
 
@@ -258,6 +267,9 @@ impl WorkerBuilder {
         let mut settings = self.settings;
         settings.queues = queues(&self.named_queues, settings.queues, &registry)?;
         check(&settings)?;
+        if settings.prefetch > 0 && !self.queue.capabilities().release_without_attempt {
+            return Err(self.queue.unsupported("worker.prefetch"));
+        }
         hint_at_misspelt(&settings.queues, &registry.queues());
         let mut schedules = self.schedules;
         schedules.extend(registry.schedules());
@@ -271,7 +283,8 @@ impl WorkerBuilder {
             .into_iter()
             .rev()
             .fold(handlers, |inner, wrap| wrap(inner));
-        let (settlements, settler) = Settler::new(settings.concurrency);
+        let (settlements, settler) =
+            Settler::new(settings.concurrency + usize::from(settings.prefetch));
         let (outcomes, recorder) = Recorder::new();
         let (member_ends, ended_members) = Settlements::channel(batch::recorder::CHANNEL);
         let (abort, ended) = (CancellationToken::new(), CancellationToken::new());
@@ -373,12 +386,10 @@ fn hint_at_misspelt(served: &[(QueueName, u32)], of_types: &[&'static str]) {
 }
 
 fn check_schedules(queue: &Queue, schedules: &[Declared]) -> Result<()> {
-    for (at, declared) in schedules.iter().enumerate() {
+    let mut names = HashSet::new();
+    for declared in schedules {
         declared.check(queue)?;
-        if schedules[..at]
-            .iter()
-            .any(|other| other.name == declared.name)
-        {
+        if !names.insert(&declared.name) {
             return Err(Error::InvalidSetting {
                 setting: "schedule",
                 given: format!("`{}` twice", declared.name),

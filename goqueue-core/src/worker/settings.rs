@@ -10,6 +10,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) concurrency: usize,
+    pub(crate) prefetch: u16,
     /// The queues with their weights, in order of preference.
     pub(crate) queues: Vec<(QueueName, u32)>,
     pub(crate) strict: bool,

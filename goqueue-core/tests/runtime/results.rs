@@ -57,14 +57,13 @@ async fn a_caller_that_gives_up_does_not_fail_the_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn any_read_may_fail_while_there_is_time_left() {
-    for seconds in [1, 3] {
+async fn a_result_takes_one_read_which_may_fail_while_there_is_time_left() {
+    for failures in [0, 1] {
         let rig = Rig::new();
         let job = done(&rig, 1).await.unwrap().remove(0);
-        let fail = async {
-            pass(seconds).await;
-            rig.faults.fail(Op::State, 1);
-        };
-        tokio::join!(job.result::<()>(HOUR), fail).0.unwrap();
+        let before = rig.faults.calls(Op::State);
+        rig.faults.fail(Op::State, failures);
+        job.result::<()>(HOUR).await.unwrap();
+        assert_eq!(rig.faults.calls(Op::State) - before, 1 + failures);
     }
 }

@@ -5,6 +5,7 @@ mod clients;
 mod commits;
 mod conformance;
 mod connections;
+mod copies;
 mod errors;
 mod growth;
 mod id_index;

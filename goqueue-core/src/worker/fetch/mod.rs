@@ -1,5 +1,6 @@
 //! The first stage: reserves a job for each free slot.
 
+mod prefetch;
 pub(super) mod slots;
 mod weights;
 
@@ -10,7 +11,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use self::{slots::FreeSlots, weights::Weights};
+use self::{prefetch::Prefetch, slots::FreeSlots, weights::Weights};
 use super::{
     run::{Ready, decision::Decision, suspects::is_suspect},
     settle::Run,
@@ -20,6 +21,7 @@ use crate::{
     batch::timers,
     driver::{ReserveRequest, Reserved},
     error::{Error, Result},
+    outcome::read_ahead,
     retry::TransientBackoff,
     schedule::scheduler,
 };
@@ -46,7 +48,7 @@ pub(crate) enum Mode {
 pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
     if mode == Mode::Drain && !shared.schedules.is_empty() {
         // The jobs of schedules that are due now are to be run as well.
-        scheduler::pass(&shared, &mut None).await?;
+        scheduler::fire_due(&shared.queue, &shared.schedules).await?;
     }
     if mode == Mode::Drain {
         // The callbacks of batches whose deadline has passed are to be run as well.
@@ -56,6 +58,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
     let mut backoff = TransientBackoff::new();
     let full_call = shared.queue.capabilities().batch.full_call;
     let enough = full_call.min(shared.settings.concurrency);
+    let mut prefetch = Prefetch::new(shared.settings.prefetch.into());
     let mut has_backlog = false;
     let mut has_failed = false;
     let mut had_suspect = false;
@@ -79,7 +82,11 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
             WAIT.min(shared.settings.lease / WAIT_OF_LEASE)
         };
         // Suspects come in a row, and all but the first of a reservation are released.
-        let most = if had_suspect { 1 } else { slots.len() };
+        let most = if had_suspect {
+            1
+        } else {
+            slots.len() + prefetch.extra()
+        };
         let shares = weights.shares(most);
         let request = ReserveRequest {
             idle: last_job.elapsed(),
@@ -106,7 +113,8 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                 if !is_empty {
                     last_job = Instant::now();
                 }
-                had_suspect = start_all(&shared, jobs, slots, asked).await;
+                had_suspect = start_all(&shared, jobs, slots, &mut prefetch, asked).await;
+                start_prefetched(&shared, &mut prefetch).await;
                 if had_suspect {
                     shared
                         .stop
@@ -206,6 +214,7 @@ async fn start_all(
     shared: &Arc<Shared>,
     jobs: Vec<Reserved>,
     mut slots: FreeSlots,
+    prefetch: &mut Prefetch,
     asked: Instant,
 ) -> bool {
     let is_late = asked.elapsed() >= shared.settings.lease;
@@ -234,6 +243,9 @@ async fn start_all(
                 task: shared.tasks.token(),
             });
             continue;
+        } else if !is_given_back && prefetch.has_room() {
+            prefetch.add(running);
+            continue;
         } else {
             // Also if the driver returned more jobs than requested.
             Decision::released()
@@ -241,6 +253,28 @@ async fn start_all(
         let run = Run::new(running, decision, None);
         shared.settlements.send(run).await;
     }
-    shared.ready.add(ready);
+    prefetch.started(asked, ready.len());
+    read_ahead::start(shared, ready);
     suspect.is_some()
+}
+
+/// Starts the prefetched jobs that get a slot in time, and releases the others.
+async fn start_prefetched(shared: &Arc<Shared>, prefetch: &mut Prefetch) {
+    if prefetch.is_empty() {
+        return;
+    }
+    let ready = |(running, slot)| Ready {
+        running,
+        slot,
+        task: shared.tasks.token(),
+    };
+    let start = |jobs: Vec<_>| read_ahead::start(shared, jobs.into_iter().map(ready).collect());
+    shared
+        .stop
+        .run_until_cancelled(prefetch.feed(&shared.slots, start))
+        .await;
+    for running in prefetch.take_rest() {
+        let run = Run::new(running, Decision::released(), None);
+        shared.settlements.send(run).await;
+    }
 }

@@ -40,6 +40,8 @@ pub(crate) struct RunningJob {
     is_refused: AtomicBool,
     /// Whether the job only waits for a sink or the state store.
     has_ended: AtomicBool,
+    /// Whether the store had neither outcome nor progress when the job got its slot.
+    is_without_record: AtomicBool,
     /// Set if the outcome of the job is kept.
     tracked: OnceLock<Tracked>,
     /// Set if its end is recorded in a batch or workflow.
@@ -65,6 +67,7 @@ impl RunningJob {
             token: OnceLock::new(),
             is_refused: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
+            is_without_record: AtomicBool::new(false),
             tracked: OnceLock::new(),
             member: OnceLock::new(),
             steps: Steps::default(),
@@ -82,6 +85,14 @@ impl RunningJob {
     /// Returns the stored bytes.
     pub(crate) fn body(&self) -> &Bytes {
         &self.reserved.body
+    }
+
+    pub(crate) fn is_without_record(&self) -> bool {
+        self.is_without_record.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn mark_without_record(&self) {
+        self.is_without_record.store(true, Ordering::Release);
     }
 
     /// Returns what to report about the job. `None` if nothing is kept.

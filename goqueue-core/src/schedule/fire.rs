@@ -1,0 +1,197 @@
+//! Enqueues the jobs of due schedules.
+//!
+//! A worker first enqueues the job and then stores that this is done. If it is lost in between, the next one finds the
+//! job by its id, which follows from the schedule and the time.
+
+use std::panic::AssertUnwindSafe;
+
+use futures_util::{FutureExt, StreamExt, stream};
+use tokio::{sync::Semaphore, time::Instant};
+
+use super::{
+    Declared, Due, HOLD, Hold, LastJob, Overlap, Record, Slot, keep_until, schedule_key,
+    writes::Writes,
+};
+use crate::{
+    driver::StateStore,
+    error::{Error, Result},
+    job::{JobId, QueueName},
+    queue::{Enqueued, Prepared, Queue, push},
+    state::{JobStatus, Versioned},
+    telemetry::unix_millis,
+    worker::run::executor::panic_message,
+};
+
+/// The maximum number of calls at a time that schedules cannot share: lookups of jobs, and pushes of jobs with keys.
+pub(super) const SINGLE_CALLS: usize = 8;
+/// How late a schedule is if another worker had it before, in milliseconds. Less than [`HOLD`], since times are rounded.
+const TAKEOVER: u64 = HOLD.as_millis() as u64 - 1_000;
+/// The time after which a job no longer counts as running if the backend cannot tell, in milliseconds.
+const FORGET_UNKNOWN: u64 = 24 * 3_600_000;
+
+/// What the schedules share that fire together.
+struct Firing<'a> {
+    queue: &'a Queue,
+    single_calls: &'a Semaphore,
+    writes: Writes,
+    /// The time of the store, and when this worker learned it.
+    now: u64,
+    since: Instant,
+}
+
+/// Fires schedules that the store has just returned, with `now` as its time.
+pub(super) async fn fire_all(
+    queue: &Queue,
+    store: &dyn StateStore,
+    single_calls: &Semaphore,
+    due: Vec<(&Declared, Hold)>,
+    now: u64,
+) {
+    let (writes, send_writes) = Writes::to(store);
+    let fires = async move {
+        let firing = Firing {
+            queue,
+            single_calls,
+            writes,
+            now,
+            since: Instant::now(),
+        };
+        let mut fires = Vec::new();
+        for (declared, hold) in due {
+            fires.push(try_to_fire(&firing, declared, hold));
+        }
+        // No more than one push takes, or holds would end while jobs wait for theirs.
+        let at_once = queue.capabilities().batch.jobs.max(SINGLE_CALLS);
+        stream::iter(fires).buffer_unordered(at_once).count().await;
+    };
+    tokio::join!(fires, send_writes);
+}
+
+/// Fires a schedule. After a failure, it is returned again when the hold ends.
+async fn try_to_fire(firing: &Firing<'_>, declared: &Declared, hold: Hold) {
+    let schedule = &declared.name;
+    // The function that creates the job belongs to the program and may panic.
+    let fired = AssertUnwindSafe(fire(firing, declared, hold)).catch_unwind();
+    match fired.await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::warn!(schedule, %error, "failed to run schedule; retrying"),
+        Err(panic) => {
+            let panic = panic_message(&*panic);
+            tracing::error!(schedule, panic, "schedule panicked; retrying");
+        }
+    }
+}
+
+/// Enqueues the jobs of a due schedule, and stores that this is done.
+async fn fire(firing: &Firing<'_>, declared: &Declared, mut hold: Hold) -> Result<()> {
+    let (name, writes, now) = (&declared.name, &firing.writes, firing.now);
+    let mut record = Versioned::<Record>::decode(&schedule_key(name), &hold.stored)?.value;
+    let Ok(timetable) = record.schedule.timetable() else {
+        tracing::error!(schedule = name, rule = %record.schedule, "this worker does not understand the schedule");
+        return Ok(());
+    };
+    let is_takeover = record
+        .due(name, &timetable)
+        .is_none_or(|due| due + TAKEOVER <= now);
+    // The other worker may only be slow. It stops when it cannot renew its hold.
+    if is_takeover && !hold.renew(writes, name).await? {
+        return Ok(());
+    }
+    // Only then, a worker may have enqueued the job already. Looking for it can take long in a large queue.
+    let is_repeated = std::mem::take(&mut record.is_changed) || is_takeover;
+    let outstanding = record.outstanding.take().map(Slot::at);
+    let mut due = Due::default();
+    if !record.is_paused {
+        due = record.schedule.due(&timetable, record.last, now);
+        due.slots.splice(..0, outstanding);
+    }
+    if due.skipped > 0 {
+        tracing::warn!(
+            schedule = name,
+            skipped = due.skipped,
+            "schedule missed times, because no worker was running"
+        );
+    }
+    record.skipped += due.skipped;
+    let keep = keep_until(timetable.next(now), now);
+    let requested = record.requested.take().map(Slot::at);
+    for slot in due.slots.into_iter().chain(requested) {
+        if record.schedule.overlap_policy() == Overlap::Skip
+            && Some(slot) != requested
+            && let Some(job) = &record.job
+            && is_live(firing, job).await?
+        {
+            tracing::info!(schedule = name, job = %job.id, "the last job of the schedule has not ended; skipping this time");
+            record.skipped += 1;
+            continue;
+        }
+        let mut job = (declared.make)(firing.queue, slot)
+            .with_id(slot.job_id(name))
+            .tracked_at_least(keep);
+        if record.schedule.overlap_policy() == Overlap::Queue {
+            job = job.ordering_key(format!("schedule {name}"));
+        }
+        let job = job.prepare()?;
+        let (queue, mut id) = (job.job.queue.clone(), job.job.id);
+        if !is_repeated || !is_known(firing, &queue, id).await? {
+            let _permit = match job.job.is_plain() {
+                true => None,
+                false => Some(firing.single_calls.acquire().await),
+            };
+            if !hold.keep(writes, name).await? {
+                return Ok(());
+            }
+            id = enqueue(firing, name, job).await?;
+        }
+        let slot = unix_millis(slot.time());
+        record.job = Some(LastJob { queue, id, slot });
+    }
+    record.last = record.last.max(now);
+    let write = record.write(name, &timetable, Some(&hold.stored), now);
+    // After a conflict, the schedule was changed, and is due again.
+    writes.write(write, firing.since).await.map(drop)
+}
+
+/// Enqueues the job for one time. Returns its id, or that of the job that has its unique key.
+async fn enqueue(firing: &Firing<'_>, schedule: &str, job: Prepared) -> Result<JobId> {
+    let enqueued = push(firing.queue.clone(), Ok(job)).await?;
+    if let Enqueued::Duplicate(existing) = enqueued {
+        tracing::info!(
+            schedule, job = %existing,
+            "the job of the schedule was not enqueued, since another one has its unique key"
+        );
+    }
+    Ok(enqueued.id())
+}
+
+/// Returns whether a worker that was lost has enqueued the job.
+async fn is_known(firing: &Firing<'_>, queue: &QueueName, id: JobId) -> Result<bool> {
+    let job = firing.queue.job(queue.as_str(), id);
+    let _permit = firing.single_calls.acquire().await;
+    let mut status = job.status().await;
+    if matches!(status, Err(Error::Timeout { .. })) {
+        // A silent backend may have the job.
+        firing.queue.ping().await?;
+        status = job.status().await;
+    }
+    match status {
+        // Some backends go through the whole queue. A second copy of the job only runs if it starts before the first one
+        // has ended.
+        Err(Error::Timeout { .. }) => Ok(false),
+        status => Ok(!matches!(status?, JobStatus::Gone | JobStatus::Unknown)),
+    }
+}
+
+async fn is_live(firing: &Firing<'_>, job: &LastJob) -> Result<bool> {
+    let last = firing.queue.job(job.queue.as_str(), job.id);
+    // The usual case, in which all schedules share a read.
+    if last.outcome().await? == Some(JobStatus::Done) {
+        return Ok(false);
+    }
+    let _permit = firing.single_calls.acquire().await;
+    let status = last.status().await?;
+    Ok(match status {
+        JobStatus::Unknown => firing.now < job.slot.saturating_add(FORGET_UNKNOWN),
+        status => !status.has_ended(),
+    })
+}
