@@ -144,12 +144,17 @@ impl Inner {
     /// Adds records that never expire to the lists of their kinds. These are in other slots of a cluster. The records
     /// follow, so that none is missing in its list.
     async fn list_lasting(&self, writes: &[RecordWrite]) -> Result<()> {
-        let lasting = writes
+        let lasting: Vec<_> = writes
             .iter()
-            .filter(|write| write.record.is_some() && write.expires_in.is_none());
-        let calls = lasting.map(async |RecordWrite { key, .. }| {
+            .filter(|write| write.record.is_some() && write.expires_in.is_none())
+            .map(|write| &write.key)
+            .collect();
+        let calls = lasting.chunk_by(|a, b| a.kind == b.kind).map(async |keys| {
             let mut add = cmd("ZADD");
-            add.arg(self.lasting_key(key.kind)).arg(0).arg(&key.id);
+            add.arg(self.lasting_key(keys[0].kind));
+            for key in keys {
+                add.arg(0).arg(&key.id);
+            }
             self.connection.send("write records", &add).await
         });
         join_all(calls).await.into_iter().collect()

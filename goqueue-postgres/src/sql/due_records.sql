@@ -1,22 +1,31 @@
 -- Returns which of these records are due, and lets them wake again after $3 seconds. `next` is the number
 -- of seconds until a record is due again; 0 if another call has locked it just now.
 WITH asked AS MATERIALIZED (
-    SELECT * FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS asked (kind, id, place)
+    SELECT *, (
+        SELECT wakes_at FROM goqueue_records AS record
+        WHERE record.kind = asked.kind AND record.id = asked.id AND (expires_at > statement_timestamp()) IS NOT FALSE
+    )
+    FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS asked (kind, id, place)
 ), due AS MATERIALIZED (
-    SELECT kind, id FROM goqueue_records JOIN asked USING (kind, id)
-    WHERE wakes_at <= statement_timestamp() AND (expires_at > statement_timestamp()) IS NOT FALSE
-    FOR NO KEY UPDATE OF goqueue_records SKIP LOCKED
+    SELECT kind, id, place FROM asked, LATERAL (
+        SELECT FROM goqueue_records AS record
+        WHERE record.kind = asked.kind AND record.id = asked.id
+            AND record.wakes_at <= statement_timestamp() AND (expires_at > statement_timestamp()) IS NOT FALSE
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS locked
+    WHERE asked.wakes_at <= statement_timestamp()
 ), taken AS (
     UPDATE goqueue_records AS record
     SET wakes_at = statement_timestamp() + make_interval(secs => $3)
     FROM due WHERE record.kind = due.kind AND record.id = due.id
-    RETURNING record.*
+    RETURNING place, version, value, wakes_at
 )
-SELECT taken.version, taken.value, extract(epoch FROM statement_timestamp())::float8 AS now,
-    extract(epoch FROM coalesce(taken.wakes_at, record.wakes_at) - statement_timestamp())::float8
-        AS next
-FROM asked
-LEFT JOIN taken USING (kind, id)
-LEFT JOIN goqueue_records AS record ON record.kind = asked.kind AND record.id = asked.id
-    AND (record.expires_at > statement_timestamp()) IS NOT FALSE
+SELECT version, value, date_part('epoch', statement_timestamp()) AS now,
+    date_part('epoch', wakes_at - statement_timestamp()) AS next
+FROM (
+    -- Not a join, which would compare each key with each other one.
+    SELECT * FROM taken
+    UNION ALL
+    SELECT place, NULL, NULL, wakes_at FROM asked WHERE place NOT IN (SELECT place FROM taken)
+) AS record
 ORDER BY place

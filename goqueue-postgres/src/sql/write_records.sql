@@ -1,14 +1,14 @@
 -- Writes records, and returns the keys of those whose condition was met. `replaces` is the version to
 -- replace, or null for any. A record that does not exist has version -1, and a deletion writes it.
 --
--- All calls lock the rows in the same order, so that they never deadlock. The condition is checked twice,
+-- All calls lock the rows in the same order, so that they never deadlock. A version is checked twice,
 -- since a record may change between the snapshot and the lock.
 INSERT INTO goqueue_records AS old (kind, id, version, value, expires_at, wakes_at, replaces)
 SELECT kind, id, version, value, statement_timestamp() + make_interval(secs => expires_in),
     statement_timestamp() + make_interval(secs => wakes_in), replaces
 FROM unnest($1::text[], $2::text[], $3::bigint[], $4::bytea[], $5::float8[], $6::float8[],
     $7::bigint[]) AS new (kind, id, version, value, expires_in, wakes_in, replaces)
-WHERE replaces IS NULL OR coalesce((
+WHERE replaces IS NULL OR replaces = -1 OR coalesce((
     SELECT record.version FROM goqueue_records AS record
     WHERE record.kind = new.kind AND record.id = new.id
         AND (expires_at > statement_timestamp()) IS NOT FALSE
