@@ -66,7 +66,7 @@ impl From<Delivery> for LeaseToken {
 }
 
 /// A position in the order of a queue.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub(crate) struct Position {
     visible_after: i64,
     seq: u64,

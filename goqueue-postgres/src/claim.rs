@@ -39,6 +39,8 @@ pub(crate) struct Delivery {
     pub(crate) token: i64,
     /// Whether the job has an ordering key, so that its end makes another job ready.
     pub(crate) is_ordered: bool,
+    /// A position before the job, and usually before the next one with its ordering key.
+    pub(crate) place: f64,
 }
 
 impl Delivery {
@@ -72,7 +74,7 @@ impl PostgresDriver {
         let is_idle = request.idle >= IDLE;
         // While there are no jobs, one cheap query asks for all queues.
         let next = if is_idle {
-            self.next_due(queues, &scans).await?
+            self.next_due(queues, &scans, is_idle).await?
         } else {
             vec![Duration::ZERO; queues.len()]
         };
@@ -92,7 +94,10 @@ impl PostgresDriver {
             .iter()
             .any(|claim| claim.has_more || !claim.jobs.is_empty());
         if !is_idle && !request.wait.is_zero() && !has_found {
-            for (claim, next) in claims.iter_mut().zip(self.next_due(queues, &scans).await?) {
+            for (claim, next) in claims
+                .iter_mut()
+                .zip(self.next_due(queues, &scans, is_idle).await?)
+            {
                 claim.next = Some(next.max(RETRY));
             }
         }
@@ -100,14 +105,32 @@ impl PostgresDriver {
     }
 
     /// Returns when the next job of each queue is ready, at most the poll interval.
-    async fn next_due(&self, queues: &[QueueShare], scans: &[Scan]) -> Result<Vec<Duration>> {
+    async fn next_due(
+        &self,
+        queues: &[QueueShare],
+        scans: &[Scan],
+        is_idle: bool,
+    ) -> Result<Vec<Duration>> {
+        let horizon = |scan: &Scan| {
+            // The worker may have been woken for the job of a long transaction, before the scan start.
+            let longest = match scan.until_front() {
+                None => Duration::MAX,
+                Some(time) if is_idle => time,
+                Some(time) => time.min(IDLE),
+            };
+            longest.min(self.settings().poll_interval)
+        };
         let find = || {
             let names: Vec<_> = queues.iter().map(|from| from.queue.as_str()).collect();
             let starts: Vec<_> = scans
                 .iter()
                 .map(|scan| scan.start().unwrap_or(FRONT))
                 .collect();
-            sqlx::query(sql!("next_due")).bind(names).bind(starts)
+            let horizons: Vec<_> = scans.iter().map(horizon).map(secs).collect();
+            sqlx::query(sql!("next_due"))
+                .bind(names)
+                .bind(starts)
+                .bind(horizons)
         };
         let rows = self.connections().rows("claim", find).await?;
         let next = rows
@@ -124,11 +147,7 @@ impl PostgresDriver {
                         0,
                     );
                 }
-                // The worker may have been woken for the job of a long transaction, before the scan start.
-                let longest = self
-                    .settings()
-                    .poll_interval
-                    .min(scan.until_front().unwrap_or(Duration::MAX));
+                let longest = horizon(scan);
                 let next = next.and_then(|next| Duration::try_from_secs_f64(next.max(0.0)).ok());
                 Ok(next.unwrap_or(longest).min(longest))
             });
@@ -137,15 +156,18 @@ impl PostgresDriver {
 
     async fn claim_from(&self, from: &QueueShare, scan: Scan, lease: Duration) -> Result<Claim> {
         let token = Delivery::new_token();
-        let claim = || {
+        let claim = |share: usize| {
             sqlx::query(sql!("claim"))
                 .bind(from.queue.as_str())
                 .bind(scan.start().unwrap_or(FRONT))
-                .bind(i64::try_from(from.share).unwrap_or(i64::MAX))
+                .bind(i64::try_from(share).unwrap_or(i64::MAX))
                 .bind(secs(lease))
                 .bind(token)
         };
-        let rows = self.connections().rows("claim", claim).await?;
+        let rows = self
+            .backlogs()
+            .claim(self.connections(), from, claim)
+            .await?;
         let Some(last) = rows.last() else {
             let next = Some(RETRY);
             return Ok(Claim {
@@ -226,6 +248,7 @@ impl PostgresDriver {
             sqlx::query(sql!("next_due"))
                 .bind(names)
                 .bind(vec![FRONT; queues.len()])
+                .bind(vec![0.0; queues.len()])
         };
         for row in self.connections().rows("claim", find).await? {
             if column::<Option<f64>>(&row, "next")?.is_some_and(|next| next <= 0.0) {
@@ -244,6 +267,18 @@ pub(crate) fn keys<'a>(leases: impl Iterator<Item = &'a Lease>) -> (Vec<i64>, Ve
     leases.map(key).unzip()
 }
 
+fn place(row: &PgRow, id: JobId) -> Result<f64> {
+    let mut due: f64 = column(row, "due")?;
+    if column(row, "is_ordered")? {
+        // A delay or a retry has moved the job behind the others with its key.
+        let created = id.as_uuid().get_timestamp().map(|time| time.to_unix());
+        due = created.map_or(FRONT, |(secs, nanos)| {
+            due.min(Duration::new(secs, nanos).as_secs_f64())
+        });
+    }
+    Ok(due - SLACK)
+}
+
 fn reserved(row: &PgRow, from: &QueueShare, token: i64) -> Result<(i64, Reserved)> {
     let (id, seq) = (job_id(row)?, column(row, "seq")?);
     let delivery = Delivery {
@@ -251,6 +286,7 @@ fn reserved(row: &PgRow, from: &QueueShare, token: i64) -> Result<(i64, Reserved
         seq,
         token,
         is_ordered: column(row, "is_ordered")?,
+        place: place(row, id)?,
     };
     let count = |name| column::<i32>(row, name).map(i32::unsigned_abs);
     let job = Reserved {

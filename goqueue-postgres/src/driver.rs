@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
+    backlogs::Backlogs,
     config::{self, PostgresConfig},
     connections::Connections,
     notifications,
@@ -76,6 +77,7 @@ struct Inner {
     /// The queues that are stored in `goqueue_queues`.
     known_queues: Mutex<HashSet<QueueName>>,
     changes: Arc<Changes>,
+    backlogs: Backlogs,
     /// Where to listen for notifications, until the first worker waits.
     listener: Mutex<Option<Servers>>,
     /// Ends the background tasks.
@@ -105,6 +107,7 @@ impl PostgresDriver {
             scan_starts: ScanStarts::default(),
             known_queues: Mutex::default(),
             changes: Arc::clone(&changes),
+            backlogs: Backlogs::default(),
             closed: closed.clone(),
             _closed_on_drop: closed.clone().drop_guard(),
         }));
@@ -116,6 +119,10 @@ impl PostgresDriver {
 
     pub(crate) fn connections(&self) -> &Connections {
         &self.0.connections
+    }
+
+    pub(crate) fn backlogs(&self) -> &Backlogs {
+        &self.0.backlogs
     }
 
     pub(crate) fn settings(&self) -> &PostgresConfig {

@@ -18,6 +18,7 @@ macro_rules! sql {
     };
 }
 
+mod backlogs;
 mod claim;
 mod config;
 mod connections;

@@ -142,7 +142,7 @@ impl PostgresDriver {
         job: NewJob,
         lease: Duration,
     ) -> Result<Option<Reserved>> {
-        let scan = self.scan_starts().begin(&job.queue);
+        let place = self.scan_starts().bypass(&job.queue).unwrap_or(FRONT);
         let token = Delivery::new_token();
         let insert = || {
             sqlx::query(sql!("push_leased"))
@@ -151,7 +151,7 @@ impl PostgresDriver {
                 .bind(&job.body[..])
                 .bind(secs(lease))
                 .bind(token)
-                .bind(scan.start().unwrap_or(FRONT))
+                .bind(place)
         };
         let rows = self.connections().rows("push", insert).await?;
         let leased = rows.iter().find_map(|row| {
@@ -160,7 +160,7 @@ impl PostgresDriver {
         });
         let Some(seq) = leased else {
             // This statement may have found a job before the start of the next search.
-            self.scan_starts().reset([&job.queue]);
+            self.scan_starts().rewind(&job.queue, place);
             self.wake([&job.queue]);
             return Ok(None);
         };
@@ -169,6 +169,7 @@ impl PostgresDriver {
             seq,
             token,
             is_ordered: false,
+            place,
         };
         Ok(Some(Reserved {
             body: job.body,

@@ -59,10 +59,15 @@ impl PostgresDriver {
         };
         let rows = self.connections().rows("settle", settle).await?;
         for Settlement { lease, verdict } in settlements {
-            let is_ordered = Delivery::of(lease).is_some_and(|one| one.is_ordered);
+            let Some(&Delivery {
+                is_ordered, place, ..
+            }) = Delivery::of(lease).as_deref()
+            else {
+                continue;
+            };
             if is_ordered || delay(verdict) == Some(Duration::ZERO) {
                 // A job may be ready at its former place in the queue.
-                self.scan_starts().reset([&lease.queue]);
+                self.scan_starts().rewind(&lease.queue, place);
             }
             if is_ordered || delay(verdict).is_some() {
                 self.wake([&lease.queue]);

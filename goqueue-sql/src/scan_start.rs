@@ -27,11 +27,20 @@ pub struct ScanStarts<P>(Mutex<HashMap<QueueName, Start<P>>>);
 #[derive(Debug)]
 struct Start<P> {
     at: Option<P>,
+    /// A position that the next scan must not start after.
+    rewound: Option<P>,
     found: usize,
     /// Changes when `at` may have gone back, which scans in progress must not undo.
     version: u64,
     last_from_front: Instant,
     interval: Duration,
+}
+
+impl<P: Copy + PartialOrd> Start<P> {
+    fn position(&self) -> Option<P> {
+        self.at
+            .map(|at| self.rewound.filter(|to| *to < at).unwrap_or(at))
+    }
 }
 
 /// A scan in progress.
@@ -61,18 +70,24 @@ impl<P> Default for ScanStarts<P> {
     }
 }
 
-impl<P: Copy> ScanStarts<P> {
+impl<P: Copy + PartialOrd> ScanStarts<P> {
     /// Begins a scan.
     pub fn begin(&self, queue: &QueueName) -> Scan<P> {
         let began = Instant::now();
         let mut starts = self.0.lock();
         let known = starts.entry(queue.clone()).or_insert(Start {
             at: None,
+            rewound: None,
             found: 0,
             version: 0,
             last_from_front: began,
             interval: Duration::ZERO,
         });
+        if known.rewound.is_some() {
+            known.at = known.position();
+            known.rewound = None;
+            known.version += 1;
+        }
         let is_recent = began < known.last_from_front + known.interval;
         let start = known.at.filter(|_| known.found >= MANY && is_recent);
         if start.is_none() {
@@ -93,13 +108,32 @@ impl<P: Copy> ScanStarts<P> {
             return;
         };
         known.found = known.found.saturating_add(found);
+        if scan.start.is_none() {
+            known.interval = interval(scan.began.elapsed());
+        }
         if known.version != scan.version {
             return;
         }
         known.at = Some(end);
         if scan.start.is_none() {
             known.version += 1;
-            known.interval = interval(scan.began.elapsed());
+        }
+    }
+
+    /// Counts a job that is leased without a scan, and returns from where to check for earlier ones.
+    pub fn bypass(&self, queue: &QueueName) -> Option<P> {
+        let mut starts = self.0.lock();
+        let known = starts.get_mut(queue)?;
+        known.found = known.found.saturating_add(1);
+        known.position().filter(|_| known.found >= MANY)
+    }
+
+    /// Makes the next scan start no later than `to`, since a job may be there.
+    pub fn rewind(&self, queue: &QueueName, to: P) {
+        if let Some(known) = self.0.lock().get_mut(queue)
+            && known.rewound.is_none_or(|before| to < before)
+        {
+            known.rewound = Some(to);
         }
     }
 
@@ -152,6 +186,29 @@ mod tests {
         starts.forget(&queue());
         assert_eq!(scan(&starts, 51, 1).await, None);
         assert_eq!(scan(&starts, 52, 1).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rewind_goes_back_no_further_than_needed_and_outlasts_scans_in_progress() {
+        let starts = ScanStarts::default();
+        scan(&starts, 50, MANY).await;
+        let [slow, slower] = [(); 2].map(|()| starts.begin(&queue()));
+        starts.rewind(&queue(), 30);
+        starts.rewind(&queue(), 40);
+        starts.end(&queue(), slow, 60, 1);
+        assert_eq!(scan(&starts, 35, 1).await, Some(30));
+        starts.end(&queue(), slower, 70, 1);
+        starts.rewind(&queue(), 99);
+        assert_eq!(scan(&starts, 36, 1).await, Some(35));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn jobs_without_a_scan_count_and_use_up_no_scan_from_the_front() {
+        let starts = ScanStarts::default();
+        scan(&starts, 50, MANY - 2).await;
+        advance(interval(TIME)).await;
+        assert_eq!([(); 2].map(|()| starts.bypass(&queue())), [None, Some(50)]);
+        assert_eq!(scan(&starts, 51, 1).await, None);
     }
 
     #[tokio::test(start_paused = true)]

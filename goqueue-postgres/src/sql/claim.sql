@@ -1,6 +1,6 @@
 -- Leases the first ready jobs of a queue that no other worker is claiming.
 WITH ready AS MATERIALIZED (
-    SELECT seq FROM goqueue_jobs
+    SELECT ctid FROM goqueue_jobs
     WHERE queue = $1 AND visible_after BETWEEN to_timestamp($2) AND statement_timestamp()
     ORDER BY visible_after
     LIMIT $3
@@ -13,10 +13,11 @@ WITH ready AS MATERIALIZED (
         -- An overflow in one row would fail every claim of the queue.
         attempt = least(attempt, 2147483646) + 1,
         lost = least(lost, 2147483646) + (token IS NOT NULL)::integer
-    -- Not a join: a plan that was made for an empty table would scan all jobs for it.
-    WHERE seq = ANY (ARRAY(SELECT seq FROM ready))
+    -- Not a join: a plan that was made for an empty table would scan all jobs for it. A job that has
+    -- changed since the snapshot is left to the next claim.
+    WHERE ctid = ANY (ARRAY(SELECT ctid FROM ready))
     RETURNING *
 )
 SELECT seq, id::text, attempt, lost, ordering_key IS NOT NULL AS is_ordered, has_key, body,
-    extract(epoch FROM due_at)::float8 AS due
+    date_part('epoch', due_at) AS due
 FROM claimed ORDER BY due_at

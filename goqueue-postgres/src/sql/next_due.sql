@@ -1,11 +1,12 @@
--- Returns in how many seconds the next job of each queue is ready, and the time of the server.
+-- Returns in how many seconds the next job of each queue is ready, and the time of the server. Looks no further
+-- than `horizon` seconds ahead: each finished job has left an index entry at the end of its lease.
 SELECT extract(epoch FROM (
         SELECT visible_after FROM goqueue_jobs
         WHERE goqueue_jobs.queue = asked.queue AND visible_after >= to_timestamp(scan_start)
-            AND visible_after < 'infinity'
+            AND visible_after <= statement_timestamp() + make_interval(secs => horizon)
         ORDER BY visible_after
         LIMIT 1
     ))::float8 - extract(epoch FROM statement_timestamp())::float8 AS next,
     extract(epoch FROM statement_timestamp())::float8 AS now
-FROM unnest($1::text[], $2::float8[]) WITH ORDINALITY AS asked (queue, scan_start, place)
+FROM unnest($1::text[], $2::float8[], $3::float8[]) WITH ORDINALITY AS asked (queue, scan_start, horizon, place)
 ORDER BY place

@@ -117,3 +117,22 @@ async fn extreme_rows_stop_nothing() {
     assert_eq!(bodies_of(&take(&driver, 9).await), ["odd", "good"]);
     database.drop().await;
 }
+
+#[tokio::test]
+async fn large_claims_from_a_backlog_keep_their_limit_and_the_order() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    let bodies: Vec<_> = (0..900).map(|n| n.to_string()).collect();
+    push(&driver, bodies.iter().map(job).collect()).await;
+    until("all jobs are due", async || {
+        database
+            .number("SELECT count(*) FROM goqueue_jobs WHERE visible_after > now()")
+            .await
+            == 0
+    })
+    .await;
+    for expected in bodies.chunks(401) {
+        assert_eq!(bodies_of(&claim(&driver, 401).await), expected);
+    }
+    database.drop().await;
+}

@@ -152,3 +152,23 @@ async fn a_large_backlog_is_estimated_from_a_bounded_number_of_rows() {
     drop(tx);
     database.drop().await;
 }
+
+#[tokio::test]
+async fn a_waiting_worker_does_not_read_the_leases_that_an_old_snapshot_keeps() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    let (mut old, mut tx) = (database.connection().await, database.connection().await);
+    let snapshot = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM goqueue_jobs";
+    old.execute(snapshot).await.unwrap();
+    push(&driver, (0..200).map(|_| job("done")).collect()).await;
+    settle(&driver, &take(&driver, 200).await, Verdict::Ack).await;
+    let now = sqlx::query_scalar("SELECT extract(epoch FROM now())::float8");
+    let now: f64 = now.fetch_one(&mut tx).await.unwrap();
+    tx.execute(BEGIN).await.unwrap();
+    for (horizon, entries) in [(1.0, 0), (LEASE.as_secs_f64(), 200)] {
+        let next = query!("next_due", ["q"], [now], [horizon]);
+        assert_eq!(reading(&mut tx, next).await, (1, entries));
+    }
+    drop((old, tx));
+    database.drop().await;
+}
