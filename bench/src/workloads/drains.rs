@@ -42,6 +42,7 @@ struct Drain {
     backlog: usize,
     batch: usize,
     concurrency: usize,
+    prefetch: u16,
 }
 
 impl Drain {
@@ -51,6 +52,7 @@ impl Drain {
             backlog: setup.jobs,
             batch: BULK,
             concurrency: CONCURRENCY,
+            prefetch: 0,
         }
     }
 
@@ -74,6 +76,7 @@ impl Drain {
         }
         let worker = Worker::builder(&queue)
             .concurrency(self.concurrency)
+            .prefetch(self.prefetch)
             .build()?;
         let (before, meter) = (ran(), Meter::start());
         worker
@@ -171,5 +174,18 @@ pub(super) async fn tracked(setup: &Setup) -> Result<Vec<Figure>, Failure> {
     let tracked = Drain { layout, ..plain };
     Ok(vec![
         tracked.against(plain, setup, "tracked jobs", 1.7).await?,
+    ])
+}
+
+pub(super) async fn prefetch(setup: &Setup) -> Result<Vec<Figure>, Failure> {
+    let plain = Drain::plain(setup);
+    let prefetching = Drain {
+        prefetch: 1_000,
+        ..plain
+    };
+    Ok(vec![
+        prefetching
+            .against(plain, setup, "a prefetch of 1,000", 1.0)
+            .await?,
     ])
 }

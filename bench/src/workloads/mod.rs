@@ -34,6 +34,8 @@ pub(crate) enum Workload {
     },
     /// Drain tracked jobs, compared with plain jobs
     Tracked(Setup),
+    /// Drain plain jobs with and without a prefetch
+    Prefetch(Setup),
     /// Measure `status` and `cancel` beside a backlog, and beside a tenth of it
     Lookups(Setup),
     /// Measure quick and exact counts of a backlog
@@ -71,6 +73,7 @@ impl Workload {
     fn setup(&self) -> &Setup {
         let (Self::Ordered { setup, .. }
         | Self::Tracked(setup)
+        | Self::Prefetch(setup)
         | Self::Lookups(setup)
         | Self::Counts(setup)
         | Self::Transactions(setup)
@@ -99,6 +102,7 @@ impl Workload {
                 backlog,
             } => drains::ordered(setup, batch.get(), *backlog).await,
             Self::Tracked(setup) => drains::tracked(setup).await,
+            Self::Prefetch(setup) => drains::prefetch(setup).await,
             Self::Lookups(setup) => backlog::lookups(setup).await,
             Self::Counts(setup) => backlog::counts(setup).await,
             Self::Transactions(setup) => transactions::run(setup).await,
