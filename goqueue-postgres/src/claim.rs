@@ -305,9 +305,7 @@ fn place(row: &PgRow, id: JobId) -> Result<f64> {
     let mut due: f64 = column(row, "due")?;
     if column(row, "is_ordered")? {
         // A delay or a retry has moved the job behind the others with its key.
-        let created = uuid::Uuid::from(id)
-            .get_timestamp()
-            .map(|time| time.to_unix());
+        let created = id.as_uuid().get_timestamp().map(|time| time.to_unix());
         due = created.map_or(FRONT, |(secs, nanos)| {
             due.min(Duration::new(secs, nanos).as_secs_f64())
         });
