@@ -1,8 +1,8 @@
--- Like claim.sql, for the priority whose range is $6 seconds in the past.
+-- Like claim.sql, for the priority whose range is $6 seconds in the past. That of high priority has no beginning.
 WITH ready AS MATERIALIZED (
     SELECT seq FROM goqueue_jobs
     WHERE queue = $1 AND visible_after
-        BETWEEN greatest(to_timestamp($2), statement_timestamp() - make_interval(secs => $6 + 5e8::float8))
+        BETWEEN greatest(to_timestamp($2), statement_timestamp() - make_interval(secs => nullif($6::float8, 2e9) + 5e8))
         AND statement_timestamp() - make_interval(secs => greatest(0, $6 - 5e8::float8))
     ORDER BY visible_after
     LIMIT $3
