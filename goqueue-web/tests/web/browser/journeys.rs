@@ -132,7 +132,6 @@ impl Visit {
         }
         self.click("Continue", "1 job run again").await;
         work(&self.queue, true).await;
-        self.client.refresh().await.unwrap();
         until(
             &self.client,
             "return document.querySelectorAll('.narrow .node.succeeded').length === 4",
