@@ -75,7 +75,13 @@ impl Value {
 
     pub(crate) fn bulk_size(&self) -> Result<usize> {
         match self.literal() {
-            Some((_, Lit::Int(_))) => Ok(self.number(1.0, Some(10_000.0))? as usize),
+            Some((negative, Lit::Int(number))) => match number.base10_parse::<usize>() {
+                Ok(size @ 1..=10_000) if !negative => Ok(size),
+                _ => {
+                    let sign = if negative { "-" } else { "" };
+                    Err(self.out_of_range(format!("{sign}{number}"), "1 to 10000"))
+                }
+            },
             _ => Err(self.wrong_kind()),
         }
     }
