@@ -56,9 +56,8 @@ pub(crate) fn steps(workspace: &Metadata, advisories: bool) -> Vec<Step> {
     if advisories {
         steps.push(step("deny --all-features check advisories"));
     }
-    // The facade without features, with all of them on ring, and with each one alone.
-    let on_ring = "--all-features --config build.rustflags=['--cfg','goqueue_ring']";
-    let mut selections = vec!["--no-default-features".into(), on_ring.into()];
+    // The facade without features, with all of them, and with each one alone.
+    let mut selections = vec!["--no-default-features".into(), "--all-features".into()];
     let facade = workspace
         .packages
         .iter()
