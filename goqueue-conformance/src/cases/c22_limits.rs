@@ -190,8 +190,10 @@ pub(crate) async fn no_window_has_more_starts_than_the_rate(harness: &dyn Harnes
 pub(crate) async fn a_drain_waits_for_a_limit_only_while_there_are_jobs(harness: &dyn Harness) {
     let b = Bench::new(harness).await;
     // A worker that stalls loses the starts that it holds, so only a paused clock can use up exactly all.
+    // Without counts, a drain needs one more to see that the queue is empty.
+    let exact = 4 + u32::from(b.driver.inspect().is_none());
     let rate =
-        Rate::new(if b.timing.is_virtual { 4 } else { 1_000 }, FAR).expect("the rate is valid");
+        Rate::new(if b.timing.is_virtual { exact } else { 1_000 }, FAR).expect("the rate is valid");
     let jobs = Vec::from(["a", "b", "c", "d"].map(Probe::succeeding));
     let limit = Limit::new([QUEUE]).concurrency(1).rate(rate);
     let l = Limited::new(b, limit, jobs).await;

@@ -23,7 +23,7 @@ impl Handler for Echo {
 }
 
 #[tokio::test]
-async fn deleted_batches_and_workflows_leave_no_key() {
+async fn deleted_batches_and_workflows_leave_only_keys_that_expire() {
     let server = Server::with(&["--appendonly", "no"]).await;
     let queue = Queue::new(connect(&server.url()).await);
     let short = Duration::from_millis(1);
@@ -42,6 +42,12 @@ async fn deleted_batches_and_workflows_leave_no_key() {
         let worker = Worker::builder(&queue).only_registered().register::<Echo>();
         worker.build().unwrap().drain().await.unwrap();
         let mut keys = server.keys().await;
+        let expires = |key: &mut String| key.ends_with(":history") || key.ends_with(":batchcopy");
+        for key in keys.extract_if(.., expires) {
+            let ttl = server.ask(&format!("TTL {key}")).await;
+            let ttl: i64 = redis::from_redis_value(ttl).unwrap();
+            assert!((1..40 * 86_400).contains(&ttl), "{key}: {ttl}");
+        }
         keys.retain(|key| key.contains(":state:") && !key.ends_with(":worker"));
         if keys.is_empty() {
             return;
