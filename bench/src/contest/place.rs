@@ -25,7 +25,7 @@ impl Place {
             Self::Redis { .. } => &["BullMQ", "apalis-redis", "rsmq_async"],
             Self::Postgres => &["River", "awa", "graphile_worker", "apalis-postgres"],
             Self::Mysql => &["apalis-mysql"],
-            Self::Sqlite => &["River", "apalis-sqlite", "effectum"],
+            Self::Sqlite => &["River", "effectum"],
         }
     }
 

@@ -1,9 +1,9 @@
-//! apalis with large fetches, and with notifications where its backend has them across processes.
+//! apalis with large fetches and notifications. It also polls, because a worker that misses a notification
+//! waits for its next heartbeat.
 
 use apalis::prelude::*;
 use apalis_postgres::PostgresStorage;
 use apalis_redis::{RedisStorage, factory::RedisStorageFactory};
-use apalis_sqlite::SqliteStorage;
 
 use crate::{
     Noop,
@@ -11,17 +11,14 @@ use crate::{
     pools,
 };
 
-const FETCH: usize = 1_000;
-
 pub(crate) type Postgres = PostgresStorage<Noop>;
 pub(crate) type Redis = RedisStorage<Noop>;
-pub(crate) type Sqlite = SqliteStorage<Noop>;
 
 /// Spawns a worker. A function would have to repeat the bounds of apalis.
 macro_rules! spawn_worker {
     ($backend:expr) => {{
         let worker = WorkerBuilder::new("bench")
-            .backend($backend)
+            .backend($backend.poll_with_interval(pools::POLL))
             .concurrency(CONCURRENCY)
             .build(|_: Noop| async { ran() });
         tokio::spawn(async move { stopped(worker.run().await) });
@@ -46,7 +43,7 @@ impl Contender for Postgres {
         let pool = pools::postgres(&task.url).await?;
         PostgresStorage::setup(&pool).await?;
         let config = apalis_postgres::Config::default().queue("default");
-        Ok(PostgresStorage::new(&pool).with_config(config.batch_size(FETCH)))
+        Ok(PostgresStorage::new(&pool).with_config(config.batch_size(1_000)))
     }
 
     async fn start(&self, task: &Task) -> Outcome {
@@ -66,7 +63,8 @@ impl Contender for Postgres {
 impl Contender for Redis {
     async fn open(task: &Task) -> Outcome<Self> {
         let connection = apalis_redis::connect(task.url.as_str()).await?;
-        let config = apalis_redis::Config::default().batch_size(FETCH);
+        // With 1,000, a fetch can exceed the timeout of the connection, which stops the worker.
+        let config = apalis_redis::Config::default().batch_size(100);
         Ok(RedisStorage::new(connection).with_config(config))
     }
 
@@ -79,22 +77,6 @@ impl Contender for Redis {
             &mut factory,
             config
         )?)
-    }
-
-    enqueue_methods!();
-}
-
-impl Contender for Sqlite {
-    async fn open(task: &Task) -> Outcome<Self> {
-        let pool = pools::sqlite(&task.url).await?;
-        // `SqliteStorage::setup` would turn `synchronous` off.
-        SqliteStorage::migrations().run(&pool).await?;
-        let config = apalis_sqlite::Config::default().batch_size(FETCH);
-        Ok(SqliteStorage::new(&pool).with_config(config))
-    }
-
-    async fn start(&self, task: &Task) -> Outcome {
-        spawn_worker!(Self::open(task).await?.poll_with_interval(pools::POLL))
     }
 
     enqueue_methods!();

@@ -30,7 +30,6 @@ fn main() -> Outcome {
     harness::main(async |task| match task.queue.as_str() {
         "apalis-postgres" => measure::<apalis::Postgres>(task).await,
         "apalis-redis" => measure::<apalis::Redis>(task).await,
-        "apalis-sqlite" => measure::<apalis::Sqlite>(task).await,
         "awa" => measure::<awa::Awa>(task).await,
         "BullMQ" => measure::<bullmq::Bullmq>(task).await,
         "graphile_worker" => measure::<graphile::Graphile>(task).await,
