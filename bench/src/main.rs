@@ -173,6 +173,9 @@ struct How {
     /// Skip the other queues
     #[arg(long)]
     no_peers: bool,
+    /// Deprecated and ignored: the other queues get as many jobs as goqueue
+    #[arg(long = "peer-jobs", hide = true)]
+    _peer_jobs: Option<usize>,
 }
 
 impl How {

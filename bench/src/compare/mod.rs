@@ -41,8 +41,11 @@ pub(crate) struct Options {
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
     /// The number of jobs per round on PostgreSQL; the other sizes follow from it
-    #[arg(long, default_value_t = 20_000)]
+    #[arg(long, alias = "sql-jobs", default_value_t = 20_000)]
     jobs: usize,
+    /// The number of jobs per round on Redis [default: twice as many]
+    #[arg(long)]
+    redis_jobs: Option<usize>,
     /// The number of jobs that wait beside lookups and counts
     #[arg(long, default_value_t = 100_000)]
     backlog: usize,

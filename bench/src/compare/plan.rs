@@ -64,7 +64,12 @@ impl Part {
         // Slow peers get as many jobs as goqueue, which limits the sizes.
         let backends = [
             (Self::Postgres, "postgres", "postgres".to_owned(), jobs),
-            (Self::Redis, "redis", "redis".into(), jobs * 2),
+            (
+                Self::Redis,
+                "redis",
+                "redis".into(),
+                options.redis_jobs.unwrap_or(jobs * 2),
+            ),
             (
                 Self::Mysql,
                 server,
