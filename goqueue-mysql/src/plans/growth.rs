@@ -49,8 +49,10 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
         unique: None,
     };
     let jobs: Vec<_> = (0..900).map(job).collect();
-    let id = jobs[450].id;
+    let (id, other) = (jobs[450].id, jobs[750].id);
     driver.push(jobs).await.unwrap();
+    // The first use of a table reads its definition, which MySQL counts as rows.
+    driver.remove(&queue, other).await.unwrap();
     for _ in 0..2 {
         let (jobs, read) = reading(driver, claim(driver, 10)).await;
         assert!(jobs.len() == 3 && (3..100).contains(&read), "{read}");
