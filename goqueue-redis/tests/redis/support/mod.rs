@@ -27,6 +27,7 @@ use goqueue_core::{
     },
 };
 use goqueue_redis::RedisDriver;
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 pub use cluster::Cluster;
 pub use dead_letter::{Hopeless, letter};
@@ -125,10 +126,15 @@ pub fn bodies(jobs: &[Reserved]) -> Vec<String> {
         .collect()
 }
 
-/// Returns a configuration with which nothing times out or polls. `more` continues the table `[redis]`.
+/// Returns a configuration with which nothing polls, and only a lost call times out. `more` continues the table `[redis]`.
 pub fn config(url: &str, more: &str) -> Config {
+    // A call that one thread sends while another one closes the connection stays in the channel of the `redis` crate,
+    // and only fails by its timeout.
+    let has_threads = Handle::try_current()
+        .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+    let wait = if has_threads { "30s" } else { "5m" };
     let toml = format!(
-        "driver = '{url}'\nworker.lease = '1h'\n[redis]\nresponse_timeout = '5m'\n\
+        "driver = '{url}'\nworker.lease = '1h'\n[redis]\nresponse_timeout = '{wait}'\n\
          connect_timeout = '5m'\npoll_interval = '1h'\n{more}"
     );
     Config::from_toml(&toml).unwrap()
