@@ -117,7 +117,7 @@ async fn the_derive_and_the_queue_have_one_rule_for_names() {
     );
     queue.enqueue(LongestNames).await.unwrap();
 
-    let at_compile_time = include_str!("../../../goqueue-macros/tests/ui/bad_name.stderr");
+    let at_compile_time = include_str!("../../../goqueue-macros/ui/tests/ui/bad_name.stderr");
     for name in ["mail welcome", "", &"n".repeat(129)] {
         let error = queue
             .enqueue_raw(name, "null")
@@ -126,7 +126,7 @@ async fn the_derive_and_the_queue_have_one_rule_for_names() {
             .to_string();
         assert!(at_compile_time.contains(&error), "{error}");
     }
-    let at_compile_time = include_str!("../../../goqueue-macros/tests/ui/bad_queue.stderr");
+    let at_compile_time = include_str!("../../../goqueue-macros/ui/tests/ui/bad_queue.stderr");
     for name in ["mail/urgent", "", &"q".repeat(65)] {
         let error = queue
             .enqueue_raw("job", "null")

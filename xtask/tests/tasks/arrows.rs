@@ -12,6 +12,7 @@ const RULES: &[Rule] = &[
     ("goqueue-core", &[]),
     ("goqueue-log", &["goqueue-core"]),
     ("goqueue-macros", &[]),
+    ("goqueue-macros-ui", &[]),
     ("goqueue-memory", &["goqueue-core", "goqueue-log"]),
     ("goqueue-redis", &["goqueue-core"]),
     ("goqueue-sql", &["goqueue-core"]),
