@@ -2,7 +2,13 @@
 //!
 //! This only saves calls. A job that has a record, or that this check misses, reads its record when it is admitted.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{
+    collections::HashSet,
+    sync::{Arc, LazyLock},
+};
+
+use foldhash::fast::RandomState;
+use memchr::memmem::Finder;
 
 use super::outcome_key;
 use crate::{
@@ -17,7 +23,7 @@ const CHUNK: usize = 1_000;
 pub(crate) fn start(shared: &Arc<Shared>, mut jobs: Vec<Ready>) {
     let mut tracked = Vec::new();
     if jobs.len() > 1 {
-        let mut ids = HashSet::new();
+        let mut ids = HashSet::with_hasher(RandomState::default());
         // No call may contain a key twice.
         let is_read = |job: &mut Ready| seems_tracked(job) && ids.insert(job.running.lease().id);
         tracked.extend(jobs.extract_if(.., is_read));
@@ -40,7 +46,8 @@ pub(crate) fn start(shared: &Arc<Shared>, mut jobs: Vec<Ready>) {
 
 /// Does not decode the envelope, since that takes much longer.
 fn seems_tracked(job: &Ready) -> bool {
-    str::from_utf8(job.running.body()).is_ok_and(|body| body.contains("\"tracked_for\""))
+    static FIELD: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"tracked_for\""));
+    FIELD.find(job.running.body()).is_some()
 }
 
 async fn mark_new(store: &dyn StateStore, jobs: &[Ready]) {

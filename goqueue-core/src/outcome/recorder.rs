@@ -1,5 +1,6 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use foldhash::fast::RandomState;
 use tokio::{
     sync::{Notify, mpsc},
     task::yield_now,
@@ -94,7 +95,7 @@ impl Recorder {
 
 /// Takes one run of each job. A job that was enqueued twice may end twice, and no call may contain a key twice.
 fn take_distinct(group: &mut Vec<Run>) -> Vec<Run> {
-    let mut ids = HashSet::with_capacity(group.len());
+    let mut ids = HashSet::with_capacity_and_hasher(group.len(), RandomState::default());
     let copies = group
         .extract_if(.., |run| !ids.insert(run.running.lease().id))
         .collect();
@@ -239,9 +240,6 @@ pub(crate) async fn final_decision(
     shared: &Shared,
     running: &RunningJob,
 ) -> Result<Option<Decision>> {
-    if running.is_without_record() {
-        return Ok(None);
-    }
     let (Some(tracked), Some(outcome)) =
         (running.tracked(), recorded_outcome(shared, running).await?)
     else {

@@ -2,6 +2,8 @@
 
 use std::{any::TypeId, collections::HashMap, fmt, panic::catch_unwind};
 
+use foldhash::fast::RandomState;
+
 use futures_util::future::BoxFuture;
 
 use crate::{
@@ -74,7 +76,7 @@ fn decode_and_run<T: Handler>(cx: JobContext) -> Answer {
 
 /// The job types of one worker, by name.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Registry(HashMap<&'static str, Registration>);
+pub(crate) struct Registry(HashMap<&'static str, Registration, RandomState>);
 
 impl Registry {
     /// Collects all derived job types that are linked into the program.

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{Notify, watch},
@@ -237,7 +238,7 @@ fn after(time: Instant, duration: Duration) -> Instant {
 pub(crate) struct RunningSet {
     lease: Duration,
     next_key: AtomicU64,
-    jobs: Mutex<HashMap<u64, Arc<RunningJob>>>,
+    jobs: Mutex<HashMap<u64, Arc<RunningJob>, RandomState>>,
     /// When all jobs were stopped. Jobs added later are stopped as well.
     stopped_at: OnceLock<Instant>,
     changed: Notify,
@@ -384,7 +385,7 @@ impl RunningSet {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<u64, Arc<RunningJob>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<u64, Arc<RunningJob>, RandomState>> {
         self.jobs.lock()
     }
 }

@@ -97,8 +97,14 @@ pub(super) async fn admit(
     }
     match running.tracked() {
         None => Admission::Run,
+        Some(_) if running.is_without_record() => Admission::Run,
         // Its last worker may have been lost after storing the outcome, or it was enqueued twice.
-        Some(_) => ask_store(shared, running, || final_decision(shared, running)).await,
+        Some(_) => {
+            Box::pin(ask_store(shared, running, || {
+                final_decision(shared, running)
+            }))
+            .await
+        }
     }
 }
 

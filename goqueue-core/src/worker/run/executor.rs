@@ -55,12 +55,8 @@ pub(crate) async fn run(shared: Arc<Shared>, job: Ready) {
         return;
     }
     let started = Instant::now();
-    let (decision, context) = match Envelope::decode(running.body()) {
-        Ok(mut envelope) => {
-            if !is_suspect(&shared, &running) {
-                shared.run.registry.add_options(&mut envelope);
-            }
-            let plan = Plan::new(&shared, &running, envelope);
+    let (decision, context) = match Plan::decode(&shared, &running) {
+        Ok(plan) => {
             let decision = match admit(&shared, &running, &plan.context).await {
                 Admission::Run if is_suspect(&shared, &running) => {
                     // Boxed, so that it does not enlarge the future of every job.
@@ -146,6 +142,14 @@ struct Plan {
 }
 
 impl Plan {
+    fn decode(shared: &Shared, running: &Arc<RunningJob>) -> Result<Self, EnvelopeError> {
+        let mut envelope = Envelope::decode(running.body())?;
+        if !is_suspect(shared, running) {
+            shared.run.registry.add_options(&mut envelope);
+        }
+        Ok(Self::new(shared, running, envelope))
+    }
+
     fn new(shared: &Shared, running: &Arc<RunningJob>, envelope: Envelope) -> Self {
         let (retry, max_attempts) = shared
             .settings
@@ -182,7 +186,7 @@ async fn run_decoded(shared: &Shared, running: &RunningJob, plan: &Plan) -> Deci
     running.permit().inspect(|permit| permit.end());
     if matches!(ending, Some(Err(_))) {
         // A job that was cancelled since the last read is neither retried nor dead-lettered.
-        read_again(shared, running).await;
+        Box::pin(read_again(shared, running)).await;
     }
     match ending {
         None => stopped(running, None),

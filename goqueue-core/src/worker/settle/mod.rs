@@ -60,8 +60,9 @@ impl Stage {
 pub(crate) struct Run {
     pub(crate) running: Arc<RunningJob>,
     pub(crate) decision: Decision,
-    /// The metrics to report once the job is settled. `None` if there are no callbacks.
-    pub(crate) metrics: Option<JobMetrics>,
+    /// The metrics to report once the job is settled. `None` if there are no callbacks. Boxed, since a run is
+    /// moved many times.
+    pub(crate) metrics: Option<Box<JobMetrics>>,
     /// For the history. `None` if the job was not started, or none is recorded.
     timing: Option<Timing>,
     /// How many calls with this settlement failed. Each may have taken effect nevertheless.
@@ -77,7 +78,7 @@ impl Run {
         Self {
             running,
             decision,
-            metrics,
+            metrics: metrics.map(Box::new),
             timing: None,
             failures: 0,
         }
@@ -96,7 +97,7 @@ pub(super) async fn submit(shared: &Shared, mut run: Run) {
     if let Verdict::Dead { reason, error } = &run.decision.verdict {
         // A sink may be slow, and other jobs wait for this one.
         shared.running.mark_ended(&run.running);
-        match dead_letter(shared, &run.running, *reason, error).await {
+        match Box::pin(dead_letter(shared, &run.running, *reason, error)).await {
             DeadLettered::ByDriver => {}
             DeadLettered::Done => run.decision.verdict = Verdict::Ack,
             DeadLettered::Interrupted => run.decision = Decision::released(),
@@ -181,7 +182,8 @@ impl Settler {
             if full_call > 1 {
                 self.gather(&shared, &mut group, full_call).await;
             }
-            settle(&shared, std::mem::take(&mut group), &mut refused).await;
+            let next = Vec::with_capacity(group.len());
+            settle(&shared, std::mem::replace(&mut group, next), &mut refused).await;
         }
         while let Some(ended) = refused.join_next().await {
             ended.unwrap_or_else(pass_panic_on);
