@@ -51,6 +51,9 @@ impl Record {
 
     fn decode(mut record: Bytes) -> Option<Self> {
         let text = |record: &mut Bytes, length: usize| {
+            if length == 0 {
+                return Some(String::new());
+            }
             let text = (length <= record.len()).then(|| record.split_to(length))?;
             Some(String::from_utf8_lossy(&text).into_owned())
         };

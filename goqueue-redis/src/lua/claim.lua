@@ -66,20 +66,26 @@ local jobs, held, expiries = {}, {}, {}
 -- As text, so that Redis does not convert it for each job.
 local expiry = string.format('%.0f', now + duration + 1)
 for _, record in ipairs(records) do
-  if string.byte(record, 1) ~= 1 and is_newer(record) then
+  local is_current = string.byte(record, 1) == 1
+  if not is_current and is_newer(record) then
     -- For a worker that can read it.
     schedule(record, now + 30000)
   else
-    record = valid(record, now)
-    local i = #jobs + 1
-    local has_keys = string.sub(record, 28, 31) ~= '\0\0\0\0'
+    local i, has_keys = #jobs + 1, false
+    if not is_current or string.sub(record, 28, 35) ~= NO_KEYS_OR_ERROR then
+      record = valid(record, now)
+      has_keys = string.sub(record, 28, 31) ~= '\0\0\0\0'
+    end
     local lease = string.sub(record, 8, 23) .. token .. struct.pack('>I2', i * 2 + (has_keys and 1 or 0))
     jobs[i] = record
     held[i * 2 - 1], held[i * 2] = lease, record
-    expiries[i * 2 - 1], expiries[i * 2] = expiry, lease
   end
 end
 if #jobs > 0 then
+  -- Backwards, since a small sorted set searches for the place of each member from the front.
+  for i = 1, #held, 2 do
+    expiries[i], expiries[i + 1] = expiry, held[#held - i]
+  end
   redis.call('HSET', running, unpack(held))
   redis.call('ZADD', leases, unpack(expiries))
   if is_indexed() then

@@ -47,7 +47,8 @@ local function block(job, key_number, now)
 end
 
 local function first_blocked(key_number)
-  return redis.call('ZRANGEBYSCORE', blocked, key_number, key_number, 'LIMIT', 0, 1)[1]
+  -- As text, since Redis converts numbers slowly.
+  return redis.call('ZRANGEBYSCORE', blocked, key_number, key_number, 'LIMIT', '0', '1')[1]
 end
 
 local function forget_key(...)
@@ -93,10 +94,17 @@ local function leave_group(job, now)
   local key_number, before = unpack(redis.call('HMGET', ordering, key, key .. '#'))
   local places, member = (before or 1) - 1, key_number and first_blocked(key_number)
   while member do
-    local next_job = decode(string.sub(member, 7), now)
-    local concurrency = group_of(next_job) or 1
+    local record = string.sub(member, 7)
+    -- Most jobs have normal priority, no unique key and no error, and are moved without decoding them.
+    local usual = string.match(record, '^%z%z%z%z%z%z{"route":"n[cr](%d%d%d%d)', 30 + #key)
+    local next_job = not usual and decode(record, now)
+    local concurrency = math.max(1, usual or group_of(next_job) or 1)
     if places < concurrency then
-      make_ready(next_job, now)
+      if usual then
+        push_back({ record })
+      else
+        make_ready(next_job, now)
+      end
       redis.call('ZREM', blocked, member)
       places, first_due = places + 1, now
     end

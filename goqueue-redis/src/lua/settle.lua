@@ -36,20 +36,30 @@ local verdicts = {
   end,
 }
 
-local lost = {}
+-- Decodes what `finish` needs, and does not copy the body.
+local function keys_of(record)
+  local is_whole, format, id, ordering_key, unique_key = pcall(struct.unpack, '>Bxxxxxxc16xxxxI2c0I2c0', record)
+  return is_whole and format == 1 and { id = id, ordering_key = ordering_key, unique_key = unique_key }
+end
+
+local lost, ended = {}, {}
 -- Backwards, so that released jobs keep their order at the front of the queue.
 for i = #ARGV - 3, 1, -4 do
   local lease, verdict, delay, error = unpack(ARGV, i, i + 3)
   local record = redis.call('HGET', running, lease)
   if record then
-    local due = tonumber(delay) > 0 and now + delay + 1 or now
+    local due = delay ~= '0' and now + delay + 1 or now
     unindex(lease)
-    verdicts[verdict](decode(record, now), due, error)
+    verdicts[verdict](verdict == 'ack' and keys_of(record) or decode(record, now), due, error)
     redis.call('HDEL', running, lease)
-    redis.call('ZREM', leases, lease)
+    ended[#ended + 1] = lease
   else
     lost[#lost + 1] = (i + 3) / 4
   end
+end
+-- If the script fails before this, the leases are removed when they expire.
+for first = 1, #ended, 1000 do
+  redis.call('ZREM', leases, unpack(ended, first, math.min(first + 999, #ended)))
 end
 notify(first_due)
 return lost
