@@ -57,6 +57,10 @@ DECLARE
     next_seq bigint;
     is_blocked boolean;
 BEGIN
+    -- The driver has done it in the statement that deleted the job.
+    IF strpos(current_setting('goqueue.passed_on', true), ',' || old.seq || ',') > 0 THEN
+        RETURN NULL;
+    END IF;
     -- Only if needed, since it is expensive.
     IF to_regclass('goqueue_jobs')::oid IS DISTINCT FROM tg_relid THEN
         callers_path := current_setting('search_path');

@@ -40,11 +40,14 @@ impl PostgresDriver {
         let (seqs, tokens) = keys(leases());
         let left: Vec<_> = settlements.iter().map(groups::left_by).collect();
         let frees_places = left.iter().any(Option::is_some);
+        let ack = if leases().filter_map(Delivery::of).any(|one| one.is_ordered) {
+            sql!("ack_ordered")
+        } else {
+            sql!("ack")
+        };
         let settle = || {
             if !frees_places && verdicts().all(|verdict| *verdict == Verdict::Ack) {
-                return sqlx::query(sql!("ack"))
-                    .bind(seqs.clone())
-                    .bind(tokens.clone());
+                return sqlx::query(ack).bind(seqs.clone()).bind(tokens.clone());
             }
             let delays: Vec<_> = verdicts().map(|verdict| delay(verdict).map(secs)).collect();
             let errors: Vec<_> = verdicts()

@@ -1,6 +1,6 @@
 -- Like claim.sql, for the priority whose range is $6 seconds in the past. That of high priority has no beginning.
 WITH ready AS MATERIALIZED (
-    SELECT seq FROM goqueue_jobs
+    SELECT ctid FROM goqueue_jobs
     WHERE queue = $1 AND visible_after
         BETWEEN greatest(to_timestamp($2), statement_timestamp() - make_interval(secs => nullif($6::float8, 2e9) + 5e8))
         AND statement_timestamp() - make_interval(secs => greatest(0, $6 - 5e8::float8))
@@ -16,9 +16,9 @@ WITH ready AS MATERIALIZED (
         attempt = least(attempt, 2147483646) + 1,
         lost = least(lost, 2147483646) + (token IS NOT NULL)::integer
     -- Not a join: a plan that was made for an empty table would scan all jobs for it.
-    WHERE seq = ANY (ARRAY(SELECT seq FROM ready))
+    WHERE ctid = ANY (ARRAY(SELECT ctid FROM ready))
     RETURNING *
 )
 SELECT seq, id::text, attempt, lost, ordering_key IS NOT NULL AS is_ordered, has_key, body,
-    extract(epoch FROM due_at)::float8 AS due
+    date_part('epoch', due_at) AS due
 FROM claimed ORDER BY due_at

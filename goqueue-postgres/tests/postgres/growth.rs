@@ -62,6 +62,11 @@ async fn ordered_jobs_and_lookups_read_few_rows_with_any_statistics() {
             (3, query!("ack", firsts, [token; 3])),
             (3, query!("claim", "q", 0.0, 100, 600.0, token)),
             (
+                3,
+                query!("ack_ordered", firsts.map(|seq| seq + 1), [token; 3]),
+            ),
+            (3, query!("claim", "q", 0.0, 100, 600.0, token)),
+            (
                 0,
                 query!(
                     "push_ordered",
