@@ -44,15 +44,53 @@ fn seqs_in(rows: &[MySqlRow]) -> Result<Vec<u64>, Fault> {
     rows.iter().map(|row| row::get(row, "seq")).collect()
 }
 
+/// Adds the statements that find up to a number of blocked jobs per group. Returns the positions of their results.
+fn put_first_jobs(
+    message: &mut Message,
+    prefix: &str,
+    limits: BTreeMap<&Group, usize>,
+) -> Vec<usize> {
+    let (two, more): (Vec<_>, Vec<_>) = limits.into_iter().partition(|(_, limit)| *limit == 2);
+    let mut results = Vec::new();
+    for of_queue in two.chunk_by(|((a, _), _), ((b, _), _)| a == b) {
+        let ((queue, _), _) = of_queue[0];
+        let groups = joined(of_queue, " UNION ALL ", |text, ((_, id), _)| {
+            write!(text, "SELECT {} AS id", Hex(id))
+        });
+        results.push(message.add(sql!(
+            "first_two_of_groups",
+            prefix,
+            queue = Name(queue),
+            groups = groups
+        )));
+    }
+    let each = joined(more, "UNION ALL ", |text, ((queue, id), limit)| {
+        text.write_str(&sql!(
+            "first_of_group",
+            prefix,
+            queue = Name(queue),
+            id = Hex(id),
+            limit = limit
+        ))
+    });
+    if !each.is_empty() {
+        results.push(message.add(each + ";\n"));
+    }
+    results
+}
+
 impl Shared {
     /// Blocks the new jobs that get no place, so that claims do not have to pass them.
     pub(crate) async fn join_pushed(&self, jobs: &[&NewJob]) {
         let joins = |job: &&&NewJob| job.delay.is_zero() && Route::of(&job.body).group.is_some();
-        let ids = joined(jobs.iter().filter(joins), ",", |text, job| {
-            write!(text, "{}", Hex(job.id.as_uuid().as_bytes()))
-        });
+        let ids: BTreeSet<_> = jobs
+            .iter()
+            .filter(joins)
+            .map(|job| (&job.queue, *job.id.as_uuid().as_bytes()))
+            .collect();
+        let these = by_key("id", ids.iter().map(|(queue, id)| (*queue, &id[..])));
         let join = async {
-            let seqs = self.without_place(format!("job.id IN ({ids})")).await?;
+            let seqs = self.without_place(these).await?;
             self.transact(|| self.join_groups(&seqs)).await
         };
         if !ids.is_empty()
@@ -225,23 +263,14 @@ impl Shared {
             limits.keys().map(|(queue, id)| (queue, &id[..])),
         );
         let counts = question.add(sql!("count_places", prefix, groups = groups));
-        let first = joined(limits, "UNION ALL ", |text, ((queue, id), limit)| {
-            text.write_str(&sql!(
-                "first_of_group",
-                prefix,
-                queue = Name(queue),
-                id = Hex(id),
-                limit = limit
-            ))
-        });
-        let first = question.add(first + ";\n");
+        let firsts = put_first_jobs(&mut question, prefix, limits);
         let answers = session.open(question).await?;
 
         let (mut places, mut next) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
         for row in &answers[counts].rows {
             places.insert(group_in(row)?, row::get::<u64>(row, "places")?);
         }
-        for row in &answers[first].rows {
+        for row in firsts.into_iter().flat_map(|at| &answers[at].rows) {
             let places = places.entry(group_in(row)?).or_default();
             if *places < row::get(row, "concurrency")? {
                 *places += 1;

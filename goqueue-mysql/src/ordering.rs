@@ -333,8 +333,8 @@ pub(crate) fn ordering_key(row: &MySqlRow) -> Result<Option<OrderingKey>, Fault>
 
 fn current_jobs(rows: &[MySqlRow]) -> Result<BTreeMap<OrderingKey, u64>, Fault> {
     let pointer = |row| {
-        let seq = row::get(row, "seq")?;
-        Ok(ordering_key(row)?.map(|key| (key, seq)))
+        let seq: Option<u64> = row::get(row, "seq")?;
+        Ok(ordering_key(row)?.zip(seq))
     };
     rows.iter()
         .filter_map(|row| pointer(row).transpose())
@@ -343,15 +343,11 @@ fn current_jobs(rows: &[MySqlRow]) -> Result<BTreeMap<OrderingKey, u64>, Fault> 
 
 /// Returns a statement that finds the first job of each key.
 pub(crate) fn first_jobs(prefix: &str, keys: &[&OrderingKey]) -> String {
-    let each = joined(keys, "UNION ALL ", |text, OrderingKey { queue, key }| {
-        text.write_str(&sql!(
-            "first_in_lanes",
-            prefix,
-            queue = Name(queue),
-            key = Hex(key)
-        ))
-    });
-    each + ";\n"
+    sql!(
+        "first_in_lanes",
+        prefix,
+        lanes = where_keys(keys.iter().copied())
+    )
 }
 
 fn where_keys<'a>(keys: impl IntoIterator<Item = &'a OrderingKey>) -> String {

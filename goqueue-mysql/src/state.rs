@@ -2,7 +2,8 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    fmt::Write,
+    fmt::{Display, Write},
+    mem::discriminant,
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -29,6 +30,8 @@ use crate::{
 
 /// The most records per page.
 const MAX_PAGE: usize = 1_000;
+/// The most changes per statement, in which the server compares each id with each other one.
+const MAX_CHANGES: usize = 50;
 
 #[async_trait]
 impl StateStore for MysqlDriver {
@@ -77,8 +80,9 @@ impl Shared {
         sorted.sort_by_key(|write| &write.key);
         let mut message = Message::new();
         message.add(BEGIN);
-        for alike in sorted.chunk_by(|a, b| is_put(a) && is_put(b) && a.condition == b.condition) {
-            for some in chunks(alike, usize::MAX, size) {
+        for alike in sorted.chunk_by(|a, b| are_alike(a, b)) {
+            let most = expected_version(alike[0]).map_or(usize::MAX, |_| MAX_CHANGES);
+            for some in chunks(alike, most, size) {
                 self.put_writes(&mut message, some);
             }
         }
@@ -107,22 +111,22 @@ impl Shared {
         Ok(writes.iter().map(outcome).collect())
     }
 
-    /// Adds the statement for one write to `message`, or for several that [`is_put`] allows to join.
+    /// Adds the statement for one write to `message`, or for several that [are alike](are_alike).
     fn put_writes(&self, message: &mut Message, writes: &[&RecordWrite]) {
         let prefix = &self.settings.prefix;
         let [write, ..] = writes else { return };
         let (kind, id) = (Hex(write.key.kind.as_bytes()), Hex(write.key.id.as_bytes()));
         match (&write.record, write.condition) {
-            (Some(record), WriteCondition::Version(expected)) => message.add(sql!(
-                "change_record",
+            (Some(_), WriteCondition::Version(_)) => message.add(sql!(
+                "change_records",
                 prefix,
-                kind = kind,
-                id = id,
-                expected = expected,
-                version = record.version,
-                value = Hex(&record.value),
-                wakes_at = time(write.wakes_in),
-                expires_at = time(write.expires_in)
+                keys = where_keys(writes.iter().map(|write| &write.key)),
+                expected = by_id(writes, expected_version),
+                version = by_id(writes, |write| Some(write.record.as_ref()?.version)),
+                value = by_id(writes, |write| Some(Hex(&write.record.as_ref()?.value))),
+                wakes_in = by_id(writes, |write| write.wakes_in.map(clock::delay)),
+                expires_in = by_id(writes, |write| write.expires_in.map(clock::delay)),
+                never = NEVER
             )),
             (Some(_), condition) => {
                 let replace = match condition {
@@ -208,9 +212,37 @@ impl Shared {
     }
 }
 
-/// Returns whether a write stores a record whatever its version. One statement stores several.
-fn is_put(write: &RecordWrite) -> bool {
-    write.record.is_some() && !matches!(write.condition, WriteCondition::Version(_))
+/// Returns whether one statement can make both writes.
+fn are_alike(a: &RecordWrite, b: &RecordWrite) -> bool {
+    a.record.is_some()
+        && b.record.is_some()
+        && a.key.kind == b.key.kind
+        && discriminant(&a.condition) == discriminant(&b.condition)
+}
+
+fn expected_version(write: &RecordWrite) -> Option<u64> {
+    match write.condition {
+        WriteCondition::Version(version) => Some(version),
+        WriteCondition::Always | WriteCondition::Absent => None,
+    }
+}
+
+/// Returns an expression that has the value for the record of a row, or NULL.
+fn by_id<'a, T: Display>(
+    writes: &[&'a RecordWrite],
+    value: impl Fn(&'a RecordWrite) -> Option<T>,
+) -> String {
+    let values = writes
+        .iter()
+        .filter_map(|write| Some((&write.key.id, value(write)?)));
+    let cases = joined(values, " ", |text, (id, value)| {
+        write!(text, "WHEN {} THEN {value}", Hex(id.as_bytes()))
+    });
+    if cases.is_empty() {
+        "NULL".into()
+    } else {
+        format!("CASE id {cases} END")
+    }
 }
 
 /// Returns the size of a write in a statement.

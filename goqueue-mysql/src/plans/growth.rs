@@ -78,6 +78,37 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
 }
 
 #[tokio::test]
+async fn jobs_join_and_leave_groups_without_reading_the_backlog() {
+    let tables = Tables::on(SERVER).await;
+    let driver = &tables.driver;
+    let job = |group: usize| NewJob {
+        id: JobId::new(),
+        queue: queue(),
+        body: format!(r#"{{"route":"nc0001{group:032}"}}"#).into(),
+        delay: Duration::ZERO,
+        ordering_key: None,
+        unique: None,
+    };
+    driver
+        .push((0..900).map(|n| job(n / 300)).collect())
+        .await
+        .unwrap();
+    for _ in 0..2 {
+        let (pushed, read) = reading(driver, driver.push(vec![job(1)])).await;
+        assert!(pushed.is_ok() && (1..200).contains(&read), "{read}");
+        let (jobs, read) = reading(driver, claim(driver, 10)).await;
+        assert!(jobs.len() == 3 && (3..200).contains(&read), "{read}");
+        let acks = jobs.into_iter().map(|job| Settlement {
+            lease: job.lease,
+            verdict: Verdict::Ack,
+        });
+        let (acked, read) = reading(driver, driver.settle(acks.collect())).await;
+        assert!(acked.is_ok() && (3..200).contains(&read), "{read}");
+    }
+    tables.drop().await;
+}
+
+#[tokio::test]
 async fn a_listing_passes_a_bounded_number_of_other_jobs() {
     let (mut tables, queue) = (Tables::on(SERVER).await, queue());
     tables.fill(500, "n").await;
