@@ -26,8 +26,8 @@ const KINDS: [Kind; 5] = [
         Some(0.5),
     ),
     (
-        "100,000 groups",
-        |job, n| job.group(n % 100_000).group_concurrency(2),
+        "a group per job",
+        |job, n| job.group(n).group_concurrency(2),
         Some(0.5),
     ),
     (
@@ -47,7 +47,7 @@ pub(crate) struct Options {
     /// The backend
     #[arg(value_parser = ["memory", "sqlite", "redis", "postgres", "mariadb", "mysql"])]
     backend: String,
-    /// The number of jobs of each kind, which also limits the number of groups
+    /// The number of jobs of each kind
     #[arg(long, default_value_t = 100_000)]
     jobs: usize,
     /// The number of rounds; the result is their median

@@ -43,11 +43,11 @@ pub(crate) struct Options {
     /// The number of jobs per round on PostgreSQL; the other sizes follow from it
     #[arg(long, alias = "sql-jobs", default_value_t = 20_000)]
     jobs: usize,
-    /// The number of jobs per round on Redis [default: twice as many]
+    /// The number of jobs per round on Redis [default: 5,000 beside other queues, otherwise twice as many]
     #[arg(long)]
     redis_jobs: Option<usize>,
     /// The number of jobs that wait beside lookups and counts
-    #[arg(long, default_value_t = 100_000)]
+    #[arg(long, default_value_t = 1_000_000)]
     backlog: usize,
     /// The number of rounds; the result is their median
     #[arg(long, default_value_t = 3)]

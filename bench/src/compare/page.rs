@@ -142,7 +142,7 @@ impl Table {
     fn set(&mut self, figure: &Figure, column: &str, text: String) {
         // The column names the backend.
         let name = match figure.name.split_once(": ") {
-            Some(("redis" | "postgres" | "mysql" | "sqlite", name)) => name,
+            Some(("redis" | "postgres" | "mysql" | "mariadb" | "sqlite", name)) => name,
             _ => &figure.name,
         };
         let row = format!("{name} ({})", figure.unit).replace("(x ", "(× ");

@@ -15,6 +15,8 @@ pub(super) enum Part {
     Sqlite,
     OpenTransaction,
     Options,
+    Limits,
+    Batches,
     Backlog,
     Resources,
     Idle,
@@ -32,6 +34,8 @@ impl Part {
             Self::Sqlite => "SQLite",
             Self::OpenTransaction => "Under an open PostgreSQL transaction",
             Self::Options => "The price of each option",
+            Self::Limits => "Limits, groups and priorities",
+            Self::Batches => "Batches and workflows",
             Self::Backlog => "Lookups and counts beside a backlog",
             Self::Resources => "Retries, storage and memory",
             Self::Idle => "An idle worker",
@@ -68,7 +72,12 @@ impl Part {
                 Self::Redis,
                 "redis",
                 "redis".into(),
-                options.redis_jobs.unwrap_or(jobs * 2),
+                // With more, the worker of apalis-redis can stop with a script error.
+                options.redis_jobs.unwrap_or(if self.is_contest() {
+                    jobs.min(5_000)
+                } else {
+                    jobs * 2
+                }),
             ),
             (
                 Self::Mysql,
@@ -86,7 +95,15 @@ impl Part {
             let mut commands = match self {
                 _ if self == backend => vec![only("rates")],
                 Self::Options => vec![workload("tracked", size / 2), workload("ordered", size / 4)],
-                Self::Backlog => vec![workload("lookups", backlog), workload("counts", backlog)],
+                Self::Limits => vec![
+                    sized(&format!("limits {name}"), size / 2),
+                    sized(&format!("groups {name}"), size / 2),
+                ],
+                Self::Batches if backend <= Self::Redis => vec![sized(
+                    &format!("batches {name} --waiting {}", jobs / 4),
+                    size,
+                )],
+                Self::Backlog => vec![workload("lookups", backlog)],
                 Self::Resources => vec![only("fail-once,memory")],
                 Self::Idle if backend != Self::Sqlite => vec![format!("{command} --only idle")],
                 Self::Plots => vec![format!("{command} --only plots --jobs {}", size / 2)],
@@ -97,13 +114,6 @@ impl Part {
                     "schedules --backend {name} --jobs {} --rounds 1",
                     jobs / 2
                 ));
-                if matches!(backend, Self::Postgres | Self::Redis) {
-                    let waiting = jobs / 20;
-                    commands.push(sized(
-                        &format!("batches {name} --waiting {waiting}"),
-                        size / 2,
-                    ));
-                }
                 if backend == Self::Postgres {
                     commands.push(workload("transactions", size / 5));
                 }

@@ -9,9 +9,9 @@ use std::{
 use goqueue::{
     Queue, QueueName, Result, async_trait,
     driver::{
-        Capabilities, Claim, ClaimRequest, Dispatcher, Driver, DueRecords, Lease, LeaseOutcome,
-        Maintenance, NewJob, Page, PageRequest, PushOutcome, Record, RecordKey, RecordWrite,
-        Settlement, StateStore, WriteOutcome,
+        Capabilities, Claim, ClaimRequest, Dispatcher, Driver, DueRecords, Feature, Lease,
+        LeaseOutcome, Maintenance, NewJob, Page, PageRequest, PushOutcome, ReadyPriorities, Record,
+        RecordKey, RecordWrite, Routing, Settlement, StateStore, WriteOutcome,
     },
 };
 
@@ -59,6 +59,10 @@ impl Driver for Counting {
         Some(self)
     }
 
+    fn routing(&self) -> Option<&dyn Routing> {
+        Some(self)
+    }
+
     async fn ping(&self) -> Result<()> {
         self.counted().ping().await
     }
@@ -85,6 +89,21 @@ impl Driver for Counting {
 
     async fn close(&self) -> Result<()> {
         self.counted().close().await
+    }
+}
+
+#[async_trait]
+impl Routing for Counting {
+    fn supports(&self, feature: Feature) -> bool {
+        self.inner.routing_for(feature).is_some()
+    }
+
+    async fn ready_priorities(&self, queue: &QueueName) -> Result<ReadyPriorities> {
+        let routing = self
+            .counted()
+            .routing()
+            .expect("the backend has priorities");
+        routing.ready_priorities(queue).await
     }
 }
 

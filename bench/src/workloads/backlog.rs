@@ -49,6 +49,7 @@ pub(super) async fn lookups(setup: &Setup) -> Result<Vec<Figure>, Failure> {
         ));
     }
     figures.push(polling(&queue).await?);
+    figures.push(counts_of(&queue, CALLS * setup.rounds).await?);
     Ok(figures)
 }
 
@@ -113,24 +114,32 @@ async fn polling(queue: &Queue) -> Result<Figure, Failure> {
 }
 
 pub(super) async fn counts(setup: &Setup) -> Result<Vec<Figure>, Failure> {
-    let (queue, name) = (setup.empty_queue().await?, QueueName::new(Noop::QUEUE)?);
+    let queue = setup.empty_queue().await?;
     measures::bulk(&queue, setup.jobs, PAYLOAD).await?;
-    let inspect = queue.inspect()?;
-    let (quick, exact) = (0..setup.rounds)
-        .map(|_| (inspect.quick_stats(&name), inspect.stats(&name)))
-        .unzip();
+    Ok(vec![counts_of(&queue, CALLS * setup.rounds).await?])
+}
+
+async fn counts_of(queue: &Queue, calls: usize) -> Result<Figure, Failure> {
+    let (inspect, name) = (queue.inspect()?, QueueName::new(Noop::QUEUE)?);
+    let quick = (0..calls).map(|_| inspect.quick_stats(&name)).collect();
     let quick = Figure::with_target(
         "quick counts",
         "ms",
         millis(quick).await?,
         Target::AtMost(50.0),
     );
-    print(&Figure::plain("exact counts", "ms", millis(exact).await?));
+    let began = Instant::now();
+    let exact = inspect.stats(&name).await?.ready;
+    print(&Figure::plain(
+        "exact counts",
+        "ms",
+        began.elapsed().as_secs_f64() * 1e3,
+    ));
     let ready = inspect.quick_stats(&name).await?.stats.ready;
     print(&Figure::plain(
         "quick counts",
         "x the ready jobs",
-        ready as f64 / setup.jobs as f64,
+        ready as f64 / exact as f64,
     ));
-    Ok(vec![quick])
+    Ok(quick)
 }

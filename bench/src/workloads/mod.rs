@@ -37,7 +37,7 @@ pub(crate) enum Workload {
     Tracked(Setup),
     /// Drain plain jobs with and without a prefetch
     Prefetch(Setup),
-    /// Measure `status` and `cancel` beside a backlog, and beside a tenth of it
+    /// Measure `status` and `cancel` beside a backlog and beside a tenth of it, and then its counts
     Lookups(Setup),
     /// Measure quick and exact counts of a backlog
     Counts(Setup),
