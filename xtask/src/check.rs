@@ -44,8 +44,8 @@ fn step(arguments: &str) -> Step {
     arguments.split(' ').map(String::from).collect()
 }
 
-/// Returns all checks. `advisories` adds the one that downloads the advisory database.
-pub(crate) fn steps(workspace: &Metadata, advisories: bool) -> Vec<Step> {
+/// Returns the lints. `advisories` adds the one that downloads the advisory database.
+pub(crate) fn lints(advisories: bool) -> Vec<Step> {
     let mut steps = vec![
         step("fmt --all --check"),
         step("clippy --workspace --all-targets --all-features -- --deny warnings"),
@@ -56,7 +56,11 @@ pub(crate) fn steps(workspace: &Metadata, advisories: bool) -> Vec<Step> {
     if advisories {
         steps.push(step("deny --all-features check advisories"));
     }
-    // The facade without features, with all of them, and with each one alone.
+    steps
+}
+
+/// Returns the checks of the facade without features, with all of them, and with each one alone.
+pub(crate) fn features(workspace: &Metadata) -> Vec<Step> {
     let mut selections = vec!["--no-default-features".into(), "--all-features".into()];
     let facade = workspace
         .packages
@@ -72,8 +76,7 @@ pub(crate) fn steps(workspace: &Metadata, advisories: bool) -> Vec<Step> {
             "clippy --package {FACADE} {features} -- --deny warnings"
         ))
     };
-    steps.extend(selections.into_iter().map(clippy));
-    steps
+    selections.into_iter().map(clippy).collect()
 }
 
 /// Returns the check that builds the first program of the guide as a new user would: in a separate package

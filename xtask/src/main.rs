@@ -93,6 +93,12 @@ struct CheckArgs {
     /// network access
     #[arg(long)]
     advisories: bool,
+    /// Only run rustfmt, clippy, rustdoc and cargo-deny on the workspace
+    #[arg(long)]
+    lints: bool,
+    /// Only check the builds with other features and dependencies
+    #[arg(long, conflicts_with_all = ["lints", "advisories"])]
+    builds: bool,
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -129,13 +135,18 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
         Task::Fixtures => compat::fixtures(&workspace).await,
         Task::Recipes => recipes::test(&workspace).await,
         Task::Package(options) => package::check(&options, &workspace).map(|()| 0),
-        Task::Check(args) => {
-            check::run(&check::steps(&workspace, args.advisories), &workspace).await
-        }
-        Task::Ci(args) => {
-            let mut steps = check::steps(&workspace, args.advisories);
-            steps.push(check::first_program(&workspace)?);
-            steps.extend(check::beside_sqlite(&workspace)?);
+        Task::Check(ref args) | Task::Ci(ref args) => {
+            let mut steps = Vec::new();
+            if !args.builds {
+                steps.extend(check::lints(args.advisories));
+            }
+            if !args.lints {
+                steps.extend(check::features(&workspace));
+                if matches!(task, Task::Ci(_)) {
+                    steps.push(check::first_program(&workspace)?);
+                    steps.extend(check::beside_sqlite(&workspace)?);
+                }
+            }
             check::run(&steps, &workspace).await
         }
     }
