@@ -237,3 +237,13 @@ async fn credentials_and_region_come_from_the_environment_and_from_profiles() {
     assert!(output.contains("credential"), "{output}");
     std::fs::remove_dir_all(dir).unwrap();
 }
+
+#[tokio::test]
+async fn a_prefetch_is_refused_by_name() {
+    let url = MINISTACK.url(Kind::Standard);
+    let worker = Worker::builder(&client(&url).await)
+        .only_registered()
+        .register::<Good>();
+    let error = worker.prefetch(10).build().unwrap_err();
+    assert!(error.to_string().contains("worker.prefetch"), "{error}");
+}
