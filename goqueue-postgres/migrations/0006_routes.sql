@@ -65,7 +65,7 @@ BEGIN
             WHEN keeps_position THEN due_at
             ELSE clock_timestamp() - interval '1000000000 s' * position(substring(body FROM 11 FOR 1) IN 'lh'::bytea)
         END
-        WHERE ctid = ANY (chosen);
+        WHERE ctid = ANY (chosen) AND right(group_key, 1) = '-';
         GET DIAGNOSTICS changed = ROW_COUNT;
         EXIT WHEN changed = cardinality(chosen);
     END LOOP;

@@ -8,7 +8,7 @@ SELECT extract(epoch FROM (
         LIMIT 1
     ))::float8 - extract(epoch FROM statement_timestamp())::float8 AS next,
     extract(epoch FROM statement_timestamp())::float8 AS now
--- The subqueries hide the sizes from the planner, which would otherwise plan each call anew.
+-- The subqueries hide the sizes from the planner, which would otherwise make a new plan for each call.
 FROM unnest((SELECT $1::text[]), (SELECT $2::float8[]), (SELECT $3::float8[]))
     WITH ORDINALITY AS asked (queue, scan_start, horizon, place)
 ORDER BY place
