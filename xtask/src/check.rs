@@ -79,6 +79,20 @@ pub(crate) fn features(workspace: &Metadata) -> Vec<Step> {
     selections.into_iter().map(clippy).collect()
 }
 
+/// Returns the lints of the benchmark's programs for other queues, which are outside the workspace.
+pub(crate) fn peers(workspace: &Metadata) -> Vec<Step> {
+    let lints = |name: &str| {
+        let manifest = format!("--manifest-path=bench/peers/{name}/Cargo.toml");
+        let mut clippy = step(&format!("clippy {manifest} -- --deny warnings"));
+        clippy.insert(1, format!("--target-dir={}", workspace.target_directory));
+        [step(&format!("fmt {manifest} --check")), clippy]
+    };
+    ["common", "effectum", "mysql"]
+        .into_iter()
+        .flat_map(lints)
+        .collect()
+}
+
 /// Returns the check that builds the first program of the guide as a new user would: in a separate package
 /// without a lock file, with the latest version of every dependency.
 pub(crate) fn first_program(workspace: &Metadata) -> Result<Step, Box<dyn Error>> {

@@ -70,8 +70,8 @@ enum Task {
     /// Run all checks of `.ci/run` except the tests
     ///
     /// In addition to `check`, this builds the first program of the guide with the latest version of
-    /// every dependency, and resolves the SQLite driver beside other crates that use SQLite. Both require
-    /// network access.
+    /// every dependency, resolves the SQLite driver beside other crates that use SQLite, and lints the
+    /// benchmark's programs for other queues. All require network access.
     Ci(CheckArgs),
     /// Check that programs of the releases keep compiling and running; installs cargo-semver-checks
     Compat {
@@ -143,6 +143,7 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
             if !args.lints {
                 steps.extend(check::features(&workspace));
                 if matches!(task, Task::Ci(_)) {
+                    steps.extend(check::peers(&workspace));
                     steps.push(check::first_program(&workspace)?);
                     steps.extend(check::beside_sqlite(&workspace)?);
                 }
