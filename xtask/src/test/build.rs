@@ -15,6 +15,9 @@ use crate::services::Service;
 /// build without it.
 const WITH_MYSQL: &str = "--features=goqueue-examples/mysql,goqueue-guides/mysql";
 
+/// Makes the first build of all crates shorter. `CARGO_INCREMENTAL=1` overrides it.
+const NOT_INCREMENTAL: &str = "--config=profile.dev.incremental=false";
+
 /// The kinds of tests, in the order in which they start. Unit tests are short, and use the processors
 /// while the last integration tests wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,7 +53,7 @@ pub(super) async fn tests(
 ) -> Result<Vec<Test>, Box<dyn Error>> {
     let mut args = vec!["test".to_owned()];
     if crates.is_empty() {
-        args.extend(["--workspace", WITH_MYSQL].map(String::from));
+        args.extend(["--workspace", WITH_MYSQL, NOT_INCREMENTAL].map(String::from));
     } else {
         args.extend(crates.iter().map(|name| format!("--package={name}")));
         args.push("--all-features".into());
