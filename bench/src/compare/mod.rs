@@ -41,7 +41,7 @@ pub(crate) struct Options {
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
     /// The number of jobs per round on PostgreSQL; the other sizes follow from it
-    #[arg(long, alias = "sql-jobs", default_value_t = 20_000)]
+    #[arg(long, alias = "sql-jobs", default_value_t = 10_000)]
     jobs: usize,
     /// The number of jobs per round on Redis [default: 5,000 beside other queues, otherwise twice as many]
     #[arg(long)]

@@ -36,7 +36,7 @@ impl Part {
             Self::Options => "The price of each option",
             Self::Limits => "Limits, groups and priorities",
             Self::Batches => "Batches and workflows",
-            Self::Backlog => "Lookups and counts beside a backlog",
+            Self::Backlog => "Lookups, counts and keys beside a backlog",
             Self::Resources => "Retries, storage and memory",
             Self::Idle => "An idle worker",
             Self::Memory => "The memory driver",
@@ -97,13 +97,19 @@ impl Part {
                 Self::Options => vec![workload("tracked", size / 2), workload("ordered", size / 4)],
                 Self::Limits => vec![
                     sized(&format!("limits {name}"), size / 2),
-                    sized(&format!("groups {name}"), size / 2),
+                    sized(&format!("groups {name}"), size),
                 ],
                 Self::Batches if backend <= Self::Redis => vec![sized(
                     &format!("batches {name} --waiting {}", jobs / 4),
                     size,
                 )],
-                Self::Backlog => vec![workload("lookups", backlog)],
+                Self::Backlog => vec![
+                    workload("lookups", backlog),
+                    format!(
+                        "ordered --backend {name} --backlog {backlog} --jobs {} --rounds 1",
+                        size / 2
+                    ),
+                ],
                 Self::Resources => vec![only("fail-once,memory")],
                 Self::Idle if backend != Self::Sqlite => vec![format!("{command} --only idle")],
                 Self::Plots => vec![format!("{command} --only plots --jobs {}", size / 2)],
@@ -112,7 +118,7 @@ impl Part {
             if self == Self::Options {
                 commands.push(format!(
                     "schedules --backend {name} --jobs {} --rounds 1",
-                    jobs / 2
+                    jobs.min(10_000)
                 ));
                 if backend == Self::Postgres {
                     commands.push(workload("transactions", size / 5));

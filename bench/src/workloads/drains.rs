@@ -111,11 +111,7 @@ impl Drain {
     }
 }
 
-pub(super) async fn ordered(
-    setup: &Setup,
-    batch: usize,
-    backlog: Option<usize>,
-) -> Result<Vec<Figure>, Failure> {
+pub(super) async fn ordered(setup: &Setup, batch: usize) -> Result<Vec<Figure>, Failure> {
     let (plain, mut figures) = (Drain::plain(setup), Vec::new());
     // Ten keys allow ten jobs at a time, so the plain jobs get no more.
     for (name, layout, concurrency) in [
@@ -148,25 +144,22 @@ pub(super) async fn ordered(
                 .await?,
         );
     }
-    if let Some(backlog) = backlog {
-        let layout = Layout::InTurn(10);
-        let [long, short] = [backlog, backlog / 10].map(|backlog| Drain {
-            layout,
-            backlog,
-            batch,
-            ..plain
-        });
-        figures.push(
-            long.against(
-                short,
-                setup,
-                "10 keys, against a tenth of the backlog",
-                1.25,
-            )
-            .await?,
-        );
-    }
     Ok(figures)
+}
+
+pub(super) async fn ordered_backlog(
+    setup: &Setup,
+    batch: usize,
+    backlog: usize,
+) -> Result<Vec<Figure>, Failure> {
+    let [long, short] = [backlog, backlog / 10].map(|backlog| Drain {
+        layout: Layout::InTurn(10),
+        backlog,
+        batch,
+        ..Drain::plain(setup)
+    });
+    let name = "10 keys, against a tenth of the backlog";
+    Ok(vec![long.against(short, setup, name, 1.25).await?])
 }
 
 pub(super) async fn tracked(setup: &Setup) -> Result<Vec<Figure>, Failure> {

@@ -29,7 +29,7 @@ pub(crate) enum Workload {
         /// The number of jobs per enqueue call
         #[arg(long, default_value = "1000")]
         batch: std::num::NonZeroUsize,
-        /// Also compare the rate at this backlog with that at a tenth of it
+        /// Instead, compare the rate at this backlog with that at a tenth of it
         #[arg(long)]
         backlog: Option<usize>,
     },
@@ -113,7 +113,10 @@ impl Workload {
                 setup,
                 batch,
                 backlog,
-            } => drains::ordered(setup, batch.get(), *backlog).await,
+            } => match *backlog {
+                Some(backlog) => drains::ordered_backlog(setup, batch.get(), backlog).await,
+                None => drains::ordered(setup, batch.get()).await,
+            },
             Self::Tracked(setup) => drains::tracked(setup).await,
             Self::Prefetch(setup) => drains::prefetch(setup).await,
             Self::Lookups(setup) => backlog::lookups(setup).await,
