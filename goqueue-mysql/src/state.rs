@@ -239,7 +239,8 @@ fn by_id<'a, T: Display>(
         write!(text, "WHEN {} THEN {value}", Hex(id.as_bytes()))
     });
     if cases.is_empty() {
-        "NULL".into()
+        // On MySQL, a sum with an untyped NULL is a float, which cannot hold `NEVER`.
+        "CAST(NULL AS SIGNED)".into()
     } else {
         format!("CASE id {cases} END")
     }
