@@ -239,8 +239,8 @@ async fn credentials_and_region_come_from_the_environment_and_from_profiles() {
 }
 
 #[tokio::test]
-async fn a_prefetch_is_refused_by_name() {
-    let url = MINISTACK.url(Kind::Standard);
+async fn a_prefetch_is_refused_by_name_where_it_would_cost_attempts() {
+    let url = MINISTACK.url(Kind::Fifo);
     let worker = Worker::builder(&client(&url).await)
         .only_registered()
         .register::<Good>();
