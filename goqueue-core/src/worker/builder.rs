@@ -105,8 +105,8 @@ impl WorkerBuilder {
     }
 
     /// Sets how many jobs the worker may reserve beyond its free slots; 0 by default. This speeds up a backlog of very
-    /// short jobs. A job that gets no slot within a second is released, so backends that count this as an attempt (SQS)
-    /// do not support it.
+    /// short jobs. A job that gets no slot within a second is released, so backends that count this as an attempt
+    /// (SQS FIFO queues) do not support it.
     pub fn prefetch(mut self, jobs: u16) -> Self {
         self.settings.prefetch = jobs;
         self
