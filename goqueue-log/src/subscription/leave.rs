@@ -27,7 +27,7 @@ pub(super) async fn exit(
             target: SUBSCRIBER,
             topic = %shared.checked.topic, consumer_group = %shared.checked.group,
             subscriber_name = %shared.me.name, %partition,
-            "partition worker did not stop in time; releasing its lease"
+            "partition worker did not stop in time"
         );
     }
     partition

@@ -38,7 +38,8 @@ pub(super) struct View<'a> {
     pub(super) me: &'a SubscriberId,
     /// The partitions that this subscriber reads.
     pub(super) mine: &'a HashSet<PartitionKey>,
-    /// Partitions it has released whose workers are still stopping. They may be claimed again.
+    /// Partitions whose workers are still returning undelivered messages. They are not claimed again
+    /// until then, since a new worker would fetch later messages first.
     pub(super) leaving: &'a HashSet<PartitionKey>,
 }
 
@@ -105,7 +106,9 @@ impl Sharer {
         plan.excess = self.excess(view, &is_active, kept, cap);
         let kept = kept - plan.excess.len();
         let is_taken = |p: &PartitionKey| {
-            held.get(p).is_some_and(|holder| *holder != view.me) || view.mine.contains(p)
+            held.get(p).is_some_and(|holder| *holder != view.me)
+                || view.mine.contains(p)
+                || view.leaving.contains(p)
         };
         let free: Vec<_> = active.iter().filter(|p| !is_taken(p)).collect();
         let free = rotated(free, rank, view.roster.len());

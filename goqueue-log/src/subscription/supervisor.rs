@@ -31,7 +31,7 @@ use goqueue_core::error::{Error, Result};
 pub(super) struct Supervisor {
     shared: Arc<Shared>,
     workers: HashMap<PartitionKey, Running>,
-    /// Partitions whose workers are stopping.
+    /// Leased partitions whose workers are stopping.
     leaving: HashSet<PartitionKey>,
     /// The exits of those workers.
     exits: JoinSet<PartitionKey>,
@@ -155,7 +155,7 @@ impl Supervisor {
 
     async fn follow(&mut self, plan: Plan) -> Result<()> {
         self.say(&plan);
-        self.stop([plan.excess, plan.idle].concat());
+        self.leave([plan.excess, plan.idle].concat());
         if !plan.stray.is_empty() {
             release(&self.shared, &plan.stray).await?;
         }
@@ -281,7 +281,12 @@ impl Supervisor {
                 subscriber_name = %self.shared.me.name, partitions = lost.len(),
                 "partition leases lost"
             );
-            self.stop(lost);
+            // A new worker may start at once, even if the old one hangs.
+            for partition in lost {
+                if let Some(exit) = self.stop(partition) {
+                    self.tracker.spawn(exit);
+                }
+            }
         }
         Ok(())
     }
@@ -313,21 +318,27 @@ impl Supervisor {
             .retain(|_, running| !running.task.is_finished());
     }
 
-    /// Stops workers without waiting for them: a slow worker delays no other partition, and a new
-    /// worker may start in its place.
-    fn stop(&mut self, partitions: Vec<PartitionKey>) {
+    /// Stops the worker of a partition, and returns its exit.
+    fn stop(
+        &mut self,
+        partition: PartitionKey,
+    ) -> Option<impl Future<Output = PartitionKey> + use<>> {
+        let running = self.workers.remove(&partition)?;
+        running.stop.cancel();
+        Some(exit(Arc::clone(&self.shared), partition, running.task))
+    }
+
+    /// Stops workers without waiting for them, so that a slow one delays no other partition.
+    fn leave(&mut self, partitions: Vec<PartitionKey>) {
         for partition in partitions {
-            let Some(running) = self.workers.remove(&partition) else {
-                continue;
-            };
-            running.stop.cancel();
-            self.leaving.insert(partition.clone());
-            let shared = Arc::clone(&self.shared);
-            self.exits.spawn(exit(shared, partition, running.task));
+            if let Some(exit) = self.stop(partition.clone()) {
+                self.leaving.insert(partition);
+                self.exits.spawn(exit);
+            }
         }
     }
 
-    /// Releases the leases of stopped workers, unless new workers have replaced them.
+    /// Releases the leases of stopped workers.
     async fn release_left(&mut self) -> Result<()> {
         let mut partitions = Vec::new();
         while let Some(Ok(partition)) = self.exits.try_join_next() {
@@ -336,14 +347,13 @@ impl Supervisor {
         for partition in &partitions {
             self.leaving.remove(partition);
         }
-        partitions.retain(|partition| !self.workers.contains_key(partition));
         release(&self.shared, &partitions).await
     }
 
     /// Shuts down in order: stop the workers, release leases, remove the heartbeat, wait for
     /// workers that are still running, end the stream.
     async fn wind_down(mut self) {
-        self.stop(self.workers.keys().cloned().collect());
+        self.leave(self.workers.keys().cloned().collect());
         let partitions = std::mem::take(&mut self.exits).join_all().await;
         let shared = &self.shared;
         farewell(shared, "release leases", release(shared, &partitions)).await;

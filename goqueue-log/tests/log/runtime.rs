@@ -33,12 +33,14 @@ use tracing::{
     subscriber::DefaultGuard,
 };
 
-/// An in-memory log that can block fetches and fail polls.
+/// An in-memory log that can block fetches and settlements, and fail polls.
 #[derive(Debug)]
 struct Faulty {
     inner: MemoryLog,
     /// How many fetches to block.
     stuck: AtomicUsize,
+    /// How many calls of `settle` to block.
+    stuck_settles: AtomicUsize,
     let_go: Semaphore,
     /// How many polls to fail.
     failing: AtomicUsize,
@@ -49,6 +51,7 @@ impl Faulty {
         Arc::new(Self {
             inner: MemoryLog::new(),
             stuck: AtomicUsize::new(0),
+            stuck_settles: AtomicUsize::new(0),
             let_go: Semaphore::new(0),
             failing: AtomicUsize::new(0),
         })
@@ -135,6 +138,9 @@ impl LogTransactions for Faulty {
         group: &GroupName,
         settlements: &[Settlement],
     ) -> Result<Vec<Settled>> {
+        if take_one(&self.stuck_settles) {
+            self.let_go.acquire().await.unwrap().forget();
+        }
         let transactions = self.inner.transactions();
         transactions.settle(topic, group, settlements).await
     }
@@ -268,6 +274,39 @@ async fn a_partition_whose_worker_hangs_is_taken_up_again() {
     // The loss is noticed at the next renewal, after ten seconds at most.
     let again = timeout(Duration::from_secs(12), deliveries.next()).await;
     again.unwrap().unwrap().ack().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_that_is_given_up_and_claimed_again_stays_in_order() {
+    let _guard = listen().1;
+    let backend = Faulty::new();
+    let log = Log::from_shared(Arc::clone(&backend) as Arc<dyn LogBackend>);
+    let messages = (0..60).map(|n| NewMessage::new(n.to_string(), "{}", (n % 2).to_string()));
+    log.publish("orders", messages).await.unwrap();
+    let config = SubscriptionConfig::new("stays", "billing");
+    let mut deliveries = log.subscribe("orders", config).await.unwrap();
+    sleep(Duration::from_secs(3)).await;
+
+    // Another subscriber comes and goes while the buffered messages of its share are being returned.
+    backend.stuck_settles.store(1, Ordering::SeqCst);
+    let config = SubscriptionConfig::new("goes", "billing");
+    let other = log.subscribe("orders", config).await.unwrap();
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(backend.stuck_settles.load(Ordering::SeqCst), 0);
+    other.close().await;
+    sleep(Duration::from_secs(3)).await;
+    backend.let_go.add_permits(1);
+
+    let mut offsets = [Vec::new(), Vec::new()];
+    for _ in 0..60 {
+        let delivery = deliveries.next().await.unwrap();
+        assert_eq!(delivery.attempt(), 1);
+        let message = delivery.message();
+        offsets[message.partition.as_str().parse::<usize>().unwrap()].push(message.offset);
+        delivery.ack().await.unwrap();
+    }
+    let in_order: Vec<_> = (1..=30).collect();
+    assert_eq!(offsets, [in_order.clone(), in_order]);
 }
 
 /// Captured log output: the target and text of each warning, and all targets.
