@@ -6,6 +6,7 @@ use goqueue::Queue;
 use goqueue_compat::{
     Backend, Store, beside_batches,
     scenario::{self, Result},
+    side_by_side,
 };
 
 fn run(program: &str, step: &str, settings: &str) -> Result {
@@ -28,7 +29,8 @@ async fn record(backend: Backend, release: &str, program: &str) -> Result {
     store.save(release).await
 }
 
-/// Lets the release run its own data after this version has migrated it, and data of this version.
+/// Lets the release run its own data after this version has migrated it, and data of this version. Then lets both
+/// work on one queue.
 async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
     if (backend, release) == (Backend::SqsFifo, "97d18a0") {
         eprintln!("not applicable: this release resends a job with a long delay without end");
@@ -43,7 +45,9 @@ async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
         .await?;
     run(program, "read", &migrated.settings())?;
     let settings = written.settings();
-    beside_batches(&settings, || run(program, "read", &settings)).await
+    beside_batches(&settings, || run(program, "read", &settings)).await?;
+    let shared = Store::new(backend).await?;
+    side_by_side(&shared.settings(), program).await
 }
 
 #[tokio::main]

@@ -7,6 +7,8 @@
 mod backend;
 mod batches;
 pub mod scenario;
+mod side_by_side;
 
 pub use backend::{Backend, Store};
 pub use batches::beside_batches;
+pub use side_by_side::side_by_side;

@@ -3,12 +3,15 @@
 
 mod jobs;
 mod log;
+pub(crate) mod mixed;
 #[cfg(feature = "state")]
 mod state;
 
 use std::time::Duration;
 
 use goqueue::{BoxError, Config, Queue};
+
+pub use mixed::serve;
 
 /// The result of a step.
 pub type Result<T = ()> = std::result::Result<T, BoxError>;

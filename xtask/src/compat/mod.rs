@@ -26,7 +26,7 @@ pub(crate) enum Check {
     Api,
     /// The examples and guide programs of every release compile
     Programs,
-    /// The last release runs what this version has migrated or written
+    /// The last release runs what this version has migrated or written, and works beside it
     Rollback,
 }
 

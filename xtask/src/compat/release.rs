@@ -41,6 +41,7 @@ async fn main() -> scenario::Result {
     let args: Vec<_> = std::env::args().collect();
     match args[1].as_str() {
         "write" => scenario::write(&args[2]).await,
+        "serve" => scenario::serve(&args[2], args[3].as_ref()).await,
         _ => scenario::read(&args[2], true).await,
     }
 }
