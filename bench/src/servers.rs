@@ -67,7 +67,10 @@ pub(crate) fn start(services: &[&str]) -> Result<(), Failure> {
 pub(crate) async fn redis() -> Result<(String, u32), Failure> {
     let url = env::var(REDIS_URL)?;
     let client = redis::Client::open(&*url)?;
-    let mut connection = client.get_multiplexed_async_connection().await?;
+    // Deleting a million jobs takes longer than the default timeout.
+    let patient = redis::AsyncConnectionConfig::new().set_response_timeout(None);
+    let connection = client.get_multiplexed_async_connection_with_config(&patient);
+    let mut connection = connection.await?;
     let mut off = redis::cmd("CONFIG");
     off.arg(&["SET", "appendonly", "no"]);
     off.exec_async(&mut connection).await?;

@@ -137,16 +137,7 @@ impl Setup {
     async fn empty_url(&self) -> Result<String, Failure> {
         match self.backend {
             Kind::Memory => Ok("memory://".into()),
-            Kind::Redis => {
-                let (url, _) = servers::redis().await?;
-                let client = redis::Client::open(&*url)?;
-                let mut connection = client.get_multiplexed_async_connection().await?;
-                redis::cmd("FLUSHALL")
-                    .arg("ASYNC")
-                    .exec_async(&mut connection)
-                    .await?;
-                Ok(url)
-            }
+            Kind::Redis => Ok(servers::redis().await?.0),
             Kind::Postgres => servers::postgres().await,
             Kind::Mariadb => servers::mysql(ServerKind::Mariadb).await,
             Kind::Mysql => servers::mysql(ServerKind::Mysql).await,
