@@ -121,11 +121,11 @@ impl Shared {
                 "change_records",
                 prefix,
                 keys = where_keys(writes.iter().map(|write| &write.key)),
-                expected = by_id(writes, expected_version),
-                version = by_id(writes, |write| Some(write.record.as_ref()?.version)),
-                value = by_id(writes, |write| Some(Hex(&write.record.as_ref()?.value))),
-                wakes_in = by_id(writes, |write| write.wakes_in.map(clock::delay)),
-                expires_in = by_id(writes, |write| write.expires_in.map(clock::delay)),
+                expected = per_record(writes, expected_version),
+                version = per_record(writes, |write| Some(write.record.as_ref()?.version)),
+                value = per_record(writes, |write| Some(Hex(&write.record.as_ref()?.value))),
+                wakes_in = per_record(writes, |write| write.wakes_in.map(clock::delay)),
+                expires_in = per_record(writes, |write| write.expires_in.map(clock::delay)),
                 never = NEVER
             )),
             (Some(_), condition) => {
@@ -228,7 +228,7 @@ fn expected_version(write: &RecordWrite) -> Option<u64> {
 }
 
 /// Returns an expression that has the value for the record of a row, or NULL.
-fn by_id<'a, T: Display>(
+fn per_record<'a, T: Display>(
     writes: &[&'a RecordWrite],
     value: impl Fn(&'a RecordWrite) -> Option<T>,
 ) -> String {

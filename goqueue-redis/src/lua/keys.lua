@@ -96,11 +96,11 @@ local function leave_group(job, now)
   while member do
     local record = string.sub(member, 7)
     -- Most jobs have normal priority, no unique key and no error, and are moved without decoding them.
-    local usual = string.match(record, '^%z%z%z%z%z%z{"route":"n[cr](%d%d%d%d)', 30 + #key)
-    local next_job = not usual and decode(record, now)
-    local concurrency = math.max(1, usual or group_of(next_job) or 1)
+    local plain_limit = string.match(record, '^%z%z%z%z%z%z{"route":"n[cr](%d%d%d%d)', 30 + #key)
+    local next_job = not plain_limit and decode(record, now)
+    local concurrency = math.max(1, plain_limit or group_of(next_job) or 1)
     if places < concurrency then
-      if usual then
+      if plain_limit then
         push_back({ record })
       else
         make_ready(next_job, now)

@@ -55,6 +55,12 @@ local function decode(record, now)
   return job
 end
 
+-- Returns a job with only its id and keys, without copying the body, or false for any other value.
+local function keys_of(record)
+  local is_whole, format, id, ordering_key, unique_key = pcall(struct.unpack, '>Bxxxxxxc16xxxxI2c0I2c0', record)
+  return is_whole and format == 1 and { id = id, ordering_key = ordering_key, unique_key = unique_key }
+end
+
 local function encode(job)
   return job.newer or struct.pack(FORMAT, 1, job.due, job.id, job.lost, job.attempts,
     #job.ordering_key, job.ordering_key, #job.unique_key, job.unique_key, #job.error, job.error)

@@ -36,12 +36,6 @@ local verdicts = {
   end,
 }
 
--- Decodes what `finish` needs, and does not copy the body.
-local function keys_of(record)
-  local is_whole, format, id, ordering_key, unique_key = pcall(struct.unpack, '>Bxxxxxxc16xxxxI2c0I2c0', record)
-  return is_whole and format == 1 and { id = id, ordering_key = ordering_key, unique_key = unique_key }
-end
-
 local lost, ended = {}, {}
 -- Backwards, so that released jobs keep their order at the front of the queue.
 for i = #ARGV - 3, 1, -4 do
