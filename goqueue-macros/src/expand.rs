@@ -45,6 +45,11 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
             const DERIVES_UNIQUE_KEY: bool = true;
         )
     });
+    let has_group = attributes.routing.group.is_some().then(|| {
+        quote!(
+            const DERIVES_GROUP: bool = true;
+        )
+    });
     let ident = &input.ident;
     let generics = generics(input, &krate);
     let (impl_generics, type_generics, where_clause) = generics.split_for_impl();
@@ -77,6 +82,7 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
             #aliases
             #queue
             #shares_keys
+            #has_group
             #schedule
             #options
         }

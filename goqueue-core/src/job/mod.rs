@@ -65,6 +65,10 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     #[doc(hidden)]
     const DERIVES_UNIQUE_KEY: bool = false;
 
+    /// Whether the type is derived with the attribute `group`.
+    #[doc(hidden)]
+    const DERIVES_GROUP: bool = false;
+
     /// Returns the schedule of this type, if it has one. Workers that run the type enqueue its jobs.
     fn schedule() -> Option<Declared> {
         None

@@ -199,6 +199,7 @@ pub struct Declared {
     pub(crate) name: String,
     pub(crate) schedule: Schedule,
     pub(crate) make: Box<Make>,
+    has_group: bool,
 }
 
 impl Declared {
@@ -216,6 +217,7 @@ impl Declared {
             name,
             schedule,
             make: Box::new(move |queue, slot| queue.enqueue(make(slot))),
+            has_group: J::DERIVES_GROUP,
         }
     }
 
@@ -235,6 +237,10 @@ impl Declared {
         }
         if self.schedule.overlap == Overlap::Queue && !queue.capabilities().ordering {
             return Err(queue.unsupported("ordering_key"));
+        }
+        if self.schedule.overlap == Overlap::Queue && self.has_group {
+            let allowed = "`Overlap::Skip` or `Overlap::Allow` for a job type with a group";
+            return Err(invalid("`Overlap::Queue`".into(), allowed));
         }
         queue.state("schedules")?;
         if let Rule::Cron(cron) = &self.schedule.rule
