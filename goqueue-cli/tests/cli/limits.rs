@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use goqueue::prelude::*;
 use serde::{Deserialize, Serialize};
+use tokio::{sync::Notify, time::timeout};
 
 use super::{
     places::{Kind, Place, on_backends},
@@ -11,12 +12,15 @@ use super::{
     schema::compare,
 };
 
+static STARTED: Notify = Notify::const_new();
+
 #[derive(Serialize, Deserialize, Job)]
 #[job(name = "card.charge", queue = "cards", register = false)]
 struct Charge;
 
 impl Handler for Charge {
     async fn handle(self, _cx: JobContext) -> JobResult {
+        STARTED.notify_one();
         std::future::pending().await
     }
 }
@@ -52,23 +56,22 @@ async fn a_limit_is_set_listed_held_and_reset(kind: Kind) {
         assert!(said.contains(expected), "{line}: {said}");
     }
 
+    // A worker that stalls loses the starts that it holds, so the job starts under a higher rate.
+    run("set stripe --rate 1000/h").out();
     let queue = place.queue().await;
     queue.enqueue(Charge).await.unwrap();
     let worker = Worker::builder(&queue)
         .only_registered()
         .register::<Charge>();
     let worker = worker
+        .concurrency(1)
         .lease(PATIENCE * 10)
         .shutdown_grace(Duration::ZERO)
         .build()
         .unwrap();
     let (handle, task) = (worker.handle(), tokio::spawn(worker.run()));
-    let started = async {
-        while handle.stats().in_flight == 0 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, started).await.unwrap();
+    timeout(PATIENCE, STARTED.notified()).await.unwrap();
+    run("set stripe --rate 1/h").out();
     let listed = run("list").out();
     for expected in [
         "1 of 2",

@@ -164,8 +164,13 @@ pub(crate) async fn no_window_has_more_starts_than_the_rate(harness: &dyn Harnes
     )
     .await;
     let b = &l.b;
+    // A worker that stops while the server stalls leaves its jobs until their leases expire.
+    let lease = match b.timing.is_virtual {
+        true => FAR,
+        false => b.timing.renewable(),
+    };
     for starts in [phase, phase * 2] {
-        let workers = [(); 3].map(|()| l.worker(Arc::clone(&b.driver), l.line(), FAR));
+        let workers = [(); 3].map(|()| l.worker(Arc::clone(&b.driver), l.line(), lease));
         b.records.ended(starts, b.patience()).await;
         workers.iter().for_each(TestWorker::signal);
         for worker in workers {
