@@ -14,6 +14,8 @@
 
 -- When the first job stored by this script is due.
 local first_due = math.huge
+-- 1 if `blocked_due` may have members, 0 if it has none, nil until that is known.
+local has_blocked_due
 
 -- Stores a job that no other one blocks.
 local function store(job, now)
@@ -43,6 +45,7 @@ local function block(job, key_number, now)
   index_member('b', member, key_number)
   if job.due > now then
     redis.call('ZADD', blocked_due, job.due, member)
+    has_blocked_due = 1
   end
 end
 
@@ -131,10 +134,13 @@ local function add(job, now)
   store(job, now)
 end
 
+-- The record that `belongs_in_front` compares with. It is read once per call.
+local other
+
 -- Returns whether the place of a job in `ready` is in the front half and among the first 500. Comparing it with the
 -- first job is not enough: that may be the next job of another key.
 local function belongs_in_front(job)
-  local other = redis.call('LINDEX', ready, math.min(500, math.floor(redis.call('LLEN', ready) / 2)))
+  other = other or redis.call('LINDEX', ready, math.min(500, math.floor(redis.call('LLEN', ready) / 2)))
   if not other or #other < 23 then
     return false
   end
@@ -168,7 +174,10 @@ local function unblock_next(ordering_key, now)
       store(job, now)
     end
     redis.call('ZREM', blocked, member)
-    redis.call('ZREM', blocked_due, member)
+    has_blocked_due = has_blocked_due or redis.call('EXISTS', blocked_due)
+    if has_blocked_due == 1 then
+      redis.call('ZREM', blocked_due, member)
+    end
   else
     forget_key(ordering_key)
   end
