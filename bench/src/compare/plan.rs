@@ -94,7 +94,7 @@ impl Part {
             let workload = |command, jobs| sized(&format!("{command} --backend {name}"), jobs);
             let mut commands = match self {
                 _ if self == backend => vec![only("rates")],
-                Self::Options => vec![workload("tracked", size / 2), workload("ordered", size / 4)],
+                Self::Options => vec![workload("tracked", size * 2), workload("ordered", size)],
                 Self::Limits => vec![
                     sized(&format!("limits {name}"), size / 2),
                     sized(&format!("groups {name}"), size),
@@ -107,7 +107,7 @@ impl Part {
                     workload("lookups", backlog),
                     format!(
                         "ordered --backend {name} --backlog {backlog} --jobs {} --rounds 1",
-                        size / 2
+                        size * 2
                     ),
                 ],
                 Self::Resources => vec![only("fail-once,memory")],
@@ -116,10 +116,7 @@ impl Part {
                 _ => vec![],
             };
             if self == Self::Options {
-                commands.push(format!(
-                    "schedules --backend {name} --jobs {} --rounds 1",
-                    jobs.min(10_000)
-                ));
+                commands.push(workload("schedules", jobs.min(10_000)));
                 if backend == Self::Postgres {
                     commands.push(workload("transactions", size / 5));
                 }
