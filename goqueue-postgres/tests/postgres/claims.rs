@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use goqueue_core::driver::{Driver, Verdict};
-use goqueue_postgres::sqlx::{self, Connection, Executor};
+use goqueue_postgres::sqlx::{self, Connection, Executor, Row};
 
 /// Stores jobs as a caller's transaction does, which leaves it to a claim to block the second one.
 const NOT_BLOCKED_YET: &str = "INSERT INTO goqueue_jobs (queue, ordering_key, body, visible_after)
@@ -98,6 +98,28 @@ async fn a_job_stays_ready_and_hides_no_other_while_the_first_of_its_key_is_bein
     other.execute("COMMIT").await.unwrap();
     let second = take(&driver, 1).await;
     assert_eq!((bodies_of(&second), second[0].attempt), (vec!["second"], 1));
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn one_statement_claims_a_job_and_takes_its_key_if_that_is_free() {
+    let database = Database::new().await;
+    database.driver().await;
+    database.run(NOT_BLOCKED_YET).await;
+    let mut connection = database.connection().await;
+    let mut has_key = async || {
+        let claim = sqlx::query(include_str!("../../src/sql/claim.sql"));
+        let claim = claim.bind("q").bind(0.0).bind(9_i64).bind(600.0);
+        let rows = claim.bind(7_i64).fetch_all(&mut connection).await.unwrap();
+        Vec::from_iter(rows.iter().map(|row| row.get::<bool, _>("has_key")))
+    };
+    assert_eq!(has_key().await, [true, false, false]);
+
+    // An earlier job of the key, whose transaction was committed late.
+    let late = "INSERT INTO goqueue_jobs (seq, queue, ordering_key, body, visible_after)
+        OVERRIDING SYSTEM VALUE VALUES (0, 'q', 'k', 'late', '2020-01-01')";
+    database.run(late).await;
+    assert_eq!(has_key().await, [false]);
     database.drop().await;
 }
 
