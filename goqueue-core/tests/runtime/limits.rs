@@ -279,11 +279,13 @@ async fn no_queue_of_a_limit_starves() {
             fleet.add("a", 100, 500).await;
             workers.iter().for_each(|queues| drop(fleet.start(queues)));
             pass(1).await;
+            let alone = fleet.starts("a");
             fleet.add("b", 100, 500).await;
             pass(12).await;
-            let (a, b) = (fleet.starts("a"), fleet.starts("b"));
+            let (a, b) = (fleet.starts("a") - alone, fleet.starts("b"));
+            // A worker that loses every race for a rate gets half of it in one second of three.
             assert!(
-                a.min(b) * 6 >= a + b && a + b >= 18,
+                a.min(b) * 6 >= a + b && alone + a + b >= 18,
                 "{numbers}, {workers:?}: {a} {b}"
             );
         }
