@@ -61,7 +61,8 @@ pub const STATE_MUTANTS: &[Mutant] = &[
         ],
         fault: |_, step| {
             change_records(step, |write| {
-                write.expires_in = write.expires_in.map(|time| time / 1_000);
+                // Less than the workers' polls are apart, or one that polls first could renew the record for all.
+                write.expires_in = write.expires_in.map(|_| Duration::from_millis(1));
             });
         },
     },
