@@ -27,7 +27,7 @@ fn job(kind: &str, number: usize) -> Mixed {
 }
 
 /// Returns whether the release must leave a job to this version.
-fn is_new(job: &Mixed) -> bool {
+fn needs_new_worker(job: &Mixed) -> bool {
     job.kind.starts_with("group") || job.kind == "member"
 }
 
@@ -48,7 +48,7 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
     }
     let ledger = Ledger {
         path: env::temp_dir().join(format!("goqueue-ledger-{}", JobId::new())),
-        is_release: false,
+        is_old_worker: false,
     };
     fs::write(&ledger.path, "")?;
     let mut release = Command::new(program)
@@ -58,7 +58,7 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
         .spawn()?;
 
     let deploy = async {
-        // More than one worker can take.
+        // One more than a worker has slots, so both workers get some.
         let mut jobs: Vec<_> = (0..=SLOTS).map(|n| job(MEETING, n)).collect();
         queue.enqueue_all(jobs.clone()).await?;
         ledger.until(|all| have_ended(&jobs, all)).await?;
@@ -69,8 +69,8 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
             batch = Some(queue.batch("mixed").enqueue_all(members.clone()).await?);
             jobs.extend(members);
         }
-        // The release postpones what it does not understand for ever longer, so it stops first.
-        let known = jobs.iter().filter(|job| !is_new(job));
+        // The old worker postpones the other jobs longer each time, so it stops first: `wait` closes its input.
+        let known = jobs.iter().filter(|job| !needs_new_worker(job));
         ledger.until(|all| have_ended(known.clone(), all)).await?;
         let status = spawn_blocking(move || release.wait()).await??;
         assert!(status.success(), "the release exited with {status}");
@@ -127,22 +127,28 @@ fn have_ended<'a>(jobs: impl IntoIterator<Item = &'a Mixed>, entries: &[Entry]) 
 }
 
 fn check(mut jobs: Vec<Mixed>, entries: &[Entry], has_limit: bool) {
-    let (mut running, mut counted) = (HashMap::<&str, u32>::new(), 0);
+    let (mut running, mut on_new_worker) = (HashMap::<&str, u32>::new(), 0);
     let mut started = BTreeMap::<&str, Vec<Mixed>>::new();
     for entry in entries {
         let kind = entry.job.kind.as_str();
         let of_kind = running.entry(kind).or_default();
         if !entry.is_start {
             *of_kind -= 1;
-            counted -= u32::from(!entry.is_release);
+            on_new_worker -= u32::from(!entry.is_old_worker);
             continue;
         }
         *of_kind += 1;
-        counted += u32::from(!entry.is_release);
+        on_new_worker += u32::from(!entry.is_old_worker);
         let earlier = started.entry(kind).or_default();
         assert_eq!(entry.attempt, 1, "{entry:?}");
-        assert!(!(entry.is_release && is_new(&entry.job)), "{entry:?}");
-        assert!(!has_limit || counted <= LIMIT, "over the limit: {entry:?}");
+        assert!(
+            !(entry.is_old_worker && needs_new_worker(&entry.job)),
+            "{entry:?}"
+        );
+        assert!(
+            !has_limit || on_new_worker <= LIMIT,
+            "over the limit: {entry:?}"
+        );
         if kind.starts_with("group") {
             assert!(*of_kind <= PLACES, "over its group's limit: {entry:?}");
         } else if kind.starts_with("ordered") {

@@ -37,14 +37,14 @@ pub(crate) struct Entry {
     pub(crate) job: Mixed,
     pub(crate) attempt: u32,
     pub(crate) is_start: bool,
-    pub(crate) is_release: bool,
+    pub(crate) is_old_worker: bool,
 }
 
 /// The ledger, as one of the workers writes it.
 #[derive(Clone, Debug)]
 pub(crate) struct Ledger {
     pub(crate) path: PathBuf,
-    pub(crate) is_release: bool,
+    pub(crate) is_old_worker: bool,
 }
 
 impl Ledger {
@@ -53,7 +53,7 @@ impl Ledger {
             job: job.clone(),
             attempt,
             is_start,
-            is_release: self.is_release,
+            is_old_worker: self.is_old_worker,
         })?;
         line.push(b'\n');
         let mut file = OpenOptions::new().append(true).open(&self.path)?;
@@ -90,12 +90,12 @@ impl Handler for Mixed {
         ledger.append(&self, cx.attempt(), true)?;
         if self.kind == MEETING {
             let has_both = |entries: &[Entry]| {
-                let of_other = |entry: &Entry| entry.is_release != ledger.is_release;
+                let of_other = |entry: &Entry| entry.is_old_worker != ledger.is_old_worker;
                 entries.iter().any(of_other)
             };
             ledger.until(has_both).await?;
         }
-        // Jobs that may overlap do so.
+        // Gives a job that should have waited the time to start beside this one.
         sleep(Duration::from_millis(10)).await;
         Ok(ledger.append(&self, cx.attempt(), false)?)
     }
@@ -114,7 +114,7 @@ pub async fn serve(settings: &str, ledger: &Path) -> Result {
     let queue = Queue::connect(&config(settings)?).await?;
     let ledger = Ledger {
         path: ledger.into(),
-        is_release: true,
+        is_old_worker: true,
     };
     let closed = async {
         let _ = spawn_blocking(|| io::read_to_string(io::stdin())).await;
