@@ -20,7 +20,7 @@ use crate::{
     driver::{Record, RecordKey, RecordWrite, StateStore, WriteCondition, WriteOutcome},
     error::{Error, Result},
     queue::Queue,
-    retry::hash,
+    retry::{hash, jitter},
     state::{Versioned, encode, replace, store_time},
 };
 
@@ -176,16 +176,15 @@ impl Ledger {
             expires_in: Some(UNTIL_DELETED),
             ..RecordWrite::new(key, condition, Some(record))
         };
+        let began = Instant::now();
         if self.write(&[write]).await? == [WriteOutcome::Done] {
             return Ok(true);
         }
         // The workers of a batch often meet at one record, and the winner has then just left it.
         *conflicts += 1;
         if *conflicts > 2 {
-            sleep(Duration::from_millis(
-                random() % (1 << (*conflicts - 2).min(7)),
-            ))
-            .await;
+            let most = Duration::from_millis((1 << (*conflicts - 2).min(7)) - 1);
+            sleep(jitter(most, began)).await;
         }
         Ok(false)
     }

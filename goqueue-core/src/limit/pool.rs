@@ -18,7 +18,7 @@ use crate::{
     error::Result,
     job::QueueName,
     queue::Queue,
-    retry::TransientBackoff,
+    retry::{TransientBackoff, jitter},
     state::after_conflict,
     worker::lease::running::{RunningSet, StopReason},
 };
@@ -245,7 +245,7 @@ impl Pool {
 
         let (mut own, now) = (self.lock(), Instant::now());
         // Workers that need the same two limits must not take them in lockstep.
-        let poll_at = now + POLL + Duration::from_millis(random() % 50);
+        let poll_at = now + POLL + jitter(Duration::from_millis(50), began);
         if plan.starts.more_allowed > 0 {
             notes.gained_at = Some(now);
         }

@@ -1,5 +1,6 @@
 //! Retry policies for jobs and driver calls.
 
+mod jitter;
 pub(crate) mod millis;
 mod transient;
 
@@ -12,6 +13,7 @@ use crate::{
     job::JobId,
 };
 
+pub(crate) use jitter::jitter;
 pub(crate) use millis::{millis_opt, whole_millis};
 pub use transient::TransientBackoff;
 

@@ -1,36 +1,48 @@
 use std::{fmt, time::Duration};
 
 use backoff::{ExponentialBackoff, ExponentialBackoffBuilder, backoff::Backoff};
+use tokio::time::Instant;
+
+use super::jitter;
 
 /// Backoff for failing driver calls: starts at 50 ms and grows by half each time up to 5 s, with 25
 /// % jitter so that workers do not retry in lockstep. It never gives up.
 ///
 /// This is the only use of the `backoff` crate.
-pub struct TransientBackoff(ExponentialBackoff);
+pub struct TransientBackoff {
+    pauses: ExponentialBackoff,
+    created_at: Instant,
+}
 
 impl TransientBackoff {
     /// Creates a backoff that starts with the shortest pause.
     #[must_use]
     pub fn new() -> Self {
-        Self(
-            ExponentialBackoffBuilder::new()
+        Self {
+            pauses: ExponentialBackoffBuilder::new()
                 .with_initial_interval(Duration::from_millis(50))
                 .with_multiplier(1.5)
                 .with_max_interval(Duration::from_secs(5))
-                .with_randomization_factor(0.25)
+                // The jitter of this crate cannot be seeded.
+                .with_randomization_factor(0.0)
                 .with_max_elapsed_time(None)
                 .build(),
-        )
+            created_at: Instant::now(),
+        }
     }
 
     /// Returns the next pause.
     pub fn next_pause(&mut self) -> Duration {
-        self.0.next_backoff().unwrap_or(self.0.max_interval)
+        let mean = self
+            .pauses
+            .next_backoff()
+            .unwrap_or(self.pauses.max_interval);
+        mean * 3 / 4 + jitter(mean / 2, self.created_at)
     }
 
     /// Starts over with the shortest pause, after a success.
     pub fn reset(&mut self) {
-        self.0.reset();
+        self.pauses.reset();
     }
 }
 
@@ -43,7 +55,7 @@ impl Default for TransientBackoff {
 impl fmt::Debug for TransientBackoff {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TransientBackoff")
-            .field("next", &self.0.current_interval)
+            .field("next", &self.pauses.current_interval)
             .finish()
     }
 }
