@@ -9,6 +9,7 @@ use goqueue_core::{
 };
 use sqlx::postgres::PgRow;
 use tokio::time::sleep;
+use uuid::Uuid;
 
 use crate::{
     PostgresDriver,
@@ -48,7 +49,8 @@ pub(crate) struct Delivery {
 
 impl Delivery {
     pub(crate) fn new_token() -> i64 {
-        fastrand::i64(..)
+        // The variant bits of the UUID make it positive.
+        (Uuid::new_v4().as_u64_pair().1 >> 1).cast_signed()
     }
 
     /// Returns the delivery of a lease; `None` if the lease belongs to another driver or job.
@@ -335,4 +337,18 @@ fn reserved(row: &PgRow, from: &QueueShare, token: i64) -> Result<(i64, Reserved
         },
     };
     Ok((seq, job))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_differ_although_a_handler_seeds_its_random_numbers() {
+        let [first, second] = [1, 1].map(|seed| {
+            fastrand::seed(seed);
+            Delivery::new_token()
+        });
+        assert!(first != second && first > 0 && second > 0);
+    }
 }

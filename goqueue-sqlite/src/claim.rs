@@ -6,6 +6,7 @@ use goqueue_core::{
     job::{GroupRoute, Route},
 };
 use rusqlite::params;
+use uuid::Uuid;
 
 use crate::{column::count, groups, push::job_id, routing, time, writer::Tx};
 
@@ -25,7 +26,8 @@ pub(crate) struct Delivery {
 
 impl Delivery {
     pub(crate) fn new_token() -> i64 {
-        fastrand::i64(1..)
+        // The variant bits of the UUID make it positive.
+        (Uuid::new_v4().as_u64_pair().1 >> 1).cast_signed()
     }
 
     /// Returns the delivery of a lease; `None` if the lease belongs to another driver.
@@ -118,4 +120,18 @@ fn claim_from(
         jobs,
         next: next.map(|next| time::until(next, tx.now)),
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_differ_although_a_handler_seeds_its_random_numbers() {
+        let [first, second] = [1, 1].map(|seed| {
+            fastrand::seed(seed);
+            Delivery::new_token()
+        });
+        assert!(first != second && first > 0 && second > 0);
+    }
 }
