@@ -37,12 +37,12 @@ async fn create(variable: &str) -> Result<String> {
 
 impl Database {
     pub async fn postgres() -> Result<Self> {
-        let settings = "[postgres]\nacquire_timeout = '2m'\nschema = 'jobs'";
+        let settings = "[postgres]\nacquire_timeout = '2m'\nanswer_timeout = '2m'\nschema = 'jobs'";
         Self::open(create("GOQUEUE_TEST_POSTGRES_URL").await?, settings).await
     }
 
     pub async fn mysql() -> Result<Self> {
-        let settings = "mysql.acquire_timeout = '2m'";
+        let settings = "mysql.acquire_timeout = '2m'\nmysql.answer_timeout = '2m'";
         Self::open(create("GOQUEUE_TEST_MYSQL_URL").await?, settings).await
     }
 

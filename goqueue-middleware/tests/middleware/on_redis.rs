@@ -18,9 +18,12 @@ async fn redis() -> Queue {
         "GOQUEUE_TEST_REDIS_URL is not set: `cargo xtask test` starts the server and sets it",
     );
     let prefix = JobId::new();
-    let config = format!("driver = \"{url}\"\n[redis]\nprefix = \"test-{prefix}\"");
+    let config = format!(
+        "driver = '{url}'\nenqueue_timeout = '2m'\n\
+         [redis]\nprefix = 'test-{prefix}'\nconnect_timeout = '2m'\nresponse_timeout = '2m'"
+    );
     let config = Config::from_toml(&config).unwrap();
-    Queue::new(RedisDriver::connect(&config).await.unwrap())
+    Queue::new(RedisDriver::connect(&config).await.unwrap()).with_config(config)
 }
 
 #[tokio::test]

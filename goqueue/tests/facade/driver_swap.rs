@@ -14,7 +14,7 @@ use std::{
 use goqueue::{JobMetrics, JobOutcome, prelude::*};
 use serde::{Deserialize, Serialize};
 
-use crate::support::{sqlite, sqs, unique, url};
+use crate::support::{long_timeouts, sqlite, sqs, unique, url};
 
 // Linked even if their features are off. They register themselves.
 use goqueue_mysql as _;
@@ -106,8 +106,9 @@ async fn program() -> goqueue::Result<()> {
 /// Writes a configuration file that differs only in the driver.
 fn file(name: &str, driver: &str, queue: &str) -> PathBuf {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}.toml", unique()));
+    let timeouts = long_timeouts();
     let text = format!(
-        "driver = \"{driver}\"\n\
+        "driver = \"{driver}\"\n{timeouts}\
          [worker]\nconcurrency = 4\nlease = \"60s\"\n\
          [worker.queues]\n{queue} = 1\n\
          [retry]\ninitial_delay = \"1s\"\n"

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use goqueue::{JobMetrics, JobOutcome, driver::PageRequest, prelude::*};
 use serde::{Deserialize, Serialize};
 
-use crate::support::{sqlite, sqs, unique, url};
+use crate::support::{patient, sqlite, sqs, unique, url};
 
 // Linked even if their features are off. They register themselves.
 use goqueue_mysql as _;
@@ -29,17 +29,13 @@ impl Handler for Hopeless {
 /// One run: the attempt and its outcome.
 type Step = (u32, String);
 
-fn config(text: &str) -> Config {
-    Config::from_toml(text).unwrap()
-}
-
 /// Connects to every driver, each with an empty store.
 async fn drivers() -> Vec<(&'static str, Queue)> {
     let unique = unique();
-    let redis = url("GOQUEUE_TEST_REDIS_URL");
-    let redis = format!("driver = \"{redis}\"\n[redis]\nprefix = \"{unique}\"");
-    let mut all = vec![("redis", Queue::connect(&config(&redis)).await.unwrap())];
+    let prefix = format!("redis.prefix = '{unique}'");
+    let mut all = Vec::new();
     for (name, url) in [
+        ("redis", url("GOQUEUE_TEST_REDIS_URL")),
         ("memory", "memory://".to_owned()),
         ("postgres", url("GOQUEUE_TEST_POSTGRES_URL")),
         ("mysql", url("GOQUEUE_TEST_MYSQL_URL")),
@@ -47,7 +43,8 @@ async fn drivers() -> Vec<(&'static str, Queue)> {
         ("sqs", sqs(&unique[8..], false)),
         ("sqs fifo", sqs(&unique[8..], true)),
     ] {
-        all.push((name, Queue::connect_url(url.as_str()).await.unwrap()));
+        let config = patient(&url, &prefix);
+        all.push((name, Queue::connect(&config).await.unwrap()));
     }
     all
 }

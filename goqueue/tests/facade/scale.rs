@@ -21,7 +21,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::support::{sqlite, unique, url};
+use crate::support::{patient, sqlite, unique, url};
 
 // Linked even if their features are off. They register themselves.
 use goqueue_mysql as _;
@@ -42,7 +42,7 @@ async fn all() -> Vec<(&'static str, Queue, String)> {
         ("mysql", url("GOQUEUE_TEST_MYSQL_URL")),
         ("sqlite", sqlite(&name)),
     ] {
-        let mut config = Config::default().with_driver(url.as_str());
+        let mut config = patient(&url, "");
         config.enqueue_timeout = KEPT;
         let queue = Queue::connect(&config).await.unwrap();
         all.push((driver, queue, name.clone()));

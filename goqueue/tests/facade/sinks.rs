@@ -12,7 +12,7 @@ use goqueue_mysql::{MysqlDeadLetters, MysqlDriver};
 use goqueue_sqs::SqsDriver;
 use serde::{Deserialize, Serialize};
 
-use crate::support::{sqs, unique, url};
+use crate::support::{patient, sqs, unique, url};
 
 #[derive(Serialize, Deserialize, Job)]
 #[job(name = "sinks.hopeless", register = false)]
@@ -30,9 +30,10 @@ impl Handler for Hopeless {
 async fn jobs_on_sqs_leave_their_dead_letters_in_mysql() {
     let unique = unique();
     let name = format!("sinks{}", &unique[16..]);
-    let sqs = Config::default().with_driver(sqs(&unique[16..], false).as_str());
+    let sqs = patient(&sqs(&unique[16..], false), "");
     let queue = Queue::new(SqsDriver::connect(&sqs).await.unwrap());
-    let sink = MysqlDeadLetters::connect(url("GOQUEUE_TEST_MYSQL_URL"), &Config::default())
+    let mysql = patient(&url("GOQUEUE_TEST_MYSQL_URL"), "");
+    let sink = MysqlDeadLetters::connect(url("GOQUEUE_TEST_MYSQL_URL"), &mysql)
         .await
         .unwrap();
     let jobs = (0..3).map(|number| Hopeless { number });
@@ -48,7 +49,6 @@ async fn jobs_on_sqs_leave_their_dead_letters_in_mysql() {
     assert_eq!(worker.drain().await.unwrap().finished, 3);
 
     let name = goqueue::QueueName::new(name).unwrap();
-    let mysql = Config::default().with_driver(url("GOQUEUE_TEST_MYSQL_URL").as_str());
     let there = Queue::new(MysqlDriver::connect(&mysql).await.unwrap());
     let letters = there
         .inspect()
@@ -68,7 +68,7 @@ async fn jobs_on_sqs_leave_their_dead_letters_in_mysql() {
 
 #[tokio::test]
 async fn a_requeued_dead_letter_has_its_keys() {
-    let config = Config::default().with_driver(url("GOQUEUE_TEST_MYSQL_URL").as_str());
+    let config = patient(&url("GOQUEUE_TEST_MYSQL_URL"), "");
     let queue = Queue::connect(&config).await.unwrap();
     let sink = MysqlDeadLetters::connect(url("GOQUEUE_TEST_MYSQL_URL"), &config)
         .await

@@ -8,7 +8,7 @@ use goqueue::{JobStatus, Schedule, WorkerBuilder, prelude::*};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::mpsc, time::timeout};
 
-use crate::support::{sqlite, sqs, unique, url};
+use crate::support::{patient, sqlite, sqs, unique, url};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -26,8 +26,7 @@ impl Handler for Double {
 async fn lends_its_store(state: &str) {
     let name = unique();
     let jobs = sqs(&name[8..], false);
-    let text = format!("driver = '{jobs}'\nenqueue_timeout = '2m'\n[state]\nurl = '{state}'");
-    let config = Config::from_toml(&text).unwrap();
+    let config = patient(&jobs, &format!("state.url = '{state}'"));
     let client = Queue::connect(&config).await.unwrap();
     let queue = Queue::connect(&config).await.unwrap();
     let (sender, mut runs) = mpsc::unbounded_channel::<u32>();

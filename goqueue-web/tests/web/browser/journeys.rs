@@ -9,7 +9,8 @@ use super::*;
 use crate::shop::{fail, hostile, order, work};
 
 /// Settings with which a stalled machine fails no call.
-const PATIENT: &str = "enqueue_timeout = '2m'\nworker.lease = '10m'";
+const PATIENT: &str = "enqueue_timeout = '2m'\nworker.lease = '10m'\n\
+    postgres.acquire_timeout = '2m'\npostgres.answer_timeout = '2m'";
 
 #[tokio::test]
 async fn chromium_on_sqlite() {

@@ -9,7 +9,7 @@ mod sqs;
 use std::{fmt, future::pending, sync::Arc, time::Duration};
 
 use goqueue::{
-    Config, DeadLetter, Envelope, JobId, Mover, Queue, QueueName, Result, async_trait,
+    DeadLetter, Envelope, JobId, Mover, Queue, QueueName, Result, async_trait,
     dead_letter::DeadReason,
     driver::{
         Capabilities, Driver, NewJob, PushOutcome, QueueShare, ReserveRequest, Reserved,
@@ -21,7 +21,7 @@ use goqueue::{
 use goqueue_conformance::wrap::{Around, Wrapped};
 use tokio::sync::Notify;
 
-use crate::support::{self, unique, url};
+use crate::support::{self, patient, unique, url};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -65,15 +65,7 @@ impl End {
             "sqs" | "fifo" => support::sqs("move", backend == "fifo"),
             server => url(&format!("GOQUEUE_TEST_{}_URL", server.to_uppercase())),
         };
-        let timeouts = "enqueue redis.connect redis.response sqs.connect sqs.response \
-                        mysql.acquire mysql.answer postgres.acquire postgres.answer";
-        let timeouts = timeouts
-            .split(' ')
-            .map(|key| key.to_owned() + "_timeout = '60s'\n");
-        let config = Config::from_toml(&timeouts.collect::<String>()).unwrap();
-        let queue = Queue::connect(&config.with_driver(url.as_str()))
-            .await
-            .unwrap();
+        let queue = Queue::connect(&patient(&url, "")).await.unwrap();
         Self {
             queue,
             name: name.clone(),

@@ -2,6 +2,24 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
+use goqueue::Config;
+
+/// Returns settings with timeouts that only a hang reaches, as TOML.
+pub(crate) fn long_timeouts() -> String {
+    let keys = "enqueue redis.connect redis.response sqs.connect sqs.response \
+                mysql.acquire mysql.answer postgres.acquire postgres.answer";
+    let lines = keys
+        .split(' ')
+        .map(|key| key.to_owned() + "_timeout = '2m'\n");
+    lines.collect()
+}
+
+/// Returns the configuration of a driver with long timeouts and further settings.
+pub(crate) fn patient(url: &str, settings: &str) -> Config {
+    let config = Config::from_toml(&(long_timeouts() + settings)).unwrap();
+    config.with_driver(url)
+}
+
 /// Returns the URL in an environment variable.
 pub(crate) fn url(variable: &str) -> String {
     std::env::var(variable).unwrap_or_else(|_| {
