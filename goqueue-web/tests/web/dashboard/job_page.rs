@@ -175,10 +175,20 @@ async fn chromium_runs_a_retry_now_follows_it_and_cancels_the_rest() {
         && document.scrollingElement.scrollWidth <= innerWidth";
     until(&client, is_whole).await;
 
-    client.goto("?queue=mail&state=scheduled").await.unwrap();
-    find("[value=cancel-all]").await.click().await.unwrap();
-    shows("Cancel 501 jobs?").await;
-    find("main button").await.click().await.unwrap();
-    shows("501 jobs cancelled").await;
+    // A scan that runs out of time offers the start of the list, and says so.
+    let mut left = 501;
+    while left > 0 {
+        client.goto("?queue=mail&state=scheduled").await.unwrap();
+        find("[value=cancel-all]").await.click().await.unwrap();
+        shows("This cannot be undone").await;
+        let button = find("main button").await;
+        let label = button.text().await.unwrap();
+        let jobs = label.strip_prefix("Cancel ").unwrap();
+        left -= jobs.split(' ').next().unwrap().parse::<u32>().unwrap();
+        let page = client.source().await.unwrap();
+        assert_eq!(page.contains("The list may have more"), left > 0);
+        button.click().await.unwrap();
+        shows(&format!("{jobs} cancelled")).await;
+    }
     client.close().await.unwrap();
 }
