@@ -224,6 +224,9 @@ pub(crate) async fn a_lost_schedule_is_stored_again(h: &dyn Harness) {
     }
     let listed = queue.schedules().await;
     promise!(matches!(&listed, Ok(list) if list.is_empty()), "no schedule is left"; "{listed:?}");
+    if !b.timing.is_virtual {
+        not_applicable("without a paused clock, only the deletion is checked");
+    }
 }
 
 /// The schedule changes after a worker has enqueued a job, and before it has stored that. The job is still running when
