@@ -59,9 +59,9 @@ pub(crate) fn lints(advisories: bool) -> Vec<Step> {
     steps
 }
 
-/// Returns the checks of the facade without features, with all of them, and with each one alone.
+/// Returns the checks of the facade without features and with each one alone. The lints check all of them together.
 pub(crate) fn features(workspace: &Metadata) -> Vec<Step> {
-    let mut selections = vec!["--no-default-features".into(), "--all-features".into()];
+    let mut selections = vec!["--no-default-features".into()];
     let facade = workspace
         .packages
         .iter()
