@@ -4,12 +4,11 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use goqueue_core::{
     JobId, QueueName, Result,
-    driver::{Claim, ClaimRequest, Lease, LeaseToken, QueueShare, Reserved},
+    driver::{Claim, ClaimRequest, Lease, LeaseToken, QueueShare, Reserved, random_token},
     job::{GroupRoute, Route},
 };
 use sqlx::postgres::PgRow;
 use tokio::time::sleep;
-use uuid::Uuid;
 
 use crate::{
     PostgresDriver,
@@ -48,11 +47,6 @@ pub(crate) struct Delivery {
 }
 
 impl Delivery {
-    pub(crate) fn new_token() -> i64 {
-        // The variant bits of the UUID make it positive.
-        (Uuid::new_v4().as_u64_pair().1 >> 1).cast_signed()
-    }
-
     /// Returns the delivery of a lease; `None` if the lease belongs to another driver or job.
     pub(crate) fn of(lease: &Lease) -> Option<Arc<Self>> {
         let delivery = lease.token.as_shared::<Self>();
@@ -169,7 +163,7 @@ impl PostgresDriver {
         scan: Scan,
         request: &ClaimRequest,
     ) -> Result<Claim> {
-        let token = Delivery::new_token();
+        let token = random_token();
         let claim = |share: usize| {
             let claim = sqlx::query(
                 request
@@ -337,18 +331,4 @@ fn reserved(row: &PgRow, from: &QueueShare, token: i64) -> Result<(i64, Reserved
         },
     };
     Ok((seq, job))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tokens_differ_although_a_handler_seeds_its_random_numbers() {
-        let [first, second] = [1, 1].map(|seed| {
-            fastrand::seed(seed);
-            Delivery::new_token()
-        });
-        assert!(first != second && first > 0 && second > 0);
-    }
 }

@@ -2,7 +2,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use goqueue_core::{
     Error, JobId, Result,
-    driver::{Lease, NewJob, PushOutcome, Reserved},
+    driver::{Lease, NewJob, PushOutcome, Reserved, random_token},
     transaction::Statement,
 };
 use sqlx::postgres::PgRow;
@@ -144,7 +144,7 @@ impl PostgresDriver {
         lease: Duration,
     ) -> Result<Option<Reserved>> {
         let place = self.scan_starts().bypass(&job.queue).unwrap_or(FRONT);
-        let token = Delivery::new_token();
+        let token = random_token();
         let insert = || {
             sqlx::query(sql!("push_leased"))
                 .bind(job.queue.as_str())

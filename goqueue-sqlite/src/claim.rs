@@ -2,11 +2,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use goqueue_core::{
-    driver::{Claim, ClaimRequest, Lease, LeaseToken, QueueShare, Reserved},
+    driver::{Claim, ClaimRequest, Lease, LeaseToken, QueueShare, Reserved, random_token},
     job::{GroupRoute, Route},
 };
 use rusqlite::params;
-use uuid::Uuid;
 
 use crate::{column::count, groups, push::job_id, routing, time, writer::Tx};
 
@@ -25,11 +24,6 @@ pub(crate) struct Delivery {
 }
 
 impl Delivery {
-    pub(crate) fn new_token() -> i64 {
-        // The variant bits of the UUID make it positive.
-        (Uuid::new_v4().as_u64_pair().1 >> 1).cast_signed()
-    }
-
     /// Returns the delivery of a lease; `None` if the lease belongs to another driver.
     pub(crate) fn of(lease: &Lease) -> Option<Arc<Self>> {
         lease.token.as_shared()
@@ -67,7 +61,7 @@ fn claim_from(
     until: i64,
 ) -> rusqlite::Result<Option<Claim>> {
     let queue = from.queue.as_str();
-    let token = Delivery::new_token();
+    let token = random_token();
     let (mut jobs, mut seqs, mut without_place) = (Vec::new(), Vec::new(), Vec::new());
     let mut ready = tx.connection.prepare_cached(sql!("ready"))?;
     let limit = i64::try_from(from.share).unwrap_or(i64::MAX);
@@ -120,18 +114,4 @@ fn claim_from(
         jobs,
         next: next.map(|next| time::until(next, tx.now)),
     }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tokens_differ_although_a_handler_seeds_its_random_numbers() {
-        let [first, second] = [1, 1].map(|seed| {
-            fastrand::seed(seed);
-            Delivery::new_token()
-        });
-        assert!(first != second && first > 0 && second > 0);
-    }
 }

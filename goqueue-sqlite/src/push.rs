@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use goqueue_core::{
     JobId,
-    driver::{Lease, NewJob, PushOutcome, Reserved},
+    driver::{Lease, NewJob, PushOutcome, Reserved, random_token},
     job::Route,
 };
 use rusqlite::{Connection, OptionalExtension, params};
@@ -47,7 +47,7 @@ pub(crate) fn push_leased(
         return Ok(None);
     }
     remember_queue(tx.connection, job)?;
-    let token = Delivery::new_token();
+    let token = random_token();
     insert(tx.connection, job, tx.now + time::micros(lease), token, 1)?;
     let delivery = Delivery {
         seq: tx.connection.last_insert_rowid(),

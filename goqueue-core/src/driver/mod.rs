@@ -13,6 +13,7 @@ mod lease;
 mod quick_stats;
 mod routing;
 mod state;
+mod token;
 pub(crate) mod transaction;
 mod transfer;
 mod url;
@@ -43,6 +44,7 @@ pub use state::{
     DueRecords, MAX_RECORD, Record, RecordKey, RecordWrite, StateStore, WriteCondition,
     WriteOutcome,
 };
+pub use token::random_token;
 pub use transfer::{Export, ExportedJob, Transfer};
 pub(crate) use url::tables;
 pub use url::{ConnectFuture, DriverEntry, DriverUrl};

@@ -3,7 +3,7 @@ use std::time::{Duration, SystemTime};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::{Page, PageRequest};
+use super::{Page, PageRequest, random_token};
 use crate::error::Result;
 
 /// The maximum size of a record's value in bytes: 64 KiB.
@@ -76,7 +76,7 @@ impl Record {
     #[must_use]
     pub fn new(value: impl Into<Bytes>) -> Self {
         Self {
-            version: uuid::Uuid::new_v4().as_u64_pair().1 >> 1,
+            version: random_token().cast_unsigned(),
             value: value.into(),
         }
     }
