@@ -183,6 +183,7 @@ async fn chromium_runs_a_retry_now_follows_it_and_cancels_the_rest() {
         shows("This cannot be undone").await;
         let button = find("main button").await;
         let label = button.text().await.unwrap();
+        shows(&format!("{label}?")).await;
         let jobs = label.strip_prefix("Cancel ").unwrap();
         left -= jobs.split(' ').next().unwrap().parse::<u32>().unwrap();
         let page = client.source().await.unwrap();
