@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::{fraction, hash};
 
 thread_local! {
-    /// Makes the numbers of one instant differ.
+    /// Counts the calls of [`jitter`], so that two calls at the same instant get different results.
     static DRAWS: Cell<u64> = const { Cell::new(0) };
 }
 

@@ -23,7 +23,7 @@ impl TransientBackoff {
                 .with_initial_interval(Duration::from_millis(50))
                 .with_multiplier(1.5)
                 .with_max_interval(Duration::from_secs(5))
-                // The jitter of this crate cannot be seeded.
+                // The jitter of `backoff` cannot be seeded, so `next_pause` adds its own.
                 .with_randomization_factor(0.0)
                 .with_max_elapsed_time(None)
                 .build(),
