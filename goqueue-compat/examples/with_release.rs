@@ -2,15 +2,19 @@
 
 use std::process::Command;
 
+use futures_util::future::join_all;
 use goqueue::Queue;
 use goqueue_compat::{
-    Backend, Store, beside_batches,
-    scenario::{self, Result},
+    Backend, Store,
+    scenario::{self, Result, features},
     side_by_side,
 };
+use tokio::task::spawn_blocking;
 
-fn run(program: &str, step: &str, settings: &str) -> Result {
-    let status = Command::new(program).args([step, settings]).status()?;
+async fn run(program: &str, step: &str, settings: &str) -> Result {
+    let mut command = Command::new(program);
+    command.args([step, settings]);
+    let status = spawn_blocking(move || command.status()).await??;
     status
         .success()
         .then_some(())
@@ -18,35 +22,48 @@ fn run(program: &str, step: &str, settings: &str) -> Result {
 }
 
 async fn record(backend: Backend, release: &str, program: &str) -> Result {
-    let store = Store::new(backend).await?;
     // A message can only be saved after its delay.
     let short = if backend == Backend::Sqs {
         "max_delay = '1s'"
     } else {
         ""
     };
-    run(program, "write", &(store.settings() + short))?;
-    store.save(release).await
+    let store = Store::new(backend).await?;
+    run(program, "write", &(store.settings() + short)).await?;
+    store.save(release).await?;
+    if ["2e040dc", "97d18a0"].contains(&release) {
+        return Ok(());
+    }
+    let store = Store::with_state(backend).await?;
+    run(program, "write-features", &(store.settings() + short)).await?;
+    store.save(&format!("{release}/features")).await?;
+    if backend == Backend::Redis {
+        let store = Store::new(backend).await?;
+        run(program, "write-waits", &store.settings()).await?;
+        store.save(&format!("{release}/waits")).await?;
+    }
+    Ok(())
 }
 
 /// Lets the release run its own data after this version has migrated it, and data of this version. Then lets both
 /// work on one queue.
 async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
-    if (backend, release) == (Backend::SqsFifo, "97d18a0") {
-        eprintln!("not applicable: this release resends a job with a long delay without end");
-        return Ok(());
+    for (dir, step) in [
+        (release, "read"),
+        (&format!("{release}/features"), "read-features"),
+    ] {
+        let migrated = Store::restore(backend, dir).await?;
+        let config = scenario::config(&migrated.settings())?;
+        Queue::connect(&config).await?.close().await?;
+        run(program, step, &migrated.settings()).await?;
     }
     let written = Store::new(backend).await?;
     scenario::write(&written.settings()).await?;
-    let migrated = Store::restore(backend, release).await?;
-    Queue::connect(&scenario::config(&migrated.settings())?)
-        .await?
-        .close()
-        .await?;
-    run(program, "read", &migrated.settings())?;
-    let settings = written.settings();
-    beside_batches(&settings, || run(program, "read", &settings)).await?;
-    let shared = Store::new(backend).await?;
+    run(program, "read", &written.settings()).await?;
+    let written = Store::with_state(backend).await?;
+    features::write(&written.settings()).await?;
+    run(program, "read-features", &written.settings()).await?;
+    let shared = Store::with_state(backend).await?;
     side_by_side(&shared.settings(), program).await
 }
 
@@ -57,13 +74,15 @@ async fn main() -> Result {
     let [task, release, program] = &args[..] else {
         return Err(usage.into());
     };
-    for backend in Backend::of(release) {
-        eprintln!("{task} {release}: {backend:?}");
-        match task.as_str() {
-            "record" => record(backend, release, program).await?,
-            "roll-back" => roll_back(backend, release, program).await?,
-            _ => return Err(usage.into()),
-        }
-    }
-    Ok(())
+    // At the same time, since they mostly wait.
+    let results = Backend::of(release).into_iter().map(async |backend| {
+        let result = match task.as_str() {
+            "record" => record(backend, release, program).await,
+            "roll-back" => roll_back(backend, release, program).await,
+            _ => Err(usage.into()),
+        };
+        eprintln!("{task} {release}: {backend:?}: {result:?}");
+        result
+    });
+    join_all(results).await.into_iter().collect()
 }

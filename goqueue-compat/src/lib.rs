@@ -5,10 +5,8 @@
 //! files and run the jobs with this version. `cargo xtask compat` checks the opposite direction.
 
 mod backend;
-mod batches;
 pub mod scenario;
 mod side_by_side;
 
 pub use backend::{Backend, Store};
-pub use batches::beside_batches;
 pub use side_by_side::side_by_side;

@@ -7,29 +7,26 @@ use std::{
     time::Duration,
 };
 
-use goqueue::{BatchState, JobId, Priority, Queue, QueueName, driver::Feature, limit::Limit};
+use goqueue::{
+    BatchState, JobId, Priority, Queue, QueueName,
+    driver::{Feature, PageRequest},
+    limit::Limit,
+};
 use tokio::task::spawn_blocking;
 
 use crate::scenario::{
     Result, config,
-    mixed::{Entry, Ledger, MEETING, Mixed, QUEUE, SLOTS, worker},
+    mixed::{
+        Entry, LENGTH, Ledger, MEETING, Mixed, QUEUE, SLOTS, STEPS, create, job, run_step, side,
+        worker,
+    },
 };
 
-/// The limit on the queue, which only this version knows.
-const LIMIT: u32 = 3;
+/// The limit on the shared queue. It is one more than a worker has slots, so both can run jobs.
+const LIMIT: u32 = SLOTS as u32 + 1;
 const PLACES: u32 = 2;
 /// The number of jobs of each kind.
 const JOBS: usize = 12;
-
-fn job(kind: &str, number: usize) -> Mixed {
-    let kind = kind.into();
-    Mixed { kind, number }
-}
-
-/// Returns whether the release must leave a job to this version.
-fn needs_new_worker(job: &Mixed) -> bool {
-    job.kind.starts_with("group") || job.kind == "member"
-}
 
 /// Lets `program`, the scenario as compiled with a release, work beside a worker of this version while jobs of
 /// every kind are enqueued.
@@ -38,59 +35,89 @@ fn needs_new_worker(job: &Mixed) -> bool {
 /// If a call fails, or a job never runs.
 ///
 /// # Panics
-/// If a job runs twice, out of order, beyond a limit, or on a worker that does not understand it.
+/// If a job runs twice, out of order or beyond a limit, or a batch or workflow does not succeed.
 pub async fn side_by_side(settings: &str, program: &str) -> Result {
     let queue = Queue::connect(&config(settings)?).await?;
-    let has_state = queue.state_store().is_some();
-    if has_state {
-        let limit = Limit::new([QUEUE]).concurrency(LIMIT);
-        queue.set_limit("mixed", limit).await?;
-    }
+    let limit = Limit::new([QUEUE]).concurrency(LIMIT);
+    queue.set_limit("mixed", limit).await?;
     let ledger = Ledger {
         path: env::temp_dir().join(format!("goqueue-ledger-{}", JobId::new())),
         is_old_worker: false,
     };
     fs::write(&ledger.path, "")?;
+    run_step(&queue, &ledger).await?;
     let mut release = Command::new(program)
         .args(["serve", settings])
         .arg(&ledger.path)
         .stdin(Stdio::piped())
         .spawn()?;
+    ledger
+        .until(|all| all.iter().any(|entry| entry.is_old_worker))
+        .await?;
 
     let deploy = async {
-        // One more than a worker has slots, so both workers get some.
-        let mut jobs: Vec<_> = (0..=SLOTS).map(|n| job(MEETING, n)).collect();
-        queue.enqueue_all(jobs.clone()).await?;
-        ledger.until(|all| have_ended(&jobs, all)).await?;
+        let mut jobs = meet(&queue, &ledger).await?;
+        create(&queue, side(false)).await?;
         jobs.extend(enqueue(&queue).await?);
-        let mut batch = None;
-        if has_state {
-            let members: Vec<_> = (0..JOBS).map(|n| job("member", n)).collect();
-            batch = Some(queue.batch("mixed").enqueue_all(members.clone()).await?);
-            jobs.extend(members);
+        jobs.extend([job(STEPS, 0), job(STEPS, 1)]);
+        for creator in [true, false].map(side) {
+            for (kind, count) in [
+                ("member of", LENGTH),
+                ("added to", LENGTH),
+                ("chain of", LENGTH),
+                ("callback of", 2),
+            ] {
+                jobs.extend((0..count).map(|n| job(&format!("{kind} {creator}"), n)));
+            }
         }
-        // The old worker postpones the other jobs longer each time, so it stops first: `wait` closes its input.
-        let known = jobs.iter().filter(|job| !needs_new_worker(job));
-        ledger.until(|all| have_ended(known.clone(), all)).await?;
+        ledger.until(|all| have_ended(&jobs, all)).await?;
+        // `wait` closes its input, which stops it.
         let status = spawn_blocking(move || release.wait()).await??;
         assert!(status.success(), "the release exited with {status}");
-        ledger.until(|all| have_ended(&jobs, all)).await?;
-        if let Some(batch) = batch {
-            let end = batch.wait(Duration::from_secs(180)).await?;
-            assert_eq!(end.state, BatchState::Succeeded);
-        }
         Result::Ok(jobs)
     };
     let mut jobs = Ok(Vec::new());
     let worker = worker(&queue, ledger.clone())?;
     worker.run_until(async { jobs = deploy.await }).await?;
 
-    check(jobs?, &ledger.read()?, has_state);
-    let stats = queue.inspect()?.stats(&QueueName::new(QUEUE)?).await?;
-    let left = [stats.ready, stats.scheduled, stats.running, stats.dead];
-    assert_eq!(left, [0; 4], "jobs and dead letters");
+    check(jobs?, &ledger.read()?);
+    let batches = queue.batches(PageRequest::first(9)).await?.items;
+    let workflows = queue.workflows(PageRequest::first(9)).await?.items;
+    for (all, length) in [(batches, 2 * LENGTH), (workflows, LENGTH)] {
+        let ends = Vec::from_iter(all.iter().map(|one| (one.state, one.succeeded)));
+        assert_eq!(ends, [(BatchState::Succeeded, length as u64); 2]);
+    }
+    for name in [QUEUE, side(true), side(false)] {
+        let stats = queue.inspect()?.stats(&QueueName::new(name)?).await?;
+        let left = [stats.ready, stats.scheduled, stats.running, stats.dead];
+        assert_eq!(left, [0; 4], "jobs and dead letters of `{name}`");
+    }
     fs::remove_file(ledger.path)?;
     Ok(queue.close().await?)
+}
+
+/// Lets both workers run jobs of one kind at the same time, for each kind that the backend supports. Returns the jobs.
+async fn meet(queue: &Queue, ledger: &Ledger) -> Result<Vec<Mixed>> {
+    let has_routes = queue.driver().routing_for(Feature::GroupLimits).is_some();
+    let kinds = ["plain", "high", "low", "group"];
+    let mut jobs = Vec::new();
+    for kind in &kinds[..if has_routes { kinds.len() } else { 1 }] {
+        // Without the limit, they would fill the slots of both workers.
+        let new = Vec::from_iter((0..2 * SLOTS).map(|n| job(&format!("{MEETING} {kind}"), n)));
+        for job in &new {
+            let call = queue.enqueue(job.clone());
+            match *kind {
+                "high" => call.priority(Priority::High),
+                "low" => call.priority(Priority::Low),
+                "group" => call.group(MEETING).group_concurrency(LIMIT),
+                _ => call,
+            }
+            .await?;
+        }
+        ledger.until(|all| have_ended(&new, all)).await?;
+        jobs.extend(new);
+    }
+    Ok(jobs)
 }
 
 /// Enqueues single jobs of every kind that the backend supports, and returns those that have to run.
@@ -126,32 +153,32 @@ fn have_ended<'a>(jobs: impl IntoIterator<Item = &'a Mixed>, entries: &[Entry]) 
     jobs.into_iter().all(has_ended)
 }
 
-fn check(mut jobs: Vec<Mixed>, entries: &[Entry], has_limit: bool) {
-    let (mut running, mut on_new_worker) = (HashMap::<&str, u32>::new(), 0);
+fn check(mut jobs: Vec<Mixed>, entries: &[Entry]) {
+    let (mut running, mut limited) = (HashMap::<&str, u32>::new(), 0);
     let mut started = BTreeMap::<&str, Vec<Mixed>>::new();
-    for entry in entries {
+    for (at, entry) in entries.iter().enumerate() {
         let kind = entry.job.kind.as_str();
         let of_kind = running.entry(kind).or_default();
         if !entry.is_start {
             *of_kind -= 1;
-            on_new_worker -= u32::from(!entry.is_old_worker);
+            limited -= u32::from(entry.queue == QUEUE);
             continue;
         }
         *of_kind += 1;
-        on_new_worker += u32::from(!entry.is_old_worker);
+        limited += u32::from(entry.queue == QUEUE);
         let earlier = started.entry(kind).or_default();
         assert_eq!(entry.attempt, 1, "{entry:?}");
-        assert!(
-            !(entry.is_old_worker && needs_new_worker(&entry.job)),
-            "{entry:?}"
-        );
-        assert!(
-            !has_limit || on_new_worker <= LIMIT,
-            "over the limit: {entry:?}"
-        );
+        assert!(limited <= LIMIT, "over the limit: {entry:?}");
+        if let Some(creator) = kind.strip_prefix("callback of ") {
+            let kinds = [&["member of", "added to"][..], &["chain of"]][entry.job.number];
+            for kind in kinds {
+                let all = Vec::from_iter((0..LENGTH).map(|n| job(&format!("{kind} {creator}"), n)));
+                assert!(have_ended(&all, &entries[..at]), "too early: {entry:?}");
+            }
+        }
         if kind.starts_with("group") {
             assert!(*of_kind <= PLACES, "over its group's limit: {entry:?}");
-        } else if kind.starts_with("ordered") {
+        } else if kind.starts_with("ordered") || kind.starts_with("chain") {
             let place = (*of_kind, entry.job.number);
             assert_eq!(place, (1, earlier.len()), "out of order: {entry:?}");
         }

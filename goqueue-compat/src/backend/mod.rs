@@ -1,6 +1,7 @@
 //! Saves and restores the content of a backend, without any code of its driver.
 
 mod redis;
+mod shift;
 mod sql;
 mod sqs;
 
@@ -13,6 +14,10 @@ use goqueue::JobId;
 use url::Url;
 
 use crate::scenario::Result;
+use shift::Shift;
+
+/// The first line of a fixture begins with this, followed by a time. Older fixtures lack it, and are not shifted.
+const WRITTEN_AT: &str = "written at ";
 
 /// A durable backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +42,13 @@ impl Backend {
         backends
     }
 
-    fn fixture(self, release: &str) -> PathBuf {
+    /// Returns whether it is one of the two kinds of SQS queues.
+    #[must_use]
+    pub fn is_sqs(self) -> bool {
+        matches!(self, Self::Sqs | Self::SqsFifo)
+    }
+
+    fn fixture(self, dir: &str) -> PathBuf {
         let file = match self {
             Self::Redis => "redis.jsonl",
             Self::Mysql => "mysql.dump",
@@ -48,7 +59,7 @@ impl Backend {
         };
         Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("fixtures")
-            .join(release)
+            .join(dir)
             .join(file)
     }
 }
@@ -59,6 +70,8 @@ pub struct Store {
     backend: Backend,
     name: String,
     url: Url,
+    /// The state store, if the backend has none.
+    state: Option<Box<Store>>,
 }
 
 fn server(name: &str) -> Result<Url> {
@@ -89,31 +102,78 @@ impl Store {
         if !matches!(backend, Backend::Redis | Backend::Sqlite) {
             url.set_path(&name);
         }
-        Ok(Self { backend, name, url })
+        Ok(Self {
+            backend,
+            name,
+            url,
+            state: None,
+        })
     }
 
-    /// Creates a store with the content that a release has written.
-    pub async fn restore(backend: Backend, release: &str) -> Result<Self> {
-        let (store, dump) = (
-            Self::new(backend).await?,
-            fs::read_to_string(backend.fixture(release))?,
-        );
-        match backend {
-            Backend::Redis => redis::restore(&store, &dump)?,
-            Backend::Sqs | Backend::SqsFifo => sqs::restore(&store, &dump).await?,
-            _ => sql::run(&store.url, dump).await?,
+    /// Creates an empty store that also holds state records. For SQS, they are in SQLite.
+    pub async fn with_state(backend: Backend) -> Result<Self> {
+        let mut store = Self::new(backend).await?;
+        if backend.is_sqs() {
+            store.state = Some(Box::new(Self::new(Backend::Sqlite).await?));
         }
         Ok(store)
     }
 
-    /// Saves the content as the fixture of a release.
-    pub async fn save(&self, release: &str) -> Result {
-        let dump = match self.backend {
-            Backend::Redis => redis::dump(self)?,
-            Backend::Sqs | Backend::SqsFifo => sqs::dump(self).await?,
-            _ => sql::dump(self)?,
+    /// Creates a store with the content of a fixture in `dir`, as it is a day after it was written.
+    pub async fn restore(backend: Backend, dir: &str) -> Result<Self> {
+        let path = backend.fixture(dir);
+        let state = path.with_extension("state.dump");
+        let text = fs::read_to_string(path)?;
+        let (shift, dump) = match text.strip_prefix(WRITTEN_AT) {
+            Some(rest) => {
+                let (time, dump) = rest.split_once('\n').ok_or("the fixture is empty")?;
+                (Shift::to_yesterday(time.parse()?, shift::now()?), dump)
+            }
+            None => (Shift::default(), &*text),
         };
-        Ok(fs::write(self.backend.fixture(release), dump)?)
+        let mut store = Self::load(backend, dump, shift).await?;
+        if state.exists() {
+            let dump = fs::read_to_string(state)?;
+            store.state = Some(Box::new(Self::load(Backend::Sqlite, &dump, shift).await?));
+        }
+        Ok(store)
+    }
+
+    /// Returns a copy, as it is after these days without a worker. Only Redis needs no tool for that.
+    pub async fn after_days(self, days: i64) -> Result<Self> {
+        let shift = Shift::back(days, shift::now()?);
+        Self::load(self.backend, &self.dump().await?, shift).await
+    }
+
+    async fn load(backend: Backend, dump: &str, shift: Shift) -> Result<Self> {
+        let store = Self::new(backend).await?;
+        match backend {
+            Backend::Redis => redis::restore(&store, dump, shift)?,
+            Backend::Sqs | Backend::SqsFifo => sqs::restore(&store, &shift.text(dump)).await?,
+            _ => sql::run(&store.url, shift.sql(dump)).await?,
+        }
+        Ok(store)
+    }
+
+    /// Saves the content as a fixture in `dir`.
+    pub async fn save(&self, dir: &str) -> Result {
+        let (path, dump) = (self.backend.fixture(dir), self.dump().await?);
+        fs::create_dir_all(path.with_file_name(""))?;
+        if let Some(state) = &self.state {
+            fs::write(path.with_extension("state.dump"), state.dump().await?)?;
+        }
+        Ok(fs::write(
+            path,
+            format!("{WRITTEN_AT}{}\n{dump}", shift::now()?),
+        )?)
+    }
+
+    async fn dump(&self) -> Result<String> {
+        match self.backend {
+            Backend::Redis => redis::dump(self),
+            Backend::Sqs | Backend::SqsFifo => sqs::dump(self).await,
+            _ => sql::dump(self),
+        }
     }
 
     /// Runs statements on a SQL backend.
@@ -144,8 +204,12 @@ impl Store {
         } else {
             10_000
         };
+        let state = self.state.as_ref();
+        let state = state.map_or_else(String::new, |state| {
+            format!("state.url = '{}'\n", state.url)
+        });
         format!(
-            "driver = '{}'\ndead_letter.retention = '{days}d'\n{table}\n",
+            "driver = '{}'\ndead_letter.retention = '{days}d'\n{state}{table}\n",
             self.url
         )
     }

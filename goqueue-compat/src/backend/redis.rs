@@ -1,9 +1,12 @@
 //! Redis keys, as the commands that create them, since older servers cannot read the output of `DUMP`.
-//! Each line is a JSON array with one character per byte. Keys lack their prefix and expiry.
+//! Each line is a JSON array with one character per byte. Keys lack their prefix.
 
 use redis::{Client, cmd};
 
-use super::Store;
+use super::{
+    Store,
+    shift::{Shift, now},
+};
 use crate::scenario::Result;
 
 pub(super) fn dump(store: &Store) -> Result<String> {
@@ -13,7 +16,8 @@ pub(super) fn dump(store: &Store) -> Result<String> {
     let mut dump = String::new();
     for key in keys {
         // Marks of waiting workers expire within seconds.
-        if (0..3600).contains(&cmd("TTL").arg(&key).query::<i64>(server)?) {
+        let lasts: i64 = cmd("PTTL").arg(&key).query(server)?;
+        if lasts != -1 && lasts < 3_600_000 {
             continue;
         }
         let (write, read, range) = match &*cmd("TYPE").arg(&key).query::<String>(server)? {
@@ -36,18 +40,23 @@ pub(super) fn dump(store: &Store) -> Result<String> {
                 .map(|value| value.into_iter().map(char::from).collect()),
         );
         dump += &(serde_json::to_string(&line)? + "\n");
+        if lasts > 0 {
+            let expiry = ["PEXPIREAT", &line[1], &(now()? + lasts).to_string()];
+            dump += &(serde_json::to_string(&expiry)? + "\n");
+        }
     }
     Ok(dump)
 }
 
-pub(super) fn restore(store: &Store, dump: &str) -> Result {
+pub(super) fn restore(store: &Store, dump: &str, shift: Shift) -> Result {
     let server = &mut Client::open(store.url.as_str())?.get_connection()?;
     for line in dump.lines() {
         let words: Vec<String> = serde_json::from_str(line)?;
         let mut command = cmd(&words[0]);
-        command.arg(format!("{}{}", store.name, words[1]));
+        command.arg(format!("{}{}", store.name, shift.text(&words[1])));
         for value in &words[2..] {
-            command.arg(Vec::from_iter(value.chars().map(|byte| byte as u8)));
+            let bytes = shift.text(value).chars().map(|byte| byte as u8).collect();
+            command.arg(shift.binary(bytes));
         }
         command.exec(server)?;
     }

@@ -28,7 +28,11 @@ pub(super) async fn run(url: &Url, text: String) -> Result {
     Ok(())
 }
 
-pub(super) fn dump(Store { backend, name, url }: &Store) -> Result<String> {
+pub(super) fn dump(
+    Store {
+        backend, name, url, ..
+    }: &Store,
+) -> Result<String> {
     let port = url.port().unwrap_or(3306).to_string();
     let host = url.host_str().unwrap_or_default();
     let (tool, options, source) = match backend {

@@ -1,4 +1,5 @@
-//! A worker that shares its queue with one of another version. Both write their runs to one ledger.
+//! A worker that shares a queue with one of another version, and has a queue of its own. Both write their runs to one
+//! ledger.
 
 use std::{
     fs::{self, OpenOptions},
@@ -20,8 +21,22 @@ use super::{PATIENCE, Result, config};
 pub(crate) const QUEUE: &str = "mixed";
 /// The concurrency of each worker.
 pub(crate) const SLOTS: usize = 4;
-/// A job of this kind ends once both workers have started one.
+/// A job whose kind begins with this ends once both workers have started one of that kind.
 pub(crate) const MEETING: &str = "meeting";
+/// One worker runs the step of a job of this kind, and the other one ends it.
+pub(crate) const STEPS: &str = "steps";
+/// The number of jobs in a batch or workflow.
+pub(crate) const LENGTH: usize = 6;
+
+/// Returns the name of a worker, and of its own queue.
+pub(crate) fn side(is_old_worker: bool) -> &'static str {
+    if is_old_worker { "old" } else { "new" }
+}
+
+pub(crate) fn job(kind: &str, number: usize) -> Mixed {
+    let kind = kind.into();
+    Mixed { kind, number }
+}
 
 /// A job that records its start and its end.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Job)]
@@ -35,6 +50,7 @@ pub(crate) struct Mixed {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) job: Mixed,
+    pub(crate) queue: String,
     pub(crate) attempt: u32,
     pub(crate) is_start: bool,
     pub(crate) is_old_worker: bool,
@@ -48,10 +64,11 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    fn append(&self, job: &Mixed, attempt: u32, is_start: bool) -> io::Result<()> {
+    fn append(&self, job: &Mixed, cx: &JobContext, is_start: bool) -> io::Result<()> {
         let mut line = serde_json::to_vec(&Entry {
             job: job.clone(),
-            attempt,
+            queue: cx.queue().into(),
+            attempt: cx.attempt(),
             is_start,
             is_old_worker: self.is_old_worker,
         })?;
@@ -87,23 +104,86 @@ impl Ledger {
 impl Handler for Mixed {
     async fn handle(self, cx: JobContext) -> JobResult {
         let ledger = cx.state::<Ledger>()?;
-        ledger.append(&self, cx.attempt(), true)?;
-        if self.kind == MEETING {
-            let has_both = |entries: &[Entry]| {
-                let of_other = |entry: &Entry| entry.is_old_worker != ledger.is_old_worker;
-                entries.iter().any(of_other)
+        if self.kind == STEPS {
+            let start = || async {
+                ledger
+                    .append(&self, &cx, true)
+                    .map(|()| ledger.is_old_worker)
             };
-            ledger.until(has_both).await?;
+            if cx.step("start", start).await? == ledger.is_old_worker {
+                return Err(JobError::snooze(Duration::from_secs(1)));
+            }
+            return Ok(ledger.append(&self, &cx, false)?);
+        }
+        ledger.append(&self, &cx, true)?;
+        let mut pause = Duration::from_millis(10);
+        if self.kind.starts_with(MEETING) {
+            let of_other = |entry: &Entry| {
+                entry.job.kind == self.kind && entry.is_old_worker != ledger.is_old_worker
+            };
+            ledger.until(|all| all.iter().any(of_other)).await?;
+            pause *= 30;
+        } else if let Some(creator) = self.kind.strip_prefix("member of ") {
+            cx.batch()?
+                .enqueue(job(&format!("added to {creator}"), self.number))
+                .await?;
+        } else if self.kind.starts_with("chain") {
+            if let Some(before) = self.number.checked_sub(1)
+                && cx.output_of::<usize>(&before.to_string()).await? != before
+            {
+                return Err(JobError::permanent("wrong output of the previous job"));
+            }
+            cx.output(&self.number)?;
         }
         // Gives a job that should have waited the time to start beside this one.
-        sleep(Duration::from_millis(10)).await;
-        Ok(ledger.append(&self, cx.attempt(), false)?)
+        sleep(pause).await;
+        Ok(ledger.append(&self, &cx, false)?)
     }
 }
 
 pub(crate) fn worker(queue: &Queue, ledger: Ledger) -> goqueue::Result<Worker> {
-    let worker = Worker::builder(queue).queue(QUEUE, 1).concurrency(SLOTS);
-    worker.state(ledger).build()
+    let worker = Worker::builder(queue)
+        .queue(QUEUE, 1)
+        .queue(side(ledger.is_old_worker), 1);
+    worker.concurrency(SLOTS).state(ledger).build()
+}
+
+/// Enqueues a job for the other worker, and runs its step. That worker must not have started yet.
+pub(crate) async fn run_step(queue: &Queue, ledger: &Ledger) -> Result {
+    let (job, name) = (
+        job(STEPS, ledger.is_old_worker.into()),
+        side(!ledger.is_old_worker),
+    );
+    queue.enqueue(job.clone()).queue(name).await?;
+    let worker = Worker::builder(queue)
+        .queue(name, 1)
+        .state(ledger.clone())
+        .build()?;
+    let (started, mut result) = (
+        ledger.until(|all| all.iter().any(|entry| entry.job == job)),
+        Ok(()),
+    );
+    worker.run_until(async { result = started.await }).await?;
+    Ok(result?)
+}
+
+/// Creates a batch and a workflow whose jobs go to the two workers in turn.
+pub(crate) async fn create(queue: &Queue, creator: &str) -> Result {
+    let job = |kind: &str, number: usize| {
+        let job = queue.enqueue(job(&format!("{kind} of {creator}"), number));
+        job.queue(side(number.is_multiple_of(2)))
+    };
+    let batch = queue.batch(creator).on_success(job("callback", 0));
+    batch
+        .enqueue_all((0..LENGTH).map(|n| job("member", n)))
+        .await?;
+    let mut flow = queue.workflow(creator).on_success(job("callback", 1));
+    let mut last = flow.add("0", job("chain", 0)).id();
+    for n in 1..LENGTH {
+        last = flow.add(n.to_string(), job("chain", n)).after(last).id();
+    }
+    flow.enqueue().await?;
+    Ok(())
 }
 
 /// Runs the worker of the release until standard input is closed.
@@ -116,6 +196,8 @@ pub async fn serve(settings: &str, ledger: &Path) -> Result {
         path: ledger.into(),
         is_old_worker: true,
     };
+    run_step(&queue, &ledger).await?;
+    create(&queue, side(true)).await?;
     let closed = async {
         let _ = spawn_blocking(|| io::read_to_string(io::stdin())).await;
     };

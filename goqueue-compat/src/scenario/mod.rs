@@ -1,17 +1,22 @@
 //! A program that stores data, and later checks it. It is also compiled with every release, so it uses
 //! only their API.
 
+#[cfg(feature = "batches")]
+pub mod features;
 mod jobs;
 mod log;
-pub(crate) mod mixed;
+#[cfg(feature = "batches")]
+pub mod mixed;
 #[cfg(feature = "state")]
 mod state;
+#[cfg(feature = "batches")]
+pub mod task;
+#[cfg(feature = "batches")]
+pub mod waits;
 
 use std::time::Duration;
 
 use goqueue::{BoxError, Config, Queue};
-
-pub use mixed::serve;
 
 /// The result of a step.
 pub type Result<T = ()> = std::result::Result<T, BoxError>;

@@ -55,13 +55,17 @@ pub(crate) async fn check(only: &[Check], workspace: &Metadata) -> u8 {
     code
 }
 
-/// Writes the fixtures of every release.
+/// Writes the fixtures of every release that has no directory for them.
 pub(crate) async fn fixtures(workspace: &Metadata) -> Result<u8> {
     for release in RELEASES {
         let dir = workspace
             .workspace_root
             .join_os("goqueue-compat/fixtures")
             .join(release.commit);
+        if dir.exists() {
+            println!("xtask: keeping {}", dir.display());
+            continue;
+        }
         let command = release.build("command", workspace)?;
         write(
             &dir.join("flags.txt"),

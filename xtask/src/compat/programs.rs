@@ -54,7 +54,41 @@ pub(super) fn check(workspace: &Metadata) -> Result {
             .args(features)
             .args(examples))?;
     }
+    for release in RELEASES {
+        check_application(release, &manifest, &dir, workspace)?;
+    }
     Ok(())
+}
+
+/// Compiles the example application of a release, if it has one, as the library and the program of the package.
+fn check_application(
+    release: &Release,
+    manifest: &str,
+    dir: &Path,
+    workspace: &Metadata,
+) -> Result {
+    let packages = metadata(&release.source(workspace)?)?.packages;
+    let Some(shop) = packages.iter().find(|one| *one.name == "goqueue-shop") else {
+        return Ok(());
+    };
+    let mut manifest = manifest.to_owned();
+    for target in shop
+        .targets
+        .iter()
+        .filter(|one| one.is_lib() || one.is_bin())
+    {
+        let table = if target.is_lib() { "[lib]" } else { "[[bin]]" };
+        let (name, path) = (&target.name, &target.src_path);
+        manifest += &format!("\n{table}\nname = {name:?}\npath = {path:?}\n");
+    }
+    write(&dir.join("Cargo.toml"), &manifest)?;
+    eprintln!("xtask: the application of {}", release.commit);
+    let facade = shop.dependencies.iter().filter(|one| one.name == "goqueue");
+    let features = facade.flat_map(|facade| &facade.features);
+    run(cargo(dir, workspace)
+        .args(["check", "--bins"])
+        .args(features.map(|name| format!("--features=goqueue/{name}"))))
+    .map(drop)
 }
 
 /// Returns the examples of a release, and a program in `dir` for each of its guides.

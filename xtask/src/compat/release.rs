@@ -32,6 +32,12 @@ pub(super) const RELEASES: &[Release] = &[
         scenario: &["state"],
         outdated: &[],
     },
+    Release {
+        commit: "7ee8061",
+        features: &["mysql", "postgres", "redis", "sqlite", "sqs", "web"],
+        scenario: &["state", "batches"],
+        outdated: &[],
+    },
 ];
 pub(super) const LATEST: &Release = &RELEASES[RELEASES.len() - 1];
 
@@ -41,8 +47,16 @@ async fn main() -> scenario::Result {
     let args: Vec<_> = std::env::args().collect();
     match args[1].as_str() {
         "write" => scenario::write(&args[2]).await,
-        "serve" => scenario::serve(&args[2], args[3].as_ref()).await,
-        _ => scenario::read(&args[2], true).await,
+        "read" => scenario::read(&args[2], true).await,
+        #[cfg(feature = "batches")]
+        "write-features" => scenario::features::write(&args[2]).await,
+        #[cfg(feature = "batches")]
+        "read-features" => scenario::features::read(&args[2]).await,
+        #[cfg(feature = "batches")]
+        "write-waits" => scenario::waits::write(&args[2]).await,
+        #[cfg(feature = "batches")]
+        "serve" => scenario::mixed::serve(&args[2], args[3].as_ref()).await,
+        step => Err(format!("this release has no step `{step}`").into()),
     }
 }
 "#;
