@@ -95,6 +95,10 @@ fn check_application(
 fn programs(release: &Release, dir: &Path, workspace: &Metadata) -> Result<Vec<Program>> {
     let (source, mut programs) = (release.source(workspace)?, Vec::new());
     for package in metadata(&source)?.packages {
+        // Its example is part of these checks, not a user's program.
+        if *package.name == "goqueue-compat" {
+            continue;
+        }
         let Some(facade) = package
             .dependencies
             .iter()
