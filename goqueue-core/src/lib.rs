@@ -29,6 +29,8 @@ pub mod retry;
 pub mod schedule;
 pub mod state;
 pub mod step;
+#[doc(hidden)]
+pub mod system;
 pub mod telemetry;
 pub mod transaction;
 pub mod worker;

@@ -4,7 +4,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, UNIX_EPOCH},
 };
 
 use async_trait::async_trait;
@@ -80,7 +80,7 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(settings: Settings) -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = goqueue_core::system::now().duration_since(UNIX_EPOCH);
         let store = Store::new(settings, now.unwrap_or_default());
         Self {
             store: Mutex::new((store, Instant::now())),

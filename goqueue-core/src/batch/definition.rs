@@ -5,7 +5,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tracing::Span;
-use uuid::Uuid;
 
 use super::{
     BatchId,
@@ -86,7 +85,7 @@ impl Options {
     pub(crate) fn new(queue: &Queue, kind: Kind, name: String) -> Self {
         Self {
             queue: queue.clone(),
-            id: BatchId(Uuid::now_v7()),
+            id: BatchId(crate::system::ordered_uuid()),
             kind,
             name,
             deadline: TWO_WEEKS,

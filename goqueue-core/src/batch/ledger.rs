@@ -267,5 +267,5 @@ pub(super) fn insert(key: RecordKey, value: &impl Serialize) -> RecordWrite {
 pub(super) const MAX_RANDOM: u64 = (1 << 53) - 1;
 
 pub(super) fn random() -> u64 {
-    Uuid::new_v4().as_u64_pair().1 & MAX_RANDOM
+    crate::system::random_uuid().as_u64_pair().1 & MAX_RANDOM
 }

@@ -1,6 +1,6 @@
 //! Whether a job of a batch may start, and continue.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
@@ -68,7 +68,7 @@ fn is_cancelled(head: &Head, role: Role) -> bool {
 pub(crate) struct Batches {
     pub(crate) queue: Queue,
     clock: Clock,
-    ledgers: Mutex<HashMap<BatchId, Arc<Ledger>>>,
+    ledgers: Mutex<BTreeMap<BatchId, Arc<Ledger>>>,
 }
 
 impl Batches {

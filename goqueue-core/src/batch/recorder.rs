@@ -1,6 +1,6 @@
 //! Records the ends of members before they are settled. Those that end during one write share the next.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::{sync::mpsc, task::yield_now, time::sleep};
@@ -48,21 +48,22 @@ pub(crate) async fn run(
         (ledger, count)
     };
     // The runs that wait for the write in progress.
-    let mut waiting = HashMap::<BatchId, Vec<Run>>::new();
+    let mut waiting = BTreeMap::<BatchId, Vec<Run>>::new();
     let (mut writes, mut received, mut held) = (FuturesUnordered::new(), Vec::new(), 0);
     loop {
         let mut idle = Vec::new();
         tokio::select! {
+            biased;
+            Some((ledger, count)) = writes.next() => {
+                held -= count;
+                idle.push(ledger);
+            }
             1.. = ended.recv_many(&mut received, CHANNEL), if held < MAX_HELD => {
                 // Lets jobs that end at the same time share a call.
                 yield_now().await;
                 if !ended.is_empty() {
                     ended.recv_many(&mut received, CHANNEL).await;
                 }
-            }
-            Some((ledger, count)) = writes.next() => {
-                held -= count;
-                idle.push(ledger);
             }
             else => return,
         }
@@ -105,7 +106,7 @@ async fn record_or_release(ledger: &Ledger, runs: &mut [Run], running: &RunningS
 }
 
 async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
-    let (mut ends, mut outputs) = (Vec::with_capacity(runs.len()), HashMap::new());
+    let (mut ends, mut outputs) = (Vec::with_capacity(runs.len()), BTreeMap::new());
     for run in runs {
         let Some(member) = run.running.member() else {
             continue;

@@ -163,6 +163,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut applied = Arc::default();
     loop {
         tokio::select! {
+            biased;
             _ = ticks.tick() => {}
             () = controls.wanted.notified() => {}
         }

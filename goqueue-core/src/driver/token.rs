@@ -1,13 +1,11 @@
 //! Random numbers that tell leases, or versions of a record, apart.
 
-use uuid::Uuid;
-
 /// Returns a positive random number to store with a lease. It has 62 random bits, and no seed that a program sets
 /// affects it.
 #[must_use]
 pub fn random_token() -> i64 {
     // The second half of a UUID starts with the bits `10`, so the result is never zero.
-    (Uuid::new_v4().as_u64_pair().1 >> 1).cast_signed()
+    (crate::system::random_uuid().as_u64_pair().1 >> 1).cast_signed()
 }
 
 #[cfg(test)]

@@ -153,7 +153,7 @@ impl Reporter {
                 queues.add(queue.as_str(), name, &totals);
             }
         }
-        let id = uuid::Uuid::new_v4().as_fields().0;
+        let id = crate::system::random_uuid().as_fields().0;
         RunReport {
             id,
             at,

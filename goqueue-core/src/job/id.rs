@@ -18,12 +18,14 @@ impl JobId {
     /// Creates an id that sorts after all ids this process has created before.
     #[must_use]
     pub fn new() -> Self {
-        Self(Uuid::now_v7())
+        Self(crate::system::ordered_uuid())
     }
 
     /// Returns how long ago the id was created. Zero if it contains no time.
     pub(crate) fn age(&self) -> Duration {
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = crate::system::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
         let created = self.0.get_timestamp().map(|time| time.to_unix());
         now.saturating_sub(created.map_or(now, |(seconds, nanos)| Duration::new(seconds, nanos)))
     }

@@ -330,5 +330,5 @@ impl Drop for Pinned<'_> {
 
 /// Returns 53 random bits, which any reader of JSON keeps exactly.
 fn random() -> u64 {
-    uuid::Uuid::new_v4().as_u64_pair().1 % (1 << 53)
+    crate::system::random_uuid().as_u64_pair().1 % (1 << 53)
 }

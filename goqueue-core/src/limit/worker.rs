@@ -165,6 +165,7 @@ impl Limits {
             pools.extend(new.into_iter().map(|pool| pool.run(running)));
             let listeners = join_all(queues.iter().map(|queue| self.listen(queue)));
             tokio::select! {
+                biased;
                 _ = changes.changed() => {}
                 _ = listeners, if !queues.is_empty() => {}
                 Some(()) = pools.next() => {}

@@ -66,6 +66,14 @@ impl Recorder {
                 }
             };
             tokio::select! {
+                biased;
+                () = shared.outcomes.reported.notified(), if progress_due.is_none() => {
+                    progress_due = Some(Instant::now() + PROGRESS_INTERVAL);
+                }
+                () = store_progress => {
+                    progress_due = None;
+                    record_progress(&shared).await;
+                }
                 count = self.0.recv_many(&mut group, MAX_GROUP) => {
                     if count == 0 {
                         return;
@@ -80,13 +88,6 @@ impl Recorder {
                             after_outcome(&shared, &run).send(run).await;
                         }
                     }
-                }
-                () = shared.outcomes.reported.notified(), if progress_due.is_none() => {
-                    progress_due = Some(Instant::now() + PROGRESS_INTERVAL);
-                }
-                () = store_progress => {
-                    progress_due = None;
-                    record_progress(&shared).await;
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! Reads of single records that share their calls, so that callers who poll cannot use up the connections.
 
-use std::{collections::HashMap, mem};
+use std::{collections::BTreeMap, mem};
 
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
@@ -18,7 +18,7 @@ type Reply = oneshot::Sender<Option<Record>>;
 
 #[derive(Debug)]
 pub(super) struct Reads {
-    waiting: Mutex<HashMap<RecordKey, Vec<Reply>>>,
+    waiting: Mutex<BTreeMap<RecordKey, Vec<Reply>>>,
     calls: Semaphore,
 }
 

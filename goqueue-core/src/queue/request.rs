@@ -64,7 +64,9 @@ impl Due {
         match self {
             Due::Now => Duration::ZERO,
             Due::In(delay) => delay,
-            Due::At(time) => time.duration_since(SystemTime::now()).unwrap_or_default(),
+            Due::At(time) => time
+                .duration_since(crate::system::now())
+                .unwrap_or_default(),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{any::TypeId, collections::HashMap, fmt, panic::catch_unwind};
 
-use foldhash::fast::RandomState;
+use foldhash::fast::FixedState;
 
 use futures_util::future::BoxFuture;
 
@@ -76,7 +76,7 @@ fn decode_and_run<T: Handler>(cx: JobContext) -> Answer {
 
 /// The job types of one worker, by name.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Registry(HashMap<&'static str, Registration, RandomState>);
+pub(crate) struct Registry(HashMap<&'static str, Registration, FixedState>);
 
 impl Registry {
     /// Collects all derived job types that are linked into the program.

@@ -81,7 +81,7 @@ pub(crate) async fn after_conflict(backoff: &mut TransientBackoff) {
 
 /// Returns milliseconds since the Unix epoch, by the clock of this process.
 pub(crate) fn now() -> u64 {
-    crate::telemetry::unix_millis(SystemTime::now())
+    crate::telemetry::unix_millis(crate::system::now())
 }
 
 /// Returns a time in milliseconds since the Unix epoch.

@@ -1,6 +1,5 @@
 use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
 
-use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tower::{Layer, Service};
 
@@ -344,7 +343,7 @@ impl WorkerBuilder {
             stats: StatsCell::new(),
             health: HealthCell::new(),
             place: Default::default(),
-            reached: watch::Sender::new(()),
+            reached: Arc::default(),
             stop,
             abort,
             ended,

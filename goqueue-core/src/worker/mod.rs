@@ -149,6 +149,7 @@ impl Worker {
             sleep(ABORT_GRACE).await;
         };
         tokio::select! {
+            biased;
             ended = life => match ended {
                 Ok(report) => report,
                 Err(error) => {
@@ -206,6 +207,7 @@ impl Worker {
         let end_long_poll = async {
             if let Some(long_poll) = shared.driver().long_poll() {
                 tokio::select! {
+                    biased;
                     () = long_poll.end() => {}
                     () = shared.aborted() => {}
                 }
@@ -316,6 +318,7 @@ async fn wind_down(
         shared.tasks.wait().await;
     };
     tokio::select! {
+        biased;
         _ = timeout_at(grace_ends, jobs_end) => {}
         () = shared.abort.cancelled() => {}
     }

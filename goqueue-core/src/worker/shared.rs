@@ -1,7 +1,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use tokio::{sync::watch, time::timeout};
+use tokio::{sync::Notify, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
@@ -56,7 +56,7 @@ pub(crate) struct Shared {
     /// Where the worker is listed.
     pub(super) place: Mutex<Option<Place>>,
     /// Notifies the settler when reserving works again after a failure.
-    pub(super) reached: watch::Sender<()>,
+    pub(super) reached: Arc<Notify>,
     /// Stops reserving jobs. A child of `abort`, so that aborting also stops.
     pub(crate) stop: CancellationToken,
     /// Drops all handlers and releases their jobs.
@@ -94,6 +94,7 @@ impl Shared {
             second_signal().await;
         };
         tokio::select! {
+            biased;
             () = self.abort.cancelled() => {}
             () = second => self.abort.cancel(),
         }

@@ -33,8 +33,9 @@ async fn maintain(shared: &Shared, driver: &dyn Driver, queues: &[QueueName]) {
             }
         };
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            biased;
             () = shared.stop.cancelled() => return,
+            () = tokio::time::sleep(pause) => {}
         }
     }
 }

@@ -71,7 +71,7 @@ impl EnqueueHook for ExpiryHook {
 /// Returns the time that is this long from now, at most `MAX_MILLIS`.
 fn after(time: Duration) -> SystemTime {
     let farthest = Duration::from_millis(MAX_MILLIS);
-    let now = SystemTime::now();
+    let now = goqueue_core::system::now();
     now.checked_add(time.min(farthest)).unwrap_or(now)
 }
 

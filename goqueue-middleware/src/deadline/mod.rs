@@ -40,7 +40,9 @@ impl DeadlineLayer {
             );
             return Some(JobError::permanent(error));
         };
-        let late = SystemTime::now().duration_since(expires_at).ok()?;
+        let late = goqueue_core::system::now()
+            .duration_since(expires_at)
+            .ok()?;
         if late.is_zero() {
             return None;
         }

@@ -5,6 +5,7 @@ mod arrows;
 mod crypto;
 mod files;
 mod readme;
+mod repeatable;
 mod session;
 mod tree;
 mod words;

@@ -121,7 +121,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                 // Only after a failed reservation: if reserving works and settling does not, the
                 // settler must keep its backoff.
                 if std::mem::take(&mut has_failed) {
-                    shared.reached.send_replace(());
+                    shared.reached.notify_waiters();
                 }
                 let is_empty = jobs.is_empty();
                 if !is_empty {
@@ -149,8 +149,9 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                 has_failed = true;
                 shared.health.bad(&error);
                 tokio::select! {
-                    () = tokio::time::sleep(backoff.next_pause()) => {}
+                    biased;
                     () = shared.stop.cancelled() => return Ok(()),
+                    () = tokio::time::sleep(backoff.next_pause()) => {}
                 }
             }
         }
@@ -166,6 +167,7 @@ async fn may_have_more(shared: &Shared, was_idle: bool) -> Result<bool> {
             return withheld.await;
         }
         tokio::select! {
+            biased;
             () = shared.running.changed() => Ok(true),
             // An error shows again when the worker is idle.
             Ok(true) = withheld => Ok(true),

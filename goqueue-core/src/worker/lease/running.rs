@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use foldhash::fast::RandomState;
+use foldhash::fast::FixedState;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{Notify, watch},
@@ -238,7 +238,7 @@ fn after(time: Instant, duration: Duration) -> Instant {
 pub(crate) struct RunningSet {
     lease: Duration,
     next_key: AtomicU64,
-    jobs: Mutex<HashMap<u64, Arc<RunningJob>, RandomState>>,
+    jobs: Mutex<HashMap<u64, Arc<RunningJob>, FixedState>>,
     /// When all jobs were stopped. Jobs added later are stopped as well.
     stopped_at: OnceLock<Instant>,
     changed: Notify,
@@ -385,7 +385,7 @@ impl RunningSet {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<u64, Arc<RunningJob>, RandomState>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<u64, Arc<RunningJob>, FixedState>> {
         self.jobs.lock()
     }
 }

@@ -28,7 +28,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         // Ending this task would stop the worker.
         return pending().await;
     };
-    let (began, id) = (Instant::now(), uuid::Uuid::new_v4().to_string());
+    let (began, id) = (Instant::now(), crate::system::random_uuid().to_string());
     sleep(FIRST_AFTER).await;
     loop {
         if let Err(error) = report(&shared, store, &id, began).await {

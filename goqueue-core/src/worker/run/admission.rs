@@ -1,4 +1,4 @@
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::time::sleep;
 
@@ -131,6 +131,7 @@ async fn ask_store<F: Future<Output = Result<Option<Decision>>>>(
             return Admission::Later(WITHOUT_STORE);
         }
         tokio::select! {
+            biased;
             () = sleep(backoff.next_pause()) => {}
             () = running.token().cancelled() => return Admission::Later(Duration::ZERO),
         }
@@ -183,7 +184,7 @@ fn spends_attempt(shared: &Shared) -> bool {
 
 fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) -> Admission {
     let name = context.name();
-    let age = SystemTime::now().duration_since(context.enqueued_at());
+    let age = crate::system::now().duration_since(context.enqueued_at());
     let seen = shared.run.unknown.see(name, age.unwrap_or_default());
     let patience = shared.settings.unknown_job_timeout;
     if seen.waited >= patience {

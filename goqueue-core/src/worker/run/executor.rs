@@ -1,10 +1,4 @@
-use std::{
-    any::Any,
-    panic::AssertUnwindSafe,
-    pin::pin,
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{any::Any, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
@@ -316,7 +310,11 @@ fn metrics(
     duration: Duration,
 ) -> JobMetrics {
     let waited = context
-        .and_then(|context| SystemTime::now().duration_since(context.enqueued_at()).ok())
+        .and_then(|context| {
+            crate::system::now()
+                .duration_since(context.enqueued_at())
+                .ok()
+        })
         .unwrap_or_default();
     JobMetrics {
         id: running.lease().id,

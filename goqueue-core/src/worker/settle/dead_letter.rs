@@ -1,4 +1,4 @@
-use std::{panic::AssertUnwindSafe, time::SystemTime};
+use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt;
 use tokio::time::sleep;
@@ -51,7 +51,7 @@ pub(crate) async fn dead_letter(
         reason,
         error: error.into(),
         attempts: running.attempt(),
-        died_at: unix_millis(SystemTime::now()),
+        died_at: unix_millis(crate::system::now()),
         body: running.body().clone(),
     };
     tokio::select! {

@@ -4,14 +4,16 @@ mod dead_letter;
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
+    pin::Pin,
     sync::Arc,
 };
 
 use parking_lot::Mutex;
 use tokio::{
     sync::{
+        Notify,
+        futures::OwnedNotified,
         mpsc::{self, error::TrySendError},
-        watch,
     },
     task::{JoinSet, yield_now},
     time::{Instant, sleep, sleep_until},
@@ -252,9 +254,10 @@ async fn retry_settlement(shared: Arc<Shared>, run: Run, error: Error) {
     let mut pauses = Pauses::new(&shared);
     loop {
         tokio::select! {
-            () = pauses.next() => {}
+            biased;
             () = shared.stop.cancelled() => break,
             () = running.token().cancelled() => break,
+            () = pauses.next() => {}
         }
         if settle_group(&shared, &mut group).await.is_ok() {
             return;
@@ -313,22 +316,28 @@ async fn settle_group(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
 /// The pauses between retries, which end early when the backend is reachable again.
 struct Pauses {
     backoff: TransientBackoff,
-    reached: watch::Receiver<()>,
+    /// Not a `watch` channel, which wakes its receivers in random order.
+    source: Arc<Notify>,
+    reached: Pin<Box<OwnedNotified>>,
 }
 
 impl Pauses {
     fn new(shared: &Shared) -> Self {
         Self {
             backoff: TransientBackoff::new(),
-            reached: shared.reached.subscribe(),
+            source: Arc::clone(&shared.reached),
+            reached: Box::pin(Arc::clone(&shared.reached).notified_owned()),
         }
     }
 
     async fn next(&mut self) {
         tokio::select! {
+            biased;
+            () = &mut self.reached => {
+                self.reached.set(Arc::clone(&self.source).notified_owned());
+                self.backoff.reset();
+            }
             () = sleep(self.backoff.next_pause()) => {}
-            // The sender lives as long as the worker.
-            _ = self.reached.changed() => self.backoff.reset(),
         }
     }
 }
