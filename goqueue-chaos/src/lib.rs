@@ -1,35 +1,78 @@
-//! Chaos tests: check the contract while processes, connections and servers fail.
+//! Chaos tests: the programs of the simulation, on real servers and with short times.
 //!
-//! A run has producer and worker processes and a private server of one backend. Its [faults], generated
-//! from a seed, kill, freeze and restart the processes and the server, and cut and slow down the
-//! connections between them. Each process records its events in an append-only [ledger] outside of the
-//! backend. At the end all faults are removed and the queues run empty. Then the [checker](check) reads
-//! the ledgers and reports violations of the contract.
+//! A run has a private server of one backend. Each worker has a thread, a runtime and connections of its own, which
+//! pass through a proxy. Beside the faults of the simulation, a program kills and freezes the server, freezes workers,
+//! and cuts and slows down connections. The checker of the simulation then reads the history.
 //!
-//! The processes use the library at random, with the same seed: workers are dropped, aborted and shut
-//! down after some seconds, `enqueue` calls are dropped, and transactions are rolled back. At the end
-//! one worker runs the remaining jobs, and every key that was used must be free again.
+//! A seed always gives the same program, but the timing varies. A seed that failed is therefore likely, but not
+//! certain, to fail again.
 //!
-//! A [scenario] replaces these faults with a slow backend, or with a failover from a silent primary.
-//!
-//! A seed always gives the same faults, but the timing of the processes varies. A seed that failed is
-//! therefore likely, but not certain, to fail again.
-//!
-//! The SQS server keeps its queues in memory and would lose them on SIGKILL, so it is frozen instead of
-//! killed. A backend without the capability `stale_settle`, such as SQS, cannot refuse late settlements.
-//! There a late worker may settle a job again or dead-letter it twice, which is not a violation.
-//!
-//! See `cargo xtask chaos --help` for the command. A new driver needs a file in [`backend`] and a line
-//! in its table.
+//! See `cargo xtask chaos --help` for the command. A new driver needs a file in [`backend`] and a line in its table.
 
-pub mod actor;
 pub mod backend;
-mod batches;
-pub mod check;
-pub mod faults;
-pub mod ledger;
-mod limits;
-pub mod run;
-pub mod scenario;
-pub mod stage;
-pub mod task;
+mod host;
+mod stage;
+
+use std::sync::Arc;
+
+use goqueue::BoxError;
+use goqueue_sim::{
+    Client, Feature, Host, Outcome, Planted, Program, Scenario, Target, check, generate, play,
+};
+
+use stage::Stage;
+
+/// The settings of a run.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The backend, one of [`backend::NAMES`].
+    pub driver: String,
+    /// The seed of the program.
+    pub seed: u64,
+    /// The kind of faults.
+    pub scenario: Scenario,
+    /// Features to turn on, beside those that the seed chooses.
+    pub with: Vec<Feature>,
+    /// A fault of the driver that the checker must detect.
+    pub planted: Option<Planted>,
+}
+
+/// Returns whether a scenario can run on a backend.
+#[must_use]
+pub fn supports(driver: &str, scenario: Scenario) -> bool {
+    match scenario {
+        Scenario::Mixed => true,
+        Scenario::Slow => driver != "sqlite",
+        Scenario::Failover => ["redis", "postgres"].contains(&driver),
+    }
+}
+
+/// Starts a server, and runs and checks the program of a seed.
+///
+/// # Errors
+/// When the server does not start, or does not fail over.
+pub async fn run(plan: &Plan) -> Result<(Program, Outcome), BoxError> {
+    let backend = match plan.scenario {
+        scenario if !supports(&plan.driver, scenario) => {
+            return Err(format!("driver `{}` does not support this scenario", plan.driver).into());
+        }
+        Scenario::Failover => backend::start_replicated(&plan.driver, plan.seed).await?,
+        _ => backend::start(&plan.driver).await?,
+    };
+    let (mut stage, host) = Stage::open(backend, plan.scenario).await;
+    let driver = host.connect(Client::Observer).await?;
+    let program = generate(plan.seed, Target::Real(&*driver, plan.scenario), &plan.with);
+    driver.close().await?;
+    let history = tokio::select! {
+        history = play(&program, Arc::new(host), plan.planted) => history?,
+        error = stage.serve() => return Err(error),
+    };
+    let violations = check(&program, &history);
+    Ok((
+        program,
+        Outcome {
+            history,
+            violations,
+        },
+    ))
+}

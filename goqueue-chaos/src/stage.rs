@@ -1,232 +1,120 @@
-//! The processes and connections of a run, and their faults.
+//! The server and the connections of a run, and their faults.
 
-use std::{
-    fs::File,
-    io,
-    process::{ExitStatus, Stdio},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use goqueue::BoxError;
 use goqueue_conformance::server::Proxy;
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
-use tokio::{
-    process::{Child, Command},
-    time::timeout,
-};
+use goqueue_sim::{MOST_REAL_WORKERS, Scenario, ServerFault};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::{
-    actor::{Part, Role},
     backend::{Backend, with_timeouts},
-    faults::Fault,
-    ledger::{Event, Ledger},
-    run::Plan,
-    scenario::Scenario,
+    host::Server,
 };
 
-/// How long an actor may take to stop.
-const FAREWELL: Duration = Duration::from_secs(120);
-/// The timeouts of calls that no fault affects.
+/// The timeouts of the observer's calls.
 const DIRECT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The delay of each reply of a slow backend: longer than the interval at which workers read pauses.
+const SLOW: Duration = Duration::from_millis(1_100);
+/// The number of calls that a fault of a connection loses.
+const LOST: usize = 3;
 
-/// The server, the processes and their connections.
-#[derive(Debug)]
-pub struct Stage {
-    plan: Plan,
-    ledger: Ledger,
+/// A fault that begins or ends, and where to report that it has.
+pub(crate) type Change = (ServerFault, bool, oneshot::Sender<()>);
+
+pub(crate) struct Stage {
     backend: Box<dyn Backend>,
-    actors: Vec<Actor>,
-}
-
-/// A process with its connection. When it is killed, a process with a new name replaces it.
-#[derive(Debug)]
-struct Actor {
-    part: Part,
-    life: u32,
-    line: Proxy,
-    process: Option<Child>,
-}
-
-impl Actor {
-    fn signal(&self, signal: Signal) {
-        let id = self.process.as_ref().and_then(Child::id);
-        if let Some(id) = id.and_then(|id| i32::try_from(id).ok()) {
-            // A process that has ended by itself is reported by `dismiss`.
-            let _ = kill(Pid::from_raw(id), signal);
-        }
-    }
+    /// The connections of each worker, and last those of the producers.
+    lines: Vec<Proxy>,
+    changes: mpsc::UnboundedReceiver<Change>,
+    /// The fault of each line, and of the server as `None`. Each has one at a time.
+    faults: BTreeMap<Option<usize>, ServerFault>,
 }
 
 impl Stage {
-    /// Starts all processes.
-    ///
-    /// # Errors
-    /// When a process cannot be started.
-    ///
-    /// # Panics
-    /// When no port is free.
-    pub async fn open(plan: Plan, backend: Box<dyn Backend>, ledger: Ledger) -> io::Result<Self> {
-        let mut stage = Self {
-            plan,
-            ledger,
-            backend,
-            actors: Vec::new(),
-        };
-        let server = format!("127.0.0.1:{}", stage.backend.port());
-        for number in 0..stage.plan.cast.len() {
-            let line = Proxy::to(&server, stage.backend.call()).await;
-            let mut config = stage.backend.config(line.port());
-            if stage.plan.scenario != Scenario::Mixed {
-                config = with_timeouts(&config, None);
-            }
-            stage.actors.push(Actor {
-                part: stage.plan.part(number, 0, config),
-                life: 0,
-                line,
-                process: None,
+    pub(crate) async fn open(mut backend: Box<dyn Backend>, scenario: Scenario) -> (Self, Server) {
+        let (port, mut lines, mut configs) = (backend.port(), Vec::new(), Vec::new());
+        // The observer has a line too, which leads it to the new primary after a failover.
+        for number in 0..MOST_REAL_WORKERS + 2 {
+            let line = Proxy::to(format!("127.0.0.1:{port}"), backend.call()).await;
+            let config = backend.config(line.port());
+            configs.push(match scenario {
+                Scenario::Mixed if number > MOST_REAL_WORKERS => {
+                    with_timeouts(&config, Some(DIRECT_TIMEOUT))
+                }
+                Scenario::Mixed => config,
+                _ => with_timeouts(&config, None),
             });
-            stage.start(number)?;
+            lines.push(line);
         }
-        Ok(stage)
+        let (sender, changes) = mpsc::unbounded_channel();
+        let stage = Self {
+            backend,
+            lines,
+            changes,
+            faults: BTreeMap::new(),
+        };
+        (stage, Server::new(Arc::from(configs), sender))
     }
 
-    fn start(&mut self, number: usize) -> io::Result<()> {
-        let actor = &mut self.actors[number];
-        actor.life += 1;
-        actor.part = self
-            .plan
-            .part(number, actor.life, actor.part.config.clone());
-        let log = File::create(self.plan.folder.join(format!("{}.log", actor.part.name)))?;
-        // The process stops at the end of its standard input, also when this process is killed.
-        let process = Command::new(&self.plan.program)
-            .args(["play", &serde_json::to_string(&actor.part)?])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .kill_on_drop(true)
-            .spawn()?;
-        actor.process = Some(process);
-        Ok(())
-    }
-
-    /// Starts a fault.
-    ///
-    /// # Errors
-    /// When a process that was killed cannot be waited for.
-    pub async fn breaks(&mut self, fault: Fault) -> io::Result<()> {
-        self.ledger.note(Event::Broken {
-            target: self.target(fault),
-            fault: format!("{fault:?}"),
-        });
-        match fault {
-            Fault::Kill(who) => {
-                if let Some(mut process) = self.actors[who].process.take() {
-                    process.kill().await?;
-                }
-            }
-            Fault::Stop(who) => self.actors[who].signal(Signal::SIGSTOP),
-            Fault::KillServer => self.backend.server().kill(),
-            Fault::StopServer => self.backend.server().freeze(),
-            Fault::Cut(who) => self.actors[who].line.cut(),
-            Fault::LoseCalls(who, calls) => self.actors[who].line.fail_next(calls),
-            Fault::LoseReplies(who, calls) => self.actors[who].line.lose_replies(calls),
-            Fault::Tear(who, calls) => self.actors[who].line.tear_next(calls),
-            Fault::Slow(who, millis) => {
-                self.actors[who]
-                    .line
-                    .slow_down(Duration::from_millis(millis));
-            }
-        }
-        Ok(())
-    }
-
-    /// Ends a fault.
-    ///
-    /// # Errors
-    /// When a process cannot be started.
-    pub async fn restores(&mut self, fault: Fault) -> io::Result<()> {
-        let target = self.target(fault);
-        match fault {
-            Fault::Kill(who) => self.start(who)?,
-            Fault::Stop(who) => self.actors[who].signal(Signal::SIGCONT),
-            Fault::KillServer => self.backend.resume().await,
-            Fault::StopServer => self.backend.server().thaw(),
-            Fault::Cut(who) => self.actors[who].line.restore(),
-            Fault::LoseCalls(who, _) => self.actors[who].line.fail_next(0),
-            Fault::LoseReplies(who, _) => self.actors[who].line.lose_replies(0),
-            Fault::Tear(who, _) => self.actors[who].line.tear_next(0),
-            Fault::Slow(who, _) => self.actors[who].line.slow_down(Duration::ZERO),
-        }
-        self.ledger.note(Event::Restored { target });
-        Ok(())
-    }
-
-    /// Makes the primary silent, and leads new connections to the replica when that has taken over.
-    ///
-    /// # Errors
-    /// When the backend has no replica, or it does not take over.
-    pub async fn fail_over(&mut self) -> Result<(), BoxError> {
-        let target = "server".to_owned();
-        self.ledger.note(Event::Broken {
-            target: target.clone(),
-            fault: "Failover".into(),
-        });
-        self.backend.fail_over().await?;
-        for actor in &self.actors {
-            actor
-                .line
-                .lead_to(format!("127.0.0.1:{}", self.backend.port()));
-        }
-        self.ledger.note(Event::Restored { target });
-        Ok(())
-    }
-
-    fn target(&self, fault: Fault) -> String {
-        let target = fault.target();
-        target.map_or_else(|| "server".into(), |who| self.actors[who].part.name.clone())
-    }
-
-    /// Returns the configuration of a queue that connects to the server directly.
-    pub fn config(&mut self) -> String {
-        let port = self.backend.port();
-        with_timeouts(&self.backend.config(port), Some(DIRECT_TIMEOUT))
-    }
-
-    /// Stops all processes of a role.
-    ///
-    /// # Errors
-    /// When a process failed or did not stop.
-    pub async fn dismiss(&mut self, role: Role) -> io::Result<()> {
-        for actor in self
-            .actors
-            .iter_mut()
-            .filter(|actor| actor.part.role == role)
-        {
-            let name = &actor.part.name;
-            let Some(mut process) = actor.process.take() else {
-                continue;
+    /// Begins and ends faults, until one cannot be made.
+    pub(crate) async fn serve(&mut self) -> BoxError {
+        while let Some((fault, is_on, done)) = self.changes.recv().await {
+            let line = line_of(fault);
+            let applies = match self.faults.get(&line) {
+                None => is_on && self.faults.insert(line, fault).is_none(),
+                Some(current) => !is_on && *current == fault && self.faults.remove(&line).is_some(),
             };
-            drop(process.stdin.take());
-            let status = match timeout(FAREWELL, process.wait()).await {
-                Ok(status) => status?,
-                Err(_) => {
-                    return Err(io::Error::other(format!(
-                        "{name} did not stop within {FAREWELL:?}"
-                    )));
-                }
-            };
-            failed(name, status)?;
+            if applies && let Err(error) = self.set(fault, is_on).await {
+                return error;
+            }
+            let _ = done.send(());
+        }
+        std::future::pending().await
+    }
+
+    async fn set(&mut self, fault: ServerFault, is_on: bool) -> Result<(), BoxError> {
+        let line = &self.lines[line_of(fault).unwrap_or(0)];
+        let (calls, delay) = if is_on {
+            (LOST, SLOW)
+        } else {
+            (0, Duration::ZERO)
+        };
+        match fault {
+            // A server that keeps its data in memory is frozen instead.
+            ServerFault::Kill if self.backend.outlives_kill() && is_on => {
+                self.backend.server().kill()
+            }
+            ServerFault::Kill if self.backend.outlives_kill() => self.backend.resume().await,
+            ServerFault::Kill | ServerFault::Freeze if is_on => self.backend.server().freeze(),
+            ServerFault::Kill | ServerFault::Freeze => self.backend.server().thaw(),
+            ServerFault::FailOver if is_on => {
+                self.backend.fail_over().await?;
+                let primary = format!("127.0.0.1:{}", self.backend.port());
+                self.lines.iter().for_each(|line| line.lead_to(&primary));
+            }
+            ServerFault::FailOver | ServerFault::FreezeWorker(_) => {}
+            ServerFault::SlowForAll => self.lines[..=MOST_REAL_WORKERS]
+                .iter()
+                .for_each(|line| line.slow_down(delay)),
+            ServerFault::Cut(_) if is_on => line.cut(),
+            ServerFault::Cut(_) => line.restore(),
+            ServerFault::LoseCalls(_) => line.fail_next(calls),
+            ServerFault::LoseReplies(_) => line.lose_replies(calls),
+            ServerFault::Tear(_) => line.tear_next(calls),
+            ServerFault::Slow(_) => line.slow_down(delay / 8),
         }
         Ok(())
     }
 }
 
-fn failed(name: &str, status: ExitStatus) -> io::Result<()> {
-    if status.success() {
-        return Ok(());
+/// Returns the line that a fault affects, or `None` for the server.
+fn line_of(fault: ServerFault) -> Option<usize> {
+    use ServerFault::{Cut, LoseCalls, LoseReplies, Slow, Tear};
+    match fault {
+        Cut(who) | LoseCalls(who) | LoseReplies(who) | Tear(who) | Slow(who) => {
+            Some(who.unwrap_or(MOST_REAL_WORKERS))
+        }
+        _ => None,
     }
-    Err(io::Error::other(format!("{name} failed: {status}")))
 }

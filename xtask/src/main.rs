@@ -52,7 +52,20 @@ enum Task {
         #[arg(last = true, required = true, value_name = "COMMAND")]
         command: Vec<String>,
     },
-    /// Run chaos tests: check the guarantees while processes, connections and servers fail
+    /// Run random programs on virtual time, and check the guarantees
+    ///
+    /// Passes its arguments to the program `goqueue-sim`; `cargo xtask simulate --help` lists them.
+    #[command(disable_help_flag = true)]
+    Simulate {
+        /// Arguments for `goqueue-sim`, as in `cargo xtask simulate --for 30m`
+        #[arg(
+            trailing_var_arg = true,
+            allow_hyphen_values = true,
+            value_name = "ARGS"
+        )]
+        args: Vec<String>,
+    },
+    /// Run the programs of the simulation on real servers, while workers, connections and servers fail
     ///
     /// Passes its arguments to the program `goqueue-chaos`; `cargo xtask chaos --help` lists them.
     #[command(disable_help_flag = true)]
@@ -79,7 +92,7 @@ enum Task {
         #[arg(value_name = "CHECK")]
         only: Vec<compat::Check>,
     },
-    /// Write the fixtures in `goqueue-compat` again, with programs built from the releases
+    /// Write the missing fixtures in `goqueue-compat`, with programs built from the releases
     Fixtures,
     /// Test the recipes for sqlx, SeaORM, Diesel and tokio-postgres
     Recipes,
@@ -124,6 +137,19 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
             let mut run = Command::new(&command[0]);
             run.args(&command[1..]);
             with(&names, &command[0], run, &workspace).await
+        }
+        Task::Simulate { args } => {
+            let mut run = Command::new(cargo());
+            run.args([
+                "run",
+                "--quiet",
+                "--release",
+                "--package",
+                "goqueue-sim",
+                "--",
+            ]);
+            run.args(&args).current_dir(&workspace.workspace_root);
+            with(&[], "simulate", run, &workspace).await
         }
         Task::Chaos { args } => {
             let mut run = Command::new(cargo());

@@ -17,11 +17,8 @@ use tokio::time::{Instant, sleep};
 
 /// The names of the backends on the command line.
 pub const NAMES: &[&str] = &[
-    MEMORY, "redis", "postgres", "mysql", "mysql9", "sqlite", "sqs", "sqs-fifo",
+    "redis", "postgres", "mysql", "mysql9", "sqlite", "sqs", "sqs-fifo",
 ];
-
-/// The backend without a server.
-pub const MEMORY: &str = "memory";
 
 /// How long a server may take to start.
 const PATIENCE: Duration = Duration::from_secs(120);

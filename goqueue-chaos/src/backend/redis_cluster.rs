@@ -3,10 +3,10 @@ use std::{process::Command, time::Duration};
 use async_trait::async_trait;
 use goqueue::BoxError;
 use goqueue_conformance::server::{PrivateServer, free_port};
+use goqueue_sim::QUEUES;
 use redis::{AsyncConnectionConfig, Client, FromRedisValue, InfoDict, cmd};
 
 use super::{Backend, PATIENCE, until, until_it_serves};
-use crate::task::QUEUES;
 
 /// The slots of the masters. The replica of node `n` is node `n + 3`.
 const SLOTS: [(u16, u16); 3] = [(0, 5_460), (5_461, 10_922), (10_923, 16_383)];

@@ -46,8 +46,13 @@ const RULES: &[Rule] = &[
         ],
     ),
     ("goqueue-cli", &["goqueue"]),
+    // Core only for its feature `simulation`.
+    ("goqueue-sim", &["goqueue", "goqueue-core"]),
     // Tests the public crate with the servers and proxies of the conformance suite.
-    ("goqueue-chaos", &["goqueue", "goqueue-conformance"]),
+    (
+        "goqueue-chaos",
+        &["goqueue", "goqueue-conformance", "goqueue-sim"],
+    ),
     ("goqueue-compat", &["goqueue"]),
     ("goqueue-shop", &["goqueue"]),
     ("goqueue-examples", &["goqueue"]),

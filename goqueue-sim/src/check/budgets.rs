@@ -1,0 +1,83 @@
+//! Calls, failed writes and log lines stay below a bound for each job, at any size of the fleet.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use super::{Found, at, model::Model};
+use crate::history::Event;
+
+/// The most calls for each job, delivery and call of an operator.
+const CALLS_PER_JOB: f64 = 60.0;
+/// The most calls of each worker and mover in each second.
+const CALLS_PER_SECOND: f64 = 30.0;
+/// The most writes that meet a conflict, for each job and each worker.
+const CONFLICTS_PER_JOB: f64 = 10.0;
+/// The most warnings for each job in a run without faults.
+const WARNINGS_PER_JOB: usize = 3;
+/// The most calls of a bulk handler that may fail in a row, without a new delivery.
+const FAILED_BULK_CALLS: usize = 64;
+
+pub(super) fn check(model: &Model<'_>, found: &mut Found) {
+    let (mut jumped, mut warnings, mut failed) = (Duration::ZERO, Vec::new(), BTreeMap::new());
+    for line in &model.history.lines {
+        match &line.event {
+            Event::Jumped { to } => jumped += to.saturating_sub(line.at),
+            Event::Logged(text) => warnings.push(text),
+            Event::Started { .. } | Event::BulkCall { has_failed: false } => {
+                drop(failed.remove(&line.pid))
+            }
+            Event::BulkCall { has_failed: true } => {
+                let count = failed.entry(line.pid).or_insert(0);
+                *count += 1;
+                if *count == FAILED_BULK_CALLS + 1 {
+                    found.add(
+                        "too many bulk calls",
+                        format!("{count} calls in a row had failed by {}", at(line.at)),
+                    );
+                }
+            }
+            _ => {}
+        }
+    }
+    let jobs = model
+        .lives
+        .iter()
+        .map(|life| 1 + life.passes.len())
+        .sum::<usize>()
+        + model.ops.len()
+        + model.batches.len();
+    let processes = (model.setup.fleet() + usize::from(model.setup.outbox)) as f64;
+    let seconds = model.end.saturating_sub(jumped).as_secs_f64();
+    let (calls, conflicts) = (model.history.calls as f64, model.history.conflicts as f64);
+    // Real drivers poll at rates of their own.
+    if calls > CALLS_PER_JOB * jobs as f64 + CALLS_PER_SECOND * processes * seconds
+        && !model.history.is_real
+    {
+        found.add(
+            "too many calls",
+            format!("{calls} calls for {jobs} jobs and deliveries in {seconds:.0} s"),
+        );
+    }
+    if conflicts > CONFLICTS_PER_JOB * (jobs as f64 + seconds) * processes {
+        found.add(
+            "too many conflicts",
+            format!("{conflicts} failed writes for {jobs} jobs and deliveries"),
+        );
+    }
+    let has_unknown = model
+        .lives
+        .iter()
+        .any(|life| life.spec.kind == crate::program::Kind::Unknown);
+    if model.hits.is_empty()
+        && !has_unknown
+        && warnings.len() > WARNINGS_PER_JOB * (jobs + model.workers.len())
+    {
+        let last = warnings.last().map_or("", |text| text);
+        found.add(
+            "too many warnings",
+            format!(
+                "{} warnings for {jobs} jobs and deliveries, such as: {last}",
+                warnings.len()
+            ),
+        );
+    }
+}

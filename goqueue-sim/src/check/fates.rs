@@ -1,0 +1,459 @@
+//! What the history says about a job: when it was stored, what may have removed it, and when it was gone.
+//!
+//! Faults leave much open. So each question is either "is it possible?" or "is it certain?", and says which.
+
+use std::time::Duration;
+
+use goqueue::{
+    JobErrorKind, JobId, JobOutcome,
+    driver::{InspectCapability, UniqueCapability},
+    state::Cancelled,
+};
+
+use super::model::{Life, Model, Op, Pass, Place};
+use crate::{
+    history::{Call, Ending, Key, Reply, Time, Told},
+    program::Overlap,
+};
+
+/// The precision of the times that the library stores.
+pub(super) const TICK: Duration = Duration::from_millis(2);
+/// How long a batch may take to end after it was cancelled.
+const BATCH_NOTICE: Duration = Duration::from_secs(12);
+/// How long a batch is certainly kept by default.
+const KEPT: Duration = Duration::from_secs(13 * 24 * 3_600);
+
+/// An ordering key, with its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum OrderKey {
+    Own(usize, u8),
+    OfReplace(usize, u8),
+    OfSchedule,
+}
+
+impl Op {
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.reply == Some(Reply::Done)
+    }
+
+    pub(super) fn may_have_effect(&self) -> bool {
+        !matches!(
+            self.reply,
+            Some(Reply::Nothing | Reply::Cancelled(Cancelled::Gone | Cancelled::Ended(_)))
+        )
+    }
+}
+
+impl Life<'_> {
+    /// Returns the holder of its unique key, if a call or a push was told of one.
+    pub(super) fn duplicate(&self) -> Option<(Time, JobId)> {
+        self.told
+            .iter()
+            .chain(&self.pushes)
+            .find_map(|(at, told)| match told {
+                Told::Duplicate(holder) => Some((*at, *holder)),
+                _ => None,
+            })
+    }
+
+    /// Returns the time by which it was certainly in its queue, or in the outbox, if it ever got there.
+    pub(super) fn stored_by(&self) -> Option<Time> {
+        let start = self.passes.first().map(|pass| pass.start);
+        let is_own_call = self.place == Place::Alone || self.is_requeued;
+        let told = self.told.as_ref().filter(|_| is_own_call).into_iter();
+        let answers = told.chain(&self.pushes).map(|(at, _)| *at);
+        answers
+            .filter(|at| start.is_none_or(|start| *at < start))
+            .max()
+            .or(start)
+    }
+
+    pub(super) fn delay(&self) -> Duration {
+        if self.is_requeued {
+            Duration::ZERO
+        } else {
+            self.spec.delay.0
+        }
+    }
+
+    /// Returns the time by which the job is due again after a pass. `None` if it may have been the last one.
+    pub(super) fn due_after(&self, pass: &Pass) -> Time {
+        let delay = match (pass.outcome(), &pass.ending) {
+            (Some(JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay)), _) => delay,
+            (Some(JobOutcome::Released), _) | (_, Some(Ending::Succeeded) | None) => Duration::ZERO,
+            (
+                _,
+                Some(Ending::Failed(JobErrorKind::Snooze(delay) | JobErrorKind::RetryIn(delay), _)),
+            ) => *delay,
+            _ => self.spec.retry_delay.0,
+        };
+        pass.over().saturating_add(delay)
+    }
+
+    /// Returns the time by which it is due for the last time.
+    pub(super) fn last_due(&self) -> Option<Time> {
+        let first = self.stored_by().map(|at| at + self.delay());
+        self.passes
+            .iter()
+            .map(|pass| self.due_after(pass))
+            .max()
+            .or(first)
+    }
+
+    /// Returns when a worker has reported its end.
+    pub(super) fn reported_end(&self) -> Option<(Time, JobOutcome)> {
+        self.passes.iter().find_map(|pass| match pass.settled? {
+            // Without a run, it may be a surplus copy that was dropped.
+            (at, outcome @ JobOutcome::Dead(_)) => Some((at, outcome)),
+            (at, outcome) if outcome.is_final() && pass.ending.is_some() => Some((at, outcome)),
+            _ => None,
+        })
+    }
+
+    pub(super) fn is_dead(&self) -> bool {
+        let is_reported = matches!(self.reported_end(), Some((_, JobOutcome::Dead(_))));
+        is_reported || self.letter.is_some() || self.until != Time::MAX
+    }
+}
+
+impl Model<'_> {
+    pub(super) fn order_key(&self, life: &Life<'_>) -> Option<OrderKey> {
+        let (spec, overlap) = (life.spec, self.setup.schedule().map(|one| one.overlap));
+        let of_schedule = life.place == Place::Scheduled && overlap == Some(Overlap::Queue);
+        let own = spec.order.map(|key| OrderKey::Own(spec.queue, key));
+        let of_replace = spec
+            .unique
+            .filter(|_| spec.replace)
+            .map(|key| OrderKey::OfReplace(spec.queue, key));
+        of_schedule
+            .then_some(OrderKey::OfSchedule)
+            .or(own)
+            .or(of_replace)
+    }
+
+    /// Returns whether waiting jobs can be found and removed at a time.
+    pub(super) fn can_remove(&self, at: Time) -> bool {
+        self.history.can.inspect == InspectCapability::Full || self.has_moved((Time::ZERO, at))
+    }
+
+    /// Returns when the creator of a batch was told that it exists.
+    pub(super) fn accepted(&self, batch: Key) -> Option<Time> {
+        match &self.batches[&batch].told {
+            Some((at, Told::Stored)) => Some(*at),
+            // A schedule tells no one.
+            None if batch.label == crate::program::SCHEDULED => self.first_push(batch),
+            _ => None,
+        }
+    }
+
+    pub(super) fn first_push(&self, batch: Key) -> Option<Time> {
+        let jobs = self.lives.iter().filter(|life| life.batch == Some(batch));
+        jobs.filter_map(|life| life.pushes.first().map(|(at, _)| *at).or(life.stored_by()))
+            .min()
+    }
+
+    /// Returns the other lives with the unique key of this one.
+    pub(super) fn rivals<'s>(&'s self, life: &'s Life<'_>) -> impl Iterator<Item = &'s Life<'s>> {
+        let key = |life: &Life<'_>| (life.spec.queue, life.spec.unique);
+        let others = self
+            .lives
+            .iter()
+            .filter(move |_| life.spec.unique.is_some());
+        others.filter(move |other| other.key != life.key && key(other) == key(life))
+    }
+
+    /// Returns the calls that may have cancelled a whole batch, or removed the job that it was packed into.
+    pub(super) fn batch_removals(&self, batch: Key) -> impl Iterator<Item = &Op> {
+        let is_packed =
+            self.batches[&batch].spec.into_job || batch.label == crate::program::SCHEDULED;
+        let unpacked = self.first_push(batch).unwrap_or(Time::MAX);
+        self.ops.iter().filter(move |op| match op.call {
+            Call::CancelBatch(key) => key == batch && op.may_have_effect(),
+            Call::Purge(_) => {
+                let may_wait = op.from < unpacked || !self.is_calm((unpacked, unpacked));
+                is_packed && op.to > self.batches[&batch].offered && may_wait
+            }
+            _ => false,
+        })
+    }
+
+    /// Returns the calls that may have removed a job.
+    pub(super) fn removals<'s>(&'s self, life: &'s Life<'_>) -> impl Iterator<Item = &'s Op> {
+        let own = self.ops.iter().filter(|op| match op.call {
+            Call::Cancel(key) => key == life.key && op.may_have_effect(),
+            Call::CancelNamed(queue, kind) => (queue, kind) == (life.spec.queue, life.spec.kind),
+            Call::Purge(queue) => queue == life.spec.queue,
+            _ => false,
+        });
+        let of_batch = life
+            .batch
+            .into_iter()
+            .flat_map(|batch| self.batch_removals(batch));
+        let of_batch =
+            of_batch.filter(|op| life.place != Place::OnEnd || matches!(op.call, Call::Purge(_)));
+        // What a member adds to a cancelled batch is cancelled too.
+        let since = if matches!(life.place, Place::Added(_)) && !life.is_requeued {
+            Time::ZERO
+        } else {
+            life.offered.0
+        };
+        let own = own.filter(|op| op.to + TICK >= life.offered.0);
+        own.chain(of_batch.filter(move |op| op.to >= since))
+            .filter(|op| op.from < life.until)
+    }
+
+    /// Returns the jobs that may have replaced this one.
+    pub(super) fn replacements<'s>(
+        &'s self,
+        life: &'s Life<'_>,
+    ) -> impl Iterator<Item = &'s Life<'s>> {
+        self.rivals(life).filter(|other| {
+            // Jobs in an outbox may arrive at any later time, but in their order.
+            let is_ordered = other.outbox == life.outbox || life.outbox;
+            let is_earlier =
+                matches!(&other.told, Some((at, Told::Stored)) if *at < life.offered.0);
+            let is_void = matches!(other.told, Some((_, Told::Refused(_))));
+            other.spec.replace && !other.is_requeued && !is_void && !(is_earlier && is_ordered)
+        })
+    }
+
+    /// Returns whether something may have ended a job without a run of its own doing so.
+    pub(super) fn may_be_removed(&self, life: &Life<'_>) -> bool {
+        let is_unaccepted = life
+            .batch
+            .is_some_and(|batch| self.accepted(batch).is_none())
+            && !life.is_requeued;
+        let expires = life.spec.expires.map(|time| life.offered.0 + time.0);
+        let has_expired = expires.is_some_and(|expires| {
+            let dropped = |pass: &Pass| {
+                pass.ending.is_none() && pass.outcome() == Some(JobOutcome::Discarded)
+            };
+            life.passes.iter().any(dropped)
+                || !self.is_calm((expires.min(life.offered.0), self.end))
+        });
+        is_unaccepted
+            || has_expired
+            || self.removals(life).next().is_some()
+            || self.replacements(life).next().is_some()
+    }
+
+    /// Returns whether a job may have been dropped as a duplicate without any caller being told.
+    pub(super) fn may_be_silent_duplicate(&self, life: &Life<'_>) -> bool {
+        let is_hidden = life.outbox || self.history.can.unique != UniqueCapability::Exact;
+        let is_unanswered = life.batch.is_some() && !self.is_calm((life.offered.0, self.end));
+        (is_hidden || is_unanswered)
+            && !life.spec.replace
+            && !life.is_requeued
+            && self.rivals(life).next().is_some()
+    }
+
+    /// Returns whether the backend may have a second copy of a job that workers do not recognize.
+    pub(super) fn may_have_copies(&self, life: &Life<'_>) -> bool {
+        let period = (life.offered.0, life.until.min(self.end));
+        let is_pushed_again =
+            life.outbox || life.place == Place::Scheduled || self.has_moved(period);
+        let first = self.first(life.key).unwrap_or(life);
+        (is_pushed_again || first.outbox || !self.history.can.stale_settle)
+            && !self.is_calm((first.offered.0, period.1))
+    }
+
+    /// Returns the time after which a job must not start, and why.
+    pub(super) fn doom(&self, life: &Life<'_>) -> Option<(Time, &'static str)> {
+        let stored = |op: &Op| life.stored_by().is_some_and(|at| at + TICK < op.from);
+        let by_calls = self
+            .ops
+            .iter()
+            .filter(|op| op.from > life.offered.0 && op.to < life.until)
+            .filter_map(|op| {
+                Some(match (op.call, op.reply.as_ref()?) {
+                    // A dead letter that is requeued at the same time may run.
+                    _ if life.is_requeued && !stored(op) => return None,
+                    (Call::Cancel(key), Reply::Cancelled(how)) if key == life.key => match how {
+                        Cancelled::Cancelled if !self.may_have_copies(life) => {
+                            (op.to, "it was cancelled")
+                        }
+                        Cancelled::Stopping => (op.to + self.notice(), "it was cancelled"),
+                        Cancelled::Gone | Cancelled::Ended(_)
+                            if !life.outbox && !self.may_have_copies(life) =>
+                        {
+                            (op.to, "`cancel` said that it had ended")
+                        }
+                        _ => return None,
+                    },
+                    (Call::CancelNamed(queue, kind), Reply::Done)
+                        if (queue, kind) == (life.spec.queue, life.spec.kind) && stored(op) =>
+                    {
+                        (op.to + self.notice(), "its name was cancelled")
+                    }
+                    (Call::CancelBatch(batch), Reply::Done)
+                        if life.batch == Some(batch) && !life.is_callback() =>
+                    {
+                        (op.to + self.notice(), "its batch was cancelled")
+                    }
+                    _ => return None,
+                })
+            });
+        by_calls
+            .chain(self.replaced_at(life).map(|at| (at, "it was replaced")))
+            .min()
+    }
+
+    /// Returns the time by which a job was certainly replaced.
+    fn replaced_at(&self, life: &Life<'_>) -> Option<Time> {
+        let stored = life
+            .stored_by()
+            .filter(|_| life.spec.replace && !life.outbox)?;
+        let later = self
+            .replacements(life)
+            .filter(|other| !other.outbox && other.offered.0 > stored);
+        let accepted = later.filter_map(|other| {
+            other
+                .told
+                .as_ref()
+                .filter(|(_, told)| *told == Told::Stored)
+        });
+        let at = accepted.map(|(at, _)| *at).min()?;
+        (at < life.until && self.is_calm((life.offered.0, at))).then(|| at + self.notice())
+    }
+
+    /// Returns the time by which a job has certainly left its queue, with its keys.
+    pub(super) fn gone(&self, life: &Life<'_>) -> Option<Time> {
+        if self.may_have_copies(life) {
+            return None;
+        }
+        let is_stored = |op: &Op| !life.outbox && life.stored_by().is_some_and(|at| at < op.from);
+        let by_calls = self
+            .removals(life)
+            .filter(|op| self.can_remove(op.from) && is_stored(op))
+            .filter_map(|op| match (op.call, op.reply.as_ref()?) {
+                (Call::Cancel(_), Reply::Cancelled(Cancelled::Cancelled)) => Some(op.to),
+                (Call::Cancel(_), Reply::Cancelled(Cancelled::Stopping)) => {
+                    Some(op.to + self.notice() * 2)
+                }
+                (Call::CancelBatch(_), Reply::Done) if !life.is_callback() => {
+                    Some(op.to + BATCH_NOTICE)
+                }
+                (Call::Purge(queue), Reply::Done) if queue == life.spec.queue => {
+                    self.is_scheduled(life, op).then_some(op.to)
+                }
+                _ => None,
+            });
+        // A job that runs when it is replaced may finish.
+        let replaced = self.replaced_at(life).map(|at| {
+            life.runs()
+                .map(Pass::over)
+                .fold(at, Time::max)
+                .saturating_add(self.notice())
+        });
+        let ends = [
+            life.reported_end().map(|(at, _)| at),
+            life.letter.as_ref().map(|(at, _)| *at),
+            replaced,
+        ];
+        by_calls.chain(ends.into_iter().flatten()).min()
+    }
+
+    /// Returns whether a job certainly waited for its time during a whole call.
+    fn is_scheduled(&self, life: &Life<'_>, op: &Op) -> bool {
+        let due = match life.passes.iter().rfind(|pass| pass.start < op.to) {
+            None => life.offered.0 + life.delay(),
+            Some(pass) => match pass.settled {
+                Some((at, JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay)))
+                    if at < op.from =>
+                {
+                    pass.start + delay
+                }
+                _ => return false,
+            },
+        };
+        due > op.to && !self.may_run_now(life) && self.is_calm((life.offered.0, op.to))
+    }
+
+    pub(super) fn may_run_now(&self, life: &Life<'_>) -> bool {
+        self.ops
+            .iter()
+            .any(|op| op.call == Call::RunNow(life.key) && op.may_have_effect())
+    }
+
+    /// Returns the last time at which a job may have a reason to be in its queue.
+    pub(super) fn alive_until(&self, life: &Life<'_>) -> Time {
+        let last = match life.last_due() {
+            // It waits for a worker that knows it.
+            _ if life.spec.kind == crate::program::Kind::Unknown || self.may_have_copies(life) => {
+                self.end
+            }
+            Some(due) => due,
+            None if self.is_calm((life.offered.0, self.end)) => life.offered.0,
+            None => self.end,
+        };
+        let last_run = life.passes.last().map_or(Time::ZERO, |pass| pass.end);
+        self.gone(life)
+            .map_or(last, |gone| gone.max(last_run).min(last.max(last_run)))
+    }
+
+    /// Returns the end of the first run that succeeded. For a job that has added others, they have too.
+    pub(super) fn may_have_succeeded(&self, key: Key) -> Option<Time> {
+        let own = self
+            .lives_of(key)
+            .flat_map(Life::runs)
+            .filter(|run| run.has_succeeded())
+            .map(|run| run.end)
+            .min()?;
+        let added = self
+            .first(key)?
+            .spec
+            .adds
+            .iter()
+            .filter_map(|job| self.first(key.with(job.label)));
+        let mut added = added
+            .filter(|job| job.spec.unique.is_none() && matches!(job.told, Some((_, Told::Stored))));
+        added.try_fold(own, |latest, job| {
+            Some(latest.max(self.may_have_succeeded(job.key)?))
+        })
+    }
+
+    /// Returns whether a job and those that it has added have certainly succeeded, and have counted in their batch.
+    pub(super) fn has_succeeded(&self, key: Key) -> bool {
+        let lives: Vec<_> = self.lives_of(key).collect();
+        let Some(last) = lives.last() else {
+            return false;
+        };
+        let is_kept = last
+            .batch
+            .is_none_or(|batch| self.batches[&batch].spec.keep.is_none())
+            && lives.windows(2).all(|pair| {
+                pair[0]
+                    .stored_by()
+                    .is_some_and(|at| pair[1].offered.0 < at + KEPT)
+            });
+        let is_sure = |run: &Pass| match run.outcome() {
+            Some(outcome) => {
+                outcome == JobOutcome::Succeeded && !self.may_be_removed_late(last, run)
+            }
+            None => run.has_succeeded() && !self.may_be_removed(last) && !last.is_dead(),
+        };
+        let added = |job: &crate::program::Labelled<_>| self.counts_as_done(key.with(job.label));
+        (!last.is_requeued || is_kept)
+            && last.runs().next_back().is_some_and(is_sure)
+            && last.spec.adds.iter().all(added)
+    }
+
+    /// A copy of a job that a fault has left may be removed, and be counted instead.
+    fn may_be_removed_late(&self, life: &Life<'_>, run: &Pass) -> bool {
+        !self.is_calm((life.offered.0, run.over())) && self.may_be_removed(life)
+    }
+
+    /// Returns whether a member has certainly succeeded, or is no member since it was a duplicate.
+    pub(super) fn counts_as_done(&self, key: Key) -> bool {
+        let is_duplicate = |life: &Life<'_>| {
+            let holder = life
+                .duplicate()
+                .and_then(|(_, holder)| self.keys.get(&holder));
+            life.place != Place::Node
+                && life.passes.is_empty()
+                && life.pushes.len() == 1
+                && holder.is_some_and(|holder| *holder != key)
+        };
+        self.first(key).is_some_and(is_duplicate) || self.has_succeeded(key)
+    }
+}

@@ -1,0 +1,465 @@
+//! Sorts the events of a history by job, batch and call.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use goqueue::{JobId, JobOutcome};
+
+use super::spans::Period;
+use crate::{
+    History, Program,
+    history::{Call, Ending, Event, Key, Letter, Line, Pid, Progress, Reply, Time, Told},
+    program::{BatchSpec, JobSpec, Label, SCHEDULED, Setup},
+    world::{LEASE, OBSERVER, RECOVERY},
+};
+
+/// Where a job belongs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    Alone,
+    Scheduled,
+    Member,
+    /// A job of a workflow.
+    Node,
+    /// Added to its batch by this job.
+    Added(Label),
+    OnSuccess,
+    OnEnd,
+    OnFirstFailure,
+}
+
+/// A job, from when it is offered or its dead letter is requeued.
+#[derive(Debug)]
+pub(super) struct Life<'a> {
+    pub(super) key: Key,
+    pub(super) spec: &'a JobSpec,
+    pub(super) place: Place,
+    pub(super) batch: Option<Key>,
+    pub(super) is_requeued: bool,
+    pub(super) outbox: bool,
+    pub(super) transaction: bool,
+    /// The first and the last time at which it was offered, and by which process first.
+    pub(super) offered: Period,
+    pub(super) creator: Pid,
+    /// When the next life of the job begins.
+    pub(super) until: Time,
+    /// The first success, or else the last answer.
+    pub(super) told: Option<(Time, Told)>,
+    pub(super) pushes: Vec<(Time, Told)>,
+    pub(super) passes: Vec<Pass>,
+    pub(super) letter: Option<(Time, Letter)>,
+}
+
+/// A delivery that has reached a handler or was reported.
+#[derive(Debug)]
+pub(super) struct Pass {
+    pub(super) pid: Pid,
+    pub(super) id: JobId,
+    pub(super) start: Time,
+    pub(super) end: Time,
+    /// `None` if it has not reached a handler.
+    pub(super) ending: Option<Ending>,
+    pub(super) settled: Option<(Time, JobOutcome)>,
+}
+
+#[derive(Debug)]
+pub(super) struct Batch<'a> {
+    pub(super) spec: &'a BatchSpec,
+    pub(super) offered: Time,
+    /// As for a job. A caller that was killed has none.
+    pub(super) told: Option<(Time, Told)>,
+    pub(super) seen: Vec<(Time, Option<&'a Progress>)>,
+}
+
+/// A call of an operator.
+#[derive(Debug)]
+pub(super) struct Op {
+    pub(super) call: Call,
+    pub(super) from: Time,
+    /// If the call has failed or its process was killed, the time until which it may take effect.
+    pub(super) to: Time,
+    pub(super) reply: Option<Reply>,
+}
+
+pub(super) struct Model<'a> {
+    pub(super) setup: &'a Setup,
+    pub(super) history: &'a History,
+    pub(super) lives: Vec<Life<'a>>,
+    by_key: BTreeMap<Key, Vec<usize>>,
+    pub(super) keys: BTreeMap<JobId, Key>,
+    pub(super) batches: BTreeMap<Key, Batch<'a>>,
+    pub(super) ops: Vec<Op>,
+    pub(super) hits: Vec<(Pid, Period)>,
+    pub(super) kills: BTreeMap<Pid, Time>,
+    /// The number of the worker that each process is.
+    pub(super) workers: BTreeMap<Pid, usize>,
+    pub(super) end: Time,
+}
+
+impl<'a> Model<'a> {
+    pub(super) fn new(program: &'a Program, history: &'a History) -> Self {
+        let mut model = Self {
+            setup: &program.setup,
+            history,
+            lives: Vec::new(),
+            by_key: BTreeMap::new(),
+            keys: BTreeMap::new(),
+            batches: BTreeMap::new(),
+            ops: Vec::new(),
+            hits: Vec::new(),
+            kills: BTreeMap::new(),
+            workers: BTreeMap::new(),
+            end: history.lines.last().map_or(Time::ZERO, |line| line.at),
+        };
+        model.read_calls_and_faults();
+        let mut open = BTreeMap::new();
+        for line in &history.lines {
+            model.read_offers(line);
+            model.read_runs(line, &mut open);
+        }
+        model
+    }
+
+    fn read_calls_and_faults(&mut self) {
+        let mut asking = BTreeMap::new();
+        for &Line { at, pid, ref event } in &self.history.lines {
+            match event {
+                Event::Asked(call) => {
+                    asking.insert(pid, self.ops.len());
+                    self.ops.push(Op {
+                        call: *call,
+                        from: at,
+                        to: at + RECOVERY,
+                        reply: None,
+                    });
+                }
+                Event::Answered(reply) => {
+                    let op = &mut self.ops[asking[&pid]];
+                    op.to = at
+                        + if matches!(reply, Reply::Failed(_)) {
+                            RECOVERY
+                        } else {
+                            Duration::ZERO
+                        };
+                    op.reply = Some(reply.clone());
+                }
+                Event::Hit { until } => self.hits.push((pid, (at.min(*until), at.max(*until)))),
+                Event::Killed => drop(self.kills.insert(pid, at)),
+                Event::WorkerStarted { number } => drop(self.workers.insert(pid, *number)),
+                Event::Identified { job, id } | Event::Started { job, id } => {
+                    drop(self.keys.insert(*id, *job))
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn read_offers(&mut self, &Line { at, pid, ref event }: &'a Line) {
+        let remember = |known: &mut Option<(Time, Told)>, told: &Told| {
+            if !matches!(known, Some((_, Told::Stored))) {
+                *known = Some((at, told.clone()));
+            }
+        };
+        match event {
+            Event::Offered {
+                job,
+                outbox,
+                transaction,
+            } => {
+                let (place, batch) = self.place_of(*job);
+                let life = self.offer(*job, place, batch, at, pid);
+                (life.outbox, life.transaction) = (*outbox, *transaction);
+            }
+            Event::Told { job, told } => remember(&mut self.lives[self.by_key[job][0]].told, told),
+            Event::BatchOffered { batch } => {
+                let spec = &self.history.specs.batches[&batch.label];
+                let new = Batch {
+                    spec,
+                    offered: at,
+                    told: None,
+                    seen: Vec::new(),
+                };
+                self.batches.entry(*batch).or_insert(new);
+                let place = if spec.is_workflow {
+                    Place::Node
+                } else {
+                    Place::Member
+                };
+                let callbacks = [
+                    (&spec.on_success, Place::OnSuccess),
+                    (&spec.on_end, Place::OnEnd),
+                    (&spec.on_first_failure, Place::OnFirstFailure),
+                ];
+                let callbacks = callbacks
+                    .into_iter()
+                    .filter_map(|(job, place)| Some((job.as_ref()?, place)));
+                for (job, place) in spec.jobs.iter().map(|job| (job, place)).chain(callbacks) {
+                    self.offer(batch.with(job.label), place, Some(*batch), at, pid);
+                }
+            }
+            Event::BatchTold { batch, told } => self
+                .batches
+                .get_mut(batch)
+                .into_iter()
+                .for_each(|one| remember(&mut one.told, told)),
+            Event::BatchSeen { batch, progress } => {
+                self.batches
+                    .get_mut(batch)
+                    .into_iter()
+                    .for_each(|one| one.seen.push((at, progress.as_ref())));
+            }
+            Event::Pushed { id, told } => {
+                let first = self
+                    .keys
+                    .get(id)
+                    .and_then(|key| self.by_key.get(key))
+                    .map(|lives| lives[0]);
+                first.inspect(|life| self.lives[*life].pushes.push((at, told.clone())));
+            }
+            Event::Asked(Call::RetryDead(key)) => self.requeue(*key, at, pid),
+            _ => {}
+        }
+    }
+
+    fn place_of(&self, job: Key) -> (Place, Option<Key>) {
+        let adds = |spec: &JobSpec| spec.adds.iter().any(|added| added.label == job.label);
+        match self.history.specs.jobs.iter().find(|(_, spec)| adds(spec)) {
+            Some((parent, _)) => (
+                Place::Added(*parent),
+                self.first(job.with(*parent)).and_then(|one| one.batch),
+            ),
+            None if job.label == SCHEDULED => (Place::Scheduled, None),
+            None => (Place::Alone, None),
+        }
+    }
+
+    fn offer(
+        &mut self,
+        key: Key,
+        place: Place,
+        batch: Option<Key>,
+        at: Time,
+        creator: Pid,
+    ) -> &mut Life<'a> {
+        if !self.by_key.contains_key(&key) {
+            self.begin_life(key, place, batch, at, creator);
+        }
+        let life = &mut self.lives[self.by_key[&key][0]];
+        life.offered.1 = at;
+        life
+    }
+
+    fn begin_life(
+        &mut self,
+        key: Key,
+        place: Place,
+        batch: Option<Key>,
+        at: Time,
+        creator: Pid,
+    ) -> &mut Life<'a> {
+        let lives = self.by_key.entry(key).or_default();
+        lives.push(self.lives.len());
+        self.lives.push_mut(Life {
+            key,
+            spec: &self.history.specs.jobs[&key.label],
+            place,
+            batch,
+            is_requeued: lives.len() > 1,
+            outbox: false,
+            transaction: false,
+            offered: (at, at),
+            creator,
+            until: Time::MAX,
+            told: None,
+            pushes: Vec::new(),
+            passes: Vec::new(),
+            letter: None,
+        })
+    }
+
+    fn requeue(&mut self, key: Key, at: Time, pid: Pid) {
+        let op = self.ops.iter().find(|op| op.from == at);
+        let told = match op.map(|op| (op.to, &op.reply)) {
+            Some((to, Some(Reply::Done))) => (to, Told::Stored),
+            Some((_, Some(Reply::Nothing))) | None => return,
+            Some(_) => (at, Told::Failed(String::new())),
+        };
+        let Some(before) = self.current(key) else {
+            return;
+        };
+        self.lives[before].until = at;
+        let Life { place, batch, .. } = self.lives[before];
+        self.begin_life(key, place, batch, at, pid).told = Some(told);
+    }
+
+    fn current(&self, key: Key) -> Option<usize> {
+        self.by_key.get(&key)?.last().copied()
+    }
+
+    /// `open` has the life and the number of each pass that was not reported yet.
+    fn read_runs(
+        &mut self,
+        &Line { at, pid, ref event }: &Line,
+        open: &mut BTreeMap<(Pid, JobId), Vec<(usize, usize)>>,
+    ) {
+        let current = |id: &JobId| self.current(*self.keys.get(id)?);
+        match *event {
+            Event::Started { id, .. } => {
+                let Some(life) = current(&id) else { return };
+                let end = self.kills.get(&pid).copied().unwrap_or(Time::MAX);
+                let passes = &mut self.lives[life].passes;
+                open.entry((pid, id))
+                    .or_default()
+                    .push((life, passes.len()));
+                passes.push(Pass {
+                    pid,
+                    id,
+                    start: at,
+                    end,
+                    ending: Some(Ending::Dropped),
+                    settled: None,
+                });
+            }
+            Event::Ended { id, ref ending } => {
+                let mut passes = open.get(&(pid, id)).into_iter().flatten();
+                if let Some(&(life, pass)) =
+                    passes.find(|(life, pass)| self.lives[*life].passes[*pass].end > at)
+                {
+                    let pass = &mut self.lives[life].passes[pass];
+                    (pass.end, pass.ending) = (at, Some(ending.clone()));
+                }
+            }
+            Event::Settled { id, outcome } => {
+                let passes = open.entry((pid, id)).or_default();
+                let ended = passes
+                    .iter()
+                    .position(|(life, pass)| self.lives[*life].passes[*pass].end < at);
+                let settled = Some((at, outcome));
+                if let Some((life, pass)) = ended.map(|number| passes.remove(number)) {
+                    self.lives[life].passes[pass].settled = settled;
+                } else if let Some(life) = current(&id).map(|life| &mut self.lives[life]) {
+                    // The report of a dead letter may come after it was requeued.
+                    let is_late = life.is_requeued && at < life.offered.0 + Duration::from_secs(1);
+                    life.passes.extend((!is_late).then_some(Pass {
+                        pid,
+                        id,
+                        start: at,
+                        end: at,
+                        ending: None,
+                        settled,
+                    }));
+                }
+            }
+            Event::WorkerStopped => {
+                for &(life, pass) in open
+                    .iter()
+                    .filter(|((of, _), _)| *of == pid)
+                    .flat_map(|(_, passes)| passes)
+                {
+                    let pass = &mut self.lives[life].passes[pass];
+                    pass.end = pass.end.min(at);
+                }
+            }
+            Event::LetterSeen(ref letter) => {
+                if let Some(life) = current(&letter.id) {
+                    self.lives[life].letter = Some((at, letter.clone()));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the lives of a job, in order.
+    pub(super) fn lives_of(&self, key: Key) -> impl DoubleEndedIterator<Item = &Life<'a>> {
+        self.by_key
+            .get(&key)
+            .into_iter()
+            .flatten()
+            .map(|life| &self.lives[*life])
+    }
+
+    pub(super) fn first(&self, key: Key) -> Option<&Life<'a>> {
+        self.lives_of(key).next()
+    }
+
+    /// Returns the life that a job with this id has at a time.
+    pub(super) fn life_at(&self, id: JobId, at: Time) -> Option<&Life<'a>> {
+        self.lives_of(*self.keys.get(&id)?)
+            .rfind(|life| life.offered.0 <= at)
+    }
+
+    /// Returns all lives of the members and jobs of a batch, without its callbacks.
+    pub(super) fn members(&self, batch: Key) -> impl Iterator<Item = &Life<'a>> {
+        self.lives
+            .iter()
+            .filter(move |life| life.batch == Some(batch) && !life.is_callback())
+    }
+
+    /// Returns one of two values: for virtual time or for real time.
+    pub(super) fn by_clock<T: Copy>(&self, values: [T; 2]) -> T {
+        values[usize::from(self.history.is_real)]
+    }
+
+    /// Returns whether a fault has affected a process in a period, or so shortly before that a lease was at risk.
+    pub(super) fn is_disturbed(&self, pid: Pid, period: Period) -> bool {
+        let margin = self.by_clock(LEASE) + Duration::from_secs(10);
+        self.is_hit(period, margin, |hit| hit == pid || hit == OBSERVER)
+    }
+
+    /// Returns whether no fault has affected any process in a period, or shortly before.
+    pub(super) fn is_calm(&self, period: Period) -> bool {
+        !self.is_hit(period, RECOVERY, |_| true)
+    }
+
+    fn is_hit(&self, (from, to): Period, margin: Duration, applies: impl Fn(Pid) -> bool) -> bool {
+        // A real fault is recorded when the call that it has delayed returns.
+        let to = to.saturating_add(self.by_clock([Duration::ZERO, margin]));
+        self.hits
+            .iter()
+            .any(|(pid, (start, end))| applies(*pid) && *start <= to && *end + margin >= from)
+    }
+
+    /// Returns how long workers may take to notice a pause, a hold or a cancellation.
+    pub(super) fn notice(&self) -> Duration {
+        Duration::from_secs(self.by_clock([2, 4])) + self.setup.round_trip.0 * 5
+    }
+
+    /// Returns whether jobs have moved to another backend in a period.
+    pub(super) fn has_moved(&self, (from, to): Period) -> bool {
+        self.ops
+            .iter()
+            .any(|op| op.call == Call::Move && op.from <= to && op.to >= from)
+    }
+}
+
+impl Life<'_> {
+    pub(super) fn is_callback(&self) -> bool {
+        matches!(
+            self.place,
+            Place::OnSuccess | Place::OnEnd | Place::OnFirstFailure
+        )
+    }
+
+    /// Returns the passes that have reached a handler.
+    pub(super) fn runs(&self) -> impl DoubleEndedIterator<Item = &Pass> + Clone {
+        self.passes.iter().filter(|pass| pass.ending.is_some())
+    }
+}
+
+impl Pass {
+    pub(super) fn period(&self) -> Period {
+        (self.start, self.end)
+    }
+
+    pub(super) fn outcome(&self) -> Option<JobOutcome> {
+        self.settled.map(|(_, outcome)| outcome)
+    }
+
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.ending == Some(Ending::Succeeded)
+    }
+
+    /// Returns the time of the report, or else the end.
+    pub(super) fn over(&self) -> Time {
+        self.settled.map_or(self.end, |(at, _)| at)
+    }
+}

@@ -1,0 +1,109 @@
+//! Jobs of an ordering key run one at a time and in order, and a unique key has one job.
+
+use std::collections::BTreeMap;
+
+use goqueue::driver::UniqueCapability;
+
+use super::{
+    Found, at,
+    model::{Life, Model, Pass, Place},
+};
+use crate::history::Told;
+
+pub(super) fn check(model: &Model<'_>, found: &mut Found) {
+    let mut keys = BTreeMap::<_, Vec<_>>::new();
+    for life in model
+        .lives
+        .iter()
+        .filter(|life| life.runs().next().is_some())
+    {
+        model
+            .order_key(life)
+            .inspect(|key| keys.entry(*key).or_default().push(life));
+    }
+    for lives in keys.values() {
+        for (number, one) in lives.iter().enumerate() {
+            for other in lives[number + 1..]
+                .iter()
+                .filter(|other| other.key != one.key)
+            {
+                check_pair(model, one, other, found);
+            }
+        }
+    }
+    if model.history.can.unique == UniqueCapability::Exact {
+        model
+            .lives
+            .iter()
+            .for_each(|life| check_unique(model, life, found));
+    }
+}
+
+/// Returns whether one job was certainly enqueued before another, which was offered after it.
+fn is_before(one: &Life<'_>, other: &Life<'_>) -> bool {
+    let is_stored = matches!(one.told, Some((_, Told::Stored)))
+        || one.pushes.iter().any(|(_, told)| *told == Told::Stored);
+    let is_same_call = (one.creator, one.place, other.place)
+        == (other.creator, Place::Alone, Place::Alone)
+        && !one.is_requeued;
+    let is_earlier = one.stored_by().is_some_and(|at| at < other.offered.0);
+    // A job that goes directly may overtake one in the outbox.
+    is_stored && (is_same_call || is_earlier) && (!one.outbox || other.outbox)
+}
+
+/// `one` was offered first.
+fn check_pair(model: &Model<'_>, one: &Life<'_>, other: &Life<'_>, found: &mut Found) {
+    let counts = |run: &&Pass| !model.is_disturbed(run.pid, run.period());
+    for (run, next) in one
+        .runs()
+        .flat_map(|run| other.runs().map(move |next| (run, next)))
+    {
+        let overlaps = run.start < next.end && next.start < run.end;
+        let is_reversed =
+            next.start < run.start && is_before(one, other) && !model.may_have_copies(one);
+        if (overlaps || is_reversed) && counts(&run) && counts(&next) {
+            let rule = if overlaps {
+                "key runs twice at once"
+            } else {
+                "out of order"
+            };
+            let text = format!(
+                "{:?} started at {}, and {:?} at {}",
+                one.key,
+                at(run.start),
+                other.key,
+                at(next.start)
+            );
+            return found.add(rule, text);
+        }
+    }
+}
+
+fn check_unique(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
+    let Some((stored, Told::Stored)) = life.told.as_ref().filter(|_| life.place == Place::Alone)
+    else {
+        return;
+    };
+    if life.outbox || model.rivals(life).chain([life]).any(|one| one.spec.replace) {
+        return;
+    }
+    for other in model
+        .rivals(life)
+        .filter(|other| !other.outbox && other.batch.is_none() && is_before(other, life))
+    {
+        let is_later =
+            |run: &&Pass| run.start > *stored && !model.is_disturbed(run.pid, run.period());
+        if other.runs().any(|run| is_later(&run))
+            && other.offered.0 < life.offered.0
+            && !model.may_have_copies(other)
+        {
+            let text = format!(
+                "{:?} was stored at {}, while {:?} had its key",
+                life.key,
+                at(*stored),
+                other.key
+            );
+            found.add("unique key twice", text);
+        }
+    }
+}

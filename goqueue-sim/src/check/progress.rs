@@ -1,0 +1,347 @@
+//! A due job that no stated rule holds back starts within seconds.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use super::{
+    Found, at,
+    model::{Life, Model, Op, Pass, Place},
+    spans::{Period, crowded, gap},
+};
+use crate::{
+    history::{Call, Event, Key, Time},
+    program::{Kind, QUEUES, RateSpec},
+    world::{GRACE, PATIENCE, RECOVERY},
+};
+
+/// The periods in which jobs have a reason to wait.
+struct Reasons<'a> {
+    model: &'a Model<'a>,
+    /// Faults, jumps of the clock, restarts and moves.
+    of_all: Vec<Period>,
+    /// Those, and busy workers, pauses and limits.
+    of_queue: [Vec<Period>; QUEUES.len()],
+}
+
+pub(super) fn check(model: &Model<'_>, found: &mut Found) {
+    let of_all = model.general_reasons();
+    let of_queue = [0, 1].map(|queue| [of_all.clone(), model.reasons_of_queue(queue)].concat());
+    let reasons = Reasons {
+        model,
+        of_all,
+        of_queue,
+    };
+    for life in &model.lives {
+        reasons.check_waits(life, found);
+        reasons.check_release(life, found);
+    }
+    check_stops(model, found);
+}
+
+impl Model<'_> {
+    fn general_reasons(&self) -> Vec<Period> {
+        let mut periods: Vec<_> = self
+            .hits
+            .iter()
+            .map(|(_, (from, to))| (*from, *to + RECOVERY))
+            .collect();
+        let mut stopping = BTreeMap::new();
+        for line in &self.history.lines {
+            match line.event {
+                Event::Jumped { to } => periods.push((line.at, to)),
+                Event::WorkerStopping => drop(stopping.insert(self.workers[&line.pid], line.at)),
+                Event::WorkerStarted { number } => {
+                    periods.extend(stopping.remove(&number).map(|from| (from, line.at)))
+                }
+                _ => {}
+            }
+        }
+        periods.extend(
+            self.ops
+                .iter()
+                .filter(|op| op.call == Call::Move)
+                .map(|op| (op.from, op.to)),
+        );
+        periods
+    }
+
+    fn reasons_of_queue(&self, queue: usize) -> Vec<Period> {
+        let (mut periods, all) = (Vec::new(), self.runs_where(|_| true));
+        for (pid, number) in &self.workers {
+            let runs = all
+                .iter()
+                .filter(|run| run.pid == *pid)
+                .map(|run| (run.start, run.over()));
+            periods.extend(crowded(runs, self.setup.worker(*number).extra_slots + 1));
+        }
+        let is_limited = self.setup.is_limited(queue);
+        for op in self.ops.iter().filter(|op| op.may_have_effect()) {
+            match op.call {
+                Call::Pause(of, time) if of == queue => {
+                    let resumes = |later: &&Op| {
+                        later.call == Call::Resume(queue)
+                            && later.has_succeeded()
+                            && later.from > op.to
+                    };
+                    let until = self
+                        .ops
+                        .iter()
+                        .filter(resumes)
+                        .map(|later| later.to)
+                        .fold(op.to + time, Time::min);
+                    periods.push((op.from, until));
+                }
+                Call::HoldLimit(time) if is_limited => periods.push((op.from, op.to + time)),
+                _ => {}
+            }
+        }
+        let Some(limit) = self.setup.limit().filter(|_| is_limited) else {
+            return periods;
+        };
+        let limited = self
+            .lives
+            .iter()
+            .filter(|life| self.setup.is_limited(life.spec.queue));
+        let passes = limited.flat_map(|life| &life.passes);
+        let changes = self.ops.iter().filter_map(|op| match op.call {
+            Call::SetConcurrency(jobs) => Some(jobs),
+            _ => None,
+        });
+        if let Some(least) = limit.concurrency.map(|first| changes.fold(first, u32::min)) {
+            periods.extend(crowded(
+                passes.clone().map(|pass| (pass.start, pass.over())),
+                least as usize,
+            ));
+        }
+        if let Some(rate) = limit.rate {
+            // A killed worker may have taken one start more than it used, and any number if its calls have failed.
+            let hits = self.hits.iter().filter(|(pid, _)| {
+                self.workers.contains_key(pid) || *pid == crate::world::OBSERVER
+            });
+            let is_kill = |pid, from: Time| {
+                self.kills
+                    .get(pid)
+                    .is_some_and(|kill| kill.abs_diff(from) < Duration::from_micros(1))
+            };
+            let lost = hits.flat_map(|(pid, (from, to))| {
+                vec![
+                    *to;
+                    if is_kill(pid, *from) {
+                        1
+                    } else {
+                        rate.count as usize
+                    }
+                ]
+            });
+            periods.extend(used_up(passes.map(|pass| pass.start).chain(lost), rate));
+        }
+        periods
+    }
+}
+
+/// Returns the periods in which these starts may have used up a rate.
+fn used_up(starts: impl Iterator<Item = Time>, rate: RateSpec) -> Vec<Period> {
+    // Starts are stored in groups, and count until the last of their group has left the window.
+    let counts_for = rate.window.0 + rate.window.0 / 4 + Duration::from_secs(2);
+    crowded(
+        starts.map(|start| (start, start + counts_for)),
+        rate.count as usize,
+    )
+}
+
+impl Reasons<'_> {
+    fn gap(
+        &self,
+        period: Period,
+        reasons: &[Period],
+        more: impl FnOnce() -> Vec<Period>,
+    ) -> Option<Period> {
+        let patience = self.model.by_clock(PATIENCE);
+        if period.1.saturating_sub(period.0) <= patience {
+            return None;
+        }
+        gap(period, reasons.to_vec(), patience)?;
+        gap(period, [reasons, &more()].concat(), patience)
+    }
+
+    /// Returns the periods in which the keys or the group of a job may hold it back.
+    fn of_job(&self, life: &Life<'_>) -> Vec<Period> {
+        let (model, mut periods) = (self.model, Vec::new());
+        let others = model
+            .lives
+            .iter()
+            .filter(|other| !std::ptr::eq(*other, life));
+        if let Some(key) = model.order_key(life) {
+            let stored = life
+                .stored_by()
+                .filter(|_| !life.outbox && !model.may_have_copies(life))
+                .unwrap_or(Time::MAX);
+            let ahead = others
+                .clone()
+                .filter(|other| model.order_key(other) == Some(key) && other.offered.0 < stored);
+            periods.extend(ahead.map(|other| (other.offered.0, model.alive_until(other))));
+        }
+        if life.spec.group.is_some() {
+            let is_of_group = |other: &&Life<'_>| {
+                (other.spec.queue, other.spec.group) == (life.spec.queue, life.spec.group)
+            };
+            let passes = model
+                .lives
+                .iter()
+                .filter(is_of_group)
+                .flat_map(|other| &other.passes);
+            if let Some(places) = model.setup.group_concurrency {
+                periods.extend(crowded(
+                    passes.clone().map(|pass| (pass.start, pass.over())),
+                    places as usize,
+                ));
+            }
+            if let Some(rate) = model.setup.group_rate {
+                // A job that never reaches its handler may have used a start, and so may a worker that a fault has hit.
+                let unseen = others
+                    .filter(is_of_group)
+                    .filter(|other| model.may_be_removed(other))
+                    .filter_map(Life::last_due);
+                let lost = model
+                    .hits
+                    .iter()
+                    .flat_map(|(_, (_, to))| vec![*to; rate.count as usize]);
+                periods.extend(used_up(
+                    passes.map(|pass| pass.start).chain(unseen).chain(lost),
+                    rate,
+                ));
+            }
+        }
+        periods
+    }
+
+    fn check_waits(&self, life: &Life<'_>, found: &mut Found) {
+        let Some(stored) = life.stored_by().filter(|_| life.spec.kind != Kind::Unknown) else {
+            return;
+        };
+        let mut due = stored + life.delay();
+        let is_delivery =
+            |pass: &&Pass| pass.ending.is_some() || life.due_after(pass) > pass.over();
+        for pass in life.passes.iter().filter(is_delivery) {
+            let reasons = &self.of_queue[life.spec.queue];
+            if let Some((from, to)) = self.gap((due, pass.start), reasons, || self.of_job(life)) {
+                let text = format!(
+                    "{:?} was due at {}, and waited for nothing from {} to {}",
+                    life.key,
+                    at(due),
+                    at(from),
+                    at(to)
+                );
+                return found.add("starts late", text);
+            }
+            due = life
+                .due_after(pass)
+                .max(if self.model.may_have_copies(life) {
+                    due
+                } else {
+                    Time::ZERO
+                });
+        }
+    }
+
+    /// Checks that a job of a batch or workflow is enqueued soon after the last event that it can have waited for.
+    fn check_release(&self, life: &Life<'_>, found: &mut Found) {
+        let (model, Some(batch), Some((pushed, _))) = (self.model, life.batch, life.pushes.first())
+        else {
+            return;
+        };
+        let is_first = model.first_push(batch) == Some(*pushed);
+        if matches!(life.place, Place::Added(_)) {
+            return;
+        }
+        let ready = self
+            .events_of(batch)
+            .filter(|time| time < pushed)
+            .fold(life.offered.0, Time::max);
+        // The job that a batch was packed into waits in a queue.
+        let is_packed =
+            model.batches[&batch].spec.into_job || batch.label == crate::program::SCHEDULED;
+        let of_start = || {
+            if is_packed && is_first {
+                self.of_queue.concat()
+            } else {
+                Vec::new()
+            }
+        };
+        let is_queued = model
+            .setup
+            .schedule()
+            .is_some_and(|one| one.overlap == crate::program::Overlap::Queue);
+        if let Some((from, to)) = self
+            .gap((ready, *pushed), &self.of_all, of_start)
+            .filter(|_| !(is_queued && is_packed))
+        {
+            let rule = if model.accepted(batch).is_some() {
+                "enqueued late"
+            } else {
+                "failed batch starts late"
+            };
+            found.add(
+                rule,
+                format!(
+                    "{:?} was enqueued at {}, after nothing had happened since {}",
+                    life.key,
+                    at(to),
+                    at(from)
+                ),
+            );
+        }
+    }
+
+    /// Returns the times at which something has happened to a batch or its jobs.
+    fn events_of(&self, batch: Key) -> impl Iterator<Item = Time> {
+        let model = self.model;
+        let lives = model
+            .lives
+            .iter()
+            .filter(move |life| life.batch == Some(batch));
+        let of_jobs = lives.flat_map(move |life| {
+            let passes = life.passes.iter().flat_map(|pass| [pass.end, pass.over()]);
+            let calls = model.removals(life).map(|op| op.from);
+            passes
+                .chain(calls)
+                .chain(life.pushes.iter().map(|(at, _)| *at))
+                .chain([life.offered.1])
+        });
+        // A job that does not reach its handler is reported after its batch has counted it.
+        let lives = model
+            .lives
+            .iter()
+            .filter(move |life| life.batch == Some(batch));
+        let unentered = lives
+            .flat_map(|life| &life.passes)
+            .filter(|pass| pass.ending.is_none());
+        of_jobs.chain(unentered.map(|pass| pass.start.saturating_sub(model.notice())))
+    }
+}
+
+/// Checks that a worker stops within the time that the guide promises.
+fn check_stops(model: &Model<'_>, found: &mut Found) {
+    const AFTER_GRACE: Duration = Duration::from_millis(6_100);
+    let mut stopping = BTreeMap::new();
+    for line in model
+        .history
+        .lines
+        .iter()
+        .filter(|_| !model.history.is_real)
+    {
+        match (&line.event, stopping.get(&line.pid)) {
+            (Event::WorkerStopping, None) => drop(stopping.insert(line.pid, line.at)),
+            (Event::WorkerStopped, Some(since)) if line.at > *since + GRACE + AFTER_GRACE => {
+                found.add(
+                    "stops late",
+                    format!(
+                        "a worker was told to stop at {}, and stopped at {}",
+                        at(*since),
+                        at(line.at)
+                    ),
+                );
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! Nothing runs twice without a fault, early, or after its cancellation.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use goqueue::{BatchState, JobErrorKind, JobOutcome};
+
+use super::{
+    Found, at,
+    fates::TICK,
+    model::{Life, Model, Pass, Place},
+};
+use crate::{
+    history::{Ending, Event, Key, Time, Told},
+    program::{Overlap, SCHEDULED},
+};
+
+pub(super) fn check(model: &Model<'_>, found: &mut Found) {
+    for life in &model.lives {
+        check_repeats(model, life, found);
+        check_times(model, life, found);
+        check_dependencies(model, life, found);
+    }
+    check_steps(model, found);
+    check_schedule(model, found);
+}
+
+fn is_final(run: &Pass) -> bool {
+    match run.outcome() {
+        Some(JobOutcome::LeaseLost) | None => matches!(
+            run.ending,
+            Some(
+                Ending::Succeeded
+                    | Ending::Failed(JobErrorKind::Discard | JobErrorKind::Permanent, _)
+            )
+        ),
+        Some(outcome) => outcome.is_final() || run.has_succeeded(),
+    }
+}
+
+fn check_repeats(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
+    for (first, next) in life.runs().zip(life.runs().skip(1)) {
+        let is_settled = first.outcome().is_some_and(|outcome| outcome.is_final());
+        let is_excused = model.may_have_copies(life)
+            || (first.id == next.id && !is_settled && model.is_disturbed(first.pid, (first.start, next.start)))
+            || (first.id == next.id && model.is_disturbed(next.pid, (first.start, next.start)))
+            // A worker that was late may have lost its lease before it started.
+            || (first.id == next.id && first.outcome() == Some(JobOutcome::LeaseLost) && !model.is_calm(first.period()));
+        if (next.start < first.end || is_final(first)) && !is_excused {
+            let (key, times) = (life.key, [first.start, next.start].map(at));
+            found.add(
+                "runs twice",
+                format!("{key:?} started at {} and again at {}", times[0], times[1]),
+            );
+        }
+    }
+}
+
+fn check_times(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
+    let (key, doom) = (life.key, model.doom(life));
+    let mut due = life.offered.0 + life.delay();
+    if life.place == Place::Scheduled && !life.is_requeued {
+        due = Duration::from_millis(key.round);
+    }
+    let expires = life
+        .spec
+        .expires
+        .map(|time| model.first(key).unwrap_or(life).offered.1 + time.0);
+    // The clocks of a real server and of this process advance a little differently.
+    let tick = model.by_clock([TICK, TICK * 25]);
+    for run in life.runs() {
+        let is_stale = model.is_disturbed(run.pid, (run.start, run.start));
+        if run.start + tick < due
+            && !model.may_run_now(life)
+            && !model.may_have_copies(life)
+            && !is_stale
+        {
+            found.add(
+                "starts early",
+                format!(
+                    "{key:?} started at {}, and was due at {}",
+                    at(run.start),
+                    at(due)
+                ),
+            );
+        }
+        if let Some((doom, why)) = doom.filter(|(doom, _)| run.start > *doom && !is_stale) {
+            let text = format!(
+                "{key:?} started at {}, although {why} by {}",
+                at(run.start),
+                at(doom)
+            );
+            found.add("starts after cancel", text);
+        }
+        if expires
+            .is_some_and(|expires| run.start > expires + model.by_clock([TICK, model.notice()]))
+        {
+            found.add(
+                "starts after expiry",
+                format!("{key:?} started at {}", at(run.start)),
+            );
+        }
+        due = match run.outcome() {
+            // After a lost reply, the report may be of a settlement that came too late.
+            _ if model.is_disturbed(run.pid, (run.start, run.over())) => Time::ZERO,
+            Some(JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay)) => run.end + delay,
+            _ => Time::ZERO,
+        };
+    }
+}
+
+fn check_dependencies(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
+    let (Some(batch), Some(run), false) = (life.batch, life.runs().next(), life.is_requeued) else {
+        return;
+    };
+    let key_of = |label: &u32| model.first(batch.with(*label)).map(|life| life.key);
+    let members = model.batches[&batch]
+        .spec
+        .jobs
+        .iter()
+        .map(|job| batch.with(job.label));
+    let may_be_duplicate = |key: &Key| {
+        model
+            .first(*key)
+            .is_some_and(|one| one.spec.unique.is_some() && one.place == Place::Member)
+    };
+    let (succeeded, ended): (Vec<_>, Vec<_>) = match life.place {
+        Place::Node => (
+            life.spec.after.iter().filter_map(key_of).collect(),
+            life.spec.after_end.iter().filter_map(key_of).collect(),
+        ),
+        Place::OnSuccess => (
+            members.filter(|key| !may_be_duplicate(key)).collect(),
+            Vec::new(),
+        ),
+        Place::OnEnd => (Vec::new(), members.collect()),
+        _ => return,
+    };
+    let delay = if model.may_run_now(life) {
+        Duration::ZERO
+    } else {
+        life.delay()
+    };
+    for other in succeeded {
+        if model
+            .may_have_succeeded(other)
+            .is_none_or(|end| end + delay > run.start + model.by_clock([TICK, TICK * 25]))
+        {
+            let text = format!(
+                "{:?} started at {}, too soon after the success of {other:?} or without it",
+                life.key,
+                at(run.start)
+            );
+            found.add("starts before dependency", text);
+        }
+    }
+    // Jobs that were skipped run after a dead letter is requeued, and an expired batch does not wait.
+    let has_expired = model.batches[&batch]
+        .seen
+        .iter()
+        .any(|(_, seen)| seen.is_some_and(|one| one.state == BatchState::Expired));
+    if has_expired || model.members(batch).any(|member| member.is_requeued) {
+        return;
+    }
+    for other in ended
+        .into_iter()
+        .filter_map(|key| model.first(key))
+        .filter(|other| !model.may_be_removed(other))
+    {
+        let is_late =
+            |late: &&Pass| late.start > run.start && !model.is_disturbed(late.pid, late.period());
+        if let Some(late) = other.runs().find(is_late) {
+            let text = format!(
+                "{:?} started at {}, and {:?} at {}",
+                life.key,
+                at(run.start),
+                other.key,
+                at(late.start)
+            );
+            found.add("starts before dependency", text);
+        }
+    }
+}
+
+/// Checks that a step whose value was returned does not run again, until its job has ended.
+fn check_steps(model: &Model<'_>, found: &mut Found) {
+    let mut returned = BTreeMap::new();
+    for line in &model.history.lines {
+        match line.event {
+            Event::StepReturned { id, step } => drop(returned.entry((id, step)).or_insert(line.at)),
+            Event::StepRan { id, step } => {
+                let (Some(&before), Some(life)) =
+                    (returned.get(&(id, step)), model.life_at(id, line.at))
+                else {
+                    continue;
+                };
+                let runs = model.lives_of(life.key).flat_map(|life| &life.passes);
+                let may_have_ended = runs.filter(|run| run.start < line.at).any(|run| {
+                    run.has_succeeded()
+                        || matches!(run.ending, Some(Ending::Failed(JobErrorKind::Discard, _)))
+                });
+                let is_removed = model
+                    .lives_of(life.key)
+                    .any(|life| model.may_be_removed(life))
+                    && !model.is_calm((before, line.at));
+                let is_stale = model.is_disturbed(line.pid, (before, before))
+                    && line.at < before + crate::world::RECOVERY;
+                if !may_have_ended && !is_removed && !is_stale && !model.may_have_copies(life) {
+                    let text = format!(
+                        "step {step} of {:?} returned at {} and ran again at {}",
+                        life.key,
+                        at(before),
+                        at(line.at)
+                    );
+                    found.add("step repeats", text);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+fn check_schedule(model: &Model<'_>, found: &mut Found) {
+    let Some(schedule) = model.setup.schedule() else {
+        return;
+    };
+    // The first and the last start of each time's jobs, without callbacks.
+    let mut rounds = BTreeMap::<u64, (Time, Time)>::new();
+    let is_scheduled = |life: &&Life<'_>| {
+        life.place == Place::Scheduled || life.batch.is_some_and(|batch| batch.label == SCHEDULED)
+    };
+    let lives = model.lives.iter().filter(is_scheduled);
+    let has_retries = lives.clone().any(|life| life.is_requeued);
+    for life in lives
+        .clone()
+        .filter(|life| !life.is_callback() && !has_retries && !model.may_be_removed(life))
+    {
+        for run in life.runs() {
+            let period = rounds.entry(life.key.round).or_insert(run.period());
+            *period = (period.0.min(run.start), period.1.max(run.end));
+        }
+    }
+    for ((round, earlier), (_, later)) in rounds.iter().zip(rounds.iter().skip(1)) {
+        if schedule.overlap == Overlap::Skip
+            && later.0 < earlier.1
+            && model.is_calm((Duration::from_millis(*round), earlier.1))
+        {
+            let text = format!(
+                "the next time started at {}, while that of {round} ms ran until {}",
+                at(later.0),
+                at(earlier.1)
+            );
+            found.add("schedule overlaps", text);
+        }
+    }
+    let times: Vec<_> = lives
+        .filter(|life| life.place == Place::Scheduled && !life.is_requeued)
+        .collect();
+    for pair in times
+        .windows(2)
+        .filter(|_| schedule.catches_up && schedule.overlap != Overlap::Skip)
+    {
+        let between = Duration::from_millis(pair[1].key.round.saturating_sub(pair[0].key.round));
+        let is_refused = matches!(pair[0].pushes.first(), Some((_, Told::Refused(_))));
+        if between > schedule.every.0 + TICK
+            && !is_refused
+            && !model.has_moved((pair[0].offered.0, pair[1].offered.0))
+        {
+            found.add(
+                "schedule skips",
+                format!("no job between {:?} and {:?}", pair[0].key, pair[1].key),
+            );
+        }
+    }
+}

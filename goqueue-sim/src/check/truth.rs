@@ -1,0 +1,221 @@
+//! Status, counts and outputs agree with what happened, and the payloads of finished jobs are gone.
+
+use std::time::Duration;
+
+use goqueue::{BatchState, JobOutcome, JobStatus};
+
+use super::{
+    Found, at,
+    model::{Batch, Life, Model, Op, Pass, Place},
+};
+use crate::history::{Call, Event, Key, Line, Progress, Reply, Time};
+
+pub(super) fn check(model: &Model<'_>, found: &mut Found) {
+    for op in &model.ops {
+        if let (Call::Status(key), Some(Reply::Status(status))) = (op.call, &op.reply)
+            && let Some(problem) = wrong_status(model, key, op, status)
+        {
+            found.add(
+                "wrong status",
+                format!(
+                    "{key:?} was `{status}` at {}, although {problem}",
+                    at(op.to)
+                ),
+            );
+        }
+    }
+    for (key, batch) in &model.batches {
+        check_batch(model, *key, batch, found);
+    }
+    for &Line {
+        at: time,
+        pid,
+        ref event,
+    } in &model.history.lines
+    {
+        match *event {
+            Event::Read { of, output } if !model.is_disturbed(pid, (time, time)) => {
+                if let Some(problem) = wrong_output(model, of, output, time) {
+                    found.add(
+                        "wrong output",
+                        format!(
+                            "the output of {of:?} was {:?} at {}: {problem}",
+                            output.map(at),
+                            at(time)
+                        ),
+                    );
+                }
+            }
+            Event::PayloadSeen(key) => {
+                let ended = model.lives_of(key).next_back().and_then(Life::reported_end);
+                if ended.is_some_and(|(end, outcome)| {
+                    outcome == JobOutcome::Succeeded && end + Duration::from_secs(600) < time
+                }) {
+                    found.add(
+                        "payload stays",
+                        format!("the store has the payload of {key:?} at {}", at(time)),
+                    );
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+fn wrong_status(model: &Model<'_>, key: Key, op: &Op, status: &JobStatus) -> Option<&'static str> {
+    let life = model.lives_of(key).rfind(|life| life.offered.0 < op.to)?;
+    let is_requeueing = life.is_requeued && life.stored_by().is_none_or(|at| at > op.from);
+    if is_requeueing || model.may_have_copies(life) {
+        return None;
+    }
+    let starts_later = life
+        .runs()
+        .any(|run| run.start > op.to && !model.is_disturbed(run.pid, run.period()));
+    let has_succeeded = life
+        .runs()
+        .find(|run| run.has_succeeded() && run.end < op.to);
+    let kept = life
+        .spec
+        .tracked
+        .zip(has_succeeded.filter(|run| run.outcome() == Some(JobOutcome::Succeeded)));
+    match status {
+        JobStatus::Done if has_succeeded.is_none() => Some("no run had succeeded"),
+        JobStatus::Done => None,
+        _ if kept.is_some_and(|(keep, run)| {
+            run.over() < op.from
+                && op.to < run.end + keep.0
+                && model.is_calm((life.offered.0, op.to))
+        }) =>
+        {
+            Some("it had succeeded")
+        }
+        JobStatus::Waiting | JobStatus::Running(_)
+            if model
+                .gone(life)
+                .is_some_and(|gone| gone < op.from && model.is_calm((gone, op.to))) =>
+        {
+            Some("it had ended")
+        }
+        // The target of an outbox knows a job once it has arrived.
+        JobStatus::Gone if life.outbox => None,
+        status if status.has_ended() && starts_later => Some("it started later"),
+        _ => None,
+    }
+}
+
+fn wrong_output(
+    model: &Model<'_>,
+    of: Key,
+    output: Option<Time>,
+    now: Time,
+) -> Option<&'static str> {
+    let runs: Vec<&Pass> = model
+        .lives_of(of)
+        .flat_map(Life::runs)
+        .filter(|run| run.start < now)
+        .collect();
+    let Some(start) = output else {
+        let is_sure = model.has_succeeded(of) && model.lives_of(of).count() == 1;
+        return is_sure.then_some("it had succeeded with an output");
+    };
+    let Some(run) = runs
+        .iter()
+        .find(|run| run.start == start && run.has_succeeded())
+    else {
+        return Some("no run has succeeded with it");
+    };
+    // Once its process is dead, a run has either counted, and there is no further one, or it never will.
+    let killed = model.kills.get(&run.pid)?;
+    let is_repeat =
+        |later: &&&Pass| later.start > *killed && !model.is_disturbed(later.pid, later.period());
+    runs.iter()
+        .find(is_repeat)
+        .map(|_| "that run has not counted, since the job ran again")
+}
+
+fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found) {
+    let is_untouched = model.accepted(key).is_some()
+        && model
+            .members(key)
+            .all(|member| !model.may_be_removed(member));
+    let is_packed = batch.spec.into_job && model.batch_removals(key).next().is_some();
+    for (time, progress) in batch
+        .seen
+        .iter()
+        .filter_map(|(time, seen)| Some((*time, (*seen)?)))
+    {
+        let Progress {
+            state,
+            succeeded,
+            pending,
+            ..
+        } = *progress;
+        let members = || model.members(key).filter(|member| !member.is_requeued);
+        let counted =
+            || members().filter(|member| !batch.spec.is_workflow || member.place == Place::Node);
+        let has_run = |member: &&Life<'_>| {
+            model
+                .lives_of(member.key)
+                .flat_map(Life::runs)
+                .any(|run| run.has_succeeded() && run.end < time)
+        };
+        let is_own = |member: &&Life<'_>| {
+            member.spec.unique.is_none() && !matches!(member.place, Place::Added(_))
+        };
+        let problem = if succeeded > counted().filter(has_run).count() as u64 {
+            ("wrong count", "fewer jobs had succeeded")
+        } else if state == BatchState::Succeeded
+            && model.accepted(key).is_some()
+            && !members().filter(is_own).all(|one| has_run(&one))
+        {
+            ("wrong batch state", "not all jobs had succeeded")
+        } else if state == BatchState::Expired && is_untouched {
+            ("batch expires", "its jobs only waited as planned")
+        } else if state == BatchState::Cancelled
+            && model.accepted(key).is_some()
+            && model.batch_removals(key).next().is_none()
+        {
+            ("wrong batch state", "it was not cancelled")
+        } else if state == BatchState::Running && pending == 0 && !model.history.is_real {
+            ("batch hangs", "nothing is pending")
+        } else {
+            continue;
+        };
+        return found.add(
+            problem.0,
+            format!(
+                "batch {key:?} was {progress:?} at {}, although {}",
+                at(time),
+                problem.1
+            ),
+        );
+    }
+    let last = batch
+        .seen
+        .iter()
+        .rev()
+        .find_map(|(time, seen)| Some((*time, (*seen)?)));
+    let is_deleted = batch.seen.last().is_some_and(|(_, seen)| seen.is_none());
+    let Some((time, progress)) = last.filter(|_| !is_packed) else {
+        return;
+    };
+    let has_ended = model
+        .members(key)
+        .all(|member| member.passes.iter().all(|pass| pass.over() < time));
+    if progress.state == BatchState::Running && !is_deleted && model.accepted(key).is_some() {
+        found.add_missing(
+            "batch never ends",
+            format!("batch {key:?} stays {progress:?}"),
+        );
+    } else if is_untouched
+        && has_ended
+        && model.has_all_done(key)
+        && progress.state != BatchState::Succeeded
+        && !(is_deleted && progress.state == BatchState::Running)
+    {
+        found.add_missing(
+            "wrong batch state",
+            format!("batch {key:?} is {progress:?}, although all jobs have succeeded"),
+        );
+    }
+}

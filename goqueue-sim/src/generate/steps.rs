@@ -1,0 +1,172 @@
+//! Makes the steps of producers and operators, and the faults between them.
+
+use super::{Generator, SECOND, jobs::Place};
+use crate::{
+    Feature::{self, *},
+    program::{Action, Effect, Kind, Label, Outage, Route, Step},
+};
+
+/// The features that are actions, each with its weight. Producers have a weight of [`PRODUCING`].
+const ACTIONS: [(Feature, u32); 12] = [
+    (Tracking, 2),
+    (Cancel, 6),
+    (Pause, 2),
+    (Purge, 2),
+    (RetryDead, 4),
+    (RunNow, 3),
+    (ChangeLimits, 2),
+    (Move, 2),
+    (Restarts, 3),
+    (Kills, 3),
+    (Outages, 2),
+    (LostReplies, 2),
+];
+const PRODUCING: u32 = 12;
+
+impl Generator {
+    pub(super) fn steps(&mut self) -> Vec<Step> {
+        let count = if self.is_real {
+            80
+        } else {
+            self.rng.usize(4..28)
+        };
+        let mut choices = vec![None; PRODUCING as usize];
+        for (feature, weight) in ACTIONS.iter().filter(|(one, _)| self.on.contains(one)) {
+            choices.extend((0..*weight).map(|_| Some(*feature)));
+        }
+        (0..count).map(|_| self.step(&choices)).collect()
+    }
+
+    fn step(&mut self, choices: &[Option<Feature>]) -> Step {
+        let wait = if self.is_real {
+            self.span(&[0, 0, 5, 20, 100, 400])
+        } else if self.chance(6) {
+            self.wait()
+        } else {
+            self.span(&[0, 0, 1, 5, 12, 25, 60, 300, SECOND, 4 * SECOND])
+        };
+        // The first step has nothing to act on, and jobs move only once.
+        let feature = self.one_of(choices).filter(|_| !self.jobs.is_empty());
+        let feature = feature.filter(|one| *one != Move || !self.used.contains(&Move));
+        self.used.extend(feature);
+        let action = match feature {
+            Some(feature) => self.action(feature),
+            None => self.production(),
+        };
+        let dies_after = self.uses(Kills, 20).then(|| self.few_calls());
+        Step {
+            wait,
+            action,
+            dies_after,
+        }
+    }
+
+    fn few_calls(&mut self) -> u32 {
+        let most = self.one_of(&[4, 12, 30, 80]);
+        self.rng.u32(..most)
+    }
+
+    /// Returns a label, mostly one of the latest.
+    fn recent(&mut self, of_batches: bool) -> Label {
+        let reach = self.one_of(&[1, 3, 8, 100]);
+        let all = if of_batches {
+            &self.batches
+        } else {
+            &self.jobs
+        };
+        all[self.rng.usize(all.len().saturating_sub(reach)..all.len())]
+    }
+
+    fn route(&mut self) -> Route {
+        let transaction = self
+            .uses(Transactions, 50)
+            .then(|| self.span(&[0, 10, 200, SECOND]));
+        Route {
+            outbox: self.uses(Outbox, 75),
+            rolls_back: transaction.is_some() && self.chance(15),
+            transaction,
+        }
+    }
+
+    fn production(&mut self) -> Action {
+        if self.has_batches() && self.chance(if self.is_real { 25 } else { 50 }) {
+            let mut batch = Box::new(self.batch(false));
+            batch.spec.into_job = self.uses(IntoJob, 60);
+            let repeats = self.uses(Repeats, 70);
+            batch.spec.has_key = repeats && self.chance(70);
+            if batch.spec.has_key {
+                batch.spec.keep = None;
+            }
+            let route = if batch.spec.into_job {
+                self.route()
+            } else {
+                Route::default()
+            };
+            return Action::Create {
+                batch,
+                route,
+                repeats,
+            };
+        }
+        let route = self.route();
+        let place = if route.transaction.is_some() {
+            Place::Transaction
+        } else {
+            Place::Alone
+        };
+        let jobs = match self.uses(Bursts, 20) {
+            true => self.burst(place),
+            false => (0..self.one_of(&[1, 1, 2, 3]))
+                .map(|_| self.job(place))
+                .collect(),
+        };
+        Action::Enqueue { jobs, route }
+    }
+
+    fn action(&mut self, feature: Feature) -> Action {
+        let queue = self.rng.usize(..self.queues);
+        let worker = self.rng.usize(..self.setup.fleet());
+        match feature {
+            Cancel if !self.batches.is_empty() && self.chance(30) => {
+                Action::CancelBatch(self.recent(true))
+            }
+            Cancel if self.chance(12) => {
+                Action::CancelNamed(queue, self.one_of(&[Kind::Plain, Kind::Bulk]))
+            }
+            Cancel => Action::Cancel(self.recent(false)),
+            Pause if self.chance(30) => Action::Resume(queue),
+            Pause => Action::Pause(queue, self.wait()),
+            Purge => Action::Purge(queue),
+            RetryDead => Action::RetryDead(queue),
+            RunNow => Action::RunNow(self.recent(false)),
+            ChangeLimits if self.chance(50) => Action::HoldLimit(self.wait()),
+            ChangeLimits => {
+                Action::SetConcurrency(self.rng.u32(1..6) + u32::from(self.is_real) * 3)
+            }
+            Move => Action::Move {
+                keeps_store: self.has_batches() || self.chance(50),
+            },
+            Restarts => Action::Restart {
+                worker,
+                is_dropped: self.chance(25),
+            },
+            Kills => Action::Kill {
+                worker: (!self.setup.outbox || self.chance(60)).then_some(worker),
+                after: self.few_calls(),
+            },
+            Outages | LostReplies => Action::Outage(Outage {
+                effect: match feature {
+                    Outages => self.one_of(&[Effect::Fail, Effect::Hang]),
+                    _ => Effect::Lose(self.one_of(&[3, 10, 30])),
+                },
+                only_store: self.chance(30),
+                only_worker: self.chance(30).then_some(worker),
+                lasts: match self.is_real {
+                    true => self.span(&[100, 500, 2 * SECOND]),
+                    false => self.span(&[20, 200, 2 * SECOND, 8 * SECOND, 30 * SECOND]),
+                },
+            }),
+            _ => Action::Status(self.recent(false)),
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! What callers were told and what handlers saw, in order.
+
+use std::{collections::BTreeMap, fmt, time::Duration};
+
+use goqueue::{
+    BatchState, Error, JobErrorKind, JobId, JobOutcome, JobStatus, dead_letter::DeadReason,
+    driver::Capabilities, state::Cancelled,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::program::{BatchSpec, JobSpec, Kind, Label};
+
+/// The time since the start of a run. No two lines have the same.
+pub(crate) type Time = Duration;
+
+/// The number of a process. One that is restarted gets a new number.
+pub(crate) type Pid = u32;
+
+/// A job or a batch as its owner sees it: what has to happen once, however many ids it gets.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Key {
+    pub(crate) label: Label,
+    /// Tells apart the times of a schedule, and calls that are repeated without a key.
+    pub(crate) round: u64,
+}
+
+impl Key {
+    /// Returns the key of another job of the same round.
+    pub(crate) fn with(self, label: Label) -> Self {
+        Self { label, ..self }
+    }
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.round {
+            0 => write!(f, "#{}", self.label),
+            round => write!(f, "#{}.{round}", self.label),
+        }
+    }
+}
+
+/// The answer to a call that stores a job or a batch.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Told {
+    Stored,
+    Duplicate(JobId),
+    RolledBack,
+    /// The call was invalid, and stored nothing.
+    Refused(String),
+    /// It is unknown whether the call took effect.
+    Failed(String),
+}
+
+impl From<&Error> for Told {
+    fn from(error: &Error) -> Self {
+        match error {
+            Error::Unsupported { .. } | Error::InvalidSetting { .. } => {
+                Self::Refused(error.to_string())
+            }
+            _ => Self::Failed(error.to_string()),
+        }
+    }
+}
+
+/// A call of an operator. Queues are given by their number.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Call {
+    Status(Key),
+    Cancel(Key),
+    CancelNamed(usize, Kind),
+    CancelBatch(Key),
+    Pause(usize, Duration),
+    Resume(usize),
+    Purge(usize),
+    RetryDead(Key),
+    RunNow(Key),
+    SetConcurrency(u32),
+    HoldLimit(Duration),
+    Move,
+}
+
+/// The answer to a [`Call`].
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Reply {
+    Done,
+    /// The call has changed nothing.
+    Nothing,
+    Status(JobStatus),
+    Cancelled(Cancelled),
+    Failed(String),
+}
+
+/// How a run ended, as the innermost layer saw it.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Ending {
+    Succeeded,
+    Failed(JobErrorKind, String),
+    /// It panicked, timed out, was cancelled, or its process was killed.
+    Dropped,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Letter {
+    pub(crate) id: JobId,
+    pub(crate) reason: DeadReason,
+    pub(crate) error: String,
+}
+
+/// The status of a batch or workflow.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Progress {
+    pub(crate) state: BatchState,
+    pub(crate) total: u64,
+    pub(crate) succeeded: u64,
+    pub(crate) pending: u64,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Event {
+    /// A call to store a job begins.
+    Offered {
+        job: Key,
+        outbox: bool,
+        transaction: bool,
+    },
+    Told {
+        job: Key,
+        told: Told,
+    },
+    BatchOffered {
+        batch: Key,
+    },
+    BatchTold {
+        batch: Key,
+        told: Told,
+    },
+    /// An enqueue hook has seen the id of a job.
+    Identified {
+        job: Key,
+        id: JobId,
+    },
+    /// An enqueue hook has seen the result of a push.
+    Pushed {
+        id: JobId,
+        told: Told,
+    },
+
+    Started {
+        job: Key,
+        id: JobId,
+    },
+    Ended {
+        id: JobId,
+        ending: Ending,
+    },
+    /// The worker reports the end of a delivery.
+    Settled {
+        id: JobId,
+        outcome: JobOutcome,
+    },
+    StepRan {
+        id: JobId,
+        step: u8,
+    },
+    StepReturned {
+        id: JobId,
+        step: u8,
+    },
+    /// A job has read the output of another one, which is the time at which that run started.
+    Read {
+        of: Key,
+        output: Option<Time>,
+    },
+    BulkCall {
+        has_failed: bool,
+    },
+
+    Asked(Call),
+    Answered(Reply),
+
+    WorkerStarted {
+        number: usize,
+    },
+    WorkerStopping,
+    WorkerStopped,
+    Killed,
+    /// A fault affects this process until then, or all processes if it is the observer.
+    Hit {
+        until: Time,
+    },
+    /// All workers have run a job again, this long after a fault of the server began.
+    Resumed {
+        after: Duration,
+    },
+    /// The clock jumps, while nothing is in progress.
+    Jumped {
+        to: Time,
+    },
+
+    BatchSeen {
+        batch: Key,
+        progress: Option<Progress>,
+    },
+    LetterSeen(Letter),
+    /// The state store has the payload of a job.
+    PayloadSeen(Key),
+    /// The world has seen a violation by itself.
+    Broken {
+        rule: &'static str,
+        text: String,
+    },
+    /// A warning or an error in the log.
+    Logged(String),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Line {
+    pub(crate) at: Time,
+    pub(crate) pid: Pid,
+    pub(crate) event: Event,
+}
+
+/// The jobs and batches of a program, by label.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Specs {
+    pub(crate) jobs: BTreeMap<Label, JobSpec>,
+    pub(crate) batches: BTreeMap<Label, BatchSpec>,
+}
+
+/// What happened in a run.
+#[derive(Clone, Debug, PartialEq)]
+pub struct History {
+    pub(crate) lines: Vec<Line>,
+    pub(crate) specs: Specs,
+    /// Those of the backend that workers begin with.
+    pub(crate) can: Capabilities,
+    pub(crate) is_real: bool,
+    pub(crate) calls: u64,
+    /// Writes to the state store whose condition was not met.
+    pub(crate) conflicts: u64,
+}
+
+impl History {
+    /// Returns how many runs have started.
+    #[must_use]
+    pub fn runs(&self) -> usize {
+        self.lines
+            .iter()
+            .filter(|line| matches!(line.event, Event::Started { .. }))
+            .count()
+    }
+
+    /// Returns the numbers of jobs, runs and faults, as text.
+    #[must_use]
+    pub fn figures(&self) -> String {
+        let count =
+            |is_it: fn(&Event) -> bool| self.lines.iter().filter(|line| is_it(&line.event)).count();
+        let resumed = self.lines.iter().find_map(|line| match line.event {
+            Event::Resumed { after } => Some(format!("; all workers ran jobs after {after:.1?}")),
+            _ => None,
+        });
+        format!(
+            "{} jobs, {} runs, {} dead letters, {} calls of operators, {} kills, {} calls hit by faults",
+            count(|event| matches!(event, Event::Identified { .. })),
+            self.runs(),
+            count(|event| matches!(event, Event::LetterSeen(_))),
+            count(|event| matches!(event, Event::Asked(_))),
+            count(|event| matches!(event, Event::Killed)),
+            count(|event| matches!(event, Event::Hit { .. })),
+        ) + &resumed.unwrap_or_default()
+    }
+}
+
+/// Prints a line for each event.
+impl fmt::Display for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut jobs = BTreeMap::new();
+        for Line { at, pid, event } in &self.lines {
+            if let Event::Identified { job, id } | Event::Started { job, id } = event {
+                jobs.insert(id.to_string(), *job);
+            }
+            let mut text = format!("{event:?}");
+            for (id, job) in jobs
+                .iter()
+                .filter(|_| !matches!(event, Event::Identified { .. }))
+            {
+                if text.contains(id) {
+                    text = text.replace(id, &format!("{job:?}"));
+                }
+            }
+            writeln!(f, "{:>14.3} p{pid:<3} {text}", at.as_secs_f64())?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,419 @@
+//! A program: a set-up, and what producers, operators and faults do, step by step.
+//!
+//! Any element of a list and any field can be removed, and the rest is still a program. Shrinking relies on that.
+
+use std::{collections::BTreeSet, fmt, time::Duration};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::Feature;
+
+/// The names of the queues, by their number.
+pub const QUEUES: [&str; 2] = ["a", "b"];
+
+/// The number of a job or a batch in its program.
+pub(crate) type Label = u32;
+
+/// A duration, written as in `30days`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub(crate) struct Span(pub(crate) Duration);
+
+impl From<Span> for String {
+    fn from(span: Span) -> Self {
+        humantime::format_duration(span.0).to_string()
+    }
+}
+
+impl TryFrom<String> for Span {
+    type Error = humantime::DurationError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        humantime::parse_duration(&text).map(Self)
+    }
+}
+
+/// Declares a struct whose fields all have a default.
+macro_rules! spec {
+    ($($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $field:ident: $type:ty,)* })*) => {$(
+        $(#[$doc])*
+        #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+        #[serde(default)]
+        pub(crate) struct $name { $($(#[$about])* pub(crate) $field: $type,)* }
+    )*};
+}
+
+/// A program, as [`generate`](crate::generate) makes it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Program {
+    pub(crate) seed: u64,
+    pub(crate) setup: Setup,
+    pub(crate) steps: Vec<Step>,
+    /// The features that it uses.
+    #[serde(skip)]
+    pub features: BTreeSet<Feature>,
+}
+
+spec! {
+    Setup {
+        /// Gives the memory driver the capabilities of SQS.
+        imitates: Option<Imitation>,
+        separate_store: bool,
+        outbox: bool,
+        round_trip: Span,
+        workers: Vec<WorkerSpec>,
+        /// Adds the included layers that snooze jobs.
+        layers: bool,
+        limit: Option<LimitSpec>,
+        group_concurrency: Option<u32>,
+        group_rate: Option<RateSpec>,
+        unknown_job_timeout: Span,
+        schedule: Option<ScheduleSpec>,
+    }
+
+    WorkerSpec {
+        /// The concurrency, less one.
+        extra_slots: usize,
+        prefetch: u16,
+        strict: bool,
+        only_queue: Option<usize>,
+    }
+
+    LimitSpec {
+        /// Whether it has the second queue as well as the first.
+        is_shared: bool,
+        concurrency: Option<u32>,
+        rate: Option<RateSpec>,
+        /// Whether an operator sets it, instead of the configuration.
+        at_run_time: bool,
+    }
+
+    ScheduleSpec {
+        overlap: Overlap,
+        /// Whether each missed time runs.
+        catches_up: bool,
+        every: Span,
+        job: JobSpec,
+        /// Takes the place of the job.
+        batch: Option<BatchSpec>,
+    }
+
+    JobSpec {
+        kind: Kind,
+        queue: usize,
+        delay: Span,
+        order: Option<u8>,
+        unique: Option<u8>,
+        unique_for: Option<Span>,
+        replace: bool,
+        group: Option<u8>,
+        priority: i8,
+        tracked: Option<Span>,
+        expires: Option<Span>,
+        /// `max_attempts`, less one.
+        retries: u32,
+        retry_delay: Span,
+        timeout: Option<Span>,
+        steps: u8,
+        work: Span,
+        /// Whether the handler returns an error as soon as it is cancelled.
+        listens: bool,
+        /// The answers of its first runs. Later ones succeed.
+        script: Vec<Answer>,
+        /// The jobs that it adds to its batch.
+        adds: Vec<Labelled<JobSpec>>,
+        creates: Option<Box<Labelled<BatchSpec>>>,
+        after: Vec<Label>,
+        after_end: Vec<Label>,
+    }
+
+    BatchSpec {
+        is_workflow: bool,
+        jobs: Vec<Labelled<JobSpec>>,
+        on_success: Option<Labelled<JobSpec>>,
+        on_end: Option<Labelled<JobSpec>>,
+        on_first_failure: Option<Labelled<JobSpec>>,
+        keep: Option<Span>,
+        into_job: bool,
+        has_key: bool,
+    }
+
+    /// How jobs reach their queue.
+    Route {
+        outbox: bool,
+        /// Enqueues in a transaction, which stays open for this long.
+        transaction: Option<Span>,
+        rolls_back: bool,
+    }
+
+    /// A time in which calls go wrong.
+    Outage {
+        effect: Effect,
+        only_store: bool,
+        only_worker: Option<usize>,
+        lasts: Span,
+    }
+}
+
+/// A job or a batch with its label.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Labelled<T> {
+    pub(crate) label: Label,
+    #[serde(flatten)]
+    pub(crate) spec: T,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RateSpec {
+    pub(crate) count: u32,
+    pub(crate) window: Span,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Imitation {
+    Sqs,
+    SqsFifo,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Overlap {
+    #[default]
+    Allow,
+    Skip,
+    Queue,
+}
+
+/// The type of a job.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Kind {
+    #[default]
+    #[serde(rename = "")]
+    Plain,
+    Bulk,
+    /// No worker has its handler.
+    Unknown,
+}
+
+/// How a handler ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    Fail,
+    RetryIn(Span),
+    Permanent,
+    Snooze(Span),
+    Discard,
+    Panic,
+    /// Runs into its timeout.
+    Hang,
+    /// Holds the limit, and snoozes for as long.
+    HoldLimit(Span),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Effect {
+    #[default]
+    Fail,
+    Hang,
+    /// One of so many calls fails, before or after it took effect.
+    Lose(u32),
+}
+
+/// An action, which runs in a process of its own while later steps begin.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Step {
+    /// The time since the step before.
+    #[serde(default)]
+    pub(crate) wait: Span,
+    pub(crate) action: Action,
+    /// Kills the process after so many requests and replies.
+    #[serde(default)]
+    pub(crate) dies_after: Option<u32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Action {
+    Enqueue {
+        jobs: Vec<Labelled<JobSpec>>,
+        #[serde(default)]
+        route: Route,
+    },
+    Create {
+        batch: Box<Labelled<BatchSpec>>,
+        /// Only for `into_job`.
+        #[serde(default)]
+        route: Route,
+        /// Whether the call is repeated until it succeeds.
+        #[serde(default)]
+        repeats: bool,
+    },
+    Status(Label),
+    Cancel(Label),
+    CancelNamed(usize, Kind),
+    CancelBatch(Label),
+    Pause(usize, Span),
+    Resume(usize),
+    Purge(usize),
+    RetryDead(usize),
+    RunNow(Label),
+    SetConcurrency(u32),
+    HoldLimit(Span),
+    Move {
+        keeps_store: bool,
+    },
+    /// Restarts a worker, after a shutdown or after dropping its future.
+    Restart {
+        worker: usize,
+        #[serde(default)]
+        is_dropped: bool,
+    },
+    /// Kills a worker, or else the mover, after so many requests and replies.
+    Kill {
+        worker: Option<usize>,
+        after: u32,
+    },
+    Outage(Outage),
+    /// A fault that only real servers and connections can have.
+    Server {
+        fault: ServerFault,
+        lasts: Span,
+        /// Whether all workers have to run jobs during the fault.
+        must_work: bool,
+    },
+}
+
+/// A fault of a real server, or of the connections of one worker or, with `None`, of the producers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServerFault {
+    /// Kills the server, and restarts it with its data.
+    Kill,
+    /// Freezes the server.
+    Freeze,
+    /// Makes the primary silent, so that a replica takes over.
+    FailOver,
+    /// Delays all replies by 1.1 s.
+    SlowForAll,
+    /// Blocks the thread of a worker.
+    FreezeWorker(usize),
+    /// Closes the connections and refuses new ones.
+    Cut(Option<usize>),
+    /// Closes the connection before a call reaches the server, for some calls.
+    LoseCalls(Option<usize>),
+    /// Closes the connection before the reply, for some calls.
+    LoseReplies(Option<usize>),
+    /// Closes the connection in the middle of a call, for some calls.
+    Tear(Option<usize>),
+    /// Delays every reply a little.
+    Slow(Option<usize>),
+}
+
+/// The label of the schedule's job or batch.
+pub(crate) const SCHEDULED: Label = 0;
+
+impl Setup {
+    /// Returns the number of workers, at least one.
+    pub(crate) fn fleet(&self) -> usize {
+        self.workers.len().max(1)
+    }
+
+    pub(crate) fn worker(&self, number: usize) -> WorkerSpec {
+        self.workers.get(number).cloned().unwrap_or_default()
+    }
+
+    /// Returns the queues of a worker. It serves both if no other worker would serve the second.
+    pub(crate) fn queues_of(&self, number: usize) -> Vec<usize> {
+        let only = self.worker(number).only_queue;
+        let has_partner = self.workers.iter().any(|other| other.only_queue != only);
+        match only {
+            Some(queue) if has_partner => vec![queue],
+            _ => vec![0, 1],
+        }
+    }
+
+    /// Returns the limit, if it limits anything.
+    pub(crate) fn limit(&self) -> Option<&LimitSpec> {
+        let limit = self.limit.as_ref();
+        limit.filter(|limit| limit.concurrency.is_some() || limit.rate.is_some())
+    }
+
+    pub(crate) fn is_limited(&self, queue: usize) -> bool {
+        self.limit()
+            .is_some_and(|limit| queue == 0 || limit.is_shared)
+    }
+
+    pub(crate) fn schedule(&self) -> Option<&ScheduleSpec> {
+        self.schedule.as_ref().filter(|one| !one.every.0.is_zero())
+    }
+}
+
+impl BatchSpec {
+    pub(crate) fn callbacks(&self) -> impl Iterator<Item = &Labelled<JobSpec>> {
+        [&self.on_success, &self.on_end, &self.on_first_failure]
+            .into_iter()
+            .flatten()
+    }
+}
+
+impl Program {
+    /// Returns the seed that it was made from.
+    #[must_use]
+    pub fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// Returns the number of workers.
+    #[must_use]
+    pub fn workers(&self) -> usize {
+        self.setup.fleet()
+    }
+}
+
+/// Prints a line for the set-up and for each step, without the fields that have their default.
+impl fmt::Display for Program {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "  set-up: {}", short(&self.setup))?;
+        for step in &self.steps {
+            let wait = String::from(step.wait);
+            write!(f, "\n  after {wait}: {}", short(&step.action))?;
+            if let Some(after) = step.dies_after {
+                write!(f, ", killed after {after} requests and replies")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn short(part: &impl Serialize) -> String {
+    let mut value = serde_json::to_value(part).unwrap_or_default();
+    remove_defaults(&mut value);
+    value.to_string().replace('"', "").replace(',', ", ")
+}
+
+fn remove_defaults(value: &mut Value) {
+    // Where zero is not the default.
+    const NUMBERS: [&str; 7] = [
+        "label",
+        "order",
+        "unique",
+        "group",
+        "worker",
+        "only_queue",
+        "only_worker",
+    ];
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(remove_defaults),
+        Value::Object(fields) => {
+            fields.values_mut().for_each(remove_defaults);
+            let is_variant = fields.len() == 1;
+            fields.retain(|name, field| match field {
+                Value::Null | Value::Bool(false) => false,
+                Value::Number(_) => is_variant || *field != 0 || NUMBERS.contains(&name.as_str()),
+                Value::String(text) => is_variant || !["", "0s"].contains(&text.as_str()),
+                Value::Array(items) => !items.is_empty(),
+                Value::Object(fields) => name != "route" || !fields.is_empty(),
+                Value::Bool(true) => true,
+            });
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,352 @@
+//! The driver that a process uses: it passes each call through the network.
+
+use std::{
+    fmt,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use goqueue::{
+    DeadLetters, Error, JobId, QueueName, Result,
+    driver::{
+        Capabilities, Claim, ClaimRequest, DeadLetterInfo, Dispatcher, Driver, DueRecords, Export,
+        ExportedJob, Feature, Inspect, JobInfo, JobState, Lease, LeaseOutcome, LongPoll,
+        Maintenance, NewJob, Page, PageRequest, PushOutcome, QueueStats, ReadyPriorities, Record,
+        RecordKey, RecordWrite, Removal, Reserved, Routing, Selection, Settlement, StateStore,
+        Transfer, WriteOutcome,
+    },
+    transaction::Connection,
+};
+
+use super::{Client, Process, Site, imitation};
+use crate::program::Imitation;
+
+struct Line {
+    process: Process,
+    site: Site,
+    inner: Arc<dyn Driver>,
+    imitates: Option<Imitation>,
+    /// For processes that share a connection, so that none sends the jobs of another.
+    dispatcher: Option<Dispatcher>,
+}
+
+impl fmt::Debug for Line {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the line of process {} to {:?}",
+            self.process.pid, self.site
+        )
+    }
+}
+
+impl Process {
+    /// Returns a driver for a site. `server` is the connection of this process to the host's backend.
+    pub(super) fn line(&self, site: Site, server: &Arc<dyn Driver>) -> Arc<dyn Driver> {
+        let is_server = site == Site::Server;
+        Arc::new(Line {
+            process: self.clone(),
+            site,
+            inner: Arc::clone(if is_server {
+                server
+            } else {
+                &self.world.sites[&site]
+            }),
+            imitates: self.world.program.setup.imitates.filter(|_| is_server),
+            dispatcher: (self.client == Client::Producers).then(Dispatcher::new),
+        })
+    }
+}
+
+impl Line {
+    fn store(&self) -> Result<&dyn StateStore> {
+        self.inner
+            .state()
+            .ok_or_else(|| self.lacks("a state store"))
+    }
+
+    fn routes(&self) -> Result<&dyn Routing> {
+        self.inner.routing().ok_or_else(|| self.lacks("routing"))
+    }
+
+    fn transfers(&self) -> Result<&dyn Transfer> {
+        self.inner.transfer().ok_or_else(|| self.lacks("moving"))
+    }
+
+    fn inspects(&self) -> Result<&dyn Inspect> {
+        self.inner.inspect().ok_or_else(|| self.lacks("inspection"))
+    }
+
+    fn looks_up(&self) -> Result<&dyn Inspect> {
+        match self.imitates {
+            Some(_) => Err(self.lacks("finding jobs")),
+            None => self.inspects(),
+        }
+    }
+
+    fn lacks(&self, capability: &'static str) -> Error {
+        Error::Unsupported {
+            driver: self.capabilities().driver,
+            capability,
+        }
+    }
+
+    fn change_job(&self, job: &mut NewJob) {
+        self.imitates.inspect(|_| imitation::change_job(job));
+        self.process
+            .world
+            .planted
+            .inspect(|fault| fault.change_job(job));
+    }
+
+    fn change_delivery(&self, job: &mut Reserved) {
+        self.imitates.inspect(|_| imitation::change_delivery(job));
+        self.process
+            .world
+            .planted
+            .inspect(|fault| fault.change_delivery(job));
+    }
+}
+
+#[async_trait]
+impl Driver for Line {
+    fn capabilities(&self) -> &Capabilities {
+        self.imitates
+            .map_or(self.inner.capabilities(), |one| one.capabilities())
+    }
+
+    fn dispatcher(&self) -> &Dispatcher {
+        self.dispatcher.as_ref().unwrap_or(self.inner.dispatcher())
+    }
+
+    async fn ping(&self) -> Result<()> {
+        self.process.call(false, self.inner.ping()).await
+    }
+
+    async fn push(&self, mut jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
+        jobs.iter_mut().for_each(|job| self.change_job(job));
+        let mut outcomes = self.process.call(false, self.inner.push(jobs)).await?;
+        if self.imitates.is_some() {
+            outcomes.iter_mut().for_each(imitation::change_outcome);
+        }
+        Ok(outcomes)
+    }
+
+    async fn push_leased(&self, job: NewJob, lease: Duration) -> Result<Option<Reserved>> {
+        self.process
+            .call(false, self.inner.push_leased(job, lease))
+            .await
+    }
+
+    async fn push_in(
+        &self,
+        connection: &mut Connection<'_>,
+        jobs: &[NewJob],
+    ) -> Result<Vec<PushOutcome>> {
+        self.process
+            .call(false, self.inner.push_in(connection, jobs))
+            .await
+    }
+
+    async fn claim(&self, request: ClaimRequest) -> Result<Vec<Claim>> {
+        let mut claims = self.process.call(false, self.inner.claim(request)).await?;
+        claims
+            .iter_mut()
+            .flat_map(|claim| &mut claim.jobs)
+            .for_each(|job| self.change_delivery(job));
+        Ok(claims)
+    }
+
+    async fn has_skipped_jobs(&self, queues: &[QueueName]) -> Result<bool> {
+        self.inner.has_skipped_jobs(queues).await
+    }
+
+    async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>> {
+        self.process
+            .call(false, self.inner.extend(leases, by))
+            .await
+    }
+
+    async fn settle(&self, mut settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
+        let world = &self.process.world;
+        for Settlement { lease, verdict } in &mut settlements {
+            self.imitates.inspect(|one| one.change_verdict(verdict));
+            world
+                .planted
+                .inspect(|fault| fault.change_verdict(verdict, world.turns_of(lease.id) == 1));
+        }
+        self.process
+            .call(false, self.inner.settle(settlements))
+            .await
+    }
+
+    async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance> {
+        self.process.call(false, self.inner.maintain(queues)).await
+    }
+
+    /// Leaves the connection open for other processes.
+    async fn close(&self) -> Result<()> {
+        Ok(())
+    }
+
+    fn inspect(&self) -> Option<&dyn Inspect> {
+        self.inner.inspect().map(|_| self as _)
+    }
+
+    fn state(&self) -> Option<&dyn StateStore> {
+        self.inner
+            .state()
+            .filter(|_| self.imitates.is_none())
+            .map(|_| self as _)
+    }
+
+    fn transfer(&self) -> Option<&dyn Transfer> {
+        self.inner.transfer().map(|_| self as _)
+    }
+
+    fn routing(&self) -> Option<&dyn Routing> {
+        self.inner.routing().map(|_| self as _)
+    }
+
+    fn long_poll(&self) -> Option<&dyn LongPoll> {
+        self.inner.long_poll()
+    }
+}
+
+/// Implements a trait with methods that only pass their call to the part of the inner driver that is named.
+macro_rules! forward {
+    (impl $trait:ident, is_store: $is_store:literal {
+        $($part:ident.$name:ident($($arg:ident: $type:ty),*) -> $result:ty;)*
+    } $($own:item)*) => {
+        #[async_trait]
+        impl $trait for Line {
+            $(async fn $name(&self, $($arg: $type),*) -> Result<$result> {
+                self.process.call($is_store, self.$part()?.$name($($arg),*)).await
+            })*
+            $($own)*
+        }
+    };
+}
+
+forward! {
+    impl Inspect, is_store: false {
+        inspects.queues() -> Vec<QueueName>;
+        inspects.stats(queue: &QueueName) -> QueueStats;
+        looks_up.peek(queue: &QueueName, state: JobState, page: PageRequest) -> Page<JobInfo>;
+        looks_up.job(queue: &QueueName, id: JobId) -> Option<JobInfo>;
+        looks_up.remove(queue: &QueueName, id: JobId) -> Removal;
+        looks_up.run_now(queue: &QueueName, ids: &[JobId]) -> u64;
+        inspects.dead_letters(queue: &QueueName, page: PageRequest) -> Page<DeadLetterInfo>;
+        inspects.dead_letter(queue: &QueueName, id: JobId) -> Option<DeadLetterInfo>;
+        inspects.requeue_dead(queue: &QueueName, which: Selection) -> u64;
+        inspects.delete_dead(queue: &QueueName, which: Selection) -> u64;
+        inspects.purge(queue: &QueueName) -> u64;
+    }
+}
+
+#[async_trait]
+impl Routing for Line {
+    fn supports(&self, feature: Feature) -> bool {
+        match self.imitates {
+            Some(imitation) => imitation == Imitation::Sqs && feature == Feature::Groups,
+            None => self.inner.routing_for(feature).is_some(),
+        }
+    }
+
+    async fn ready_priorities(&self, queue: &QueueName) -> Result<ReadyPriorities> {
+        self.process
+            .call(false, self.routes()?.ready_priorities(queue))
+            .await
+    }
+
+    async fn key_holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
+        self.process
+            .call(false, self.routes()?.key_holder(queue, key))
+            .await
+    }
+
+    async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {
+        self.process
+            .call(false, self.routes()?.free_key(queue, key, holder))
+            .await
+    }
+}
+
+#[async_trait]
+impl StateStore for Line {
+    async fn read(&self, keys: Vec<RecordKey>) -> Result<Vec<Option<Record>>> {
+        let planted = self.process.world.planted;
+        let hidden = planted.and_then(|fault| keys.iter().position(|key| fault.hides(key)));
+        let mut records = self.process.call(true, self.store()?.read(keys)).await?;
+        hidden.inspect(|at| records[*at] = None);
+        Ok(records)
+    }
+
+    async fn write(&self, mut writes: Vec<RecordWrite>) -> Result<Vec<WriteOutcome>> {
+        let world = &self.process.world;
+        for write in &mut writes {
+            world.planted.inspect(|fault| fault.change_write(write));
+            world
+                .network
+                .written
+                .lock()
+                .insert((self.site, write.key.clone()));
+        }
+        let outcomes = self.process.call(true, self.store()?.write(writes)).await?;
+        let conflicts = outcomes
+            .iter()
+            .filter(|one| **one == WriteOutcome::Conflict);
+        world
+            .network
+            .conflicts
+            .fetch_add(conflicts.count() as u64, Relaxed);
+        Ok(outcomes)
+    }
+
+    async fn due(&self, keys: Vec<RecordKey>, hold: Duration) -> Result<DueRecords> {
+        self.process.call(true, self.store()?.due(keys, hold)).await
+    }
+
+    async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>> {
+        self.process
+            .call(true, self.store()?.list(kind, page))
+            .await
+    }
+
+    async fn forget(&self, keys: Vec<RecordKey>) -> Result<()> {
+        self.process.call(true, self.store()?.forget(keys)).await
+    }
+}
+
+#[async_trait]
+impl Transfer for Line {
+    async fn export(&self, queue: &QueueName) -> Result<Option<Box<dyn Export>>> {
+        let pass = self
+            .process
+            .call(false, self.transfers()?.export(queue))
+            .await?;
+        Ok(pass.map(|pass| Box::new(Pass(self.process.clone(), pass)) as _))
+    }
+
+    fn sink(&self) -> Box<dyn DeadLetters> {
+        self.transfers().expect("`transfer` has checked it").sink()
+    }
+}
+
+struct Pass(Process, Box<dyn Export>);
+
+#[async_trait]
+impl Export for Pass {
+    async fn next(&mut self) -> Result<Vec<ExportedJob>> {
+        self.0.call(false, self.1.next()).await
+    }
+
+    async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
+        self.0.call(false, self.1.remove(positions)).await
+    }
+
+    async fn end(self: Box<Self>) {
+        self.1.end().await;
+    }
+}

@@ -1,0 +1,253 @@
+//! The calls of operators.
+
+use std::{sync::Arc, time::Duration};
+
+use goqueue::{
+    Error, JobRef, Mover, QueueName, Result,
+    driver::{PageRequest, Selection},
+};
+use tokio::time::sleep;
+
+use super::{Client, LIMIT, Process, Site, World, handlers::NAMES};
+use crate::{
+    history::{Call, Event, Key, Reply},
+    program::{Action, Label, QUEUES},
+};
+
+/// How often a move is repeated until no job stays, and the pause between.
+const MOVES: (u32, Duration) = (40, Duration::from_secs(2));
+
+impl Process {
+    async fn ask(&self, call: Call, answer: impl Future<Output = Result<Reply>>) {
+        self.note(Event::Asked(call));
+        let reply = match answer.await {
+            Ok(reply) => reply,
+            Err(
+                Error::Unsupported { .. } | Error::InvalidSetting { .. } | Error::Invalid { .. },
+            ) => Reply::Nothing,
+            Err(error) => Reply::Failed(error.to_string()),
+        };
+        self.note(Event::Answered(reply));
+    }
+
+    pub(super) async fn hold(&self, time: Duration, call: impl Future<Output = Result<()>>) {
+        // A process of its own in the history, since several handlers of a worker may ask at once.
+        let asker = Self {
+            pid: self.world.process(Client::Producers, None).pid,
+            ..self.clone()
+        };
+        asker
+            .ask(Call::HoldLimit(time), async {
+                call.await.or(Err(Error::NoRuntime)).map(done)
+            })
+            .await;
+    }
+
+    /// Returns the latest job with this label whose id is known.
+    fn find(&self, label: Label) -> Option<(Key, JobRef)> {
+        let all = Key { label, round: 0 }..=Key {
+            label,
+            round: u64::MAX,
+        };
+        let (key, id) = self
+            .world
+            .known
+            .lock()
+            .jobs
+            .range(all)
+            .next_back()
+            .map(|(key, id)| (*key, *id))?;
+        Some((
+            key,
+            self.queue().job(QUEUES[self.world.spec(key).queue], id),
+        ))
+    }
+
+    /// Does nothing, and returns `None`, if what the action refers to does not exist yet.
+    pub(super) async fn operate(&self, action: Action) -> Option<()> {
+        let (world, queue) = (&self.world, self.queue());
+        match action {
+            Action::Status(label) => {
+                let (key, job) = self.find(label)?;
+                self.ask(Call::Status(key), async {
+                    job.status().await.map(Reply::Status)
+                })
+                .await;
+            }
+            Action::Cancel(label) => {
+                let (key, job) = self.find(label)?;
+                self.ask(Call::Cancel(key), async {
+                    job.cancel().await.map(Reply::Cancelled)
+                })
+                .await;
+            }
+            Action::RunNow(label) => {
+                let (key, job) = self.find(label)?;
+                self.ask(Call::RunNow(key), async {
+                    job.run_now().await.map(done_if)
+                })
+                .await;
+            }
+            Action::CancelNamed(number, kind) => {
+                let cancel = queue.cancel_named(QUEUES[number], NAMES[kind as usize]);
+                self.ask(Call::CancelNamed(number, kind), async {
+                    cancel.await.map(done)
+                })
+                .await;
+            }
+            Action::CancelBatch(label) => {
+                let all = Key { label, round: 0 }..=Key {
+                    label,
+                    round: u64::MAX,
+                };
+                let (key, id) = world
+                    .known
+                    .lock()
+                    .batches
+                    .range(all)
+                    .next_back()
+                    .map(|(key, id)| (*key, *id))?;
+                let cancel = async {
+                    match world.specs.batches[&label].is_workflow {
+                        true => queue.workflow_by_id(id).cancel().await.map(done_if),
+                        false => queue.batch_by_id(id).cancel().await.map(done_if),
+                    }
+                };
+                self.ask(Call::CancelBatch(key), cancel).await;
+            }
+            Action::Pause(number, time) => {
+                let pause = queue.pause(QUEUES[number]).resume_after(time.0);
+                self.ask(Call::Pause(number, time.0), async { pause.await.map(done) })
+                    .await;
+            }
+            Action::Resume(number) => {
+                self.ask(Call::Resume(number), async {
+                    queue.resume(QUEUES[number]).await.map(done)
+                })
+                .await;
+            }
+            Action::Purge(number) => {
+                let purge = async {
+                    queue
+                        .inspect()?
+                        .purge(&QueueName::new(QUEUES[number])?)
+                        .await
+                        .map(done)
+                };
+                self.ask(Call::Purge(number), purge).await;
+            }
+            Action::RetryDead(number) => {
+                self.retry_dead(QueueName::new(QUEUES[number]).ok()?)
+                    .await?
+            }
+            Action::SetConcurrency(jobs) => {
+                let limit = world
+                    .program
+                    .setup
+                    .limit()?
+                    .concurrency
+                    .and(world.limit(Some(jobs)))?;
+                self.ask(Call::SetConcurrency(jobs), async {
+                    queue.set_limit(LIMIT, limit).await.map(done)
+                })
+                .await;
+            }
+            Action::HoldLimit(time) => {
+                world.program.setup.limit()?;
+                self.ask(Call::HoldLimit(time.0), async {
+                    queue.hold_limit(LIMIT, time.0).await.map(done)
+                })
+                .await;
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    /// Requeues each dead letter of a queue by its id.
+    async fn retry_dead(&self, name: QueueName) -> Option<()> {
+        // One operator at a time, so that the history shows which call has requeued a letter.
+        let _turn = self.world.fleet.requeueing.lock().await;
+        let (observer, queue) = (self.world.observer().queue(), self.queue());
+        let letters = observer
+            .inspect()
+            .ok()?
+            .dead_letters(&name, PageRequest::first(10))
+            .await
+            .ok()?;
+        for letter in letters.items {
+            self.world.see_letter(&letter);
+            let Some(key) = self.world.known.lock().keys.get(&letter.id).copied() else {
+                continue;
+            };
+            let requeue = async {
+                let count = queue
+                    .inspect()?
+                    .requeue_dead(&name, Selection::Ids(vec![letter.id]))
+                    .await?;
+                Ok(done_if(count > 0))
+            };
+            self.ask(Call::RetryDead(key), requeue).await;
+        }
+        Some(())
+    }
+}
+
+fn done<T>(_: T) -> Reply {
+    Reply::Done
+}
+
+fn done_if(has_changed: bool) -> Reply {
+    if has_changed {
+        Reply::Done
+    } else {
+        Reply::Nothing
+    }
+}
+
+impl World {
+    /// Changes backends as the guide says: stops producers and workers, moves the backlog, and starts the workers.
+    pub(super) async fn move_jobs(
+        self: &Arc<Self>,
+        keeps_store: bool,
+        mut dies_after: Option<u32>,
+    ) {
+        let from = *self.layout.lock();
+        if from.jobs == Site::Target {
+            return;
+        }
+        self.wait_for_steps().await;
+        let keeps_store = keeps_store || from.store != from.jobs || !self.specs.batches.is_empty();
+        let store = if keeps_store {
+            from.store
+        } else {
+            Site::Target
+        };
+        let moving = async {
+            self.stop_fleet().await;
+            for _ in 0..MOVES.0 {
+                let process = self.process(Client::Producers, dies_after.take());
+                let target = process.queue_at(Site::Target, store, &self.producers);
+                let mover = Mover::new(&process.queue(), &target).queues(QUEUES);
+                let moved = process.live(mover.run()).await;
+                // SQS hides delayed jobs from a move, and its counts are approximate.
+                if matches!(moved, Some(Ok(report)) if report.left.is_empty())
+                    && self.live_jobs(from.jobs).await == 0
+                {
+                    return Ok(Reply::Done);
+                }
+                sleep(MOVES.1).await;
+            }
+            Ok(Reply::Failed("jobs stay in the source".into()))
+        };
+        self.process(Client::Producers, None)
+            .ask(Call::Move, moving)
+            .await;
+        *self.layout.lock() = super::Layout {
+            jobs: Site::Target,
+            store,
+            ..from
+        };
+        self.start_fleet(self.program.workers());
+    }
+}

@@ -1,0 +1,145 @@
+//! A fixed set of seeds, and faulty drivers that the checker must detect.
+
+use clap::ValueEnum;
+use goqueue_sim::{Feature, Options, Pairs, Planted, Program, Target, generate, shrink, simulate};
+
+/// The fixed set runs in this many tests, which can run side by side.
+const PARTS: usize = 4;
+
+/// Returns few programs in which all pairs of features meet: each has the most pairs that have not met before.
+fn fixed_set() -> Vec<Program> {
+    let mut left: Vec<_> = (1..=1_500)
+        .map(|seed| generate(seed, Target::Virtual, &[]))
+        .collect();
+    // A hundred workers take too long without optimisation.
+    left.retain(|program| program.workers() <= 12);
+    let (mut chosen, mut pairs) = (Vec::new(), Pairs::default());
+    while let Some(best) = left
+        .iter()
+        .max_by_key(|program| pairs.count_new(&program.features))
+        && pairs.count_new(&best.features) > 0
+    {
+        pairs.add(&best.features);
+        chosen.push(best.clone());
+    }
+    println!("{} programs; {pairs}", chosen.len());
+    assert_eq!(pairs.missing(), []);
+    chosen
+}
+
+fn part_keeps_all_promises(part: usize) {
+    for program in fixed_set().iter().skip(part).step_by(PARTS) {
+        let violations = simulate(program, Options::default()).violations;
+        assert_eq!(
+            violations,
+            [],
+            "run `cargo xtask simulate --seed {}`",
+            program.seed()
+        );
+    }
+}
+
+#[test]
+fn the_first_part_of_the_fixed_set_keeps_all_promises() {
+    part_keeps_all_promises(0);
+}
+
+#[test]
+fn the_second_part_of_the_fixed_set_keeps_all_promises() {
+    part_keeps_all_promises(1);
+}
+
+#[test]
+fn the_third_part_of_the_fixed_set_keeps_all_promises() {
+    part_keeps_all_promises(2);
+}
+
+#[test]
+fn the_fourth_part_of_the_fixed_set_keeps_all_promises() {
+    part_keeps_all_promises(3);
+}
+
+#[test]
+fn a_seed_gives_the_same_history_twice() {
+    use Feature::*;
+    let with = [
+        Workflows,
+        Tracking,
+        Steps,
+        Concurrency,
+        Schedules,
+        Outbox,
+        Cancel,
+        Kills,
+        LostReplies,
+    ];
+    let histories = [1, 2, 3].map(|seed| {
+        let run = || simulate(&generate(seed, Target::Virtual, &with), Options::default()).history;
+        let history = run();
+        assert!(history == run(), "seed {seed}");
+        assert!(history.runs() > 0, "seed {seed}");
+        history
+    });
+    assert!(histories[0] != histories[1]);
+}
+
+/// Returns the features in which a fault shows, and the rule that it breaks.
+fn symptom(fault: Planted) -> (&'static [Feature], &'static str) {
+    use Feature::*;
+    match fault {
+        Planted::ForgetRetries => (&[Failures], "job lost"),
+        Planted::ForgetAcks => (&[], "runs twice"),
+        Planted::ForgetAttempts => (&[Failures], "too many attempts"),
+        Planted::ForgetErrors => (&[Failures], "error lost"),
+        Planted::IgnoreDelays => (&[Delays], "starts early"),
+        Planted::LengthenDelays => (&[Delays], "starts late"),
+        Planted::IgnoreOrder => (&[OrderingKeys, Delays], "out of order"),
+        Planted::IgnoreUnique => (&[UniqueKeys, Delays], "unique key twice"),
+        Planted::KeepUnique => (&[UniqueKeys], "false duplicate"),
+        Planted::ForgetPauses => (&[Pause, Delays], "pause ignored"),
+        Planted::KeepRecords => (&[Tracking], "record stays"),
+    }
+}
+
+fn first_failure(fault: Planted) -> (Program, &'static str, Options) {
+    let ((with, rule), options) = (
+        symptom(fault),
+        Options {
+            planted: Some(fault),
+        },
+    );
+    let mut programs = (1..=60)
+        .map(|seed| generate(seed, Target::Virtual, with))
+        .filter(|one| one.workers() < 4);
+    let fails = |program: &Program| {
+        simulate(program, options)
+            .violations
+            .iter()
+            .any(|one| one.rule == rule)
+    };
+    (
+        programs
+            .find(fails)
+            .unwrap_or_else(|| panic!("no program shows {fault:?}")),
+        rule,
+        options,
+    )
+}
+
+#[test]
+fn each_planted_fault_is_found() {
+    for fault in Planted::value_variants() {
+        first_failure(*fault);
+    }
+}
+
+#[test]
+fn a_failure_is_shrunk_to_one_step() {
+    let (program, rule, options) = first_failure(Planted::IgnoreDelays);
+    let small = shrink(&program, rule, options).to_string();
+    let (_set_up, step) = small.split_once('\n').unwrap();
+    assert!(
+        step.contains("delay:") && step.lines().count() == 1,
+        "{small}"
+    );
+}
