@@ -273,7 +273,11 @@ impl Queue {
             return LeaseOutcome::Lost;
         };
         self.leases.remove(&token);
-        if job.has_place && !job.group().is_some_and(|group| group.keeps_place(&verdict)) {
+        if job.has_place
+            && !job
+                .group()
+                .is_some_and(|group| group.keeps_place_under(lease, &verdict))
+        {
             self.leave_group(&mut job);
         }
         match verdict {

@@ -37,6 +37,7 @@ type Valid = HashSet<(u64, u32, JobId)>;
 struct End<'a> {
     delivery: Delivery,
     verdict: &'a Verdict,
+    keeps_place: bool,
 }
 
 impl Shared {
@@ -49,7 +50,12 @@ impl Shared {
             let delivery = Delivery::of(lease)?;
             // A second settlement of the same delivery is lost.
             let is_first = seen.insert(delivery.key());
-            is_first.then_some(End { delivery, verdict })
+            let group = delivery.group;
+            is_first.then_some(End {
+                delivery,
+                verdict,
+                keeps_place: group.is_some_and(|group| group.keeps_place_under(lease, verdict)),
+            })
         });
         let ends: Vec<Option<End<'_>>> = ends.collect();
         let known: Vec<End<'_>> = ends.iter().flatten().copied().collect();
@@ -190,8 +196,13 @@ impl Shared {
             ));
         }
         let mut leaving = Vec::new();
-        for End { delivery, verdict } in &valid {
-            if let Some(group) = delivery.group.filter(|group| !group.keeps_place(verdict)) {
+        for End {
+            delivery,
+            keeps_place,
+            ..
+        } in &valid
+        {
+            if let Some(group) = delivery.group.filter(|_| !keeps_place) {
                 leaving.push((
                     groups::group(&jobs[&delivery.seq].queue, group),
                     delivery.seq,
@@ -213,7 +224,10 @@ impl Shared {
     fn put_ends(&self, message: &mut Message, ends: &[End<'_>]) -> Vec<usize> {
         let (mut over, mut retries, mut releases, mut dead) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        for End { delivery, verdict } in ends {
+        for End {
+            delivery, verdict, ..
+        } in ends
+        {
             match verdict {
                 Verdict::Ack => over.push(*delivery),
                 Verdict::Retry { delay, error } => {

@@ -12,7 +12,9 @@ use crate::{PostgresDriver, claim::Delivery, connections::column};
 /// Returns the group in which a settlement frees a place.
 pub(crate) fn left_by(Settlement { lease, verdict }: &Settlement) -> Option<String> {
     let delivery = Delivery::of(lease).filter(|one| !one.is_ordered)?;
-    let group = delivery.group.filter(|group| !group.keeps_place(verdict))?;
+    let group = delivery
+        .group
+        .filter(|group| !group.keeps_place_under(lease, verdict))?;
     Some(format!("{} {}", lease.queue, group.id))
 }
 

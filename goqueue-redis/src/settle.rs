@@ -60,7 +60,7 @@ impl Inner {
         for Settlement { lease, verdict } in &settlements {
             command.arg(&stored(lease));
             if !is_plain {
-                let (name, delay, error) = verdict_args(verdict);
+                let (name, delay, error) = verdict_args(lease, verdict);
                 command.arg(name).arg(millis(delay)).arg(error);
             }
         }
@@ -70,10 +70,13 @@ impl Inner {
 }
 
 /// Returns the name of a verdict in `settle.lua`, with its delay and error.
-fn verdict_args(verdict: &Verdict) -> (&'static str, Duration, String) {
+fn verdict_args(lease: &Lease, verdict: &Verdict) -> (&'static str, Duration, String) {
     match verdict {
         Verdict::Ack => ("ack", Duration::ZERO, String::new()),
         Verdict::Retry { delay, error } => ("retry", *delay, truncated(error).into()),
+        Verdict::Release { delay } if lease.is_without_place() && !delay.is_zero() => {
+            ("snooze", *delay, String::new())
+        }
         Verdict::Release { delay } => ("release", *delay, String::new()),
         Verdict::Dead { reason, error } => ("dead", Duration::ZERO, dead_error(*reason, error)),
     }

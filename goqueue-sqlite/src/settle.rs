@@ -62,7 +62,7 @@ fn settle_one(
     let is_waiting = matches!(verdict, Verdict::Retry { .. } | Verdict::Release { .. });
     if let Some(group) = delivery
         .group
-        .filter(|group| changed > 0 && !group.keeps_place(verdict))
+        .filter(|group| changed > 0 && !group.keeps_place_under(lease, verdict))
     {
         if is_waiting {
             tx.execute(sql!("leave_group"), [seq])?;

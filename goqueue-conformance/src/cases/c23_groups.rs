@@ -221,6 +221,23 @@ pub(crate) async fn workers_and_producers_together_keep_the_concurrency(h: &dyn 
     }
 }
 
+pub(crate) async fn a_snoozed_job_gives_up_its_place_in_a_group_with_a_rate(h: &dyn Harness) {
+    let Some(b) = Bench::with(h, Feature::GroupLimits).await else {
+        return;
+    };
+    if b.driver.state().is_none() {
+        return not_applicable("the backend has no state store");
+    }
+    let jobs = (0..5).map(|_| Probe::new("a", [Act::snooze(FAR)]));
+    let jobs = b.queue().enqueue_all(jobs).group("a").group_concurrency(2);
+    jobs.group_rate("100/s").await.expect("enqueue");
+    let worker = b.worker(|worker| worker);
+    b.client()
+        .holds("that all jobs have run and snooze", [0, 5, 0, 0])
+        .await;
+    worker.stop(b.patience()).await;
+}
+
 pub(crate) async fn a_rate_holds_over_all_workers_and_only_for_its_group(h: &dyn Harness) {
     let Some(b) = Bench::with(h, Feature::GroupLimits).await else {
         return;

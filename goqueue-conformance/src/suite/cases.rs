@@ -224,6 +224,7 @@ macro_rules! for_each_case {
             }
             C13 c23_groups {
                 a_group_without_limits_runs,
+                a_snoozed_job_gives_up_its_place_in_a_group_with_a_rate,
                 a_backlog_delays_another_group_by_its_concurrency,
                 a_place_is_only_kept_while_a_job_is_ready_or_running,
                 jobs_that_become_due_ask_for_a_place,

@@ -12,7 +12,7 @@ use crate::{
     error::Result,
     job::{Envelope, JobId},
     queue::Queue,
-    state::{Versioned, replace},
+    state::{Versioned, renew, replace},
     worker::{RunningJob, run::decision::Decision},
 };
 
@@ -81,6 +81,9 @@ impl AttemptWriter {
                 Some(FailedAttempt::new(running.attempt(), error)),
                 delay.saturating_add(KEEP),
             ),
+            Verdict::Release { delay } if running.run_number() > 1 && !delay.is_zero() => {
+                (None, delay.saturating_add(KEEP))
+            }
             _ if running.run_number() <= 1 || !decision.outcome.is_final() => return,
             Verdict::Dead { .. } => (None, self.queue.config().dead_letter.retention),
             _ => {
@@ -161,6 +164,16 @@ impl AttemptWriter {
             }
         }
         Ok(())
+    }
+}
+
+impl Queue {
+    /// Keeps the errors of jobs that still wait, as if they had become due now.
+    pub(crate) async fn keep_errors(&self, jobs: &[JobId]) -> Result<()> {
+        let Some(store) = self.state_store().filter(|_| !jobs.is_empty()) else {
+            return Ok(());
+        };
+        renew(store, jobs.iter().copied().map(key).collect(), KEEP).await
     }
 }
 

@@ -15,14 +15,17 @@ use super::{
 };
 use crate::{
     control::watch::Controls,
-    job::{JobErrorKind, JobResult},
+    job::{JobError, JobErrorKind, JobResult},
     limit::Permit,
     worker::run::executor::panic_message,
 };
 
+/// The number of jobs from different parts that are tried alone before failures count as an outage.
+const PROBES: u32 = 3;
+
 pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, controls: &Controls) {
-    // Twice as many timeouts in a row as one bad job causes are an outage, and each further call would take as long.
-    let (most_timeouts, mut timeouts) = (2 * (jobs.len().ilog2() + 2), 0);
+    // Twice as many failures in a row as one bad job causes are an outage.
+    let (most_failures, mut failures) = (2 * (jobs.len().ilog2() + 2), 0);
     let mut parts = vec![jobs];
     while let Some(mut jobs) = parts.pop() {
         jobs.retain(|job| {
@@ -38,7 +41,7 @@ pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, controls: &Controls) {
             .iter()
             .map(|job| (job.cx.clone(), OnceLock::new()))
             .collect();
-        let Some(result) = call(kind, &mut jobs, Arc::clone(&members), &mut timeouts).await else {
+        let Some(result) = call(kind, &mut jobs, Arc::clone(&members)).await else {
             parts.push(jobs);
             continue;
         };
@@ -52,16 +55,51 @@ pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, controls: &Controls) {
         }
         let second = open.split_off(open.len() / 2);
         parts.extend([second, open]);
-        if timeouts >= most_timeouts {
-            for part in &mut parts {
-                for job in part.extract_if(.., |job| !job.cx.is_last_attempt()) {
-                    drop(job.reply.send(result.clone()));
-                }
-            }
+        failures = if may_be_outage(&result) {
+            failures + 1
+        } else {
+            0
+        };
+        match most_failures.checked_sub(failures) {
+            Some(0) => parts = give_up(parts, &result),
+            Some(left @ ..=PROBES) => probe(&mut parts, PROBES - left),
+            _ => {}
         }
         // A handler that fails without waiting must not keep the thread.
         yield_now().await;
     }
+}
+
+fn may_be_outage(result: &JobResult) -> bool {
+    let kind = result.as_ref().err().map(JobError::kind);
+    matches!(kind, Some(JobErrorKind::Retry | JobErrorKind::RetryIn(_)))
+}
+
+/// Gives the next call to one job, from another region for each `number`. The failures so far may come from a row of
+/// bad jobs.
+fn probe(parts: &mut Vec<Vec<Waiting>>, number: u32) {
+    let mut at = parts.iter().map(Vec::len).sum::<usize>() * number as usize / PROBES as usize;
+    for part in &mut *parts {
+        if at < part.len() {
+            let job = part.remove(part.len() - 1 - at);
+            return parts.push(vec![job]);
+        }
+        at -= part.len();
+    }
+}
+
+/// Fails the jobs that have further attempts. Returns a call for each of the others: only a job that fails alone becomes a
+/// dead letter.
+fn give_up(parts: Vec<Vec<Waiting>>, result: &JobResult) -> Vec<Vec<Waiting>> {
+    let mut calls = Vec::new();
+    for job in parts.into_iter().flat_map(|part| part.into_iter().rev()) {
+        if job.cx.is_last_attempt() {
+            calls.push(vec![job]);
+        } else {
+            drop(job.reply.send(result.clone()));
+        }
+    }
+    calls
 }
 
 fn applies_to_all(result: &JobResult, jobs: &[Waiting]) -> bool {
@@ -74,13 +112,10 @@ fn applies_to_all(result: &JobResult, jobs: &[Waiting]) -> bool {
 }
 
 /// Returns `None` if the run of a job was dropped, for example with its lease. The call must not continue with that job.
-/// `timeouts` counts the calls in a row that have timed out.
-async fn call(
-    kind: Kind,
-    jobs: &mut [Waiting],
-    members: Members,
-    timeouts: &mut u32,
-) -> Option<JobResult> {
+async fn call(kind: Kind, jobs: &mut [Waiting], members: Members) -> Option<JobResult> {
+    for job in &*jobs {
+        job.cx.running().restart_handler();
+    }
     let limit = jobs
         .iter()
         .filter_map(|job| job.timeout)
@@ -93,7 +128,6 @@ async fn call(
         ended = timeout(limit, handler) => ended,
         _ = dropped.next() => return None,
     };
-    *timeouts = if ended.is_err() { *timeouts + 1 } else { 0 };
     Some(match ended {
         Ok(Ok(result)) => result,
         Ok(Err(panic)) => Err(format!("panicked: {}", panic_message(&*panic)).into()),

@@ -55,6 +55,12 @@ pub(super) fn join(cx: JobContext, mut kind: Kind) -> BoxFuture<'static, JobResu
         if cx.is_last_attempt() && cx.running().run_number() > 1 {
             kind.most = 1;
         }
+        // A call does not wait for jobs that cannot come.
+        if cx.running().is_alone() {
+            kind.most = 1;
+        } else if let Some(permit) = cx.running().permit() {
+            kind.most = kind.most.min(permit.most_within(kind.wait));
+        }
         cx.running().mark_gathered();
         let result = cx.state::<Arc<Gatherer>>()?.add(&cx, kind);
         result.await.unwrap_or_else(|_| {

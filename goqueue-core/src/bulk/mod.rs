@@ -27,7 +27,8 @@ pub trait BulkHandler: Job {
     /// Runs at least one job. `Ok(())` completes all of them, except those passed to [`Jobs::fail`].
     ///
     /// After an error, a panic or a timeout, it is called again with each half of the jobs, and so on, so that only jobs that
-    /// fail alone count an attempt. [`snooze`](crate::JobError::snooze) applies to all jobs at once, and so does
+    /// fail alone count an attempt. If many calls fail in a row, as in an outage, the remaining jobs are retried without
+    /// further calls, except those in their last attempt. [`snooze`](crate::JobError::snooze) applies to all jobs at once, and so does
     /// [`retry_in`](crate::JobError::retry_in) unless one is in its last attempt.
     fn handle_all(jobs: Jobs<Self>) -> impl Future<Output = JobResult> + Send;
 }

@@ -19,14 +19,14 @@ use crate::{
 };
 
 /// The maximum number of running jobs of one queue that can be cancelled at the same time, each by its id. On SQS, which
-/// cannot tell whether a job has ended, each one counts for 15 days.
+/// cannot tell whether a job has ended, each one counts for at least 15 days.
 pub const MAX_CANCELLED: usize = 1_000;
 
 /// Names of cancelled jobs are forgotten after this time, in milliseconds: 400 days, since jobs can be delayed
 /// by up to a year.
 pub(super) const FORGET_NAME: u64 = 400 * 24 * 3_600_000;
-/// Ids are forgotten after this time if the backend cannot tell whether the job still exists: 15 days, since
-/// SQS keeps a message for up to 14.
+/// If the backend cannot tell whether a job still exists, its id is kept as long as a name. A full list forgets the oldest
+/// ones after this time: 15 days, since SQS keeps a job that is due for up to 14.
 const FORGET_ID: u64 = 15 * 24 * 3_600_000;
 /// How long a cancelled job stays in the list in any case, in milliseconds. Until then, workers that have not
 /// read the list yet may put it back into its queue.
@@ -60,6 +60,11 @@ impl Cancellations {
 
     pub(crate) fn has_names(&self) -> bool {
         !self.names.is_empty()
+    }
+
+    /// Returns the time of the last cancellation by name.
+    pub(super) fn last_name_at(&self) -> Option<u64> {
+        self.names.values().copied().max()
     }
 
     pub(crate) fn has_job(&self, id: JobId) -> bool {
@@ -183,7 +188,8 @@ async fn add(
         added.retain(|one| list.add_job(one.id));
         to_check = match queue.capabilities().inspect {
             InspectCapability::Full => list.oldest(FRESH, CHECKED * added.len().max(1)),
-            _ => list.oldest(FORGET_ID, MAX_CANCELLED),
+            _ if list.jobs.len() >= MAX_CANCELLED => list.oldest(FORGET_ID, MAX_CANCELLED / 10),
+            _ => list.oldest(FORGET_NAME, MAX_CANCELLED),
         };
         Ok((!added.is_empty()).then_some(list))
     };
@@ -223,7 +229,8 @@ impl Queue {
     /// producers: waiting jobs do not start, and running ones are stopped within two seconds. Takes one small
     /// write, however many they are. Dead letters that are requeued later run.
     ///
-    /// A waiting job keeps its unique key until a worker comes to it. Until then, a new job with this key is a duplicate.
+    /// A waiting job keeps its keys until a worker comes to it. Workers look for those that are scheduled or in a paused queue.
+    /// Until then, a new job with the same unique key is a duplicate.
     ///
     /// # Errors
     /// An invalid name, [`Error::Unsupported`] if there is no store for it, or the error of the backend.

@@ -3,6 +3,7 @@
 mod cancel;
 mod pause;
 mod requeue;
+mod review;
 mod run_now;
 pub(crate) mod watch;
 

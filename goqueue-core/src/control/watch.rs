@@ -15,12 +15,15 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Cancellations, cancellations_key, is_requeued, pause_key};
+use super::{
+    Cancellations, cancellations_key, is_requeued, pause_key,
+    review::{self, Returned},
+};
 use crate::{
     context::JobContext,
     driver::{QueueShare, Record, RecordKey},
     error::Result,
-    job::QueueName,
+    job::{JobId, QueueName},
     limit::catalog_key,
     state::Versioned,
     worker::{
@@ -31,9 +34,9 @@ use crate::{
 
 /// How often workers read whether queues are paused and jobs cancelled. With the time of the call, changes take
 /// effect within two seconds.
-const INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
-type Lists = BTreeMap<QueueName, Cancellations>;
+pub(super) type Lists = BTreeMap<QueueName, Cancellations>;
 
 /// The paused queues and the cancelled jobs of a worker's queues, as it last read them.
 #[derive(Debug)]
@@ -46,6 +49,7 @@ pub(crate) struct Controls {
     has_failed: AtomicBool,
     /// Notified by jobs that wait for the next read.
     wanted: Notify,
+    pub(crate) returned: Returned,
 }
 
 #[derive(Debug)]
@@ -76,6 +80,7 @@ impl Controls {
             is_active: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
             wanted: Notify::new(),
+            returned: Returned::default(),
         }
     }
 
@@ -113,7 +118,14 @@ impl Controls {
             })
     }
 
-    fn lists(&self) -> Arc<Lists> {
+    /// Waits for the end of a regular read that begins after now. Returns whether it has succeeded.
+    pub(super) async fn next_read(&self) -> bool {
+        let read = self.state.lock().next_read.clone();
+        read.cancelled().await;
+        !self.has_failed.load(Ordering::Acquire)
+    }
+
+    pub(super) fn lists(&self) -> Arc<Lists> {
         Arc::clone(&self.state.lock().cancelled)
     }
 
@@ -148,9 +160,13 @@ impl Controls {
     }
 }
 
-/// Reads the state every second, and when a job asks for it. Runs until aborted, since running jobs can also be cancelled
-/// during a shutdown.
+/// Runs until aborted, since running jobs can also be cancelled during a shutdown.
 pub(crate) async fn run(shared: Arc<Shared>) {
+    tokio::join!(poll(&shared), review::run(&shared));
+}
+
+/// Reads the state every second, and when a job asks for it.
+async fn poll(shared: &Shared) {
     if shared.queue.state_store().is_none() {
         // Ending this task would stop the worker.
         return std::future::pending().await;
@@ -168,7 +184,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             () = controls.wanted.notified() => {}
         }
         let _done = std::mem::take(&mut controls.state.lock().next_read).drop_guard();
-        let answer = stop_cancelled(&shared, &mut applied).await;
+        let answer = stop_cancelled(shared, &mut applied).await;
         let had_failed = controls.has_failed.swap(answer.is_err(), Ordering::AcqRel);
         if let (Err(error), false) = (answer, had_failed) {
             tracing::warn!(
@@ -258,14 +274,24 @@ async fn stop_cancelled(shared: &Shared, applied: &mut Arc<Lists>) -> Result<()>
 
 /// Returns whether a job is cancelled, by a list that was read after the job was reserved.
 async fn is_cancelled(shared: &Shared, job: &RunningJob) -> Result<bool> {
-    let (lists, id) = (shared.controls.lists(), job.lease().id);
-    let Some(list) = lists.get(&job.lease().queue) else {
+    is_on_list(shared, &job.lease().queue, job.lease().id, job.body()).await
+}
+
+/// Returns whether the list that was last read cancels a job.
+pub(super) async fn is_on_list(
+    shared: &Shared,
+    queue: &QueueName,
+    id: JobId,
+    body: &[u8],
+) -> Result<bool> {
+    let lists = shared.controls.lists();
+    let Some(list) = lists.get(queue) else {
         return Ok(false);
     };
     if list.has_job(id) {
         return Ok(true);
     }
-    match list.by_name_in(job.body()) {
+    match list.by_name_in(body) {
         Some(at) if list.has_requeued => {
             let is_requeued = is_requeued(shared.queue.state("cancel")?, id, at);
             Ok(!shared.unless_hanging("read records", is_requeued).await?)

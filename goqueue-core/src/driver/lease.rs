@@ -37,7 +37,41 @@ pub struct Lease {
 
 /// A fencing token. Only the driver that created it can interpret it.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct LeaseToken(Token);
+pub struct LeaseToken(Token, Place);
+
+/// Whether the holder has given up the job's place in its group. It does not tell deliveries apart.
+#[derive(Clone, Default)]
+struct Place {
+    is_given_up: bool,
+}
+
+impl PartialEq for Place {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Place {}
+
+impl Hash for Place {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Lease {
+    /// Returns an equal lease, under which a job that is released with a delay loses its place in its group, even if the
+    /// group has a rate. Workers use it for every job that does not wait for that rate.
+    #[must_use]
+    pub fn without_place(mut self) -> Self {
+        self.token.1.is_given_up = true;
+        self
+    }
+
+    /// Returns whether the lease comes from [`without_place`](Self::without_place).
+    #[must_use]
+    pub fn is_without_place(&self) -> bool {
+        self.token.1.is_given_up
+    }
+}
 
 #[derive(Clone)]
 enum Token {
@@ -51,7 +85,7 @@ impl LeaseToken {
     /// does not store. It is equal to its clones and to no other token.
     #[must_use]
     pub fn shared<T: Any + Send + Sync>(value: Arc<T>) -> Self {
-        Self(Token::Shared(value))
+        Self(Token::Shared(value), Place::default())
     }
 
     /// Returns the value the token was created from, if it has this type.
@@ -112,19 +146,19 @@ impl Hash for Token {
 
 impl From<u64> for LeaseToken {
     fn from(number: u64) -> Self {
-        Self(Token::Number(number))
+        Self(Token::Number(number), Place::default())
     }
 }
 
 impl From<&str> for LeaseToken {
     fn from(text: &str) -> Self {
-        Self(Token::Text(text.into()))
+        Self(Token::Text(text.into()), Place::default())
     }
 }
 
 impl From<String> for LeaseToken {
     fn from(text: String) -> Self {
-        Self(Token::Text(text.into()))
+        Self(Token::Text(text.into()), Place::default())
     }
 }
 

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use super::{Driver, Verdict};
+use super::{Driver, Lease, Verdict};
 use crate::{
     error::{Error, Result},
     job::{GroupRoute, JobId, Priority, QueueName},
@@ -82,8 +82,16 @@ impl ReadyPriorities {
 }
 
 impl GroupRoute {
-    /// Returns whether a job keeps its place in the group after this verdict: if it is ready again at once, or waits
+    /// Returns whether a job keeps its place in the group after a settlement: if it is ready again at once, or waits
     /// for the rate, as the next job would.
+    #[must_use]
+    pub fn keeps_place_under(&self, lease: &Lease, verdict: &Verdict) -> bool {
+        let has_rate = self.has_rate && !lease.is_without_place();
+        Self { has_rate, ..*self }.keeps_place(verdict)
+    }
+
+    /// Like [`keeps_place_under`](Self::keeps_place_under), but takes every delay in a group with a rate for a wait
+    /// for that rate, also a snooze.
     #[must_use]
     pub fn keeps_place(&self, verdict: &Verdict) -> bool {
         matches!(verdict, Verdict::Release { delay } if self.has_rate || delay.is_zero())

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::{
     Limit,
+    share::Demand,
     usage::{Amount, PARTS},
 };
 use crate::{error::Error, job::QueueName};
@@ -16,6 +17,9 @@ use crate::{error::Error, job::QueueName};
 pub(super) const LINGER: Duration = Duration::from_millis(100);
 /// How long it remembers how many permits it has used at once.
 const PEAK: Duration = Duration::from_secs(1);
+
+/// The longest window in which a worker may take all starts in advance. If it is lost, they count as used for that long.
+const SHORT_WINDOW: Duration = Duration::from_secs(10);
 
 /// Permits, which return when their job ends, or starts, which are used up.
 #[derive(Debug)]
@@ -111,6 +115,7 @@ pub(super) struct Allowance {
     /// The starts that are not stored yet: the first and the last of each group, and their number.
     pub(super) started: Vec<(Instant, Instant, u32)>,
     pub(super) request: Option<Request>,
+    pub(super) demand: Demand,
     /// The number of reservations that are about to use the room.
     pub(super) pins: u32,
     /// Unused room is kept until then.
@@ -147,6 +152,7 @@ impl Allowance {
             starts: Counter::new(),
             started: Vec::new(),
             request: None,
+            demand: Demand::default(),
             pins: 0,
             kept_until: now,
             peaks: [0; 2],
@@ -260,6 +266,9 @@ impl Allowance {
             *count = count.saturating_sub(1);
         }
         let Some(rate) = self.limit.rate else { return };
+        if self.limit.queues.len() > 1 {
+            self.demand.count_start(rate, now);
+        }
         match self.started.last_mut() {
             Some((first, last, count)) if now - *first < rate.window() / PARTS => {
                 (*last, *count) = (now.max(*last), *count + 1);
@@ -303,9 +312,31 @@ impl Allowance {
             || (!keeps_stock && !self.started.is_empty())
     }
 
-    /// Decides how much to hold, given what is `stored` for this worker, what is `free` for it, and how many starts it has
-    /// `used` since the last time.
-    pub(super) fn plan(&mut self, stored: Amount, free: Amount, used: u32, now: Instant) -> Plan {
+    /// Returns the most starts to hold for jobs that are not reserved yet: in a long window, those of one second or a few
+    /// exchanges.
+    fn most_in_advance(&self) -> u32 {
+        let Some(rate) = self.limit.rate.filter(|rate| rate.window() > SHORT_WINDOW) else {
+            return u32::MAX;
+        };
+        let part = PEAK.max(self.latency * 4).div_duration_f64(rate.window());
+        ((f64::from(rate.count()) * part) as u32).max(1)
+    }
+
+    /// Returns whether the worker asks for jobs, and gets no start if it may hold this many.
+    pub(super) fn is_denied(&self, starts: u32) -> bool {
+        self.request.is_some() && starts <= self.starts.taken
+    }
+
+    /// Decides how much to hold, given what is `stored` for this worker, what is `free` for it, how many more starts it has a
+    /// `claim` to, and how many it has `used` since the last time.
+    pub(super) fn plan(
+        &mut self,
+        stored: Amount,
+        free: Amount,
+        claim: u32,
+        used: u32,
+        now: Instant,
+    ) -> Plan {
         let (running, starting) = (self.permits.taken, self.starts.taken);
         let is_idle = self.is_idle(now);
         if is_idle || now >= self.peak_at + PEAK {
@@ -324,7 +355,10 @@ impl Allowance {
             permits: asked
                 .min(share(most.permits))
                 .saturating_sub(permits.max(running)),
-            starts: needed.min(share(most.starts)).saturating_sub(free.starts),
+            starts: needed
+                .min(share(most.starts))
+                .min(claim)
+                .saturating_sub(free.starts),
         };
         if self.limit.rate.is_some() {
             // A stock that doubles while it is used up, so that a distant limit costs few calls.
@@ -335,6 +369,7 @@ impl Allowance {
             };
             starts = needed
                 .max(starting + stock.min(free.starts / 4))
+                .min(starting.saturating_add(self.most_in_advance()))
                 .min(free.starts);
             permits = permits.min(running.saturating_add(starts.saturating_sub(starting)));
         }

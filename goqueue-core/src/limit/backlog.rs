@@ -76,7 +76,10 @@ impl Backlog {
         } else {
             self.wake_pause /= 2;
         }
-        if !claim.has_more {
+        if !claim.has_more && !claim.jobs.is_empty() {
+            // Only after an empty claim does a driver have to notify the worker, and know when the next job is due.
+            self.empty = Some((now, now));
+        } else if !claim.has_more {
             self.poll_pause = longer(self.poll_pause);
             let next = claim.next.unwrap_or(Duration::ZERO);
             self.empty = Some((now, now + next.clamp(self.poll_pause, LONGEST)));

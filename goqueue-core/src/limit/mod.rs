@@ -14,6 +14,7 @@ mod permit;
 mod pool;
 mod rate;
 mod reserve;
+mod share;
 mod usage;
 mod worker;
 

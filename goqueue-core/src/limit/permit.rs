@@ -1,4 +1,4 @@
-use std::{mem, sync::Arc};
+use std::{mem, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -44,6 +44,18 @@ impl Permit {
 
     pub(crate) fn may_be_held(&self) -> bool {
         self.pools.iter().any(|pool| pool.lock().may_be_held())
+    }
+
+    /// Returns the most jobs that can start within this time while none of them ends.
+    pub(crate) fn most_within(&self, time: Duration) -> usize {
+        let most = self.pools.iter().flat_map(|pool| {
+            let limit = &pool.lock().limit;
+            let rate = limit.rate.filter(|rate| rate.window() >= time);
+            [limit.concurrency, rate.map(|rate| rate.count())]
+        });
+        most.flatten()
+            .min()
+            .map_or(usize::MAX, |most| most as usize)
     }
 
     /// Counts the start. Called after the first poll of the handler, so that the counted time is never too early.

@@ -12,6 +12,7 @@ use super::{
     LIMITS, Limit,
     allowance::{Allowance, LINGER, Plan},
     clock::{StoreClock, millis},
+    share,
     usage::{Amount, Holder, Usage},
 };
 use crate::{
@@ -288,8 +289,17 @@ impl Pool {
         let Holder {
             permits, starts, ..
         } = *usage.holder(id).unwrap_or(&self.identity);
-        let free = usage.free_for(id, &self.owner.served, &own.limit, time);
-        let plan = own.plan(Amount { permits, starts }, free, used, Instant::now());
+        let mut free = usage.free_for(id, &self.owner.served, &own.limit, time);
+        let part = share::divide(own, usage, id, &self.owner.served, time);
+        free.starts = free.starts.min(part.free);
+        own.demand.is_denied = own.is_denied(free.starts);
+        let plan = own.plan(
+            Amount { permits, starts },
+            free,
+            part.claim,
+            used,
+            Instant::now(),
+        );
         if own.limit.queues.len() > 1 && usage.held_until.is_none() {
             for queue in own.request.iter().flat_map(|request| &request.queues) {
                 usage.set_waiting(id, queue, plan.lacks, time);

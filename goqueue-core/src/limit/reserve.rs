@@ -319,6 +319,9 @@ impl Quota for Round<'_> {
                 .iter()
                 .for_each(|pool| pool.lock().kept_until = now + LINGER);
         }
+        for pool in &**pools {
+            pool.lock().demand.set_backlog(queue, claim.has_more);
+        }
         entry.permits.extend((0..jobs).map(|_| Permit::new(pools)));
         entry.taken -= jobs;
         entry.put_back();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Limit, clock::millis};
+use super::{Limit, clock::millis, share::Share};
 use crate::{
     driver::{Record, RecordKey, RecordWrite, StateStore, WriteOutcome},
     error::Result,
@@ -16,11 +16,11 @@ use crate::{
 pub(super) const PARTS: u32 = 100;
 /// The maximum numbers of entries, so that the record fits the store.
 const MAX_HOLDERS: usize = 250;
-const MAX_WAITING: usize = 16;
+pub(super) const MAX_WAITING: usize = 16;
 /// How long a worker waits before others leave room for it, in milliseconds.
 const YIELD_AFTER: u64 = 2_000;
 /// How long the entry of a waiting worker is valid, in milliseconds.
-const WAITS_FOR: u64 = 5_000;
+pub(super) const WAITS_FOR: u64 = 5_000;
 /// How long the record outlives its content, in milliseconds.
 const KEPT: u64 = 60_000;
 
@@ -36,6 +36,8 @@ pub(super) struct Usage {
     started: Vec<(u64, u32)>,
     /// The longest wait first.
     waiting: Vec<Waiter>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) shares: Vec<Share>,
     pub(super) held_until: Option<u64>,
 }
 
@@ -74,7 +76,7 @@ fn window(limit: &Limit) -> u64 {
     limit.rate.map_or(0, |rate| millis(rate.window()))
 }
 
-fn sum(counts: impl Iterator<Item = u32>) -> u32 {
+pub(super) fn sum(counts: impl Iterator<Item = u32>) -> u32 {
     counts.fold(0, u32::saturating_add)
 }
 
@@ -117,6 +119,7 @@ impl Usage {
         }
         self.holders.retain(|holder| holder.until > now);
         self.waiting.retain(|waiter| waiter.until > now);
+        self.shares.retain(|share| share.until > now);
         self.held_until.take_if(|until| *until <= now);
 
         let window = window(limit);
@@ -255,6 +258,15 @@ mod tests {
         for id in (0..=u64::MAX).rev().take(400) {
             let queue = QueueName::new(format!("{id:064}")).unwrap();
             usage.set_waiting(id, &queue, Amount::of(&limit), now);
+            if usage.shares.len() < MAX_WAITING {
+                let (starts, until) = (u32::MAX, now);
+                usage.shares.push(Share {
+                    id,
+                    queue,
+                    starts,
+                    until,
+                });
+            }
             if usage.free_for(id, &[], &limit, now).permits > 0 {
                 usage.set_holder(Holder {
                     id,

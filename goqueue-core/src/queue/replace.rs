@@ -83,12 +83,30 @@ async fn store(queue: &Queue, job: &NewJob, replaced: &mut Vec<JobId>) -> Result
 impl Queue {
     /// Returns whether a later job has taken the unique key of this one.
     pub(crate) async fn is_replaced(&self, job: &Envelope) -> Result<bool> {
+        Ok(job.is_debounced && self.successor(job).await?.is_some())
+    }
+
+    /// Returns whether a waiting job was replaced, and may block the new one. With an ordering key of its own, it does even
+    /// if it was enqueued without `replace`.
+    pub(crate) async fn blocks_replacement(&self, job: &Envelope) -> Result<bool> {
+        if job.is_debounced || job.ordering_key.is_none() {
+            return self.is_replaced(job).await;
+        }
+        let Some(id) = self.successor(job).await? else {
+            return Ok(false);
+        };
+        let new = self.inspect()?.job(&job.queue, id).await?;
+        Ok(new.is_some_and(|new| Envelope::decode(&new.body).is_ok_and(|new| new.is_debounced)))
+    }
+
+    /// Returns the other job that has the unique key of this one.
+    async fn successor(&self, job: &Envelope) -> Result<Option<JobId>> {
         match (self.driver().routing_for(Feature::Replace), &job.unique_key) {
-            (Some(routing), Some(key)) if job.is_debounced => {
+            (Some(routing), Some(key)) => {
                 let holder = routing.key_holder(&job.queue, key).await?;
-                Ok(holder.is_some_and(|holder| holder != job.id))
+                Ok(holder.filter(|holder| *holder != job.id))
             }
-            _ => Ok(false),
+            _ => Ok(None),
         }
     }
 }

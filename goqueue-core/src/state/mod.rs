@@ -1,6 +1,7 @@
 //! What processes share besides jobs: paused queues, cancelled jobs, outcomes and schedules. All of it is
 //! stored as records of a [`StateStore`], which is the backend itself, or another one (`state.url`).
 
+mod expiry;
 mod format;
 mod workers;
 
@@ -20,6 +21,7 @@ pub use crate::{
     control::{MAX_CANCELLED, Pause, PauseInfo},
     outcome::{Cancelled, JobDetails, JobRef, JobStatus, MAX_OUTPUT, Progress},
 };
+pub(crate) use expiry::{renew, take_daily_turn};
 pub(crate) use format::{Versioned, encode, newer_format, replace};
 pub use workers::WorkerInfo;
 pub(crate) use workers::{REPORT_INTERVAL, reports, store_time, worker_key};

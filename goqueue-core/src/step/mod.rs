@@ -1,5 +1,7 @@
 //! Steps: parts of a handler that a retry skips. See [`JobContext::step`].
 
+mod index;
+
 use std::{collections::BTreeSet, time::Duration};
 
 use parking_lot::Mutex;
@@ -8,13 +10,14 @@ use tokio::time::sleep;
 
 use crate::{
     context::JobContext,
-    driver::{RecordKey, RecordWrite, WriteCondition, WriteOutcome},
+    driver::{Lease, RecordKey, RecordWrite, StateStore, WriteCondition, WriteOutcome},
     error::Result,
     job::{JobError, JobId},
     outcome::StoredValue,
     queue::Queue,
     retry::TransientBackoff,
     state::{encode, read},
+    telemetry::JobOutcome,
 };
 
 /// The maximum number of steps of a job.
@@ -22,14 +25,24 @@ pub const MAX_STEPS: usize = 1_000;
 /// The maximum length of the name of a step, in bytes.
 pub const MAX_STEP_NAME: usize = 128;
 
-/// How long a step is kept if its job does not end, or is a dead letter.
-const KEEP: Duration = Duration::from_secs(30 * 24 * 3600);
+/// How long a step is kept if no worker renews or deletes it. Longer than any delay.
+const KEEP: Duration = Duration::from_secs(400 * 24 * 3600);
 /// How often to try to store a step. Giving up repeats its effect.
 const TRIES: u32 = 10;
 
-/// The names of the steps of one run that are done or running.
+/// The steps of one run.
 #[derive(Debug, Default)]
-pub(crate) struct Steps(Mutex<BTreeSet<String>>);
+pub(crate) struct Steps(Mutex<Names>);
+
+#[derive(Debug, Default)]
+struct Names {
+    /// Those that are done or running in this call of the handler.
+    used: BTreeSet<String>,
+    /// Those that may have a record.
+    stored: BTreeSet<String>,
+    /// Whether a value was there already, so that the job may have an index.
+    is_resumed: bool,
+}
 
 /// Frees the name of a step that has failed or was dropped, so that the handler can try it again.
 struct Begun<'a>(&'a Steps, Option<&'a str>);
@@ -37,14 +50,14 @@ struct Begun<'a>(&'a Steps, Option<&'a str>);
 impl Drop for Begun<'_> {
     fn drop(&mut self) {
         if let Some(name) = self.1 {
-            self.0.0.lock().remove(name);
+            self.0.0.lock().used.remove(name);
         }
     }
 }
 
 impl Steps {
     fn begin<'a>(&'a self, name: &'a str) -> Result<Begun<'a>, JobError> {
-        let mut names = self.0.lock();
+        let names = &mut self.0.lock().used;
         let expected =
             if !(1..=MAX_STEP_NAME).contains(&name.len()) || name.chars().any(char::is_control) {
                 "a name of 1 to 128 bytes without control characters"
@@ -60,22 +73,52 @@ impl Steps {
         )))
     }
 
-    /// Returns the deletion of the steps, if there are any, for a job that has left its queue for good.
-    pub(crate) fn deletion(
+    /// Allows each name once more, for another call of the handler in the same run.
+    pub(crate) fn restart(&self) {
+        self.0.lock().used.clear();
+    }
+
+    /// Returns the work that keeps or deletes the steps, if there are any, after the job was settled.
+    pub(crate) fn after_run(
         &self,
         queue: &Queue,
-        job: JobId,
+        lease: &Lease,
+        outcome: JobOutcome,
     ) -> Option<impl Future<Output = ()> + use<>> {
-        let names = std::mem::take(&mut *self.0.lock());
-        let queue = (!names.is_empty()).then(|| queue.clone())?;
-        let delete = |name: &String| RecordWrite::new(key(job, name), WriteCondition::Always, None);
-        let writes = names.iter().map(delete).collect();
+        let Names {
+            stored, is_resumed, ..
+        } = std::mem::take(&mut *self.0.lock());
+        let (queue, name) = (!stored.is_empty()).then(|| (queue.clone(), lease.queue.clone()))?;
+        let job = lease.id;
+        // A dead letter keeps its steps, since it may be requeued.
+        let waits_for = match outcome {
+            JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay) => Some(delay),
+            JobOutcome::Dead(_) => Some(queue.config().dead_letter.retention),
+            _ if outcome.is_final() => None,
+            _ => Some(Duration::ZERO),
+        };
         Some(async move {
-            if let Err(error) = write(&queue, writes).await {
-                tracing::debug!(%error, %job, "failed to delete steps; they will expire");
+            let update = async {
+                let store = queue.state("steps")?;
+                match waits_for {
+                    Some(delay) => index::keep(store, job, name, stored, delay).await,
+                    None if is_resumed => index::delete(store, job, stored).await,
+                    None => delete(store, job, &stored).await,
+                }
+            };
+            if let Err(error) = queue.within_deadline("update steps", update).await {
+                tracing::debug!(%error, %job, "failed to keep or delete steps; they will expire");
             }
         })
     }
+}
+
+async fn delete(store: &dyn StateStore, job: JobId, names: &BTreeSet<String>) -> Result<()> {
+    let delete = |name: &String| RecordWrite::new(key(job, name), WriteCondition::Always, None);
+    store
+        .write(names.iter().map(delete).collect())
+        .await
+        .map(drop)
 }
 
 fn key(job: JobId, name: &str) -> RecordKey {
@@ -83,8 +126,8 @@ fn key(job: JobId, name: &str) -> RecordKey {
 }
 
 impl JobContext {
-    /// Runs a part of the handler and stores its value. Later attempts get that value instead, for 30 days, also after the
-    /// job was a dead letter.
+    /// Runs a part of the handler and stores its value. Later attempts get that value instead, however long the job waits, also
+    /// as a dead letter.
     ///
     /// A step runs at least once: if the worker is lost between its effect and its record, it is repeated. Code outside of
     /// steps runs in every attempt.
@@ -112,12 +155,18 @@ impl JobContext {
         F: Future<Output = Result<T, E>>,
     {
         let (queue, name) = (self.queue_handle(), name.as_ref());
-        let mut begun = self.running().steps().begin(name)?;
+        let steps = self.running().steps();
+        let mut begun = steps.begin(name)?;
         let (key, what) = (key(self.id(), name), format!("value of step `{name}`"));
         let stored = match stored(queue, &key).await? {
-            Some(stored) => stored,
+            Some(stored) => {
+                let mut names = steps.0.lock();
+                names.is_resumed |= names.stored.insert(name.into());
+                stored
+            }
             None => {
                 let value = StoredValue::new(&what, &run().await.map_err(Into::into)?)?;
+                steps.0.lock().stored.insert(name.into());
                 store(queue, &key, value).await?
             }
         };

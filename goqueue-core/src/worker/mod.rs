@@ -58,6 +58,9 @@ pub const CANCEL_GRACE: Duration = Duration::from_millis(500);
 /// last settlements.
 const BACKEND_GRACE: Duration = Duration::from_secs(5);
 
+/// The part of that time that is left for the program to exit.
+const EXIT: Duration = Duration::from_millis(250);
+
 /// How long an aborted worker waits for its jobs to be released before it returns. The rest happens
 /// in the background if the process continues.
 const ABORT_GRACE: Duration = Duration::from_millis(500);
@@ -202,13 +205,14 @@ impl Worker {
         parts.extend((0..Handle::current().metrics().num_workers()).map(runner));
 
         shared.stop.cancelled().await;
+        let polls_end = from_now(fetch::longest_wait(&shared) + BACKEND_GRACE);
         let deadline = wind_down(&shared, &callers, &recorders, &writers).await;
         history.abort();
         let end_long_poll = async {
             if let Some(long_poll) = shared.driver().long_poll() {
                 tokio::select! {
                     biased;
-                    () = long_poll.end() => {}
+                    _ = timeout_at(deadline.max(polls_end), long_poll.end()) => {}
                     () = shared.aborted() => {}
                 }
             }
@@ -220,9 +224,11 @@ impl Worker {
                 () = shared.history.finish(deadline) => {}
             }
         };
-        tokio::join!(shared.limits.leave(), end_long_poll, last_report);
         presence.abort();
-        presence::leave(&shared).await;
+        // One deadline for all that features still have to store. What they leave behind expires.
+        let leave =
+            async { tokio::join!(shared.limits.leave(), last_report, presence::leave(&shared)) };
+        let _ = tokio::join!(timeout_at(deadline, leave), end_long_poll);
         // A stopped worker is not loaded.
         shared.stats.load.now(false);
         let report = shared.report();
@@ -333,7 +339,7 @@ async fn wind_down(
         writers.wait().await;
     };
     // Twice the grace period: a handler may use all of it, and its verdict must still be sent.
-    let deadline = from_now(CANCEL_GRACE * 2 + BACKEND_GRACE);
+    let deadline = from_now(CANCEL_GRACE * 2 + BACKEND_GRACE - EXIT);
     let _ = timeout_at(deadline, all_end).await;
     deadline
 }

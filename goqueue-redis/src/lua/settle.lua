@@ -1,7 +1,7 @@
 -- Ends leases, each with its own verdict.
 --
--- ARGV: for each lease the lease, `ack`, `retry`, `release` or `dead`, the delay in milliseconds, and
--- the error. For `dead` the error begins with the reason, in a line of its own.
+-- ARGV: for each lease the lease, `ack`, `retry`, `release`, `snooze` or `dead`, the delay in milliseconds,
+-- and the error. For `dead` the error begins with the reason, in a line of its own.
 -- Returns the positions, from 1, of leases that were lost.
 local now = clock()
 -- Permits the writes on a server that is out of memory; see claim.lua.
@@ -27,6 +27,12 @@ local verdicts = {
       make_ready(job, now, true)
       first_due = now
     end
+  end,
+  -- A release with a delay that gives up the place in a group with a rate as well.
+  snooze = function(job, due)
+    job.due = due
+    leave_group(job, now)
+    store(job, now)
   end,
   dead = function(job, _, error)
     job.due, job.attempts, job.error = now, job.attempts + 1, error

@@ -15,6 +15,7 @@ mod hand_over;
 mod id_index;
 mod idle;
 mod keys;
+mod limited;
 mod listings;
 mod newer;
 mod old_layout;

@@ -72,6 +72,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
     let mut has_backlog = false;
     let mut has_failed = false;
     let mut had_suspect = false;
+    let mut had_jobs = false;
     let mut last_job = Instant::now();
     loop {
         let mut slots = tokio::select! {
@@ -89,7 +90,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
         let wait = if mode == Mode::Drain || has_failed {
             Duration::ZERO
         } else {
-            WAIT.min(shared.settings.lease / WAIT_OF_LEASE)
+            longest_wait(&shared)
         };
         // Suspects come in a row, and all but the first of a reservation are released.
         let most = if had_suspect {
@@ -125,7 +126,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                 }
                 let is_empty = jobs.is_empty();
                 if !is_empty {
-                    last_job = Instant::now();
+                    (had_jobs, last_job) = (true, Instant::now());
                 }
                 had_suspect = start_all(&shared, jobs, slots, &mut prefetch, permits, asked).await;
                 start_prefetched(&shared, &all_slots, &mut prefetch).await;
@@ -140,6 +141,11 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                     yield_now().await;
                 }
                 if is_empty && mode == Mode::Drain && !may_have_more(&shared, was_idle).await? {
+                    if !had_jobs {
+                        // A program that only drains may never run long enough for the regular review.
+                        let review = shared.queue.review_steps();
+                        shared.stop.run_until_cancelled(review).await;
+                    }
                     return Ok(());
                 }
             }
@@ -156,6 +162,10 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
             }
         }
     }
+}
+
+pub(super) fn longest_wait(shared: &Shared) -> Duration {
+    WAIT.min(shared.settings.lease / WAIT_OF_LEASE)
 }
 
 /// In a drain, waits until there may be jobs again. Returns false if there are none left or the worker stops.

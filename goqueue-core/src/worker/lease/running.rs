@@ -55,6 +55,8 @@ pub(crate) struct RunningJob {
     slot: Mutex<Option<Slot>>,
     /// Whether it has reached a bulk handler.
     is_gathered: AtomicBool,
+    /// Whether the worker starts no other job until this one has ended.
+    is_alone: AtomicBool,
 }
 
 /// The reason why a running job was stopped.
@@ -82,6 +84,7 @@ impl RunningJob {
             permit: OnceLock::new(),
             slot: Mutex::new(None),
             is_gathered: AtomicBool::new(false),
+            is_alone: AtomicBool::new(false),
         }
     }
 
@@ -147,6 +150,15 @@ impl RunningJob {
 
     pub(crate) fn is_gathered(&self) -> bool {
         self.is_gathered.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_alone(&self) -> bool {
+        self.is_alone.load(Ordering::Acquire)
+    }
+
+    /// Forgets what the handler has done so far, before it is called again in the same run.
+    pub(crate) fn restart_handler(&self) {
+        self.steps.restart();
     }
 
     pub(crate) fn steps(&self) -> &Steps {
@@ -278,11 +290,13 @@ impl RunningSet {
 
     /// Gives the worker to one suspect.
     pub(crate) fn isolate(&self, job: &RunningJob) {
+        job.is_alone.store(true, Ordering::Release);
         self.isolated.send_replace(Some(job.key));
     }
 
     pub(crate) fn end_isolation(&self, job: &RunningJob) {
         if job.lost() > 0 {
+            job.is_alone.store(false, Ordering::Release);
             self.isolated
                 .send_if_modified(|key| key.take_if(|key| *key == job.key).is_some());
         }

@@ -28,6 +28,8 @@ pub(super) enum Admission {
     Run,
     /// The job is released for this long.
     Later(Duration),
+    /// Likewise, but it keeps its place in its group, since the next job would have to wait too.
+    InTurn(Duration),
     Never(Decision),
 }
 
@@ -140,7 +142,10 @@ async fn ask_store<F: Future<Output = Result<Option<Decision>>>>(
 
 /// Leaves a job to workers that can store its outcome.
 fn without_store(shared: &Shared, running: &RunningJob, error: &Error) -> Admission {
-    let seen = shared.run.unknown.see("tracked jobs", Duration::MAX);
+    let seen = shared
+        .run
+        .unknown
+        .see("tracked jobs", Duration::MAX, Duration::ZERO);
     if seen.is_news {
         tracing::warn!(
             %error, job = %running.lease().id,
@@ -153,10 +158,11 @@ fn without_store(shared: &Shared, running: &RunningJob, error: &Error) -> Admiss
 /// Leaves a job to workers of a newer version, however long that takes. Returns for how long to release it.
 pub(super) fn leave_to_newer(shared: &Shared, running: &RunningJob, requires: &str) -> Duration {
     // No job name contains a space.
-    let seen = shared
-        .run
-        .unknown
-        .see(&format!("requires {requires}"), Duration::MAX);
+    let seen = shared.run.unknown.see(
+        &format!("requires {requires}"),
+        Duration::MAX,
+        Duration::ZERO,
+    );
     if seen.is_news {
         tracing::warn!(
             requires, job = %running.lease().id, queue = %running.lease().queue,
@@ -185,7 +191,11 @@ fn spends_attempt(shared: &Shared) -> bool {
 fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) -> Admission {
     let name = context.name();
     let age = crate::system::now().duration_since(context.enqueued_at());
-    let seen = shared.run.unknown.see(name, age.unwrap_or_default());
+    let age = age.unwrap_or_default();
+    // Where pauses grow without a limit, a job that comes back may have been away for most of its life.
+    let is_back = spends_attempt(shared) && running.attempt() > 1;
+    let away = if is_back { age } else { Duration::ZERO };
+    let seen = shared.run.unknown.see(name, age, away);
     let patience = shared.settings.unknown_job_timeout;
     if seen.waited >= patience {
         let known = shared.run.job_names.join("`, `");
@@ -202,7 +212,12 @@ fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) 
             "no handler for job, leaving it for another worker"
         );
     }
-    Admission::Later(pause_of(shared, running, seen.waited))
+    let delay = pause_of(shared, running, seen.waited);
+    if seen.waited.is_zero() {
+        // Workers that restart would otherwise use up the job's deliveries.
+        return Admission::Later(delay);
+    }
+    Admission::Later(delay.min(pause(patience - seen.waited, true)))
 }
 
 /// Returns an error if the job may have killed too many workers to run it again, on a backend that

@@ -8,6 +8,7 @@ use super::{
     Ready,
     admission::{Admission, WITHOUT_STORE, admit, leave_to_newer},
     decision::{Decision, decide},
+    options::after_run,
     suspects::{is_suspect, run_alone},
 };
 use crate::{
@@ -71,7 +72,12 @@ pub(crate) async fn run(shared: Arc<Shared>, job: Ready) {
                 Admission::Run => run_decoded(&shared, &running, &plan).await,
                 Admission::Never(decision) => decision,
                 Admission::Later(delay) => return release(&shared, running, delay).await,
+                Admission::InTurn(delay) => {
+                    let released = Run::new(running, Decision::released_for(delay), None);
+                    return shared.settlements.send(released.keeping_place()).await;
+                }
             };
+            let decision = after_run(&shared.queue, &plan.context, decision).await;
             (decision, Some(plan.context))
         }
         Err(EnvelopeError::Version(version)) if version > ENVELOPE_VERSION => {

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     context::JobContext, dead_letter::DeadReason, error::Result, group_rate::GroupRates,
-    job::parse_group_rate, queue::Queue,
+    job::parse_group_rate, queue::Queue, telemetry::JobOutcome,
 };
 
 pub(super) fn need_check(context: &JobContext) -> bool {
@@ -23,8 +23,31 @@ pub(super) async fn check(
     let refusal = queue.within_deadline("check a job", refusal(queue, rates, context));
     refusal.await.unwrap_or_else(|error| {
         tracing::warn!(%error, job = %context.id(), "failed to check whether a job may start; postponing it");
-        Some(Admission::Later(WITHOUT_STORE))
+        Some(Admission::InTurn(WITHOUT_STORE))
     })
+}
+
+/// Ends a job that was replaced while it ran. Its retry or snooze would block the new job.
+pub(super) async fn after_run(queue: &Queue, context: &JobContext, decision: Decision) -> Decision {
+    let job = context.envelope();
+    if !job.is_debounced
+        || !matches!(
+            decision.outcome,
+            JobOutcome::Retried(_) | JobOutcome::Snoozed(_)
+        )
+    {
+        return decision;
+    }
+    let is_replaced = Box::pin(queue.within_deadline("check a job", queue.is_replaced(job)));
+    // After an error, the job is checked again while it waits.
+    if !is_replaced.await.unwrap_or(false) {
+        return decision;
+    }
+    tracing::info!(job = %job.id, name = job.name, "job was replaced; not running it again");
+    Decision {
+        error: decision.error,
+        ..Decision::cancelled()
+    }
 }
 
 async fn refusal(
@@ -46,7 +69,7 @@ async fn refusal(
         Ok(rate) => rates
             .start(queue.state("group_rate")?, job, key, rate)
             .await?
-            .map(Admission::Later),
+            .map(Admission::InTurn),
         Err(error) => Some(Admission::Never(Decision::dead(
             DeadReason::Undecodable,
             error.to_string(),

@@ -9,8 +9,8 @@ const SHORTEST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(60);
 /// How often a job name without a handler is logged.
 const REMIND: Duration = Duration::from_secs(60);
-/// Names that were not seen for this long are forgotten. Their jobs are redelivered once a minute,
-/// to any worker.
+/// Names that were not seen for this long are forgotten, unless a job was released for longer. Usually their jobs are
+/// redelivered once a minute, to any worker.
 const FORGET: Duration = Duration::from_secs(3600);
 /// The maximum number of names to remember. Jobs with other names are treated as seen for the first
 /// time.
@@ -41,14 +41,16 @@ impl Unknown {
     /// Records a job with this name and age.
     ///
     /// The waiting time starts when the worker first sees the name, since a job may be old before
-    /// it is due.
-    pub(crate) fn see(&self, name: &str, age: Duration) -> Seen {
+    /// it is due. `away` is for how long the job may have been released beyond the usual minute.
+    pub(crate) fn see(&self, name: &str, age: Duration, away: Duration) -> Seen {
         let now = Instant::now();
         let mut names = self.0.lock();
         if names.len() >= MOST {
             names.retain(|_, name| now - name.seen < FORGET);
         }
-        let known = names.get_mut(name).filter(|name| now - name.seen < FORGET);
+        let known = names
+            .get_mut(name)
+            .filter(|name| now - name.seen < FORGET.saturating_add(away));
         let Some(known) = known else {
             let is_news = names.len() < MOST;
             if is_news {
@@ -86,4 +88,21 @@ pub(crate) fn pause(waited: Duration, spends_attempt: bool) -> Duration {
         LONGEST
     };
     waited.clamp(SHORTEST, longest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_waiting_time_continues_through_pauses_of_hours() {
+        let (unknown, began) = (Unknown::default(), Instant::now());
+        while began.elapsed() < FORGET * 24 {
+            let age = began.elapsed();
+            assert_eq!(unknown.see("job", age, age).waited, age);
+            tokio::time::sleep(pause(age, true)).await;
+        }
+        let first_delivery = unknown.see("job", began.elapsed(), Duration::ZERO);
+        assert_eq!(first_delivery.waited, Duration::ZERO);
+    }
 }

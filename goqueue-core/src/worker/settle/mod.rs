@@ -69,6 +69,8 @@ pub(crate) struct Run {
     timing: Option<Timing>,
     /// How many calls with this settlement failed. Each may have taken effect nevertheless.
     failures: u32,
+    /// Whether the job keeps its place in its group while it is released with a delay.
+    keeps_place: bool,
 }
 
 impl Run {
@@ -83,11 +85,29 @@ impl Run {
             metrics: metrics.map(Box::new),
             timing: None,
             failures: 0,
+            keeps_place: false,
         }
     }
 
     pub(crate) fn timed(self, timing: Option<Timing>) -> Self {
         Self { timing, ..self }
+    }
+
+    pub(crate) fn keeping_place(mut self) -> Self {
+        self.keeps_place = true;
+        self
+    }
+
+    fn settlement(&self) -> Settlement {
+        let lease = self.running.lease().clone();
+        Settlement {
+            lease: if self.keeps_place {
+                lease
+            } else {
+                lease.without_place()
+            },
+            verdict: self.decision.verdict.clone(),
+        }
     }
 }
 
@@ -276,13 +296,7 @@ async fn retry_settlement(shared: Arc<Shared>, run: Run, error: Error) {
 async fn settle_group(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
     let mut pauses = Pauses::new(shared);
     loop {
-        let settlements = group
-            .iter()
-            .map(|run| Settlement {
-                lease: run.running.lease().clone(),
-                verdict: run.decision.verdict.clone(),
-            })
-            .collect();
+        let settlements = group.iter().map(Run::settlement).collect();
         let asked = Instant::now();
         let error = match shared.driver().settle(settlements).await {
             Ok(outcomes) => {
@@ -387,15 +401,12 @@ fn finish(shared: &Shared, run: Run) {
             }
         }
     }
-    // A dead letter keeps its steps, since it may be requeued.
-    if outcome.is_final()
-        && !matches!(outcome, JobOutcome::Dead(_))
-        && let Some(deletion) = run
-            .running
-            .steps()
-            .deletion(&shared.queue, run.running.lease().id)
-    {
-        shared.tasks.spawn(deletion);
+    let (steps, lease) = (run.running.steps(), run.running.lease());
+    if let Some(update) = steps.after_run(&shared.queue, lease, outcome) {
+        shared.tasks.spawn(update);
+    }
+    if !outcome.is_final() && outcome != JobOutcome::LeaseLost {
+        shared.controls.returned.add(lease, run.running.body());
     }
     // Last, so that a drained worker has reported everything.
     shared.running.remove(&run.running);

@@ -1,0 +1,211 @@
+//! Removes waiting jobs that are cancelled or replaced, so that they do not keep their keys until they are due.
+//!
+//! A caller first stores its decision and then tries to remove the job. A worker first puts the job back and then reads the
+//! decision. So one of them sees both. Workers also go through the waiting jobs, for those that a lost or older worker has
+//! put back, and those that are cancelled by name.
+
+use std::{mem, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
+
+use super::watch::{INTERVAL, is_on_list};
+use crate::{
+    driver::{InspectCapability, JobInfo, JobState, Lease, PageRequest, Removal},
+    error::Result,
+    job::{Envelope, JobId, QueueName},
+    state::take_daily_turn,
+    worker::shared::Shared,
+};
+
+/// The most jobs that wait for their check. Further ones are left to a pass over their queue.
+const MAX_RETURNED: usize = 10_000;
+/// The time before the first pass, and the least between two.
+const SOONEST: Duration = Duration::from_secs(3);
+/// The time between two passes while no job is cancelled.
+const LATEST: Duration = Duration::from_secs(600);
+/// Every worker reads the first page of a queue, and one a day the others, with this pause.
+const PAGE: usize = 100;
+const PAGE_PAUSE: Duration = Duration::from_millis(50);
+/// The ready jobs are included if the oldest has waited this long.
+const STALLED: Duration = Duration::from_secs(24 * 3600);
+const REVIEW: &str = "review waiting jobs";
+
+#[derive(Debug)]
+struct Waiting {
+    queue: QueueName,
+    id: JobId,
+    body: Bytes,
+}
+
+/// The jobs that this worker has put back into their queues since the last check.
+#[derive(Debug, Default)]
+pub(crate) struct Returned {
+    jobs: Mutex<Vec<Waiting>>,
+    added: Notify,
+}
+
+impl Returned {
+    pub(crate) fn add(&self, lease: &Lease, body: &Bytes) {
+        let mut jobs = self.jobs.lock();
+        if jobs.len() < MAX_RETURNED {
+            jobs.push(Waiting {
+                queue: lease.queue.clone(),
+                id: lease.id,
+                body: body.clone(),
+            });
+            self.added.notify_one();
+        }
+    }
+}
+
+/// Runs until it is dropped.
+pub(super) async fn run(shared: &Shared) {
+    tokio::join!(check_returned(shared), pass_regularly(shared));
+}
+
+fn can_remove(shared: &Shared) -> bool {
+    shared.queue.capabilities().inspect == InspectCapability::Full
+}
+
+async fn check_returned(shared: &Shared) {
+    let (returned, mut jobs) = (&shared.controls.returned, Vec::new());
+    loop {
+        // Jobs stay here while the backend fails.
+        if jobs.is_empty() {
+            returned.added.notified().await;
+            jobs = mem::take(&mut *returned.jobs.lock());
+            jobs.retain(|_| can_remove(shared));
+        } else if let Err(error) = remove_ended(shared, &mut jobs).await {
+            tracing::debug!(%error, "failed to check whether waiting jobs are cancelled");
+            if !error.is_transient() {
+                jobs.pop();
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+}
+
+/// Checks jobs that were waiting before the call, from the last one. Those that are left after an error stay in `jobs`.
+async fn remove_ended(shared: &Shared, jobs: &mut Vec<Waiting>) -> Result<()> {
+    // An earlier list may lack a cancellation, or have one that a requeue has lifted.
+    while !jobs.is_empty()
+        && shared.queue.state_store().is_some()
+        && !shared.controls.next_read().await
+    {}
+    while let Some(Waiting { queue, id, body }) = jobs.last() {
+        let is_replaced = async || match Envelope::decode(body) {
+            Ok(job) => {
+                shared
+                    .unless_hanging(REVIEW, shared.queue.blocks_replacement(&job))
+                    .await
+            }
+            Err(_) => Ok(false),
+        };
+        if (is_on_list(shared, queue, *id, body).await? || is_replaced().await?)
+            && let Removal::Removed(_) = shared.queue.job(queue.as_str(), *id).remove(queue).await?
+        {
+            tracing::info!(job = %id, %queue, "removed a waiting job that was cancelled or replaced");
+        }
+        jobs.pop();
+    }
+    Ok(())
+}
+
+async fn pass_regularly(shared: &Shared) {
+    let (mut lists, mut due) = (Arc::default(), Instant::now());
+    loop {
+        sleep(SOONEST).await;
+        let before = mem::replace(&mut lists, shared.controls.lists());
+        let is_due = Instant::now() >= due;
+        if is_due {
+            due = Instant::now() + LATEST;
+            shared.queue.review_steps().await;
+        }
+        for queue in shared.settings.queue_names() {
+            if can_remove(shared)
+                && (is_due || lists.get(&queue) != before.get(&queue))
+                && let Err(error) = pass(shared, &queue).await
+            {
+                tracing::debug!(%error, %queue, "failed to review waiting jobs");
+            }
+        }
+    }
+}
+
+/// Goes through the jobs of a queue that no worker is about to get.
+async fn pass(shared: &Shared, queue: &QueueName) -> Result<()> {
+    pass_in(shared, queue, JobState::Scheduled).await?;
+    let stats = shared.queue.inspect()?.quick_stats(queue);
+    if shared.controls.is_paused(queue)
+        || shared
+            .unless_hanging(REVIEW, stats)
+            .await?
+            .stats
+            .oldest_ready
+            > Some(STALLED)
+    {
+        pass_in(shared, queue, JobState::Ready).await?;
+    }
+    Ok(())
+}
+
+async fn pass_in(shared: &Shared, queue: &QueueName, state: JobState) -> Result<()> {
+    let mut request = PageRequest::first(PAGE);
+    loop {
+        let page = shared
+            .queue
+            .inspect()?
+            .quick_peek(queue, state, request.clone());
+        let page = shared.unless_hanging(REVIEW, page).await?;
+        if state == JobState::Ready {
+            let failed = page.items.iter().filter(|job| job.attempts > 0);
+            let failed = Vec::from_iter(failed.map(|job| job.id));
+            shared
+                .unless_hanging(REVIEW, shared.queue.keep_errors(&failed))
+                .await?;
+        }
+        let lists = shared.controls.lists();
+        let list = lists.get(queue);
+        // Jobs without keys that are cancelled by name hold up no others, and may be millions.
+        let may_have_ended = |info: &JobInfo| {
+            list.is_some_and(|list| list.has_job(info.id))
+                || Envelope::decode(&info.body).is_ok_and(|job| {
+                    let has_keys = job.unique_key.is_some()
+                        || job.ordering_key.is_some()
+                        || job.group.is_some();
+                    job.is_debounced
+                        || (has_keys && list.is_some_and(|list| list.by_name(&job).is_some()))
+                })
+        };
+        let waiting = |info: JobInfo| Waiting {
+            queue: queue.clone(),
+            id: info.id,
+            body: info.body,
+        };
+        let mut jobs = page
+            .items
+            .into_iter()
+            .filter(may_have_ended)
+            .map(waiting)
+            .collect();
+        remove_ended(shared, &mut jobs).await?;
+        let Some(next) = page.next else { return Ok(()) };
+        if request.after.replace(next).is_none() {
+            // Each cancellation by name has a pass of its own.
+            let named = list.and_then(|list| list.last_name_at()).unwrap_or(0);
+            let turn = take_daily_turn(
+                shared.queue.state("cancel")?,
+                format!("{queue} {state} {named}"),
+            );
+            if !shared.unless_hanging(REVIEW, turn).await? {
+                return Ok(());
+            }
+        }
+        sleep(PAGE_PAUSE).await;
+    }
+}

@@ -1,0 +1,191 @@
+//! Keeps steps for as long as their job exists.
+//!
+//! No worker sees the end of a job that is cancelled, purged or deleted as a dead letter. So a job that waits with steps has
+//! an index of them, which wakes once a month. A worker then looks for the job, and renews or deletes the steps.
+
+use std::{collections::BTreeSet, iter, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use super::{KEEP, key};
+use crate::{
+    driver::{InspectCapability, PageRequest, Record, RecordKey, RecordWrite, StateStore},
+    error::Result,
+    job::{JobId, QueueName},
+    queue::Queue,
+    state::{Versioned, read, renew, replace, store_time, take_daily_turn},
+    telemetry::unix_millis,
+};
+
+const KIND: &str = "steps";
+/// In milliseconds, like the times of an index.
+const MONTH: u64 = 30 * 24 * 3_600_000;
+/// How long an index that has woken belongs to one worker.
+const HOLD: Duration = Duration::from_secs(3600);
+const PAGE: usize = 100;
+/// The room for names in an index, in bytes. Steps beyond it are only renewed by runs of their job.
+const MAX_NAMES: usize = 60_000;
+
+/// Times are by the clock of the store.
+#[derive(Serialize, Deserialize)]
+struct Index {
+    queue: QueueName,
+    names: BTreeSet<String>,
+    renewed_at: u64,
+    /// The end of the job's planned wait.
+    due_at: u64,
+}
+
+fn index_key(job: JobId) -> RecordKey {
+    RecordKey::new(KIND, job.to_string())
+}
+
+/// Notes the steps of a job that waits for `delay`.
+pub(super) async fn keep(
+    store: &dyn StateStore,
+    job: JobId,
+    queue: QueueName,
+    mut names: BTreeSet<String>,
+    delay: Duration,
+) -> Result<()> {
+    let now = store_time(store).await?;
+    let found = read::<Index>(store, &index_key(job)).await?;
+    let (stored, before) = found.map(|found| (found.stored, found.value)).unzip();
+    let (known, mut renewed_at) =
+        before.map_or_else(Default::default, |index| (index.names, index.renewed_at));
+    names.extend(known.iter().cloned());
+    if now >= renewed_at + MONTH {
+        renewed_at = now;
+        renew_all(store, job, names.iter()).await?;
+    } else {
+        // Older workers store steps for only a month.
+        renew_all(store, job, names.difference(&known)).await?;
+    }
+    let mut size = 0;
+    names.retain(|name| {
+        size += name.len() + name.matches(['"', '\\']).count() + 3;
+        size <= MAX_NAMES
+    });
+    let due_at = now + delay.min(KEEP).as_millis() as u64;
+    write(
+        store,
+        job,
+        stored.as_ref(),
+        &Index {
+            queue,
+            names,
+            renewed_at,
+            due_at,
+        },
+    )
+    .await
+}
+
+/// Deletes these steps, the index, and the steps in it.
+pub(super) async fn delete(
+    store: &dyn StateStore,
+    job: JobId,
+    mut names: BTreeSet<String>,
+) -> Result<()> {
+    let found = read::<Index>(store, &index_key(job)).await?;
+    names.extend(found.into_iter().flat_map(|found| found.value.names));
+    super::delete(store, job, &names).await?;
+    store.forget(vec![index_key(job)]).await
+}
+
+async fn renew_all(
+    store: &dyn StateStore,
+    job: JobId,
+    names: impl Iterator<Item = &String>,
+) -> Result<()> {
+    renew(store, names.map(|name| key(job, name)).collect(), KEEP).await
+}
+
+/// After a conflict, the index of the other writer wakes just as well.
+async fn write(
+    store: &dyn StateStore,
+    job: JobId,
+    stored: Option<&Record>,
+    index: &Index,
+) -> Result<()> {
+    let (condition, record) = replace(stored, index);
+    let write = RecordWrite {
+        wakes_in: Some(Duration::from_millis(MONTH)),
+        ..RecordWrite::new(index_key(job), condition, Some(record))
+    };
+    store.write(vec![write]).await.map(drop)
+}
+
+impl Queue {
+    /// Renews or deletes the steps of the jobs that have not run for a month.
+    pub(crate) async fn review_steps(&self) {
+        if let Some(store) = self.state_store()
+            && let Err(error) = review(self, store).await
+        {
+            tracing::debug!(%error, "failed to review the steps of waiting jobs");
+        }
+    }
+}
+
+async fn review(queue: &Queue, store: &dyn StateStore) -> Result<()> {
+    const REVIEW: &str = "review steps";
+    let mut request = PageRequest::first(PAGE);
+    loop {
+        let page = queue
+            .within_deadline(REVIEW, store.list(KIND, request.clone()))
+            .await?;
+        let jobs = Vec::from_iter(
+            page.items
+                .iter()
+                .filter_map(|(id, _)| id.parse::<JobId>().ok()),
+        );
+        if !jobs.is_empty() {
+            let due = store.due(jobs.iter().copied().map(index_key).collect(), HOLD);
+            let due = queue.within_deadline(REVIEW, due).await?;
+            for (job, record) in iter::zip(jobs, due.records) {
+                if let Some(index) =
+                    record.and_then(|record| Versioned::decode_or_warn(&index_key(job), &record))
+                {
+                    let check = check(queue, store, job, index, unix_millis(due.now));
+                    queue.within_deadline(REVIEW, check).await?;
+                }
+            }
+        }
+        let turn = take_daily_turn(store, KIND.into());
+        if page.next.is_none()
+            || (request.after.is_none() && !queue.within_deadline(REVIEW, turn).await?)
+        {
+            return Ok(());
+        }
+        request.after = page.next;
+    }
+}
+
+async fn check(
+    queue: &Queue,
+    store: &dyn StateStore,
+    job: JobId,
+    found: Versioned<Index>,
+    now: u64,
+) -> Result<()> {
+    let Versioned {
+        stored,
+        value: mut index,
+    } = found;
+    let exists = if queue.capabilities().inspect == InspectCapability::Full {
+        let (inspect, name) = (queue.inspect()?, &index.queue);
+        // The job is looked up twice, since it may die or be requeued in between.
+        inspect.job(name, job).await?.is_some()
+            || inspect.dead_letter(name, job).await?.is_some()
+            || inspect.job(name, job).await?.is_some()
+    } else {
+        // SQS keeps a job that is due for 14 days, and a dead letter for as long.
+        now < index.due_at + MONTH
+    };
+    if !exists {
+        return delete(store, job, index.names).await;
+    }
+    renew_all(store, job, index.names.iter()).await?;
+    index.renewed_at = now;
+    write(store, job, Some(&stored), &index).await
+}

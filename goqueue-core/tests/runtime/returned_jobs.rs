@@ -1,0 +1,148 @@
+//! Jobs that are cancelled or replaced while they go back to wait, on a paused clock.
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use std::time::Duration;
+
+use goqueue_conformance::wrap::Op;
+use goqueue_core::{
+    Handler, Job, JobContext, JobError, JobResult, QueueName,
+    driver::{Lease, QueueShare, ReserveRequest, Settlement, Verdict},
+    queue::Enqueue,
+    state::Cancelled,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::rig::{Rig, Task, pass};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Works for ten seconds, and then waits for an hour.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+enum Waits {
+    Retry,
+    Snooze,
+}
+
+impl Job for Waits {
+    const NAME: &'static str = "waits";
+}
+
+impl Handler for Waits {
+    async fn handle(self, _: JobContext) -> JobResult {
+        pass(10).await;
+        Err(match self {
+            Self::Retry => JobError::retry_in(HOUR, "failed"),
+            Self::Snooze => JobError::snooze(HOUR),
+        })
+    }
+}
+
+fn keyed(rig: &Rig, job: impl Job) -> Enqueue {
+    rig.queue.enqueue(job).unique_key("k").ordering_key("k")
+}
+
+fn next(rig: &Rig) -> Enqueue {
+    keyed(rig, Task("next".into(), 0))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_ended_during_its_settlement_frees_its_keys() {
+    for job in [Waits::Retry, Waits::Snooze] {
+        for how in ["id", "name", "replace"] {
+            let rig = Rig::new();
+            let id = keyed(&rig, job).await.unwrap().id();
+            rig.faults.slow(Op::Settle, Duration::from_secs(10));
+            rig.start(|w| w.register::<Waits>().lease(HOUR));
+            pass(11).await;
+            match how {
+                "id" => {
+                    let cancelled = rig.queue.job("default", id).cancel().await;
+                    assert_eq!(cancelled.unwrap(), Cancelled::Stopping);
+                }
+                "name" => rig
+                    .queue
+                    .cancel_named("default", Waits::NAME)
+                    .await
+                    .unwrap(),
+                _ => drop(next(&rig).replace().await.unwrap()),
+            }
+            pass(12).await;
+            next(&rig).await.unwrap();
+            pass(1).await;
+            assert_eq!(rig.runs("next"), 1, "{job:?} {how}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_job_that_fails_is_cancelled_at_once() {
+    for job in [Waits::Retry, Waits::Snooze] {
+        let rig = Rig::new();
+        keyed(&rig, job).replace().await.unwrap();
+        let worker = rig.start(|w| w.register::<Waits>());
+        pass(1).await;
+        next(&rig).replace().await.unwrap();
+        pass(10).await;
+        assert_eq!(
+            (rig.runs("next"), worker.stats().retried),
+            (1, 0),
+            "{job:?}"
+        );
+    }
+}
+
+async fn take(rig: &Rig) -> Lease {
+    let queues = vec![QueueShare::new(QueueName::new("default").unwrap(), 1)];
+    let jobs = rig
+        .queue
+        .driver()
+        .reserve(ReserveRequest::new(queues, 1, HOUR));
+    jobs.await.unwrap().remove(0).lease
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_that_another_worker_has_put_back_are_found() {
+    for is_replaced in [false, true] {
+        let rig = Rig::new();
+        let earlier = rig.queue.enqueue_all([Waits::Retry; 250]);
+        earlier.delay(HOUR / 2).await.unwrap();
+        keyed(&rig, Waits::Retry).replace().await.unwrap();
+        let lease = take(&rig).await;
+        if is_replaced {
+            next(&rig).replace().await.unwrap();
+        } else {
+            rig.queue.job("default", lease.id).cancel().await.unwrap();
+        }
+        let verdict = Verdict::Release { delay: HOUR };
+        let settle = rig
+            .queue
+            .driver()
+            .settle(vec![Settlement { lease, verdict }]);
+        settle.await.unwrap();
+        rig.start(|w| w);
+        pass(6).await;
+        if !is_replaced {
+            next(&rig).await.unwrap();
+            pass(1).await;
+        }
+        assert_eq!(rig.runs("next"), 1, "{is_replaced}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_cancelled_by_name_frees_its_keys_before_a_worker_gets_it() {
+    for delay in [Duration::ZERO, HOUR] {
+        let rig = Rig::new();
+        rig.queue.pause("default").await.unwrap();
+        keyed(&rig, Waits::Retry).delay(delay).await.unwrap();
+        rig.start(|w| w);
+        pass(20).await;
+        assert!(next(&rig).await.unwrap().is_duplicate());
+        rig.queue
+            .cancel_named("default", Waits::NAME)
+            .await
+            .unwrap();
+        pass(6).await;
+        assert!(!next(&rig).await.unwrap().is_duplicate(), "{delay:?}");
+    }
+}
