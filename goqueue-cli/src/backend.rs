@@ -113,14 +113,17 @@ pub(crate) fn note_unknown(what: &str, name: &str, known: &[&str], guess: Guess,
     if known.contains(&name) {
         return;
     }
-    let likeness = |known: &&&str| strsim::jaro_winkler(known, name);
-    let is_similar = |known: &&&str| guess == Guess::Nearest && likeness(known) > 0.8;
-    let similar = known.iter().filter(is_similar);
-    let nearest = similar.max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
-    match nearest {
+    match nearest(name, known).filter(|_| guess == Guess::Nearest) {
         Some(nearest) => {
             say!("note: {what} `{name}` has never been used; did you mean `{nearest}`?");
         }
         None => say!("note: {what} `{name}` has never been used; `{listed_by}` lists all {what}s"),
     }
+}
+
+/// Returns the known name that is most like this one, if any is.
+pub(crate) fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
+    let likeness = |known: &&str| strsim::jaro_winkler(known, name);
+    let similar = known.iter().copied().filter(|known| likeness(known) > 0.8);
+    similar.max_by(|a, b| likeness(a).total_cmp(&likeness(b)))
 }

@@ -17,7 +17,10 @@ use crate::{
 
 pub(super) async fn run(global: &Global, output: Output) -> Result {
     let config = backend::config(global)?;
-    let findings = findings(&config).await;
+    let mut findings = findings(&config).await;
+    if findings.iter().all(allows_connecting) {
+        findings.extend(super::limit::diagnose(&config).await);
+    }
     let driver = config.driver.to_string();
     let printed = if output.json {
         let lines = findings.iter().map(json::FindingLine::new).collect();
@@ -35,6 +38,16 @@ pub(super) async fn run(global: &Global, output: Output) -> Result {
         return Err(Failure::said());
     }
     printed
+}
+
+/// Returns false if connecting may fail, or create or migrate a database. A diagnosis leaves nothing behind.
+fn allows_connecting(finding: &Finding) -> bool {
+    let is_schema = ["schema", "schema version", "tables"].contains(&finding.check);
+    match finding.status {
+        FindingStatus::Problem => false,
+        FindingStatus::Good => !finding.found.contains("when a program connects"),
+        FindingStatus::Unknown | FindingStatus::Warning => !is_schema,
+    }
 }
 
 fn report(driver: &str, findings: &[Finding]) -> String {

@@ -1,13 +1,15 @@
 //! `goqueue limit …`
 
-use goqueue::{Queue, web::report::limits::Limits};
+use std::collections::BTreeSet;
+
+use goqueue::{Config, Queue, driver::Finding, web::report::limits::Limits};
 
 use crate::{
     args::{
         Output,
         limit::{Limit, Set},
     },
-    backend::Backend,
+    backend::{Backend, nearest},
     failure::{Failure, Result},
     output::{
         self,
@@ -115,6 +117,12 @@ async fn set(queue: &Queue, args: Set) -> Result {
         .filter(|_| !args.no_concurrency);
     limit.rate = args.rate.or(limit.rate).filter(|_| !args.no_rate);
     queue.set_limit(name, limit.clone()).await?;
+    // The limit is set, even if the queues cannot be listed.
+    if let Ok(known) = known_queues(queue).await {
+        for warning in unknown_queues(name, &limit, &known) {
+            say!("warning: {warning}");
+        }
+    }
     let numbers = [
         limit.concurrency.map(|jobs| format!("concurrency {jobs}")),
         limit.rate.map(|rate| format!("rate {rate}")),
@@ -124,4 +132,74 @@ async fn set(queue: &Queue, args: Set) -> Result {
         "set limit `{name}` to {numbers} for {}\n",
         limit.queues.join(", ")
     ))
+}
+
+/// Returns the queues that have held a job, or that a running worker serves.
+async fn known_queues(queue: &Queue) -> goqueue::Result<BTreeSet<String>> {
+    let served = queue
+        .workers()
+        .await?
+        .into_iter()
+        .flat_map(|worker| worker.queues);
+    let used = queue.inspect()?.queues().await?;
+    Ok(served.chain(used).map(String::from).collect())
+}
+
+/// Returns a warning for each queue of a limit that may be misspelled.
+fn unknown_queues(
+    name: &str,
+    limit: &goqueue::limit::Limit,
+    known: &BTreeSet<String>,
+) -> Vec<String> {
+    let known = Vec::from_iter(known.iter().map(String::as_str));
+    let unknown = limit
+        .queues
+        .iter()
+        .filter(|queue| !known.contains(&queue.as_str()));
+    let warn = |queue: &String| {
+        let guess = nearest(queue, &known).map(|near| format!("; did you mean `{near}`?"));
+        format!(
+            "limit `{name}` names the unknown queue `{queue}`, which has never had a job and has no worker{}",
+            guess.unwrap_or_default()
+        )
+    };
+    unknown.map(warn).collect()
+}
+
+/// Checks the queues of all limits. Returns nothing if there are no limits.
+pub(super) async fn diagnose(config: &Config) -> Vec<Finding> {
+    const CHECK: &str = "limits";
+    let check = async |queue: &Queue| {
+        let limits = queue.limits().await?;
+        if limits.is_empty() {
+            return Ok(Vec::new());
+        }
+        let known = known_queues(queue).await?;
+        let warnings = limits
+            .iter()
+            .flat_map(|info| unknown_queues(&info.name, &info.limit, &known));
+        let fix = "if the name is wrong, correct it with `goqueue limit set NAME --queues …` or in the configuration";
+        let mut findings =
+            Vec::from_iter(warnings.map(|found| Finding::warning(CHECK, found, fix)));
+        if findings.is_empty() {
+            findings.push(Finding::good(CHECK, "all their queues are in use"));
+        }
+        Ok(findings)
+    };
+    let checked: goqueue::Result<_> = async {
+        let queue = Queue::connect(config).await?;
+        let findings = check(&queue).await;
+        let _ = queue.close().await;
+        findings
+    }
+    .await;
+    match checked {
+        Ok(findings) => findings,
+        Err(goqueue::Error::Unsupported { .. }) => Vec::new(),
+        Err(error) => vec![Finding::unknown(
+            CHECK,
+            error.to_string(),
+            "run `goqueue limit list`",
+        )],
+    }
 }

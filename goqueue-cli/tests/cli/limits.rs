@@ -96,3 +96,25 @@ async fn a_limit_is_set_listed_held_and_reset(kind: Kind) {
     task.await.unwrap().unwrap();
     place.leave().await;
 }
+
+on_backends!(a_limit_on_an_unknown_queue_is_reported: sqlite);
+async fn a_limit_on_an_unknown_queue_is_reported(kind: Kind) {
+    let place = Place::new(kind).await;
+    place.queue().await.enqueue(Charge).await.unwrap();
+    for (queue, is_unknown) in [("crads", true), ("cards", false)] {
+        let set = place.run(&["limit", "set", "stripe", "--queues", queue, "--rate", "1/s"]);
+        assert_eq!(
+            set.stderr.contains("did you mean `cards`?"),
+            is_unknown,
+            "{set:?}"
+        );
+        set.out();
+        let found = place.run(&["doctor"]).out();
+        assert_eq!(
+            found.contains("unknown queue `crads`"),
+            is_unknown,
+            "{found}"
+        );
+    }
+    place.leave().await;
+}
