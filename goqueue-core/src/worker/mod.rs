@@ -337,6 +337,8 @@ async fn wind_down(
         recorders.wait().await;
         shared.settlements.close();
         writers.wait().await;
+        // The last settlements may have started to delete steps.
+        shared.tasks.wait().await;
     };
     // Twice the grace period: a handler may use all of it, and its verdict must still be sent.
     let deadline = from_now(CANCEL_GRACE * 2 + BACKEND_GRACE - EXIT);
