@@ -71,19 +71,19 @@ impl Inspect for RedisDriver {
     ) -> Result<Page<JobInfo>> {
         // Moves jobs that became due, so that they are listed as ready.
         self.0.catch_up(queue).await?;
-        let after = page.after.as_deref().unwrap_or("0");
-        let numbers: Result<Vec<u64>, _> = after.split('.').map(str::parse).collect();
-        let numbers = match numbers.as_deref() {
-            Ok(numbers @ [_, 1..=4, _]) if state == JobState::Scheduled => numbers.to_vec(),
-            _ => vec![cursor(after)?],
+        let after = page.after.as_deref().map(peek_cursor).transpose()?;
+        let mut search_from = None;
+        let (now, next, records) = loop {
+            let mut command = PEEK.command(&self.0.prefix, queue);
+            command.arg(state.to_string()).arg(limit(&page)?);
+            command.arg(after).arg(search_from);
+            let reply = self.0.connection.run("list jobs", &PEEK, &command).await?;
+            let (now, next, records, rest): (u64, Option<String>, Vec<Record>, Option<u64>) = reply;
+            if rest.is_none() {
+                break (now, next, records);
+            }
+            search_from = rest;
         };
-        let mut command = PEEK.command(&self.0.prefix, queue);
-        command
-            .arg(state.to_string())
-            .arg(limit(&page)?)
-            .arg(numbers);
-        let reply = self.0.connection.run("list jobs", &PEEK, &command).await?;
-        let (now, next, records): (u64, Option<String>, Vec<Record>) = reply;
         let info = |record: Record| {
             let attempts = record.attempts + u32::from(state == JobState::Running);
             job_info(record, state, attempts, now)
@@ -350,12 +350,34 @@ fn dead_letter(queue: &QueueName, record: Record) -> DeadLetterInfo {
 }
 
 /// Parses the `next` value of the previous page.
-fn cursor<T: std::str::FromStr>(text: &str) -> Result<T> {
-    text.parse().map_err(|_| Error::Invalid {
+/// Returns the parts of a cursor of `lua/peek.lua`.
+fn peek_cursor(text: &str) -> Result<(u8, u32, u64, f64)> {
+    let parse = || {
+        let mut parts = text.splitn(4, '.');
+        Some((
+            parts.next()?.parse().ok().filter(|part| *part > 0)?,
+            parts.next()?.parse().ok()?,
+            parts.next()?.parse().ok()?,
+            parts
+                .next()?
+                .parse()
+                .ok()
+                .filter(|score: &f64| !score.is_nan())?,
+        ))
+    };
+    parse().ok_or_else(|| not_a_cursor(text))
+}
+
+pub(crate) fn cursor<T: std::str::FromStr>(text: &str) -> Result<T> {
+    text.parse().map_err(|_| not_a_cursor(text))
+}
+
+fn not_a_cursor(text: &str) -> Error {
+    Error::Invalid {
         what: "page cursor",
         given: text.into(),
         allowed: "the `next` value of the previous page",
-    })
+    }
 }
 
 pub(crate) fn limit(page: &PageRequest) -> Result<usize> {

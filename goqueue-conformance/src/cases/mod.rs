@@ -4,6 +4,7 @@
 //! feature, the case checks that it is refused.
 
 pub(crate) mod c01_at_least_once;
+pub(crate) mod c01_changing_listings;
 pub(crate) mod c01_listings;
 pub(crate) mod c01_quick_counts;
 pub(crate) mod c02_one_holder;

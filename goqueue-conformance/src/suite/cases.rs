@@ -33,6 +33,9 @@ macro_rules! for_each_case {
                 random_faults_lose_nothing,
                 random_histories_match_the_model,
             }
+            C1 c01_changing_listings {
+                pages_skip_no_job_when_earlier_ones_leave,
+            }
             C1 c01_listings {
                 pages_list_each_job_once_in_its_state,
             }

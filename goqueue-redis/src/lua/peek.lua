@@ -1,66 +1,27 @@
 -- Lists jobs: first those that no other one blocks, then those blocked by their ordering key. Reads
 -- only.
 --
--- ARGV: `ready`, `scheduled` or `running`, the maximum number, and the numbers of the cursor.
--- Returns the time, the cursor of the next page if there is one, and the records. The time
--- of a running job is the end of its lease.
-local state, most, skip = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
+-- ARGV: `ready`, `scheduled` or `running`, the maximum number, the four numbers of the cursor if there is one, and
+-- where to continue the search for its job.
+-- Returns the time, the cursor of the next page if there is one, the records, and where to continue the search if the
+-- client has to call again. The time of a running job is the end of its lease.
+--
+-- A listing has parts: the ready list, and ranges of sorted sets. A position alone would skip jobs when earlier ones
+-- leave. So a cursor names the next job: its part, its position among the members with its score, a hash of it, and
+-- that score. If the job is gone, the page begins with the first member that has this score.
+local state, most = ARGV[1], tonumber(ARGV[2])
 local now = clock()
+-- The bytes that one call returns, and that it searches.
+local MOST_BYTES = 2 ^ 22
+-- The members that one call searches, and how far a job is expected to move back, behind released or unblocked ones.
+local MOST_SEARCHED, NEAR = 2000, 200
 
--- A cursor is the number of jobs to skip. For scheduled jobs, it counts from a time in one of these sets, which both
--- follow. So no job is left out when earlier ones become due.
-local sets = { old_scheduled, old_blocked_due, scheduled, blocked_due }
+local parts = {}
 
-local function not_due(set, last)
-  return redis.call('ZCOUNT', sets[set], '(' .. now, last or '+inf')
-end
-
-if ARGV[5] then
-  local set, time = tonumber(ARGV[4]), ARGV[5]
-  skip = tonumber(time) > now and skip + not_due(set, '(' .. time) or 0
-  for earlier = 1, set - 1 do
-    skip = skip + not_due(earlier)
+local function add_parts(read, ready, scheduled, running, leases, blocked, blocked_due)
+  local function add(key, read, first, last)
+    parts[#parts + 1] = { key = key, read = read, first = first, last = last }
   end
-end
-local skipped = skip
-
-local function cursor_at(position)
-  for set, key in ipairs(state == 'scheduled' and sets or {}) do
-    local rank = position - not_due(set)
-    if rank < 0 then
-      local time = redis.call('ZRANGE', key, rank, rank, 'WITHSCORES')[2]
-      return string.format('%d.%d.%.0f', position - not_due(set, '(' .. time), set, time)
-    end
-    position = rank
-  end
-  return string.format('%d', position)
-end
-
-local records = {}
--- For each record, the function that makes it readable for the client.
-local readers = {}
-
--- Appends one part of the listing. `range` returns a number of members after some that are skipped.
-local function append(count, range, read)
-  local missing = most + 1 - #records
-  if skip < count and missing > 0 then
-    for _, record in ipairs(range(missing)) do
-      records[#records + 1], readers[#records + 1] = record, read
-    end
-  end
-  skip = math.max(0, skip - count)
-end
-
-local function append_between(key, first, last, read)
-  local count = redis.call('ZCOUNT', key, first, last)
-  append(count, function(number)
-    -- By rank, since LIMIT passes each skipped member.
-    local before = redis.call('ZCOUNT', key, '-inf', last) - count
-    return redis.call('ZRANGE', key, before + skip, before + math.min(skip + number, count) - 1)
-  end, read)
-end
-
-local function list(read, ready, scheduled, running, leases, blocked, blocked_due)
   local function read_blocked(member)
     return read(string.sub(member, 7), now)
   end
@@ -71,37 +32,98 @@ local function list(read, ready, scheduled, running, leases, blocked, blocked_du
   end
 
   if state == 'ready' then
-    append(redis.call('LLEN', ready), function(number)
-      return redis.call('LRANGE', ready, skip, skip + number - 1)
-    end, read)
-    append_between(scheduled, '-inf', now, read)
-    append_between(leases, '-inf', now, read_leased)
-    append(redis.call('ZCARD', blocked), function(number)
-      return redis.call('ZRANGE', blocked, skip, skip + number - 1)
-    end, function(member)
+    add(ready, read)
+    add(scheduled, read, '-inf', now)
+    add(leases, read_leased, '-inf', now)
+    add(blocked, function(member)
       local record = read_blocked(member)
       return struct.unpack('>I6', record, 2) <= now and record
-    end)
+    end, '-inf', '+inf')
   elseif state == 'scheduled' then
-    append_between(scheduled, '(' .. now, '+inf', read)
-    append_between(blocked_due, '(' .. now, '+inf', read_blocked)
+    add(scheduled, read, '(' .. now, '+inf')
+    add(blocked_due, read_blocked, '(' .. now, '+inf')
   else
-    append_between(leases, '(' .. now, '+inf', read_leased)
+    add(leases, read_leased, '(' .. now, '+inf')
   end
 end
 
-list(converted, old_ready, old_scheduled, old_running, old_leases, old_blocked, old_blocked_due)
-list(valid, ready, scheduled, running, leases, blocked, blocked_due)
+add_parts(converted, old_ready, old_scheduled, old_running, old_leases, old_blocked, old_blocked_due)
+add_parts(valid, ready, scheduled, running, leases, blocked, blocked_due)
 
-local page, size = {}, 0
-for i, record in ipairs(records) do
-  if i > most or size > 2 ^ 22 then
-    return { now, cursor_at(skipped + i - 1), page }
+-- Returns the first and the last index of a part, without the members below a score.
+local function bounds(part, score)
+  if not part.first then
+    return 0, redis.call('LLEN', part.key) - 1
   end
-  record = readers[i](record, now)
-  if record then
-    page[#page + 1] = record
-    size = size + #record
+  local count = redis.call('ZCOUNT', part.key, part.first, part.last)
+  if score then
+    count = math.min(count, redis.call('ZCOUNT', part.key, score, part.last))
+  end
+  local beyond = redis.call('ZCOUNT', part.key, '-inf', part.last)
+  return beyond - count, beyond - 1
+end
+
+local function range(part, first, last)
+  return redis.call(part.first and 'ZRANGE' or 'LRANGE', part.key, first, last)
+end
+
+local function hash(member)
+  return tonumber(string.sub(redis.sha1hex(member), 1, 12), 16)
+end
+
+local function cursor_at(number, index, member)
+  local part = parts[number]
+  local score = part.first and redis.call('ZSCORE', part.key, member) or '0'
+  return string.format('%d.%d.%.0f.%s', number, index - bounds(part, score), hash(member), score)
+end
+
+-- Returns the index of the cursor's job, or `first` if it is gone. Jobs move towards the front, and so does the search.
+-- Returns nil and a position if it has to continue.
+local function search(part, first, last)
+  local expected, wanted = first + ARGV[4], tonumber(ARGV[5])
+  local there = expected <= last and range(part, expected, expected)[1]
+  if there and hash(there) == wanted then
+    return expected
+  end
+  local at = math.min(last, ARGV[7] and first + ARGV[7] or expected + NEAR)
+  local searched, size, largest, step = 0, 0, 1, 1
+  while at >= first do
+    if searched >= MOST_SEARCHED or size >= MOST_BYTES then
+      return nil, at - first
+    end
+    local from = math.max(first, at - step + 1)
+    for i, member in ipairs(range(part, from, at)) do
+      if hash(member) == wanted then
+        return from + i - 1
+      end
+      size, largest = size + #member, math.max(largest, #member)
+    end
+    at, searched, step = from - 1, searched + step, math.min(100, math.ceil(MOST_BYTES / largest))
+  end
+  return first
+end
+
+local page, size, listed, start = {}, 0, 0, tonumber(ARGV[3])
+for number = start or 1, #parts do
+  local part = parts[number]
+  local first, last = bounds(part, number == start and ARGV[6])
+  if number == start then
+    local index, rest = search(part, first, last)
+    if not index then
+      return { now, false, page, rest }
+    end
+    first = index
+  end
+  for i, member in ipairs(first <= last and range(part, first, math.min(last, first + most - listed)) or {}) do
+    if listed == most or size > MOST_BYTES then
+      return { now, cursor_at(number, first + i - 1, member), page, false }
+    end
+    local record = part.read(member, now)
+    listed = listed + 1
+    if record then
+      page[#page + 1] = record
+      size = size + #record
+    end
   end
 end
-return { now, false, page }
+return { now, false, page, false }
