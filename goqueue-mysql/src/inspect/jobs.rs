@@ -331,7 +331,12 @@ impl Shared {
             {
                 unblocked.insert(queue.clone());
             }
-            message.add(sql!("purge_jobs", self.settings.prefix, seqs = seqs));
+            message.add(sql!(
+                "purge_jobs",
+                self.settings.prefix,
+                seqs = seqs,
+                queue = Name(queue)
+            ));
         }
         message.add(sql!(
             "remember_queue",

@@ -1,3 +1,3 @@
 -- Returns the holders of these unique keys. Uses the primary key; the rows are already locked.
 -- `keys`: (queue = 'queue' AND unique_key IN (x'key', …)) OR …
-SELECT queue, unique_key, id, hold_until < 0 AS marked FROM {prefix}_unique_keys WHERE {keys} FOR UPDATE;
+SELECT queue, unique_key, id, hold_until < 0 AS marked FROM {prefix}_unique_keys FORCE INDEX (PRIMARY) WHERE {keys} FOR UPDATE;

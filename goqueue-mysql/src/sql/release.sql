@@ -1,7 +1,7 @@
 -- Releases jobs without counting an attempt: to the front of their priority, or due later. One lookup
 -- in the primary key per row of `verdict`.
 -- `verdicts`: SELECT 1 AS seq, 1 AS token, x'…' AS id, 100 AS delay UNION ALL SELECT …
-UPDATE ({verdicts}) verdict STRAIGHT_JOIN {prefix}_jobs job ON job.seq = verdict.seq
+UPDATE ({verdicts}) verdict STRAIGHT_JOIN {prefix}_jobs job FORCE INDEX (PRIMARY) ON job.seq = verdict.seq
 SET job.visible_after = IF(verdict.delay = 0,
         -{now} - 1000000000000000 * FIELD(LEFT(job.body, 11), '{{"route":"l', '{{"route":"h'),
         {now} + verdict.delay),
