@@ -7,7 +7,7 @@ use bytes::Bytes;
 use goqueue_core::{
     JobId, Priority, QueueName,
     dead_letter::DeadReason,
-    driver::{Claim, Lease, LeaseOutcome, NewJob, Reserved, UniqueKey, Verdict},
+    driver::{Attempts, Claim, Lease, LeaseOutcome, NewJob, Reserved, UniqueKey, Verdict},
     job::GroupId,
 };
 
@@ -120,7 +120,7 @@ impl Queue {
     }
 
     /// Stores a job whose unique key is free.
-    pub(crate) fn push(&mut self, new: NewJob) {
+    pub(crate) fn push(&mut self, new: NewJob, attempts: Option<&Attempts>) {
         let (unique_key, hold) = match new.unique {
             Some(UniqueKey { key, hold }) => (Some(key), hold),
             None => (None, Duration::ZERO),
@@ -128,6 +128,9 @@ impl Queue {
         let job = Job {
             ordering_key: new.ordering_key,
             unique_key,
+            attempts: attempts.map_or(0, |attempts| attempts.count),
+            lost: attempts.map_or(0, |attempts| attempts.lost),
+            last_error: attempts.and_then(|attempts| attempts.last_error.clone()),
             ..Job::new(new.id, new.body)
         };
         self.add(Box::new(job), new.delay, self.after(hold));

@@ -109,6 +109,30 @@ impl StateStore for MemoryDriver {
         })
     }
 
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
+        let after = page.after.clone().unwrap_or_default();
+        let (kind, id) = after.split_once('/').unwrap_or_default();
+        let (store, after) = (self.store()?, RecordKey::stored(kind, id));
+        let left = |at: Option<Duration>| at.map(|at| at.saturating_sub(store.now));
+        let rest = store
+            .records
+            .range((Excluded((after.kind, after.id)), Unbounded));
+        let items: Vec<_> = rest
+            .filter(|(_, stored)| stored.expires_at.is_none_or(|end| store.now < end))
+            .map(|((kind, id), stored)| RecordWrite {
+                key: RecordKey::new(kind, id),
+                condition: WriteCondition::Absent,
+                record: Some(stored.record.clone()),
+                expires_in: left(stored.expires_at),
+                wakes_in: left(stored.wakes_at),
+            })
+            .take(page.limit)
+            .collect();
+        let last = items.last().filter(|_| items.len() == page.limit);
+        let next = last.map(|last| format!("{}/{}", last.key.kind, last.key.id));
+        Ok(Page { items, next })
+    }
+
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>> {
         let store = self.store()?;
         let after = (kind, page.after.unwrap_or_default());

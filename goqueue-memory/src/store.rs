@@ -2,7 +2,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use goqueue_core::{
     Error, QueueName, Result,
-    driver::{NewJob, PushOutcome},
+    driver::{Attempts, NewJob, PushOutcome},
 };
 
 use crate::{config::Settings, queue::Queue, state::Records};
@@ -51,6 +51,10 @@ impl Store {
 
     /// Stores a job.
     pub fn push(&mut self, job: NewJob) -> PushOutcome {
+        self.push_with(job, None)
+    }
+
+    pub(crate) fn push_with(&mut self, job: NewJob, attempts: Option<&Attempts>) -> PushOutcome {
         if let Some(unique) = &job.unique
             && let Some(holder) = self.queue(&job.queue).holder(&unique.key)
         {
@@ -59,7 +63,7 @@ impl Store {
         if let Err(error) = self.take_room(&job.queue) {
             return PushOutcome::Refused(error);
         }
-        self.queue(&job.queue).push(job);
+        self.queue(&job.queue).push(job, attempts);
         PushOutcome::Stored
     }
 

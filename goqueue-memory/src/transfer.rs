@@ -5,7 +5,9 @@ use std::vec;
 use async_trait::async_trait;
 use goqueue_core::{
     DeadLetters, JobId, QueueName, Result,
-    driver::{Export, ExportedJob, NewJob, Removal, Transfer, UniqueKey},
+    driver::{
+        AttemptsById, Export, ExportedJob, NewJob, PushOutcome, Removal, Transfer, UniqueKey,
+    },
 };
 
 use crate::{
@@ -32,6 +34,12 @@ impl Transfer for MemoryDriver {
             ranks: ranks.copied().collect::<Vec<_>>().into_iter(),
             page: Vec::new(),
         })))
+    }
+
+    async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>> {
+        let mut store = self.change(jobs.iter().map(|job| &job.queue))?;
+        let push = |job: &NewJob| store.push_with(job.clone(), attempts.get(&job.id));
+        Ok(jobs.iter().map(push).collect())
     }
 
     fn sink(&self) -> Box<dyn DeadLetters> {
@@ -83,7 +91,8 @@ fn exported(queue: &Queue, rank: Rank) -> Option<ExportedJob> {
         unique: stored.unique_key.clone().map(UniqueKey::new),
     };
     let mut exported = ExportedJob::new(job, rank.0.wrapping_add(rank.1));
-    exported.has_attempts = stored.attempts > 0;
+    let lost = stored.lost + u32::from(queue.running.contains_key(&rank));
+    exported.set_attempts(stored.attempts, lost, stored.last_error.clone());
     exported.must_stay = rank > queue.last_due() && queue.running.contains_key(&rank);
     Some(exported)
 }

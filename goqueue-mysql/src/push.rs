@@ -9,7 +9,7 @@ use std::{
 
 use goqueue_core::{
     Error, QueueName,
-    driver::{Lease, NewJob, PushOutcome, Reserved, UniqueKey},
+    driver::{AttemptsById, Lease, NewJob, PushOutcome, Reserved, UniqueKey},
     job::MAX_KEY,
 };
 use sqlx::{AssertSqlSafe, MySqlConnection};
@@ -22,7 +22,8 @@ use crate::{
     key_permits::{KeysHeld, RowKey},
     ordering, routing,
     session::send,
-    sql::{BEGIN, COMMIT, Message, chunks, sql},
+    settle::shortened,
+    sql::{BEGIN, COMMIT, Hex, Message, chunks, sql},
     unique::{self, Holders},
 };
 
@@ -35,6 +36,15 @@ const MOST_ROWS: usize = 100;
 
 impl Shared {
     pub(crate) async fn push(&self, jobs: &[NewJob]) -> Result<Vec<PushOutcome>, Fault> {
+        self.push_with(jobs, &AttemptsById::new()).await
+    }
+
+    /// Stores jobs with their earlier deliveries.
+    pub(crate) async fn push_with(
+        &self,
+        jobs: &[NewJob],
+        attempts: &AttemptsById,
+    ) -> Result<Vec<PushOutcome>, Fault> {
         let refusals: Vec<Option<Error>> = jobs.iter().map(|job| self.refusal(job)).collect();
         let accepted = jobs
             .iter()
@@ -44,7 +54,9 @@ impl Shared {
         let mut outcomes = Vec::new();
         if !accepted.is_empty() {
             let keys = self.acquire_keys(unique_keys(&accepted)).await?;
-            outcomes = self.transact(|| self.store(&accepted, &keys)).await?;
+            outcomes = self
+                .transact(|| self.store(&accepted, attempts, &keys))
+                .await?;
             for job in &accepted {
                 self.note_priority(&job.queue, &job.body).await;
             }
@@ -66,19 +78,21 @@ impl Shared {
     async fn store(
         &self,
         jobs: &[&NewJob],
+        attempts: &AttemptsById,
         keys: &Arc<KeysHeld>,
     ) -> Result<Vec<PushOutcome>, Fault> {
         let mut session = self.pool.patient_session(PATIENCE).await?;
         session.keep_keys(keys);
         let (connection, prefix) = (session.connection()?, &*self.settings.prefix);
         let has_keys = |job: &&NewJob| job.unique.is_some() || job.ordering_key.is_some();
-        let is_one_statement =
-            !jobs.iter().any(has_keys) && chunks(jobs, MOST_ROWS, size).count() == 1;
+        let is_one_statement = attempts.is_empty()
+            && !jobs.iter().any(has_keys)
+            && chunks(jobs, MOST_ROWS, size).count() == 1;
         let stored = if is_one_statement {
             let stored = insert(connection, prefix, jobs, &mut HashSet::new()).await;
             stored.map(|()| jobs.iter().map(|_| PushOutcome::Stored).collect())
         } else {
-            store_all(connection, prefix, jobs).await
+            store_all(connection, prefix, jobs, attempts).await
         };
         session.end(stored).await
     }
@@ -175,6 +189,7 @@ async fn store_all(
     connection: &mut MySqlConnection,
     prefix: &str,
     jobs: &[&NewJob],
+    attempts: &AttemptsById,
 ) -> Result<Vec<PushOutcome>, Fault> {
     let mut message = Message::new();
     message.add(BEGIN);
@@ -199,6 +214,20 @@ async fn store_all(
         }
         insert(connection, prefix, some, &mut ordering_keys).await?;
         ordering::join(&mut message, prefix, some);
+        for (n, job) in some.iter().enumerate() {
+            if let Some(earlier) = attempts.get(&job.id) {
+                let error = earlier.last_error.as_deref().map(shortened);
+                let error = error.map_or("NULL".into(), |error| Hex(error.as_bytes()).to_string());
+                message.add(sql!(
+                    "import",
+                    prefix,
+                    n = n,
+                    count = earlier.count,
+                    lost = earlier.lost,
+                    error = error
+                ));
+            }
+        }
     }
     message.add(COMMIT);
     send(connection, message).await?;

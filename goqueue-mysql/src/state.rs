@@ -56,6 +56,13 @@ impl StateStore for MysqlDriver {
             .await
     }
 
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
+        let shared = self.shared();
+        shared
+            .call("list records", shared.scan_records(&page))
+            .await
+    }
+
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>> {
         let shared = self.shared();
         shared
@@ -182,6 +189,43 @@ impl Shared {
                 .collect(),
             next,
         })
+    }
+
+    async fn scan_records(&self, page: &PageRequest) -> Result<Page<RecordWrite>, Fault> {
+        let limit = page.limit.clamp(1, MAX_PAGE);
+        let after = page.after.clone().unwrap_or_default();
+        let (kind, id) = after.split_once('/').unwrap_or_default();
+        let scan = sql!(
+            "scan_records",
+            self.settings.prefix,
+            kind = Hex(kind.as_bytes()),
+            id = Hex(id.as_bytes()),
+            never = NEVER,
+            limit = limit
+        );
+        let answers = self.ask(|| Message::of(&scan)).await?;
+        let item = |row| {
+            let left =
+                |name| row::get::<Option<i64>>(row, name).map(|left| left.map(clock::duration));
+            Ok(RecordWrite {
+                key: RecordKey::stored(
+                    &row::get::<String>(row, "kind")?,
+                    row::get::<String>(row, "id")?,
+                ),
+                condition: WriteCondition::Absent,
+                record: Some(record(row)?),
+                expires_in: left("expires_in")?,
+                wakes_in: left("wakes_in")?,
+            })
+        };
+        let items = answers[0]
+            .rows
+            .iter()
+            .map(item)
+            .collect::<Result<Vec<_>, Fault>>()?;
+        let last = items.last().filter(|_| items.len() == limit);
+        let next = last.map(|last| format!("{}/{}", last.key.kind, last.key.id));
+        Ok(Page { items, next })
     }
 
     async fn list_records(

@@ -2,7 +2,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use goqueue_core::{
     Error, JobId, Result,
-    driver::{Lease, NewJob, PushOutcome, Reserved, random_token},
+    driver::{AttemptsById, Lease, NewJob, PushOutcome, Reserved, random_token},
     transaction::Statement,
 };
 use sqlx::postgres::PgRow;
@@ -31,7 +31,16 @@ pub(crate) fn job_id(row: &PgRow) -> Result<JobId> {
 
 /// Stores jobs in order.
 pub(crate) async fn push(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
-    if jobs.iter().all(|job| job.unique.is_none()) {
+    push_with(runner, jobs, &AttemptsById::new()).await
+}
+
+/// Stores jobs in order, with their earlier deliveries.
+pub(crate) async fn push_with(
+    runner: &mut Runner<'_>,
+    jobs: &[NewJob],
+    attempts: &AttemptsById,
+) -> Result<Vec<PushOutcome>> {
+    if attempts.is_empty() && jobs.iter().all(|job| job.unique.is_none()) {
         let jobs: Vec<_> = jobs.iter().collect();
         runner.values(sql!("push"), &arrays(&jobs)).await?;
         return Ok(jobs.iter().map(|_| PushOutcome::Stored).collect());
@@ -43,7 +52,8 @@ pub(crate) async fn push(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec
         if left.is_empty() {
             return Ok(outcomes.into_iter().flatten().collect());
         }
-        let found = push_or_find(runner, left.iter().map(|at| &jobs[*at]).collect()).await;
+        let found =
+            push_or_find(runner, left.iter().map(|at| &jobs[*at]).collect(), attempts).await;
         let found = match found {
             Err(error) if left.len() < jobs.len() => refused(&left, error),
             found => found?,
@@ -59,8 +69,9 @@ pub(crate) async fn push(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec
 async fn push_or_find(
     runner: &mut Runner<'_>,
     jobs: Vec<&NewJob>,
+    attempts: &AttemptsById,
 ) -> Result<Vec<Option<PushOutcome>>> {
-    let mut stored = push_unique(runner, &jobs).await?;
+    let mut stored = push_unique(runner, &jobs, attempts).await?;
     // A job that appears twice in a batch is its own duplicate.
     let is_stored = |job: &&NewJob| job.unique.is_none() || stored.remove(&job.id);
     let is_stored: Vec<bool> = jobs.iter().map(is_stored).collect();
@@ -88,13 +99,36 @@ fn refused<T>(jobs: &[T], error: Error) -> Vec<Option<PushOutcome>> {
 }
 
 /// Stores jobs whose unique key is free, and returns their ids.
-async fn push_unique(runner: &mut Runner<'_>, jobs: &[&NewJob]) -> Result<HashSet<JobId>> {
+async fn push_unique(
+    runner: &mut Runner<'_>,
+    jobs: &[&NewJob],
+    attempts: &AttemptsById,
+) -> Result<HashSet<JobId>> {
     let hold = |job: &&NewJob| Some(secs(job.unique.as_ref()?.hold));
     let mut arrays = arrays(jobs);
     arrays.push(Array::Texts(
         jobs.iter().map(|job| unique_key(job)).collect(),
     ));
     arrays.push(Array::Seconds(jobs.iter().map(hold).collect()));
+    let earlier = || jobs.iter().map(|job| attempts.get(&job.id));
+    arrays.extend([
+        Array::Counts(
+            earlier()
+                .map(|one| one.map_or(0, |one| one.count.into()))
+                .collect(),
+        ),
+        Array::Counts(
+            earlier()
+                .map(|one| one.map_or(0, |one| one.lost.into()))
+                .collect(),
+        ),
+        // Another backend may have stored a NUL, which no text can hold.
+        Array::Texts(
+            earlier()
+                .map(|one| one?.last_error.as_deref()?.split('\0').next())
+                .collect(),
+        ),
+    ]);
     let ids = runner.values(sql!("push_unique"), &arrays).await?;
     ids.iter().map(|id| id.parse()).collect()
 }

@@ -64,6 +64,7 @@ pub(crate) enum Array<'a> {
     Ids(Vec<String>),
     Texts(Vec<Option<&'a str>>),
     Seconds(Vec<Option<f64>>),
+    Counts(Vec<i64>),
     Bytes(Vec<&'a [u8]>),
 }
 
@@ -73,6 +74,7 @@ impl Array<'_> {
             Self::Ids(all) => query.bind(all),
             Self::Texts(all) => query.bind(all),
             Self::Seconds(all) => query.bind(all),
+            Self::Counts(all) => query.bind(all),
             Self::Bytes(all) => query.bind(all),
         }
     }
@@ -84,6 +86,7 @@ impl Array<'_> {
             Self::Ids(all) => braced(all, |id| Some(id.clone())),
             Self::Texts(all) => braced(all, |text| text.map(quoted)),
             Self::Seconds(all) => braced(all, |secs| secs.map(|secs| secs.to_string())),
+            Self::Counts(all) => braced(all, |count| Some(count.to_string())),
             Self::Bytes(all) => braced(all, |bytes| Some(format!(r"\\x{}", hex::encode(bytes)))),
         }
     }

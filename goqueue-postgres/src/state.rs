@@ -95,6 +95,30 @@ impl StateStore for PostgresDriver {
         Ok(due)
     }
 
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
+        let after = page.after.clone().unwrap_or_default();
+        let (kind, id) = after.split_once('/').unwrap_or_default();
+        let scan = || {
+            rare(sql!("scan_records"))
+                .bind(kind)
+                .bind(id)
+                .bind(limit(&page))
+        };
+        let rows = self.connections().rows("list records", scan).await?;
+        paged(&page, &rows, |row| {
+            let (kind, id): (&str, &str) = (column(row, "kind")?, column(row, "id")?);
+            let left = |name| column::<Option<f64>>(row, name).map(|secs| secs.map(duration));
+            let write = RecordWrite {
+                key: RecordKey::stored(kind, id),
+                condition: WriteCondition::Absent,
+                record: Some(record(row)?),
+                expires_in: left("expires_in")?,
+                wakes_in: left("wakes_in")?,
+            };
+            Ok((write, format!("{kind}/{id}")))
+        })
+    }
+
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>> {
         let list = || {
             let after = page.after.clone().unwrap_or_default();

@@ -5,35 +5,38 @@ use std::time::Duration;
 use async_trait::async_trait;
 use goqueue_core::{
     DeadLetters, QueueName, Result,
-    driver::{Export, ExportedJob, NewJob, Transfer, UniqueKey},
+    driver::{AttemptsById, Export, ExportedJob, NewJob, PushOutcome, Transfer, UniqueKey},
 };
+use goqueue_sql::Snapshot;
 use sqlx::postgres::PgRow;
 
 use crate::{
     PostgresDeadLetters, PostgresDriver,
     connections::{column, rare},
-    push::job_id,
+    push::{job_id, push_with},
+    runner::Runner,
 };
 
 const EXPORT: &str = "export jobs";
-/// The rows of all queues that one statement covers. Without statistics, the server sorts all of them.
-const WINDOW: i64 = 2_000;
 
 #[async_trait]
 impl Transfer for PostgresDriver {
     async fn export(&self, queue: &QueueName) -> Result<Option<Box<dyn Export>>> {
-        let range = || rare(sql!("export_range")).bind(queue.as_str());
-        let rows = self.connections().rows(EXPORT, range).await?;
-        let (Some(next), Some(last)) = (seq(&rows, "first")?, seq(&rows, "last")?) else {
-            return Ok(None);
-        };
         Ok(Some(Box::new(Pass {
             driver: self.clone(),
             queue: queue.clone(),
-            next,
-            last,
+            snapshot: Snapshot::default(),
             page: Vec::new(),
         })))
+    }
+
+    async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>> {
+        let queues = || jobs.iter().map(|job| &job.queue);
+        self.remember(queues()).await?;
+        let outcomes = push_with(&mut Runner::Own(self.connections()), jobs, attempts).await?;
+        self.join_pushed(jobs).await;
+        self.wake(queues());
+        Ok(outcomes)
     }
 
     fn sink(&self) -> Box<dyn DeadLetters> {
@@ -44,11 +47,7 @@ impl Transfer for PostgresDriver {
 struct Pass {
     driver: PostgresDriver,
     queue: QueueName,
-    /// The first row that was not read yet.
-    next: i64,
-    /// The last row at the start. A later job may have to follow one that was not committed yet when the
-    /// pass came by.
-    last: i64,
+    snapshot: Snapshot,
     page: Vec<i64>,
 }
 
@@ -56,14 +55,27 @@ struct Pass {
 impl Export for Pass {
     async fn next(&mut self) -> Result<Vec<ExportedJob>> {
         let connections = self.driver.connections();
-        while self.next <= self.last {
-            let end = self.last.min(self.next + WINDOW);
+        loop {
+            if let Some(limit) = self.snapshot.wanted() {
+                let list = || {
+                    rare(sql!("export_rows"))
+                        .bind(self.queue.as_str())
+                        .bind(limit as i64)
+                };
+                let rows = connections.rows(EXPORT, list).await?;
+                let seqs = rows
+                    .iter()
+                    .map(|row| column(row, "seq").map(i64::cast_unsigned));
+                self.snapshot.fill(limit, seqs.collect::<Result<_>>()?);
+            }
+            let seqs = self.snapshot.unread().iter().map(|seq| seq.cast_signed());
+            let seqs: Vec<_> = seqs.collect();
+            if seqs.is_empty() {
+                return Ok(Vec::new());
+            }
             let read = || {
                 rare(sql!("export"))
-                    .bind(self.queue.as_str())
-                    .bind(self.next)
-                    .bind(end)
-                    .bind(ExportedJob::PAGE_JOBS as i64)
+                    .bind(seqs.clone())
                     .bind(ExportedJob::PAGE_BYTES as i64)
             };
             let rows = connections.rows(EXPORT, read).await?;
@@ -71,17 +83,16 @@ impl Export for Pass {
                 .iter()
                 .map(|row| column(row, "seq"))
                 .collect::<Result<_>>()?;
-            if let Some(last) = self.page.last() {
-                self.next = last + 1;
+            self.snapshot
+                .pass(self.page.last().map(|seq| seq.cast_unsigned()));
+            if !rows.is_empty() {
                 return rows.iter().map(|row| exported(row, &self.queue)).collect();
             }
-            let skip = || rare(sql!("export_skip")).bind(end);
-            self.next = seq(&connections.rows(EXPORT, skip).await?, "seq")?.unwrap_or(i64::MAX);
         }
-        Ok(Vec::new())
     }
 
     async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
+        self.snapshot.note_removal();
         let seqs: Vec<_> = positions.iter().map(|at| self.page[*at]).collect();
         let remove = || rare(sql!("export_remove")).bind(seqs.clone());
         let removed = self
@@ -91,10 +102,6 @@ impl Export for Pass {
             .await?;
         Ok(removed.len())
     }
-}
-
-fn seq(rows: &[PgRow], name: &str) -> Result<Option<i64>> {
-    rows.first().map_or(Ok(None), |row| column(row, name))
 }
 
 fn exported(row: &PgRow, queue: &QueueName) -> Result<ExportedJob> {
@@ -108,7 +115,12 @@ fn exported(row: &PgRow, queue: &QueueName) -> Result<ExportedJob> {
         unique: column::<Option<String>>(row, "unique_key")?.map(UniqueKey::new),
     };
     let mut exported = ExportedJob::new(job, column::<i64>(row, "seq")?.unsigned_abs());
-    exported.has_attempts = column(row, "has_attempts")?;
+    let number = |name| column::<i32>(row, name).map(|number| number.max(0).cast_unsigned());
+    exported.set_attempts(
+        number("attempt")?,
+        number("lost")?,
+        column(row, "last_error")?,
+    );
     exported.must_stay = column(row, "is_running")?;
     Ok(exported)
 }

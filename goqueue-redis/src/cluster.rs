@@ -70,6 +70,19 @@ impl Cluster {
         reply
     }
 
+    /// Sends a command to one master, on a connection of its own. Returns nil beyond the last one.
+    pub(crate) async fn send_to(&self, master: usize, command: &Cmd) -> RedisResult<Value> {
+        let node = self.current.read().masters.get(master).cloned();
+        match node {
+            Some(node) => {
+                command
+                    .query_async(&mut self.nodes.open(&node).await?)
+                    .await
+            }
+            None => Ok(Value::Nil),
+        }
+    }
+
     /// Replaces the connection whenever it has failed. Never returns.
     pub(crate) async fn follow(&self) {
         loop {

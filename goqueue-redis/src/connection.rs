@@ -144,6 +144,24 @@ impl Connection {
         self.convert(operation, reply)
     }
 
+    /// Sends a command to the master with this number. Returns `None` beyond the last one.
+    pub(crate) async fn send_to<T: FromRedisValue>(
+        &self,
+        operation: &'static str,
+        master: usize,
+        command: &Cmd,
+    ) -> Result<Option<T>> {
+        let open = Arc::clone(&self.current.read());
+        match &open.to {
+            AnyConnection::Cluster(cluster) => {
+                let _pass = self.gate.enter()?;
+                self.convert(operation, cluster.send_to(master, command).await)
+            }
+            AnyConnection::Server(_) if master == 0 => self.send(operation, command).await,
+            AnyConnection::Server(_) => Ok(None),
+        }
+    }
+
     fn convert<T: FromRedisValue>(
         &self,
         operation: &'static str,

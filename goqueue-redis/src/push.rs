@@ -8,7 +8,7 @@ use std::{
 use futures_util::future::{Either, select};
 use goqueue_core::{
     Error, JobId, QueueName, Result,
-    driver::{Lease, LeaseToken, NewJob, PushOutcome, Reserved},
+    driver::{AttemptsById, Lease, LeaseToken, NewJob, PushOutcome, Reserved},
     job::Route,
 };
 use redis::{Cmd, FromRedisValue, cmd};
@@ -18,7 +18,7 @@ use uuid::Uuid;
 use crate::{
     claim::new_token,
     driver::Inner,
-    record::{Record, millis},
+    record::{Record, millis, truncated},
     scripts::{PUSH, PUSH_ANY, PUSH_LEASED, Script, call_per_group},
 };
 
@@ -82,16 +82,29 @@ impl Inner {
             let () = self.run_push(queue, &PUSH, &command).await?;
             return Ok(jobs.iter().map(|_| PushOutcome::Stored).collect());
         }
+        self.push_any(queue, jobs, &AttemptsById::new()).await
+    }
+
+    /// Stores jobs with any options, and with their earlier deliveries.
+    pub(crate) async fn push_any(
+        &self,
+        queue: &QueueName,
+        jobs: Vec<&NewJob>,
+        attempts: &AttemptsById,
+    ) -> Result<Vec<PushOutcome>> {
         let mut command = PUSH_ANY.command(&self.prefix, queue);
         for job in &jobs {
             let hold = job
                 .unique
                 .as_ref()
                 .map_or(Duration::ZERO, |unique| unique.hold);
-            command
-                .arg(millis(job.delay))
-                .arg(millis(hold))
-                .arg(Record::new(job, 0));
+            let mut record = Record::new(job, 0);
+            if let Some(earlier) = attempts.get(&job.id) {
+                record.attempts = earlier.count;
+                record.lost = u8::try_from(earlier.lost).unwrap_or(u8::MAX);
+                record.error = truncated(earlier.last_error.as_deref().unwrap_or_default()).into();
+            }
+            command.arg(millis(job.delay)).arg(millis(hold)).arg(record);
         }
         let holders: Vec<Option<Uuid>> = self.run_push(queue, &PUSH_ANY, &command).await?;
         let outcome = |holder| match holder {

@@ -112,6 +112,7 @@ scripts! {
     // These take any number of keys.
     STATE_WRITE: "_", "state_write";
     STATE_DUE: "_", "state_due";
+    STATE_TIMES: "_", "state_times";
 }
 
 impl Script {

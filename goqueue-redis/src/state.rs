@@ -20,9 +20,9 @@ use redis::{Cmd, FromRedisValue, ParsingError, Value, cmd};
 use crate::{
     RedisDriver,
     driver::Inner,
-    inspect::limit,
+    inspect::{cursor, limit},
     record::millis,
-    scripts::{STATE_DUE, STATE_WRITE, Script, key},
+    scripts::{STATE_DUE, STATE_TIMES, STATE_WRITE, Script, key},
 };
 
 /// The maximum number of records per call. Each has up to 64 KiB.
@@ -91,6 +91,50 @@ impl StateStore for RedisDriver {
             now: UNIX_EPOCH + Duration::from_millis(now.unwrap_or_default()),
             records: stored.map(|stored| Some(stored?.record)).collect(),
             next: next.map(Duration::from_millis),
+        })
+    }
+
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
+        // The number of a server, and its own cursor.
+        let after = page.after.as_deref().unwrap_or("0.0");
+        let (server, at) = after.split_once('.').unwrap_or((after, ""));
+        let (server, at): (usize, u64) = (cursor(server)?, cursor(at)?);
+        let start = format!("{}:{{", self.0.prefix);
+        let escaped: String = start.chars().flat_map(|one| ['\\', one]).collect();
+        let mut scan = cmd("SCAN");
+        scan.arg(at)
+            .arg("MATCH")
+            .arg(format!("{escaped}*}}:2:state:*"));
+        scan.arg("COUNT").arg(limit(&page)?);
+        let reply = self.0.connection.send_to("list records", server, &scan);
+        let Some((at, names)): Option<(u64, Vec<String>)> = reply.await? else {
+            return Ok(Page {
+                items: Vec::new(),
+                next: None,
+            });
+        };
+        let key = |name: &String| {
+            let (id, kind) = name.strip_prefix(&start)?.rsplit_once("}:2:state:")?;
+            Some(RecordKey::stored(kind, id))
+        };
+        let keys: Vec<_> = names.iter().filter_map(key).collect();
+        let found: Vec<Vec<WithTimes>> = self
+            .0
+            .run_on_records(&STATE_TIMES, &keys, |key| key, |_, _| {})
+            .await?;
+        let write = |(key, (stored, expires_in, wakes_in)): (_, WithTimes)| {
+            Some(RecordWrite {
+                key,
+                condition: WriteCondition::Absent,
+                record: Some(stored?.record),
+                expires_in: expires_in.map(Duration::from_millis),
+                wakes_in: wakes_in.map(Duration::from_millis),
+            })
+        };
+        let found = keys.into_iter().zip(found.into_iter().flatten());
+        Ok(Page {
+            items: found.filter_map(write).collect(),
+            next: Some(format!("{}.{at}", server + usize::from(at == 0))),
         })
     }
 
@@ -179,6 +223,9 @@ impl Inner {
         join_all(calls).await.into_iter().collect()
     }
 }
+
+/// A record, and the milliseconds until it expires and until it wakes.
+type WithTimes = (Option<Stored>, Option<u64>, Option<u64>);
 
 /// A record as it is stored.
 struct Stored {

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use goqueue_core::{
     DeadLetters, QueueName, Result,
-    driver::{Export, ExportedJob, NewJob, Transfer, UniqueKey},
+    driver::{AttemptsById, Export, ExportedJob, NewJob, PushOutcome, Transfer, UniqueKey},
 };
 
 use crate::{
@@ -36,6 +36,17 @@ impl Transfer for RedisDriver {
             has_more: true,
             page: Vec::new(),
         })))
+    }
+
+    async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>> {
+        match jobs.first() {
+            Some(first) => {
+                self.0
+                    .push_any(&first.queue, jobs.iter().collect(), attempts)
+                    .await
+            }
+            None => Ok(Vec::new()),
+        }
     }
 
     fn sink(&self) -> Box<dyn DeadLetters> {
@@ -86,7 +97,7 @@ impl Export for Pass {
                 unique: key(record.unique_key).map(UniqueKey::new),
             };
             let mut exported = ExportedJob::new(job, record.due);
-            exported.has_attempts = record.attempts > 0;
+            exported.set_attempts(record.attempts, record.lost.into(), key(record.error));
             exported.must_stay = is_newer;
             exported
         };

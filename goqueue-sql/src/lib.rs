@@ -4,9 +4,11 @@
 mod enqueue_in;
 mod pool;
 mod scan_start;
+mod snapshot;
 pub mod tls;
 mod url;
 
 pub use pool::{Connector, Pool, PoolLimits, Pooled};
 pub use scan_start::{Scan, ScanStarts};
+pub use snapshot::Snapshot;
 pub use url::{DatabaseUrl, UrlOption};

@@ -35,6 +35,32 @@ impl StateStore for SqliteDriver {
         self.writer().run("read due records", due).await
     }
 
+    async fn scan(&self, request: PageRequest) -> Result<Page<RecordWrite>> {
+        let scan = move |connection: &Connection| {
+            let (after, limit, now) = (
+                request.after.unwrap_or_default(),
+                request.limit,
+                time::now(),
+            );
+            let (kind, id) = after.split_once('/').unwrap_or_default();
+            let left = |at: Option<i64>| at.map(|at| time::until(at, now));
+            let mut records = connection.prepare(sql!("scan_records"))?;
+            let records = records.query_map(params![kind, id, now, limit as i64], |row| {
+                let (kind, id): (String, String) = (row.get("kind")?, row.get("id")?);
+                let write = RecordWrite {
+                    key: RecordKey::stored(&kind, &id),
+                    condition: WriteCondition::Absent,
+                    record: Some(record(row)?),
+                    expires_in: left(row.get("expires_at")?),
+                    wakes_in: left(row.get("wakes_at")?),
+                };
+                Ok((write, format!("{kind}/{id}")))
+            })?;
+            Ok(page(records.collect::<rusqlite::Result<_>>()?, limit))
+        };
+        self.read("list records", scan).await
+    }
+
     async fn list(
         &self,
         kind: &'static str,

@@ -3,11 +3,17 @@
 use async_trait::async_trait;
 use goqueue_core::{
     DeadLetters, QueueName, Result,
-    driver::{Export, ExportedJob, NewJob, Transfer, UniqueKey},
+    driver::{AttemptsById, Export, ExportedJob, NewJob, PushOutcome, Transfer, UniqueKey},
 };
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
-use crate::{SqliteDeadLetters, SqliteDriver, column::text, push::job_id, time, writer::Tx};
+use crate::{
+    SqliteDeadLetters, SqliteDriver,
+    column::text,
+    push::{job_id, push},
+    time,
+    writer::Tx,
+};
 
 #[async_trait]
 impl Transfer for SqliteDriver {
@@ -28,6 +34,26 @@ impl Transfer for SqliteDriver {
             last: (last, last_id),
             page: Vec::new(),
         })))
+    }
+
+    async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>> {
+        let (jobs, attempts) = (jobs.to_vec(), attempts.clone());
+        let import = move |tx: &mut Tx<'_>| {
+            let mut outcomes = Vec::with_capacity(jobs.len());
+            for job in &jobs {
+                outcomes.extend(push(tx, std::slice::from_ref(job))?);
+                if let (Some(PushOutcome::Stored), Some(earlier)) =
+                    (outcomes.last(), attempts.get(&job.id))
+                {
+                    tx.execute(
+                        sql!("import"),
+                        params![earlier.count, earlier.lost, earlier.last_error],
+                    )?;
+                }
+            }
+            Ok(outcomes)
+        };
+        self.writer().run("push", import).await
     }
 
     fn sink(&self) -> Box<dyn DeadLetters> {
@@ -103,7 +129,11 @@ fn exported(row: &Row<'_>, queue: &QueueName, now: i64) -> rusqlite::Result<Expo
     };
     // Not the row, which may be the same if the job is stored again.
     let mut exported = ExportedJob::new(job, due.unsigned_abs());
-    exported.has_attempts = row.get("has_attempts")?;
+    exported.set_attempts(
+        row.get("attempt")?,
+        row.get("lost")?,
+        text(row, "last_error")?,
+    );
     exported.must_stay = due > now && row.get("is_leased")?;
     Ok(exported)
 }

@@ -5,13 +5,13 @@ use std::{
 
 use goqueue_core::{
     Error, JobId, Result,
-    driver::{NewJob, PushOutcome},
+    driver::{Attempts, AttemptsById, NewJob, PushOutcome},
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{
-    attributes::{DUE_IN, Outgoing, job_message, number},
+    attributes::{BASE, DUE_IN, Outgoing, job_message, number},
     driver::Inner,
     error::Operation,
     keys,
@@ -27,8 +27,17 @@ const REMEMBERED: usize = 10_000;
 
 impl Inner {
     pub(crate) async fn push(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
+        self.push_with(&jobs, &AttemptsById::new()).await
+    }
+
+    /// Sends jobs with their earlier deliveries.
+    pub(crate) async fn push_with(
+        &self,
+        jobs: &[NewJob],
+        attempts: &AttemptsById,
+    ) -> Result<Vec<PushOutcome>> {
         let mut queues = HashMap::new();
-        for job in &jobs {
+        for job in jobs {
             if let Entry::Vacant(entry) = queues.entry(&job.queue) {
                 match self.queue(&job.queue, Kind::Jobs, PUSH).await {
                     // No job was sent yet.
@@ -42,7 +51,7 @@ impl Inner {
         for (index, job) in jobs.iter().enumerate() {
             let message = match &queues[&job.queue] {
                 Ok(queue) => self
-                    .message(queue, job)
+                    .message(queue, job, attempts.get(&job.id))
                     .map(|message| (Arc::clone(queue), message)),
                 Err(error) => Err(Error::Batch(Arc::clone(error))),
             };
@@ -63,14 +72,26 @@ impl Inner {
         Ok(outcomes)
     }
 
-    fn message(&self, queue: &SqsQueue, job: &NewJob) -> Result<Outgoing> {
+    fn message(
+        &self,
+        queue: &SqsQueue,
+        job: &NewJob,
+        earlier: Option<&Attempts>,
+    ) -> Result<Outgoing> {
         let is_fifo = self.settings.names.is_fifo;
         let longest = self.settings.table.max_delay;
         // FIFO queues do not support delays per message, and standard queues have a limit.
         let is_marked = !job.delay.is_zero() && (is_fifo || job.delay > longest);
         let due_in = is_marked.then(|| number(DUE_IN, millis(job.delay)));
         let limit = largest_job(queue.max_message);
-        let mut message = job_message(job.id, &job.body, [due_in.flatten()], &[], limit)?;
+        // Each delivery counts as a failure here. One has to remain, so that a worker knows that the job may have run.
+        let base = earlier.and_then(|earlier| {
+            number(
+                BASE,
+                earlier.count.saturating_sub(earlier.lost).max(1).into(),
+            )
+        });
+        let mut message = job_message(job.id, &job.body, [base, due_in.flatten()], &[], limit)?;
         if is_fifo {
             message.message_group_id = Some(keys::group(job));
             message.message_deduplication_id = Some(keys::dedup(job));

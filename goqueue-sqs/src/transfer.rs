@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use goqueue_core::{
     BoxError, DeadLetter, DeadLetters, Envelope, JobId, QueueName, Result,
-    driver::{Export, ExportedJob, NewJob, Transfer, UniqueKey},
+    driver::{AttemptsById, Export, ExportedJob, NewJob, PushOutcome, Transfer, UniqueKey},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -42,6 +42,11 @@ impl Transfer for SqsDriver {
             page: Vec::new(),
             removed: 0,
         })))
+    }
+
+    async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>> {
+        let _pass = self.0.gate.enter()?;
+        self.0.push_with(jobs, attempts).await
     }
 
     fn sink(&self) -> Box<dyn DeadLetters> {
@@ -123,7 +128,7 @@ impl Pass {
             unique: unique_key.map(UniqueKey::new),
         };
         let mut exported = ExportedJob::new(job, message.sent);
-        exported.has_attempts = message.attempt > 1;
+        exported.set_attempts(message.attempt.saturating_sub(1), 0, None);
         exported.must_stay = message.is_too_new();
         exported
     }

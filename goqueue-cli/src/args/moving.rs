@@ -12,8 +12,9 @@ use super::{
 
 /// Move waiting jobs and dead letters to another backend
 ///
-/// Jobs keep their ids, due times and keys; their attempts start over. Safe to interrupt and to
-/// repeat. Exits with 1 if something stays in the source. Stop the workers of the source first.
+/// Jobs keep their ids, due times, keys and attempts. Pauses, limits, steps, results, batches and
+/// schedules go with them. Safe to interrupt and to repeat. Exits with 1 if a job stays in the
+/// source. Stop the workers of the source first.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("target").required(true)))]
 #[command(after_help = "Examples:

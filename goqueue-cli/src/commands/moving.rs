@@ -82,6 +82,12 @@ async fn move_to(backend: &Backend, target: &Queue, args: &Move) -> Result {
         let done = moved(&latest.borrow());
         Failure::from(error).help(format!("{done}; fix the cause and repeat the command"))
     })?;
+    for what in &report.carried {
+        say!("note: carried {what}");
+    }
+    for what in &report.not_carried {
+        say!("warning: did not carry {what}");
+    }
     let interrupted = interrupt.is_on() && !args.follow;
     if args.output.json {
         output::json(&Moved {
@@ -115,7 +121,12 @@ async fn announce(backend: &Backend, target: &Queue, args: &Move) -> Result<Opti
         jobs += stats.ready + stats.scheduled;
         dead += stats.dead;
     }
-    note_state(backend.queue(), target, &queues).await?;
+    note_state(backend.queue(), target, &queues, args.follow).await?;
+    if !args.follow {
+        say!(
+            "note: the target does not learn which keys `unique_for` still holds for finished jobs"
+        );
+    }
     let more = if args.follow {
         "all later ones".into()
     } else {
@@ -129,8 +140,13 @@ async fn announce(backend: &Backend, target: &Queue, args: &Move) -> Result<Opti
     Ok((!args.follow).then_some(jobs + dead))
 }
 
-/// Prints notes about workers of the source, and about the records that stay there.
-async fn note_state(source: &Queue, target: &Queue, queues: &[QueueName]) -> Result {
+/// Prints notes about the pauses and the workers of the source.
+async fn note_state(
+    source: &Queue,
+    target: &Queue,
+    queues: &[QueueName],
+    is_outbox: bool,
+) -> Result {
     let state_url = &source.config().state;
     let is_shared = state_url.is_some() && *state_url == target.config().state;
     if source.state_store().is_none() || is_shared {
@@ -140,9 +156,12 @@ async fn note_state(source: &Queue, target: &Queue, queues: &[QueueName]) -> Res
     for queue in queues {
         if source.paused(queue.as_str()).await?.is_some() {
             if target.state_store().is_none() || target.paused(queue.as_str()).await?.is_none() {
-                say!(
-                    "note: queue `{queue}` is paused only in the source; the target will run its jobs"
-                );
+                let effect = if is_outbox || target.state_store().is_none() {
+                    "the target will run its jobs"
+                } else {
+                    "the first move pauses it in the target too; resume it there afterwards"
+                };
+                say!("note: queue `{queue}` is paused only in the source; {effect}");
             }
         } else if workers.iter().any(|worker| worker.queues.contains(queue)) {
             say!(
@@ -150,15 +169,11 @@ async fn note_state(source: &Queue, target: &Queue, queues: &[QueueName]) -> Res
             );
         }
     }
-    for schedule in source.schedules().await? {
-        if schedule.is_paused {
-            say!(
-                "note: the pause of schedule `{}` stays in the source",
-                schedule.name
-            );
-        }
+    if is_outbox {
+        say!(
+            "note: `--follow` moves only jobs; pauses, limits, steps, results, batches and schedules stay in the source"
+        );
     }
-    say!("note: schedules and the results of tracked jobs stay in the source");
     Ok(())
 }
 

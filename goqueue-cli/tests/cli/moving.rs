@@ -67,3 +67,29 @@ async fn unfit_targets_leave_the_jobs_in_the_source() {
     );
     tokio::join!(old.leave(), sqs.leave());
 }
+
+#[tokio::test]
+async fn a_limit_is_carried_or_reported() {
+    let (old, new, sqs) = tokio::join!(
+        Place::new(Kind::Sqlite),
+        Place::new(Kind::Redis),
+        Place::new(Kind::Sqs)
+    );
+    let limit = goqueue::limit::Limit::new(["mail"]).concurrency(1);
+    old.queue()
+        .await
+        .set_limit("api", limit.clone())
+        .await
+        .unwrap();
+
+    let said = old.run(&["move", "--to", &sqs.url, "--yes"]).stderr;
+    assert!(
+        said.contains("warning: did not carry limit `api`: the target has no state store"),
+        "{said}"
+    );
+    let to = new.config.to_str().unwrap();
+    let said = old.run(&["move", "--to-config", to, "--yes"]).stderr;
+    assert!(said.contains("note: carried limit `api`"), "{said}");
+    assert_eq!(new.queue().await.limits().await.unwrap()[0].limit, limit);
+    tokio::join!(old.leave(), new.leave(), sqs.leave());
+}

@@ -161,6 +161,10 @@ impl StateStore for FaultyDriver {
             .await
     }
 
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
+        self.through(Op::State, self.records()?.scan(page)).await
+    }
+
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>> {
         self.through(Op::State, self.records()?.list(kind, page))
             .await

@@ -45,7 +45,7 @@ pub use state::{
     WriteOutcome,
 };
 pub use token::random_token;
-pub use transfer::{Export, ExportedJob, Transfer};
+pub use transfer::{Attempts, AttemptsById, Export, ExportedJob, Transfer};
 pub(crate) use url::tables;
 pub use url::{ConnectFuture, DriverEntry, DriverUrl};
 

@@ -1,10 +1,14 @@
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, SystemTime},
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::{Page, PageRequest, random_token};
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// The maximum size of a record's value in bytes: 64 KiB.
 pub const MAX_RECORD: usize = 64 * 1024;
@@ -30,6 +34,17 @@ pub trait StateStore: Send + Sync {
 
     /// Lists the records of a kind that never expire, sorted by id.
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>>;
+
+    /// Lists the records of all kinds, in any order, for a [`Mover`](crate::mover::Mover). Each is returned as the write
+    /// that creates it, with the times that are left. A record may be listed twice, and a page may be empty although
+    /// there is a next one. The default returns [`Error::Unsupported`].
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
+        let _ = page;
+        Err(Error::Unsupported {
+            driver: std::any::type_name::<Self>(),
+            capability: "listing all records",
+        })
+    }
 
     /// Deletes records whose keys are never written again. A store that keeps a separate list for
     /// [`list`](StateStore::list) can then remove them from it without a race.
@@ -58,6 +73,17 @@ impl RecordKey {
             kind,
             id: id.into(),
         }
+    }
+
+    /// Creates a key whose kind was read from a store. Each new kind stays in memory for good.
+    #[must_use]
+    pub fn stored(kind: &str, id: impl Into<String>) -> Self {
+        static KINDS: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+        let mut kinds = KINDS.lock();
+        let known = kinds.get(kind).copied();
+        let kind = known.unwrap_or_else(|| kind.to_owned().leak());
+        kinds.insert(kind);
+        Self::new(kind, id)
     }
 }
 

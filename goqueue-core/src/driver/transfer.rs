@@ -1,9 +1,15 @@
 //! The calls that move jobs from one backend to another.
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 
-use super::NewJob;
-use crate::{dead_letter::DeadLetters, error::Result, job::QueueName};
+use super::{NewJob, PushOutcome};
+use crate::{
+    dead_letter::DeadLetters,
+    error::{Error, Result},
+    job::{JobId, QueueName},
+};
 
 /// What a [`Mover`](crate::mover::Mover) needs besides [`push`](super::Driver::push) and
 /// [`Inspect`](super::Inspect).
@@ -15,14 +21,27 @@ pub trait Transfer: Send + Sync {
     /// If the backend cannot be reached.
     async fn export(&self, queue: &QueueName) -> Result<Option<Box<dyn Export>>>;
 
+    /// Like [`push`](super::Driver::push), for jobs of one queue. Those in `attempts` are stored with their earlier
+    /// deliveries, in the same step.
+    ///
+    /// # Errors
+    /// As for `push`. The default returns [`Error::Unsupported`].
+    async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>> {
+        let _ = (jobs, attempts);
+        Err(Error::Unsupported {
+            driver: std::any::type_name::<Self>(),
+            capability: "storing a job with its attempts",
+        })
+    }
+
     /// Returns a sink that stores dead letters in this backend.
     fn sink(&self) -> Box<dyn DeadLetters>;
 }
 
 /// One pass over the jobs of a queue, including delayed and blocked ones.
 ///
-/// A job with an ordering key is only returned after all earlier live jobs of that key. A pass that
-/// removes jobs may miss others, which the next pass finds.
+/// A job with an ordering key is only returned after all earlier live jobs of that key, and after the one
+/// that is running. A pass that removes jobs may miss others, which the next pass finds.
 #[async_trait]
 pub trait Export: Send {
     /// Returns the next page of jobs, which is empty at the end. The jobs stay in the queue.
@@ -53,6 +72,8 @@ pub struct ExportedJob {
     pub stamp: u64,
     /// Whether it was delivered before.
     pub has_attempts: bool,
+    /// Its earlier deliveries, if the backend can tell them.
+    pub attempts: Attempts,
     /// Whether it has to stay, because it is running or has a newer format.
     pub must_stay: bool,
 }
@@ -70,7 +91,33 @@ impl ExportedJob {
             job,
             stamp,
             has_attempts: false,
+            attempts: Attempts::default(),
             must_stay: false,
         }
     }
+
+    /// Sets the earlier deliveries; see [`Attempts`].
+    pub fn set_attempts(&mut self, count: u32, lost: u32, last_error: Option<String>) {
+        self.has_attempts = count > 0;
+        self.attempts = Attempts {
+            count,
+            lost: lost.min(count),
+            last_error,
+        };
+    }
 }
+
+/// The deliveries of a job that have ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Attempts {
+    /// How many they are.
+    pub count: u32,
+    /// How many of them ended because their lease expired.
+    pub lost: u32,
+    /// The error of the last failed run.
+    pub last_error: Option<String>,
+}
+
+/// The attempts of those jobs that were delivered before.
+pub type AttemptsById = BTreeMap<JobId, Attempts>;

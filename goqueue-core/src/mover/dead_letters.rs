@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt, stream};
 
-use super::{Mover, Reasons};
+use super::{Mover, Reasons, batches::BATCH_STAYS};
 use crate::{
     dead_letter::DeadLetter,
     driver::{DeadLetterInfo, InspectCapability, PageRequest, Selection},
@@ -25,7 +25,16 @@ impl Mover {
             let page = inspect
                 .dead_letters(queue, PageRequest { limit, after })
                 .await?;
-            let mut results = stream::iter(page.items)
+            let bodies = page.items.iter().map(|letter| &letter.body).collect();
+            let (bound, mut letters) = (self.bound_to_source(bodies).await?, Vec::new());
+            for (at, letter) in page.items.into_iter().enumerate() {
+                if bound.contains(&at) {
+                    left.add(letter.id, BATCH_STAYS.into());
+                } else {
+                    letters.push(letter);
+                }
+            }
+            let mut results = stream::iter(letters)
                 .map(|letter| async { (letter.id, self.store(letter).await) })
                 .buffered(CONCURRENCY);
             let mut stored = Vec::new();

@@ -1,17 +1,22 @@
 //! One pass over the jobs of a queue.
 
-use std::{collections::HashSet, mem};
+use std::{
+    collections::{BTreeSet, HashSet},
+    mem,
+    sync::atomic::Ordering::Relaxed,
+};
 
 use tokio::time::Instant;
 
 use super::{
     Mode, Mover, Reasons,
+    batches::BATCH_STAYS,
     prepare::{Needs, is_remembered},
 };
 use crate::{
     batch::removal,
     control::{Cancellations, cancellations_key, is_requeued},
-    driver::{Export, ExportedJob, InspectCapability, NewJob, PushOutcome},
+    driver::{AttemptsById, Export, ExportedJob, InspectCapability, NewJob, PushOutcome},
     error::Result,
     job::QueueName,
     state::read,
@@ -66,8 +71,10 @@ impl Pass<'_> {
                 break;
             }
             let read_at = Instant::now();
-            let cancelled = self.drop_cancelled(export, &page).await?;
-            let mut pending = self.movable(&page, &cancelled);
+            let bodies = page.iter().map(|exported| &exported.job.body).collect();
+            let bound = self.mover.bound_to_source(bodies).await?;
+            let cancelled = self.drop_cancelled(export, &page, &bound).await?;
+            let mut pending = self.movable(&page, &cancelled, &bound);
             while !pending.is_empty() && !self.is_over() {
                 let mut chunk = self.next_chunk(&mut pending);
                 let elapsed = read_at.elapsed();
@@ -89,6 +96,7 @@ impl Pass<'_> {
         &mut self,
         export: &mut dyn Export,
         page: &[ExportedJob],
+        bound: &BTreeSet<usize>,
     ) -> Result<Vec<usize>> {
         let (source, mut cancelled) = (&self.mover.source, Vec::new());
         let Some(store) = source.state_store() else {
@@ -106,16 +114,22 @@ impl Pass<'_> {
                 continue;
             }
             let needs = Needs::of(&job.body);
-            if needs.of_records().is_some() {
+            let target = &self.mover.target;
+            let has_moved = !self.mover.shares_state.load(Relaxed)
+                && !bound.contains(&at)
+                && target.state_store().is_some();
+            if needs.unknown().is_some() || (needs.batch().is_some() && !has_moved) {
                 // A worker drops it, so that the callbacks of its batch go where workers are.
                 continue;
             }
+            removal::removed(target, &job.body).await?;
             cancelled.push(at);
             if source.capabilities().inspect == InspectCapability::Full
                 && !needs.requires.is_empty()
             {
                 // This also updates its records.
                 source.job(self.queue.as_str(), job.id).cancel().await?;
+                self.mover.copy_outcome(&job.body).await?;
                 self.removed += 1;
             } else {
                 plain.push(at);
@@ -129,7 +143,12 @@ impl Pass<'_> {
         Ok(cancelled)
     }
 
-    fn movable(&mut self, page: &[ExportedJob], cancelled: &[usize]) -> Vec<Pending> {
+    fn movable(
+        &mut self,
+        page: &[ExportedJob],
+        cancelled: &[usize],
+        bound: &BTreeSet<usize>,
+    ) -> Vec<Pending> {
         let mut pending = Vec::with_capacity(page.len());
         for (at, exported) in page.iter().enumerate() {
             let job = &exported.job;
@@ -138,6 +157,7 @@ impl Pass<'_> {
             }
             if !exported.must_stay {
                 match self.mover.prepare(exported, self.mode) {
+                    Ok(_) if bound.contains(&at) => self.left.add(job.id, BATCH_STAYS.into()),
                     Ok(job) => {
                         pending.push((at, job));
                         continue;
@@ -185,12 +205,18 @@ impl Pass<'_> {
         chunk: Vec<Pending>,
     ) -> Result<HashSet<String>> {
         let (positions, jobs): (Vec<_>, Vec<_>) = chunk.into_iter().unzip();
-        let outcomes = self.mover.target.driver().push(jobs).await?;
+        let delivered = positions
+            .iter()
+            .map(|at| &page[*at])
+            .filter(|one| one.attempts.count > 0);
+        let attempts: AttemptsById = delivered
+            .map(|one| (one.job.id, one.attempts.clone()))
+            .collect();
+        let (outcomes, has_attempts) = self.mover.store_jobs(&jobs, &attempts).await?;
         let (mut done, mut refused, mut failed) = (Vec::new(), HashSet::new(), None);
         let (mut duplicates, mut restarted) = (0, 0);
-        for (at, outcome) in positions.into_iter().zip(outcomes) {
-            let job = &page[at].job;
-            match outcome {
+        for ((at, job), outcome) in positions.into_iter().zip(&jobs).zip(outcomes) {
+            match self.mover.replace_holder(job, &attempts, outcome).await? {
                 PushOutcome::Duplicate(holder) if holder != job.id => {
                     tracing::info!(queue = %job.queue, job = %job.id, %holder, "duplicate job dropped");
                     removal::duplicate(&self.mover.target, &job.body).await?;
@@ -198,7 +224,8 @@ impl Pass<'_> {
                     done.push(at);
                 }
                 PushOutcome::Stored | PushOutcome::Duplicate(_) => {
-                    restarted += u64::from(page[at].has_attempts);
+                    let is_carried = has_attempts && attempts.contains_key(&job.id);
+                    restarted += u64::from(page[at].has_attempts && !is_carried);
                     done.push(at);
                 }
                 PushOutcome::Refused(error) if error.is_transient() => failed = Some(error),

@@ -12,7 +12,7 @@ use crate::{
     config::ConfigError,
     driver::{Record, RecordKey, RecordWrite, StateStore, WriteCondition, WriteOutcome},
     error::{Error, Result},
-    job::{JobId, QueueName},
+    job::JobId,
 };
 
 /// A record that this process owns until it expires.
@@ -130,10 +130,10 @@ impl Mover {
     /// Starts over if the lock is lost.
     pub(super) async fn locked<F: Future<Output = Result<()>>>(
         &self,
-        queue: &QueueName,
+        queue: &str,
         work: impl Fn() -> F,
     ) -> Result<()> {
-        let key = RecordKey::new("mover", queue.as_str());
+        let key = RecordKey::new("mover", queue);
         // Two movers in opposite directions could each delete the job that the other has found.
         let unless_opposed = || async {
             if has(self.target.driver().state(), &key).await? {

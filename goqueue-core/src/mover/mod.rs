@@ -3,12 +3,16 @@
 //! A [`Mover`] reads a page of jobs, stores them in the target, and then deletes them from the
 //! source. So it can be killed at any moment, and started again.
 
+mod batches;
 mod dead_letters;
 mod jobs;
 mod lock;
 mod outbox;
 mod prepare;
+mod records;
 mod report;
+mod settings;
+mod store;
 
 use std::{fmt, future::pending, pin::pin, sync::atomic::AtomicBool, time::Duration};
 
@@ -22,14 +26,20 @@ use crate::{
     queue::Queue,
 };
 
+use records::Scope;
 use report::Reasons;
 pub use report::{Left, MoveReport};
 
+/// The name of the lock for the records of the state store. No queue has it.
+const ALL_STATE: &str = "*";
+
 type OnProgress = Box<dyn Fn(&MoveReport) + Send + Sync>;
 
-/// Moves jobs to another backend, at least once, with their ids, due times and keys.
+/// Moves jobs to another backend, at least once, with their ids, due times, keys and attempts.
 ///
-/// Attempts start over in the target. Running jobs stay in the source, and so do those that the
+/// [`run`](Self::run) first carries what the state store has: pauses, limits, steps, results, batches and schedules.
+///
+/// Running jobs stay in the source, and so do those that the
 /// target cannot hold, each with the later jobs of its ordering key. Stop or pause the workers of
 /// the source: a job that they start while it moves runs on both backends.
 ///
@@ -104,7 +114,7 @@ impl Mover {
         self
     }
 
-    /// Moves the waiting jobs and the dead letters. Waits while another mover has one of the queues.
+    /// Moves the shared state, the waiting jobs and the dead letters. Waits while another mover has one of the queues.
     ///
     /// # Errors
     /// An invalid setting, a target that is the source, [`Error::Unsupported`] if the source cannot
@@ -122,7 +132,7 @@ impl Mover {
     }
 
     /// Forwards jobs as they arrive, until `stop` completes: the source is an outbox. Dead letters
-    /// stay. Errors of the backends are logged and retried. Any number of processes may do this; one
+    /// and the shared state stay. Errors of the backends are logged and retried. Any number of processes may do this; one
     /// at a time serves each queue.
     ///
     /// # Errors
@@ -185,8 +195,17 @@ impl Mover {
 
     async fn move_all(&self) -> Result<()> {
         self.compare_backends().await?;
-        for queue in self.selected().await? {
-            self.locked(&queue, || self.move_queue(&queue)).await?;
+        let (queues, all) = (
+            self.selected().await?,
+            self.source.inspect()?.queues().await?,
+        );
+        let is_whole = self.queues.is_none() || all.iter().all(|queue| queues.contains(queue));
+        let scope = Scope { queues, is_whole };
+        self.locked(ALL_STATE, || Box::pin(self.carry_state(&scope)))
+            .await?;
+        for queue in &scope.queues {
+            self.locked(queue.as_str(), || Box::pin(self.move_queue(queue)))
+                .await?;
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ impl Mover {
         self.retried(|| self.compare_backends()).await?;
         let new_queues = stream::try_unfold(HashSet::new(), |known| self.next_queue(known));
         let forward = |queue: QueueName| async move {
-            self.retried(|| self.locked(&queue, || self.forward(&queue)))
+            self.retried(|| self.locked(queue.as_str(), || Box::pin(self.forward(&queue))))
                 .await
         };
         new_queues.try_for_each_concurrent(None, forward).await

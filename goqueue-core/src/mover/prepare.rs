@@ -6,12 +6,12 @@
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::{Mode, Mover};
 use crate::{
-    batch::BatchStart,
-    driver::{ExportedJob, NewJob, UniqueCapability, UniqueKey},
-    job::{Envelope, GROUP, Job, Route, TRACKED, check_key},
+    driver::{ExportedJob, Feature, NewJob, UniqueCapability, UniqueKey},
+    job::{BATCH, Envelope, GROUP, Route, TRACKED, check_key},
     state::now,
 };
 
@@ -30,7 +30,10 @@ pub(super) fn is_remembered(job: &NewJob) -> bool {
 /// The requirements of a job, which are readable in envelopes of any version.
 #[derive(Default, Deserialize)]
 pub(super) struct Needs {
-    name: String,
+    #[serde(default)]
+    member_of: Value,
+    #[serde(default)]
+    pub(super) is_debounced: bool,
     #[serde(default)]
     pub(super) requires: Vec<String>,
 }
@@ -43,14 +46,15 @@ impl Needs {
         needs
     }
 
-    /// Returns a requirement that may refer to existing records, such as that of a member of a batch.
-    pub(super) fn of_records(&self) -> Option<&String> {
-        // This job creates the records of its batch.
-        let mut words = self
-            .requires
-            .iter()
-            .filter(|_| self.name != BatchStart::NAME);
-        words.find(|word| *word != TRACKED)
+    /// Returns the id of the job's batch or workflow.
+    pub(super) fn batch(&self) -> Option<&str> {
+        self.member_of["id"].as_str()
+    }
+
+    /// Returns a requirement that may refer to records which this version does not know.
+    pub(super) fn unknown(&self) -> Option<&String> {
+        let is_known = |word: &str| word == TRACKED || (word == BATCH && self.batch().is_some());
+        self.requires.iter().find(|word| !is_known(word))
     }
 }
 
@@ -71,13 +75,13 @@ impl Mover {
             let hold = hold_left(&job).unwrap_or_default();
             UniqueKey { key, hold }
         });
-        self.check_fits(&job)?;
-        if exported.has_attempts
-            && !self.shares_state.load(Relaxed)
-            && Needs::of(&job.body).name == BatchStart::NAME
+        if self.target.driver().routing_for(Feature::Replace).is_none()
+            && Needs::of(&job.body).is_debounced
         {
-            return Err("has begun to create its batch, whose records do not move".into());
+            // The target would drop it for the job that it replaces. Their ordering key lets it run last instead.
+            job.unique = None;
         }
+        self.check_fits(&job)?;
         let hold = match (self.target.capabilities().unique, &job.unique) {
             (UniqueCapability::Exact, None) if job.ordering_key.is_some() => self.remember_for,
             (UniqueCapability::Exact | UniqueCapability::Window(_), None) => Duration::ZERO,
@@ -136,7 +140,7 @@ impl Mover {
                 .map_err(|error| error.to_string())?;
         }
         if !self.shares_state.load(Relaxed)
-            && let Some(word) = Needs::of(body).of_records()
+            && let Some(word) = Needs::of(body).unknown()
         {
             return Err(format!(
                 "requires `{word}`, whose records do not move: set `state.url` of the target to the store of the source"

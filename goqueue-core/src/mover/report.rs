@@ -15,7 +15,7 @@ const MAX_REASONS: usize = 10;
 pub struct MoveReport {
     /// Jobs that were moved.
     pub jobs: u64,
-    /// Those of them that had run before. Their attempts start over.
+    /// Those of them that had run before, and start over because a driver cannot move attempts.
     pub restarted: u64,
     /// Dead letters that were moved.
     pub dead_letters: u64,
@@ -23,6 +23,12 @@ pub struct MoveReport {
     pub duplicates: u64,
     /// Jobs that were dropped, since they were cancelled in the source.
     pub cancelled: u64,
+    /// Records that were copied to the state store of the target, such as steps, results and parts of batches.
+    pub records: u64,
+    /// The pauses, limits, holds and cancellations that now apply in the target too, in words.
+    pub carried: Vec<String>,
+    /// The parts of the shared state that the target did not get, in words, each with the reason.
+    pub not_carried: Vec<String>,
     /// What stays in the source. Incomplete if the mover was stopped.
     pub left: Vec<Left>,
 }

@@ -1,12 +1,13 @@
 //! Reads and removes jobs that move to another backend.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use goqueue_core::{
     DeadLetters, QueueName, Result,
-    driver::{Export, ExportedJob, NewJob, Transfer, UniqueKey},
+    driver::{AttemptsById, Export, ExportedJob, NewJob, PushOutcome, Transfer, UniqueKey},
 };
+use goqueue_sql::Snapshot;
 use sqlx::mysql::MySqlRow;
 
 use super::body;
@@ -24,23 +25,17 @@ const EXPORT: &str = "export jobs";
 #[async_trait]
 impl Transfer for MysqlDriver {
     async fn export(&self, queue: &QueueName) -> Result<Option<Box<dyn Export>>> {
-        let shared = self.shared();
-        let range = async {
-            let range = sql!("export_range", shared.settings.prefix, queue = Name(queue));
-            let answers = shared.ask(|| Message::of(&range)).await?;
-            let row = &answers[0].rows[0];
-            Ok((row::get(row, "first_seq")?, row::get(row, "last_seq")?))
-        };
-        let (Some(next), Some(last)) = shared.call(EXPORT, range).await? else {
-            return Ok(None);
-        };
         Ok(Some(Box::new(Pass {
-            shared: Arc::clone(shared),
+            shared: Arc::clone(self.shared()),
             queue: queue.clone(),
-            next,
-            last,
+            snapshot: Snapshot::default(),
             page: Vec::new(),
         })))
+    }
+
+    async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>> {
+        let shared = self.shared();
+        shared.call("push", shared.push_with(jobs, attempts)).await
     }
 
     fn sink(&self) -> Box<dyn DeadLetters> {
@@ -51,64 +46,78 @@ impl Transfer for MysqlDriver {
 struct Pass {
     shared: Arc<Shared>,
     queue: QueueName,
-    /// The first row that was not read yet.
-    next: u64,
-    /// The last row at the start. A later job may have to follow one that was not committed yet when the
-    /// pass came by.
-    last: u64,
+    snapshot: Snapshot,
     page: Vec<u64>,
 }
 
 #[async_trait]
 impl Export for Pass {
     async fn next(&mut self) -> Result<Vec<ExportedJob>> {
-        let jobs = self.shared.call(EXPORT, self.read()).await?;
-        self.page = jobs.iter().map(|job| job.stamp).collect();
-        self.next = self.page.last().unwrap_or(&self.last) + 1;
-        Ok(jobs)
+        loop {
+            if let Some(limit) = self.snapshot.wanted() {
+                let rows = self.shared.call(EXPORT, self.list(limit)).await?;
+                self.snapshot.fill(limit, rows);
+            }
+            if self.snapshot.unread().is_empty() {
+                return Ok(Vec::new());
+            }
+            let (jobs, last) = self.shared.call(EXPORT, self.read()).await?;
+            self.snapshot.pass(last);
+            self.page = jobs.iter().map(|job| job.stamp).collect();
+            if !jobs.is_empty() {
+                return Ok(jobs);
+            }
+        }
     }
 
     async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
+        self.snapshot.note_removal();
         let delete = self.shared.transact(|| self.delete(positions));
         self.shared.call("remove moved jobs", delete).await
     }
 }
 
 impl Pass {
-    async fn read(&self) -> Result<Vec<ExportedJob>, Fault> {
-        let prefix = &self.shared.settings.prefix;
-        let sizes = sql!(
-            "export_sizes",
-            prefix,
+    async fn list(&self, limit: usize) -> Result<Vec<u64>, Fault> {
+        let rows = sql!(
+            "export_rows",
+            self.shared.settings.prefix,
             queue = Name(&self.queue),
-            next = self.next,
-            last = self.last,
-            limit = ExportedJob::PAGE_JOBS
+            limit = limit
         );
-        let (mut seqs, mut bytes) = (Vec::<u64>::new(), 0);
-        for row in &self.shared.ask(|| Message::of(&sizes)).await?[0].rows {
-            seqs.push(row::get(row, "seq")?);
-            bytes += row::get::<u64>(row, "size")?;
+        let answers = self.shared.ask(|| Message::of(&rows)).await?;
+        answers[0]
+            .rows
+            .iter()
+            .map(|row| row::get(row, "seq"))
+            .collect()
+    }
+
+    /// Returns those jobs of the next page that still exist, and its last row.
+    async fn read(&self) -> Result<(Vec<ExportedJob>, Option<u64>), Fault> {
+        let (prefix, unread) = (&self.shared.settings.prefix, self.snapshot.unread());
+        let sizes = sql!("export_sizes", prefix, seqs = list(unread.iter().copied()));
+        let answers = self.shared.ask(|| Message::of(&sizes)).await?;
+        let sizes = by_seq(&answers[0].rows, |row| row::get::<u64>(row, "size"))?;
+        let (mut seqs, mut bytes) = (Vec::new(), 0);
+        for seq in unread {
+            seqs.push(*seq);
+            bytes += sizes.get(seq).unwrap_or(&0);
             if bytes >= ExportedJob::PAGE_BYTES as u64 {
                 break;
             }
         }
-        if seqs.is_empty() {
-            return Ok(Vec::new());
-        }
         let jobs = sql!(
             "export",
             prefix,
-            seqs = list(seqs),
+            seqs = list(seqs.iter().copied()),
             held = HELD,
             held_from = HELD_FROM
         );
         let answers = self.shared.ask(|| Message::of(&jobs)).await?;
-        answers[0]
-            .rows
-            .iter()
-            .map(|row| exported(row, &self.queue))
-            .collect()
+        let mut jobs = by_seq(&answers[0].rows, |row| exported(row, &self.queue))?;
+        let page = seqs.iter().filter_map(|seq| jobs.remove(seq)).collect();
+        Ok((page, seqs.last().copied()))
     }
 
     async fn delete(&self, positions: &[usize]) -> Result<usize, Fault> {
@@ -127,6 +136,15 @@ impl Pass {
     }
 }
 
+fn by_seq<T>(
+    rows: &[MySqlRow],
+    read: impl Fn(&MySqlRow) -> Result<T, Fault>,
+) -> Result<BTreeMap<u64, T>, Fault> {
+    rows.iter()
+        .map(|row| Ok((row::get(row, "seq")?, read(row)?)))
+        .collect()
+}
+
 fn exported(row: &MySqlRow, queue: &QueueName) -> Result<ExportedJob, Fault> {
     let key = |column| -> Result<_, Fault> {
         let key: Option<&[u8]> = row::get(row, column)?;
@@ -142,7 +160,13 @@ fn exported(row: &MySqlRow, queue: &QueueName) -> Result<ExportedJob, Fault> {
         unique: key("unique_key")?.map(UniqueKey::new),
     };
     let mut exported = ExportedJob::new(job, row::get(row, "seq")?);
-    exported.has_attempts = row::get::<u32>(row, "attempt")? > 0;
-    exported.must_stay = due_in > 0 && row::get::<u8>(row, "leased")? != 0;
+    let is_leased = row::get::<u8>(row, "leased")? != 0;
+    let lost = row::get::<u32>(row, "lost")?.saturating_add(is_leased.into());
+    exported.set_attempts(
+        row::get(row, "attempt")?,
+        lost,
+        row::get(row, "last_error")?,
+    );
+    exported.must_stay = due_in > 0 && is_leased;
     Ok(exported)
 }

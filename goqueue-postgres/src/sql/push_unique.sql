@@ -1,13 +1,13 @@
 -- Stores jobs whose unique key is free, and returns their ids.
 WITH new AS MATERIALIZED (
-    SELECT queue, id::uuid, delay, ordering_key, body, unique_key, hold, place
+    SELECT queue, id::uuid, delay, ordering_key, body, unique_key, hold, attempt, lost, last_error, place
     FROM unnest($1::text[], $2::text[], $3::float8[], $4::text[], $5::bytea[],
-        $6::text[], $7::float8[])
-        WITH ORDINALITY AS new (queue, id, delay, ordering_key, body, unique_key, hold, place)
+        $6::text[], $7::float8[], $8::bigint[], $9::bigint[], $10::text[])
+        WITH ORDINALITY AS new (queue, id, delay, ordering_key, body, unique_key, hold, attempt, lost, last_error, place)
 ), stored AS (
-    INSERT INTO goqueue_jobs (queue, id, visible_after, ordering_key, unique_key, body)
+    INSERT INTO goqueue_jobs (queue, id, visible_after, ordering_key, unique_key, body, attempt, lost, last_error)
     SELECT queue, id, statement_timestamp() + make_interval(secs => delay + place / 1e6),
-        ordering_key, unique_key, body
+        ordering_key, unique_key, body, attempt, lost, last_error
     FROM new
     WHERE coalesce((
         SELECT held_until FROM goqueue_held_keys AS held

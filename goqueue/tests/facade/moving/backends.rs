@@ -18,21 +18,6 @@ use tokio::{sync::Notify, time::Instant};
 use super::{End, Fate, HOUR, guarded, label, of_key, pair};
 use crate::support::url;
 
-macro_rules! on_pairs {
-    ($($test:ident),+) => {$(
-        mod $test {
-            on_pairs!($test: sqlite postgres, postgres redis, redis mysql, mysql memory, memory sqlite, redis_cluster memory);
-        }
-    )+};
-    ($test:ident: $($source:ident $target:ident),+) => {$(
-        #[tokio::test]
-        async fn $source() {
-            let (source, target) = super::pair(stringify!($source), stringify!($target)).await;
-            super::$test(source, target).await;
-        }
-    )+};
-}
-
 on_pairs!(
     ids_times_keys_and_dead_letters_arrive,
     a_crash_at_every_step_loses_nothing_and_keeps_the_order,
@@ -70,7 +55,7 @@ async fn ids_times_keys_and_dead_letters_arrive(source: End, target: End) {
             report.dead_letters,
             report.left
         ),
-        (5, 1, 2, vec![])
+        (5, 0, 2, vec![])
     );
     // No backend takes a job that returns for one that it has seen.
     for (from, to) in [(&target, &source), (&source, &target)] {

@@ -2,9 +2,30 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
+/// Runs tests with each backend as a source and as a target.
+macro_rules! on_pairs {
+    ($($test:ident),+) => {$(
+        mod $test {
+            on_pairs!($test: sqlite postgres, postgres redis, redis mysql, mysql memory, memory sqlite, redis_cluster memory);
+        }
+    )+};
+    ($test:ident: $($source:ident $target:ident),+) => {$(
+        #[tokio::test]
+        async fn $source() {
+            let (source, target) = $crate::moving::pair(stringify!($source), stringify!($target)).await;
+            super::$test(source, target).await;
+        }
+    )+};
+}
+
 mod backends;
+mod batches;
+mod open_transactions;
+mod replacing;
 mod rules;
 mod sqs;
+mod state;
+mod workers;
 
 use std::{fmt, future::pending, sync::Arc, time::Duration};
 
@@ -65,7 +86,11 @@ impl End {
             "sqs" | "fifo" => support::sqs("move", backend == "fifo"),
             server => url(&format!("GOQUEUE_TEST_{}_URL", server.to_uppercase())),
         };
-        let queue = Queue::connect(&patient(&url, "")).await.unwrap();
+        // A move takes the whole state store, so each test has its own tables and keys.
+        let own = &name.as_str()[8..];
+        let settings =
+            format!("postgres.schema = 'm{own}'\nmysql.prefix = 'm{own}'\nredis.prefix = 'm{own}'");
+        let queue = Queue::connect(&patient(&url, &settings)).await.unwrap();
         Self {
             queue,
             name: name.clone(),

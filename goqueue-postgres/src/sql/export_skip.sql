@@ -1,2 +1,0 @@
--- Returns the next row of any queue.
-SELECT min(seq) AS seq FROM goqueue_jobs WHERE seq > $1
