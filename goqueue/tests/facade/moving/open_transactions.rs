@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use goqueue::driver::{Export, ExportedJob, Reserved, Settlement, Verdict};
 use goqueue_mysql::sqlx::MySql;
-use goqueue_postgres::sqlx::{Connection, Database, Postgres, Transaction};
+use goqueue_postgres::sqlx::{Connection, Database, Postgres, Transaction, raw_sql};
 
 use super::{End, HOUR, pair, workers::Label};
 use crate::support::url;
@@ -19,6 +19,44 @@ fn labels(page: &[ExportedJob]) -> impl Iterator<Item = String> {
         let envelope = goqueue::Envelope::decode(&exported.job.body).unwrap();
         serde_json::from_str(envelope.payload.get()).unwrap()
     })
+}
+
+/// Numbers of jobs at which a server would rather scan a new table than use its index.
+const SMALL_TABLES: [u64; 4] = [1, 3, 30, 600];
+
+async fn fill_mixed(end: &End, count: u64) {
+    let job = |n| match n % 3 {
+        0 => end
+            .job("k")
+            .ordering_key(format!("k{n}"))
+            .unique_key(format!("u{n}")),
+        1 => end.job("p"),
+        _ => end.job("g").group("g").group_concurrency(1_000),
+    };
+    end.fill((0..count).map(job)).await;
+}
+
+async fn settle_in_every_way(end: &End, count: u64) {
+    let (delay, error) = (Duration::ZERO, "no".into());
+    for verdict in [
+        Verdict::Release { delay },
+        Verdict::Retry { delay, error },
+        Verdict::Ack,
+    ] {
+        let mut jobs = Vec::new();
+        while (jobs.len() as u64) < count {
+            jobs.extend(end.reserve(600, HOUR).await);
+        }
+        let settle = |job: Reserved| Settlement {
+            lease: job.lease,
+            verdict: verdict.clone(),
+        };
+        end.queue
+            .driver()
+            .settle(jobs.into_iter().map(settle).collect())
+            .await
+            .unwrap();
+    }
 }
 
 macro_rules! on_databases {
@@ -70,40 +108,34 @@ macro_rules! on_databases {
                 assert_eq!(source.move_to(&target).await.jobs, 1);
             }
 
-            /// The tables are new, so a server would rather scan them than use an index.
             #[tokio::test]
-            async fn an_open_transaction_holds_up_neither_a_mover_nor_a_worker() {
+            async fn an_open_transaction_does_not_hold_up_a_mover() {
                 let (source, target, mut connection) = start().await;
                 let mut tx = connection.begin().await.unwrap();
                 enqueue(&source, &mut tx, "a1").await;
-                for count in [1, 3, 30, 600] {
-                    let jobs = || (0..count).map(|n| match n % 3 {
-                        0 => source.job("k").ordering_key(format!("k{n}")).unique_key(format!("u{n}")),
-                        1 => source.job("p"),
-                        _ => source.job("g").group("g").group_concurrency(1_000),
-                    });
-                    source.fill(jobs()).await;
+                for count in SMALL_TABLES {
+                    fill_mixed(&source, count).await;
                     assert_eq!(source.move_to(&target).await.jobs, count);
                     target.work_all().await;
-                    source.fill(jobs()).await;
-                    let retry = Verdict::Retry { delay: Duration::ZERO, error: "no".into() };
-                    let release = Verdict::Release { delay: Duration::ZERO };
-                    for verdict in [release, retry, Verdict::Ack] {
-                        let mut jobs = Vec::new();
-                        while (jobs.len() as u64) < count {
-                            jobs.extend(source.reserve(600, HOUR).await);
-                        }
-                        let settle = |job: Reserved| Settlement {
-                            lease: job.lease,
-                            verdict: verdict.clone(),
-                        };
-                        source.queue.driver().settle(jobs.into_iter().map(settle).collect()).await.unwrap();
-                    }
-                    assert_eq!(source.live().await, 0);
                 }
                 tx.commit().await.unwrap();
                 source.move_to(&target).await;
                 assert_eq!(target.work_all().await, ["a1"]);
+            }
+
+            #[tokio::test]
+            async fn an_open_transaction_does_not_hold_up_a_worker() {
+                let (source, _, mut connection) = start().await;
+                // At a higher level, InnoDB may also lock the gap in the index before the new row.
+                let level = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
+                raw_sql(level).execute(&mut connection).await.unwrap();
+                let mut tx = connection.begin().await.unwrap();
+                enqueue(&source, &mut tx, "a1").await;
+                for count in SMALL_TABLES {
+                    fill_mixed(&source, count).await;
+                    settle_in_every_way(&source, count).await;
+                    assert_eq!(source.live().await, 0);
+                }
             }
         }
     )+};
