@@ -47,3 +47,8 @@ pub(crate) async fn take_daily_turn(store: &dyn StateStore, work: String) -> Res
     };
     Ok(store.write(vec![write]).await? == [WriteOutcome::Done])
 }
+
+/// Gives no caller a turn for this long, after the work of one was completed.
+pub(crate) async fn end_turn(store: &dyn StateStore, work: String, pause: Duration) -> Result<()> {
+    renew(store, vec![RecordKey::new("turn", work)], pause).await
+}

@@ -21,7 +21,7 @@ pub use crate::{
     control::{MAX_CANCELLED, Pause, PauseInfo},
     outcome::{Cancelled, JobDetails, JobRef, JobStatus, MAX_OUTPUT, Progress},
 };
-pub(crate) use expiry::{renew, take_daily_turn};
+pub(crate) use expiry::{end_turn, renew, take_daily_turn};
 pub(crate) use format::{Versioned, encode, newer_format, replace};
 pub use workers::WorkerInfo;
 pub(crate) use workers::{REPORT_INTERVAL, reports, store_time, worker_key};

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, iter, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{KEEP, key};
+use super::{KEEP, key, strays};
 use crate::{
     driver::{InspectCapability, PageRequest, Record, RecordKey, RecordWrite, StateStore},
     error::Result,
@@ -119,9 +119,11 @@ async fn write(
 impl Queue {
     /// Renews or deletes the steps of the jobs that have not run for a month.
     pub(crate) async fn review_steps(&self) {
-        if let Some(store) = self.state_store()
-            && let Err(error) = review(self, store).await
-        {
+        let Some(store) = self.state_store() else {
+            return;
+        };
+        let results = [review(self, store).await, strays::search(self, store).await];
+        for error in results.into_iter().filter_map(Result::err) {
             tracing::debug!(%error, "failed to review the steps of waiting jobs");
         }
     }
@@ -173,11 +175,7 @@ async fn check(
         value: mut index,
     } = found;
     let exists = if queue.capabilities().inspect == InspectCapability::Full {
-        let (inspect, name) = (queue.inspect()?, &index.queue);
-        // The job is looked up twice, since it may die or be requeued in between.
-        inspect.job(name, job).await?.is_some()
-            || inspect.dead_letter(name, job).await?.is_some()
-            || inspect.job(name, job).await?.is_some()
+        exists(queue, &index.queue, job).await?
     } else {
         // SQS keeps a job that is due for 14 days, and a dead letter for as long.
         now < index.due_at + MONTH
@@ -188,4 +186,13 @@ async fn check(
     renew_all(store, job, index.names.iter()).await?;
     index.renewed_at = now;
     write(store, job, Some(&stored), &index).await
+}
+
+/// Returns whether a job is in a queue or among its dead letters.
+pub(super) async fn exists(queue: &Queue, name: &QueueName, job: JobId) -> Result<bool> {
+    let inspect = queue.inspect()?;
+    // The job is looked up twice, since it may die or be requeued in between.
+    Ok(inspect.job(name, job).await?.is_some()
+        || inspect.dead_letter(name, job).await?.is_some()
+        || inspect.job(name, job).await?.is_some())
 }

@@ -1,6 +1,7 @@
 //! Steps: parts of a handler that a retry skips. See [`JobContext::step`].
 
 mod index;
+mod strays;
 
 use std::{collections::BTreeSet, time::Duration};
 

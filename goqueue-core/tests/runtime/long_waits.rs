@@ -171,3 +171,32 @@ async fn earlier_errors_outlast_a_snooze_and_a_pause() {
         assert_eq!(shop.records().await, 3);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn steps_without_an_index_last_as_long_as_their_job() {
+    let shop = Shop::new(Order::Snoozes(90)).await;
+    shop.test.queue().pause("default").await.unwrap();
+    let step = |key, days| RecordWrite {
+        expires_in: Some(DAY * days),
+        ..RecordWrite::new(
+            key,
+            WriteCondition::Absent,
+            Some(Record::new(br#"{"v":1,"value":7}"#.to_vec())),
+        )
+    };
+    // One of an older worker, and many whose worker was lost before it could delete them.
+    let gone =
+        Vec::from_iter((0..300).map(|_| RecordKey::new("step", format!("{}/a", JobId::new()))));
+    let writes = gone
+        .iter()
+        .map(|key| step(key.clone(), 400))
+        .chain([step(shop.step(), 30)]);
+    let store = shop.test.queue().state_store().unwrap();
+    store.write(writes.collect()).await.unwrap();
+    shop.drain_after(29).await;
+    shop.drain_after(40).await;
+    assert_eq!(store.read(gone).await.unwrap().iter().flatten().count(), 0);
+    shop.test.queue().resume("default").await.unwrap();
+    shop.drain_after(0).await;
+    assert_eq!(shop.runs_and_charges(), [1, 0]);
+}

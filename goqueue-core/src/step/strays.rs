@@ -1,0 +1,95 @@
+//! Finds steps that no index renews: those of older workers, which keep them for only a month, and those of lost workers.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use super::{KEEP, delete, index};
+use crate::{
+    driver::{InspectCapability, PageRequest, RecordWrite, StateStore},
+    error::Result,
+    job::{JobId, QueueName},
+    queue::Queue,
+    state::{end_turn, take_daily_turn},
+};
+
+const MONTH: Duration = Duration::from_secs(30 * 24 * 3600);
+/// The time between two complete searches. Less than the steps of older workers last.
+const INTERVAL: Duration = Duration::from_secs(20 * 24 * 3600);
+const PAGE: usize = 100;
+/// Every worker reads this many pages, and only one the others.
+const FIRST_PAGES: usize = 2;
+const WORK: &str = "stray steps";
+
+pub(super) async fn search(queue: &Queue, store: &dyn StateStore) -> Result<()> {
+    let (mut request, mut pages) = (PageRequest::first(PAGE), 0);
+    loop {
+        let page = queue
+            .within_deadline(WORK, store.scan(request.clone()))
+            .await?;
+        let mut strays = BTreeMap::<_, BTreeSet<_>>::new();
+        for (job, name, left) in page.items.iter().filter_map(stray) {
+            strays
+                .entry((job, left <= MONTH))
+                .or_default()
+                .insert(name.to_owned());
+        }
+        for ((job, expires_soon), names) in strays {
+            queue
+                .within_deadline(WORK, adopt(queue, store, job, names, expires_soon))
+                .await?;
+        }
+        (request.after, pages) = (page.next, pages + 1);
+        if request.after.is_none() {
+            break;
+        }
+        if pages == FIRST_PAGES
+            && !queue
+                .within_deadline(WORK, take_daily_turn(store, WORK.into()))
+                .await?
+        {
+            return Ok(());
+        }
+    }
+    if pages > FIRST_PAGES {
+        queue
+            .within_deadline(WORK, end_turn(store, WORK.into(), INTERVAL))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the job, the name and the time left of a step that was not renewed in time.
+fn stray(record: &RecordWrite) -> Option<(JobId, &str, Duration)> {
+    let left = record.expires_in.filter(|left| *left < KEEP - MONTH * 2)?;
+    let (job, name) = record
+        .key
+        .id
+        .split_once('/')
+        .filter(|_| record.key.kind == "step")?;
+    Some((job.parse().ok()?, name, left))
+}
+
+async fn adopt(
+    queue: &Queue,
+    store: &dyn StateStore,
+    job: JobId,
+    names: BTreeSet<String>,
+    expires_soon: bool,
+) -> Result<()> {
+    if queue.capabilities().inspect != InspectCapability::Full {
+        // Neither the queue nor the due time of the job can be found out.
+        return index::keep(store, job, QueueName::new("default")?, names, KEEP - MONTH).await;
+    }
+    for name in queue.inspect()?.queues().await? {
+        if index::exists(queue, &name, job).await? {
+            return index::keep(store, job, name, names, Duration::ZERO).await;
+        }
+    }
+    // A step of an older worker may be recent, and its job on the way to another backend.
+    if expires_soon {
+        return Ok(());
+    }
+    delete(store, job, &names).await
+}
