@@ -3,7 +3,11 @@
 //! A new member is pushed first and counted afterwards, while the adding one keeps the batch open. So a batch never waits
 //! for a job that was not stored.
 
-use std::{collections::HashMap, ops::Deref, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashMap},
+    ops::Deref,
+    sync::Arc,
+};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -26,8 +30,11 @@ use crate::{
         JobError,
         membership::{JobCopy, Membership, Role},
     },
-    queue::{Enqueue, Enqueued, IntoEnqueue},
+    queue::{Enqueue, Enqueued, IntoEnqueue, Prepared},
 };
+
+/// Begins the copy keys of the members that the creator of a batch with a key adds. No number of a member looks like it.
+pub(super) const CREATOR: &str = "key-";
 
 /// The batch of a running job, from [`JobContext::batch`]. Has all methods of [`Batch`] as well.
 #[derive(Clone, Debug)]
@@ -43,6 +50,16 @@ pub(super) struct Added {
     seen: Mutex<HashMap<u64, u64>>,
     /// The batch of a job of a workflow.
     fan: OnceCell<Box<Ledger>>,
+}
+
+impl Added {
+    /// Returns the copy key of the next job. By content, not by position: a run that adds in another order must lose nothing.
+    pub(super) fn key(&self, prefix: &str, job: &Enqueue) -> String {
+        let (fingerprint, mut seen) = (job.fingerprint(), self.seen.lock());
+        let nth = seen.entry(fingerprint).or_default();
+        *nth += 1;
+        format!("{prefix}{fingerprint:x}-{nth}")
+    }
 }
 
 impl JobContext {
@@ -127,25 +144,38 @@ impl CurrentBatch {
             ),
             _ => return Err(Error::BatchClosed(self.id)),
         };
-        // By content, not by position: an attempt that adds in another order must lose nothing.
-        let key = |job: &Enqueue| {
-            let (fingerprint, mut seen) = (job.fingerprint(), added.seen.lock());
-            let nth = seen.entry(fingerprint).or_default();
-            *nth += 1;
-            format!("{parent:x}-{fingerprint:x}-{nth}")
-        };
-        let keys = jobs.iter().map(key).collect();
-        ledger.add(head, keys, jobs).await
+        let prefix = format!("{parent:x}-");
+        let keys = jobs.iter().map(|job| added.key(&prefix, job)).collect();
+        let prepare = |job: Enqueue, of| job.prepare_as(&ledger.queue, of);
+        ledger.add(head, keys, jobs, prepare).await
     }
 }
 
 impl Ledger {
+    /// Adds members for the creator of a batch with a key. Returns false if it is complete or cancelled already.
+    pub(super) async fn fill<T>(
+        &self,
+        keys: Vec<String>,
+        jobs: Vec<T>,
+        prepare: impl Fn(T, Membership) -> Result<Prepared>,
+    ) -> Result<bool> {
+        let head = self.update_head(Head::resume).await?;
+        if head.is_sealed || head.cancelled_at.is_some() {
+            return Ok(false);
+        }
+        match self.add(&head, keys, jobs, prepare).await {
+            Err(Error::BatchClosed(_)) => Ok(false),
+            added => added.map(|_| true),
+        }
+    }
+
     /// Adds the jobs whose keys are new. The token of a copy is its number in the batch.
-    async fn add(
+    async fn add<T>(
         &self,
         head: &Head,
         keys: Vec<String>,
-        jobs: Vec<Enqueue>,
+        jobs: Vec<T>,
+        prepare: impl Fn(T, Membership) -> Result<Prepared>,
     ) -> Result<Vec<Enqueued>> {
         let mut chosen = self.chosen(&keys).await?;
         let mut new: Vec<_> = keys.into_iter().zip(jobs).enumerate().collect();
@@ -161,13 +191,14 @@ impl Ledger {
                 id: self.id,
                 role: Role::Member(token),
                 copy: Some(copy.clone()),
+                has_key: false,
             };
-            let job = job.prepare_as(&self.queue, membership)?;
+            let job = prepare(job, membership)?;
             copies.push((at, copy, job.job.queue.clone()));
             prepared.push(job);
         }
         let (mut places, mut stored, mut duplicates) = (Vec::new(), Vec::new(), Vec::new());
-        let pushed = self.queue.push_all(prepared).await?;
+        let pushed = self.push(prepared).await?;
         for ((at, copy, queue), pushed) in copies.into_iter().zip(pushed) {
             let copy = match pushed {
                 Enqueued::Stored(_) => Some(copy),
@@ -225,22 +256,18 @@ impl Ledger {
     async fn fan_out(&self, head: &Head, at: usize) -> Result<Box<Self>> {
         let fan = Box::new(self.fan(at));
         if fan.head().await?.is_none() {
-            let job = self
-                .graph()
-                .await?
-                .0
-                .get(at - CALLBACKS)
-                .map_or("", |node| &node.name);
+            let job = self.graph().await?.0.get(at - CALLBACKS);
             let head = Head {
-                name: format!("{}: {job}", head.name),
-                deadline: head.deadline,
+                name: format!("{}: {}", head.name, job.map_or("", |job| &job.name)),
+                deadline: head.patience(),
                 keep: head.keep,
                 parent: Some((self.id, at)),
                 initial: 1,
                 is_sealed: true,
+                queues: job.map(|job| BTreeSet::from([job.queue.clone()])),
                 ..Head::default()
             };
-            fan.create(Definition::new(head)).await?;
+            fan.create(Definition::new(head), None).await?;
         }
         let mark = |head: &mut Head| {
             for from in [Mark::Released, Mark::Queued, Mark::Dead] {

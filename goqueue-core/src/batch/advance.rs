@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{
     BatchEnd, BatchState,
     definition::StoredJob,
-    head::{CANCEL_WAIT, Head, Kind},
+    head::{CALLBACKS, Head, Kind},
     ledger::{CHUNK, Ledger, random},
     marks::Mark,
 };
@@ -46,7 +46,11 @@ impl Ledger {
                     .get(*at)
                     .is_some_and(|mark| !mark.has_fanned_out())
                 {
-                    repairs |= head.dependents.record(*at, *mark);
+                    repairs |= head.record(*at, *mark);
+                    // A job of a workflow that was given up had been pushed after all, and has run.
+                    head.is_sealed |= *at >= CALLBACKS
+                        && head.cancelled_at.is_none()
+                        && matches!(mark, Mark::Succeeded | Mark::Dead);
                 }
             }
             repairs
@@ -128,7 +132,9 @@ impl Ledger {
             };
             let pushed = |head: &mut Head| {
                 for (at, mark) in released.iter().zip(&marks) {
-                    head.dependents.change(*at, Mark::Released, *mark);
+                    if head.dependents.get(*at) == Mark::Released {
+                        head.record(*at, *mark);
+                    }
                 }
                 head.senders.retain(|sender| *sender != token);
                 false
@@ -177,7 +183,9 @@ impl Ledger {
                 self.check_at(now + OTHER_SENDER).await?;
             }
             released.retain(|at| repairs || is_new(at));
+            head.has_copies |= !released.iter().all(is_new);
             if head == *before {
+                self.remember(&head);
                 return Ok((Some(head), released));
             }
             head.changed_at = now;
@@ -188,8 +196,12 @@ impl Ledger {
                 .swap(self.head_key(), Some(&found.stored), &head, &mut conflicts)
                 .await?
             {
+                self.remember(&head);
                 if head.state != before.state && head.ended_at.is_some() {
                     self.report_end(&head);
+                    if head.is_final() {
+                        self.delete_unused_jobs(&head).await;
+                    }
                 }
                 return Ok((Some(head), released));
             }
@@ -202,7 +214,19 @@ impl Ledger {
         for chunk in dependents.chunks(CHUNK) {
             let keys: Vec<_> = chunk.iter().map(|at| self.job_key(*at)).collect();
             let jobs = self.read_documents::<StoredJob>(&keys).await?;
-            marks.extend(self.push_stored(jobs).await?);
+            // The payload is gone if an earlier copy has ended by now.
+            let is_stored: Vec<_> = jobs.iter().map(Option::is_some).collect();
+            let mut pushed = self
+                .push_stored(jobs.into_iter().flatten().collect())
+                .await?
+                .into_iter();
+            let mark = |is_stored: bool| is_stored.then(|| pushed.next()).flatten();
+            marks.extend(
+                is_stored
+                    .into_iter()
+                    .map(mark)
+                    .map(|mark| mark.unwrap_or(Mark::Released)),
+            );
         }
         Ok(marks)
     }
@@ -220,38 +244,5 @@ impl Ledger {
             tracing::debug!(id = %end.id, name = head.name, state = %end.state, "{} ended", end.kind);
         }
         self.queue.report_batch_end(&end);
-    }
-
-    /// Cancels the batch unless all of its jobs have ended. Returns whether it is cancelled.
-    pub(super) async fn cancel(&self) -> Result<bool> {
-        let Some(head) = self.cancel_only().await? else {
-            return Ok(false);
-        };
-        self.cancel_fans(&head).await?;
-        Ok(head.cancelled_at.is_some())
-    }
-
-    async fn cancel_only(&self) -> Result<Option<Head>> {
-        let now = self.now().await?;
-        // First, so that workers finish what this caller begins.
-        self.check_at(now + CANCEL_WAIT).await?;
-        let cancel = |head: &mut Head| {
-            if matches!(head.state, BatchState::Running | BatchState::Expired) {
-                head.cancelled_at.get_or_insert(now);
-            }
-        };
-        self.advance(false, cancel).await
-    }
-
-    /// Cancels the batches of a cancelled workflow.
-    pub(super) async fn cancel_fans(&self, head: &Head) -> Result<()> {
-        if head.cancelled_at.is_some() {
-            for at in 0..head.dependents.0.len() {
-                if head.dependents.get(at).has_fanned_out() {
-                    self.fan(at).cancel_only().await?;
-                }
-            }
-        }
-        Ok(())
     }
 }

@@ -3,7 +3,8 @@ use tracing::Instrument;
 
 use super::{
     Batch, BatchStart,
-    definition::{Options, StoredJob, option_setters},
+    add::{Added, CREATOR},
+    definition::{Definition, Options, StoredJob, option_setters},
     head::Kind,
     ledger::Ledger,
     marks::Mark,
@@ -50,16 +51,22 @@ impl BatchBuilder {
     ///
     /// # Errors
     /// As for [`Queue::enqueue`], and [`Error::Unsupported`](crate::Error::Unsupported) without a state store. After an
-    /// error, or if the future is dropped, the batch is cancelled if the store can be reached. Some members may have run.
+    /// error, or if the future is dropped, some members may have run. A batch with a [`key`](Self::key) then stays incomplete
+    /// until the call is repeated. One without is cancelled if the store can be reached.
     pub fn enqueue_all<'a>(
         self,
         jobs: impl IntoIterator<Item: IntoEnqueue, IntoIter: Send + 'a>,
     ) -> BoxFuture<'a, Result<Batch>> {
-        let (span, mut jobs) = (self.options.span(), jobs.into_iter().fuse());
+        let options = self.options.finish(false);
+        let (span, mut jobs) = (options.span(), jobs.into_iter().fuse());
         let enqueue = async move {
-            let (ledger, mut definition) = self.options.define()?;
+            let (ledger, mut definition) = options.define()?;
+            if let Some(key) = definition.head.key.clone() {
+                return enqueue_with_key(&ledger, &key, definition, &mut jobs).await;
+            }
             let mut chunk = prepare(&ledger, 0, next_chunk(&ledger.queue, &mut jobs))?;
             definition.head.initial = chunk.len() as u64;
+            definition.head.note_jobs(&chunk);
             let fill = async {
                 let mut first = 0;
                 loop {
@@ -91,19 +98,47 @@ impl BatchBuilder {
     /// # Errors
     /// If a job or an option is invalid.
     pub fn into_job(self, jobs: impl IntoIterator<Item: IntoEnqueue>) -> Result<BatchStart> {
-        let _span = self.options.span().entered();
-        let (ledger, mut definition) = self.options.define()?;
-        let mut members = Vec::new();
+        let options = self.options.finish(true);
+        let _span = options.span().entered();
+        let (ledger, mut definition) = options.define()?;
+        let (mut members, mut keys, added) = (Vec::new(), Vec::new(), Added::default());
         for (number, job) in (0..).zip(jobs) {
-            members.push(StoredJob::new(
-                &ledger,
-                Role::Member(number),
-                job.into_enqueue(&ledger.queue),
-            )?);
+            let job = job.into_enqueue(&ledger.queue);
+            if definition.head.key.is_some() {
+                keys.push(added.key(CREATOR, &job));
+            }
+            members.push(StoredJob::new(&ledger, Role::Member(number), job)?);
         }
-        definition.head.initial = members.len() as u64;
-        Ok(BatchStart::new(ledger.id, definition, members))
+        if definition.head.key.is_none() {
+            definition.head.initial = members.len() as u64;
+        }
+        Ok(BatchStart::new(ledger.id, definition, members, keys))
     }
+}
+
+/// Adds the members as a member does, so that a call that is repeated or concurrent adds none twice.
+async fn enqueue_with_key(
+    own: &Ledger,
+    key: &str,
+    definition: Definition,
+    jobs: &mut impl Iterator<Item: IntoEnqueue>,
+) -> Result<Batch> {
+    let (ledger, head) = own.claim(key, definition).await?;
+    let (mut is_open, added) = (
+        !head.is_sealed && head.cancelled_at.is_none(),
+        Added::default(),
+    );
+    while is_open {
+        let chunk = next_chunk(&ledger.queue, jobs);
+        if chunk.is_empty() {
+            ledger.commit(false).await?;
+            break;
+        }
+        let keys = chunk.iter().map(|job| added.key(CREATOR, job)).collect();
+        let prepare = |job: Enqueue, of| job.prepare_as(&ledger.queue, of);
+        is_open = ledger.fill(keys, chunk, prepare).await?;
+    }
+    Ok(ledger.queue.batch_by_id(ledger.id))
 }
 
 pub(super) fn next_chunk(
@@ -127,6 +162,7 @@ fn prepare(ledger: &Ledger, first: u64, jobs: Vec<Enqueue>) -> Result<Vec<Prepar
         id: ledger.id,
         role: Role::Member(number),
         copy: None,
+        has_key: false,
     };
     (first..)
         .zip(jobs)
@@ -136,7 +172,7 @@ fn prepare(ledger: &Ledger, first: u64, jobs: Vec<Enqueue>) -> Result<Vec<Prepar
 
 /// Pushes members, and returns how many numbers they have used.
 async fn push(ledger: &Ledger, first: u64, jobs: Vec<Prepared>) -> Result<u64> {
-    let pushed = ledger.queue.push_all(jobs).await?;
+    let pushed = ledger.push(jobs).await?;
     let duplicates: Vec<_> = (first..)
         .zip(&pushed)
         .filter(|(_, pushed)| pushed.is_duplicate())

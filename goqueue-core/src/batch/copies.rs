@@ -5,26 +5,36 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    BatchId,
+    add::CREATOR,
+    cleanup::KEEP_PENDING,
     head::Head,
-    ledger::{Ledger, insert},
-    timers::KEEP_PENDING,
+    ledger::{CHUNK, Ledger, insert},
+    marks::Mark,
 };
 use crate::{
-    driver::{InspectCapability, RecordKey, RecordWrite, WriteOutcome},
+    driver::{PageRequest, RecordKey, RecordWrite, WriteOutcome},
     error::Result,
     job::{Envelope, JobId, QueueName, membership::JobCopy},
 };
+
+const COPY: &str = "batchcopy";
+/// The maximum number of calls that list the records of added members before a timer is set again.
+const MAX_LISTS: usize = 200;
 
 /// The copy that runs.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Chosen {
     pub(super) token: u64,
     pub(super) job: JobId,
+    /// Whether it had been chosen before this call.
+    #[serde(skip)]
+    pub(super) is_repeated: bool,
 }
 
 impl Ledger {
     fn copy_key(&self, key: &str) -> RecordKey {
-        self.key("batchcopy", key)
+        self.key(COPY, key)
     }
 
     /// Returns the copies that were chosen for these keys.
@@ -41,11 +51,10 @@ impl Ledger {
         queue: &QueueName,
         holder: JobId,
     ) -> Result<Option<JobCopy>> {
-        let live = match self.queue.capabilities().inspect {
-            InspectCapability::Full => self.queue.inspect()?.job(queue, holder).await?,
-            _ => None,
-        };
-        let Some(live) = live else {
+        if key.starts_with(CREATOR) && BatchId::of_job(holder).is_none_or(|(id, _)| id != self.id) {
+            return Ok(None);
+        }
+        let Some(live) = self.look_up(queue, holder).await? else {
             // It has ended, so it was chosen when it started.
             let chosen = self.chosen(std::slice::from_ref(&key)).await?[0];
             return Ok(chosen.map(|Chosen { token, .. }| JobCopy { key, token }));
@@ -66,12 +75,14 @@ impl Ledger {
             let own = Chosen {
                 token: copy.token,
                 job: *job,
+                is_repeated: false,
             };
             chosen.push(own);
             writes.push(RecordWrite {
-                expires_in: Some(Duration::from_millis(
-                    head.deadline + head.keep.max(KEEP_PENDING),
-                )),
+                // The keys of added members are not known, so their records are found by listing them.
+                expires_in: (!copy.key.contains('-')).then(|| {
+                    Duration::from_millis(head.deadline.saturating_add(head.keep.max(KEEP_PENDING)))
+                }),
                 ..insert(self.copy_key(&copy.key), &own)
             });
         }
@@ -82,7 +93,50 @@ impl Ledger {
             .unzip();
         for (at, first) in taken.into_iter().zip(self.chosen(&keys).await?) {
             chosen[at] = first.unwrap_or(chosen[at]);
+            chosen[at].is_repeated = true;
         }
         Ok(chosen)
+    }
+
+    /// Deletes the choices. Returns false if some are left.
+    pub(super) async fn delete_copies(&self, head: &Head) -> Result<bool> {
+        let prefix = self.copy_key("").id;
+        let (mut after, mut lists) = ((head.added > 0).then(|| prefix.clone()), 0);
+        while after.is_some() {
+            if lists == MAX_LISTS {
+                return Ok(false);
+            }
+            lists += 1;
+            let list = self.store()?.list(
+                COPY,
+                PageRequest {
+                    limit: CHUNK,
+                    after,
+                },
+            );
+            let page = self.queue.within_deadline("read state", list).await?;
+            let own = page
+                .items
+                .into_iter()
+                .filter(|(id, _)| id.starts_with(&prefix));
+            self.delete(own.map(|(id, _)| RecordKey::new(COPY, id)).collect())
+                .await?;
+            after = page.next.filter(|next| next.starts_with(&prefix));
+        }
+        let is_used = |at: &usize| head.dependents.get(*at) != Mark::Void;
+        let dependents = (0..head.dependents.0.len()).filter(is_used);
+        let mut keys: Vec<_> = dependents.map(|at| format!("d{at}")).collect();
+        // Only members that were unpacked have one. An earlier release does not say whether they were.
+        if head.is_accepted || (head.initial > 0 && self.chosen(&["m0".into()]).await?[0].is_some())
+        {
+            keys.extend((0..head.initial).map(|number| format!("m{number}")));
+        }
+        keys.reverse();
+        let keys = keys
+            .iter()
+            .map(|key| self.copy_key(key))
+            .chain([self.early_key()]);
+        self.delete(keys.collect()).await?;
+        Ok(true)
     }
 }

@@ -1,28 +1,24 @@
 //! A batch or workflow before it is stored.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use serde::{Deserialize, Serialize};
-use tokio::runtime::Handle;
 use tracing::Span;
 
 use super::{
     BatchId,
-    documents::document,
     graph::Graph,
     head::{CALLBACKS, Head, Kind},
-    ledger::{Ledger, MAX_RANDOM, insert, random},
-    marks::{Mark, Marks},
+    keys,
+    ledger::{Ledger, MAX_RANDOM},
 };
 use crate::{
-    driver::RecordWrite,
     error::{Error, Result},
     job::{
         Envelope, check_key,
         membership::{JobCopy, Membership, Role},
     },
     queue::{Enqueue, Queue},
-    state::now,
     telemetry::span,
 };
 
@@ -37,6 +33,7 @@ pub(crate) struct Options {
     pub(crate) id: BatchId,
     kind: Kind,
     name: String,
+    pub(crate) key: Option<String>,
     pub(crate) deadline: Duration,
     pub(crate) keep: Duration,
     pub(crate) callbacks: Box<[Option<Enqueue>; CALLBACKS]>,
@@ -45,6 +42,14 @@ pub(crate) struct Options {
 /// The setters of a builder with a field `options`.
 macro_rules! option_setters {
     () => {
+        /// Sets a key that makes it safe to repeat the call, after any error or crash. While a batch with this key is kept,
+        /// the call returns that one, and first completes it if it is incomplete. Its name, callbacks and settings stay.
+        /// Batches and workflows have separate keys, of 1 to 256 bytes without control characters.
+        pub fn key(mut self, key: impl Into<String>) -> Self {
+            self.options.key = Some(key.into());
+            self
+        }
+
         /// Sets the job to enqueue when all jobs have succeeded.
         pub fn on_success(self, job: impl IntoEnqueue) -> Self {
             self.callback($crate::batch::head::ON_SUCCESS, job)
@@ -66,7 +71,7 @@ macro_rules! option_setters {
         }
 
         /// Sets how long to wait without any job ending or being added, before `on_end` runs nevertheless. The default is
-        /// 14 days.
+        /// 14 days. Planned waits do not count: delays, snoozes, retry delays and pauses.
         pub fn deadline(mut self, without_progress: std::time::Duration) -> Self {
             self.options.deadline = without_progress;
             self
@@ -88,10 +93,17 @@ impl Options {
             id: BatchId(crate::system::ordered_uuid()),
             kind,
             name,
+            key: None,
             deadline: TWO_WEEKS,
             keep: TWO_WEEKS,
             callbacks: Box::default(),
         }
+    }
+
+    /// Gives the batch its final id. `is_packed` if it is created by a [`BatchStart`](super::BatchStart).
+    pub(crate) fn finish(mut self, is_packed: bool) -> Self {
+        self.id = self.id.marked(self.kind, is_packed);
+        self
     }
 
     /// Returns the span in which the hooks see all jobs, so that these belong to one trace.
@@ -110,7 +122,10 @@ impl Options {
         let ledger = Ledger::new(&self.queue, self.id);
         ledger.store()?;
         check_key("name of a batch or workflow", &self.name)?;
+        self.key.as_deref().map(keys::check).transpose()?;
         let head = Head {
+            key: self.key,
+            queues: Some(BTreeSet::new()),
             kind: self.kind,
             name: self.name,
             deadline: millis("deadline", self.deadline)?,
@@ -160,9 +175,9 @@ impl Definition {
 pub(crate) struct StoredJob {
     pub(crate) envelope: Envelope,
     /// In milliseconds.
-    delay: u64,
+    pub(super) delay: u64,
     /// Whether the delay counts from the definition, not from the push.
-    has_fixed_time: bool,
+    pub(super) has_fixed_time: bool,
 }
 
 impl StoredJob {
@@ -185,6 +200,7 @@ impl StoredJob {
                     id: ledger.id,
                     role,
                     copy,
+                    has_key: false,
                 },
             )?
             .job;
@@ -210,134 +226,4 @@ impl StoredJob {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Listed {
     pub(super) id: BatchId,
-}
-
-impl Ledger {
-    /// Stores the records of a new batch. Repeating it changes nothing.
-    pub(super) async fn create(&self, definition: Definition) -> Result<()> {
-        let Definition {
-            mut head,
-            graph,
-            dependents,
-        } = definition;
-        let now = self.now().await?;
-        (head.created_at, head.changed_at) = (now, now);
-        let mark = |job: &Option<_>| {
-            if job.is_some() {
-                Mark::Unset
-            } else {
-                Mark::Void
-            }
-        };
-        head.dependents = Marks(dependents.iter().map(mark).collect());
-        // The timer first, which deletes the rest if this caller is lost. The head last, which refers to the rest.
-        self.start_timer(&head).await?;
-        let listed = insert(self.index_key(head.kind), &Listed { id: self.id });
-        let mut writes = vec![RecordWrite {
-            expires_in: None,
-            ..listed
-        }];
-        writes.extend(
-            graph
-                .iter()
-                .flat_map(|graph| document(&self.graph_key(), graph)),
-        );
-        for (at, job) in dependents.into_iter().enumerate() {
-            writes.extend(job.iter().flat_map(|job| document(&self.job_key(at), job)));
-        }
-        self.write(&writes).await?;
-        self.write(&[insert(self.head_key(), &head)])
-            .await
-            .map(drop)
-    }
-
-    /// Creates the batch, awaits `fill`, and lets the batch end. Cancels it after an error, or if this future is dropped.
-    pub(crate) async fn launch(
-        &self,
-        definition: Definition,
-        fill: impl Future<Output = Result<()>>,
-    ) -> Result<()> {
-        let mut guard = CancelOnDrop(Some(self));
-        let launch = async {
-            let is_sealed = definition.head.is_sealed;
-            self.create(definition).await?;
-            fill.await?;
-            if !is_sealed {
-                self.seal().await?;
-            }
-            self.advance(false, |_| {}).await.map(drop)
-        };
-        let launched = launch.await;
-        let is_handled = match &launched {
-            Ok(()) => true,
-            // The caller does not wait for a backend that is away.
-            Err(error) => !error.is_transient() && self.cancel().await.is_ok(),
-        };
-        guard.0.take_if(|_| is_handled);
-        launched
-    }
-
-    /// A write of its own, before the pages are read: the last member either sees it or is seen.
-    pub(super) async fn seal(&self) -> Result<()> {
-        self.change_head(|head| head.is_sealed = true)
-            .await
-            .map(drop)
-    }
-
-    /// Pushes a new copy of each job, and returns whether it is queued or void.
-    pub(super) async fn push_stored(&self, jobs: Vec<StoredJob>) -> Result<Vec<Mark>> {
-        let (mut ids, mut prepared) = (Vec::new(), Vec::new());
-        for StoredJob {
-            mut envelope,
-            mut delay,
-            has_fixed_time,
-        } in jobs
-        {
-            let defined_at = std::mem::replace(&mut envelope.enqueued_at, now());
-            if has_fixed_time {
-                // One more, since both times are rounded.
-                delay = delay
-                    .saturating_add(defined_at + 1)
-                    .saturating_sub(envelope.enqueued_at);
-            }
-            if let Some(copy) = envelope
-                .batch
-                .as_mut()
-                .and_then(|batch| batch.copy.as_mut())
-            {
-                copy.token = random();
-            }
-            ids.push(envelope.id);
-            prepared.push(
-                self.queue
-                    .prepare_again(envelope, Duration::from_millis(delay))?,
-            );
-        }
-        let pushed = self.queue.push_all(prepared).await?.into_iter().zip(ids);
-        // An earlier copy may hold the unique key.
-        Ok(pushed
-            .map(|(pushed, id)| {
-                if pushed.id() == id {
-                    Mark::Queued
-                } else {
-                    Mark::Void
-                }
-            })
-            .collect())
-    }
-}
-
-struct CancelOnDrop<'a>(Option<&'a Ledger>);
-
-impl Drop for CancelOnDrop<'_> {
-    fn drop(&mut self) {
-        if let (Some(ledger), Ok(runtime)) = (self.0, Handle::try_current()) {
-            let ledger = ledger.other(ledger.id);
-            runtime.spawn(async move {
-                if let Err(error) = ledger.cancel().await {
-                    tracing::warn!(%error, batch = %ledger.id, "failed to cancel an incomplete batch or workflow");
-                }
-            });
-        }
-    }
 }

@@ -1,9 +1,6 @@
 //! Values that never change and may be larger than a record: waiting jobs, and the graph of a workflow.
 
-use serde::{
-    Deserialize, Serialize,
-    de::{DeserializeOwned, Error as _},
-};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::ledger::{CHUNK, Ledger, insert};
 use crate::{
@@ -12,7 +9,7 @@ use crate::{
 };
 
 /// The bytes of JSON per record. Escaping at most doubles them.
-const PART: usize = 30 * 1024;
+pub(super) const PART: usize = 30 * 1024;
 
 #[derive(Serialize, Deserialize)]
 struct Part {
@@ -41,10 +38,11 @@ pub(super) fn document(key: &RecordKey, value: &impl Serialize) -> Vec<RecordWri
 }
 
 impl Ledger {
+    /// Returns `None` for a document that is deleted, or partly so.
     pub(super) async fn read_documents<T: DeserializeOwned>(
         &self,
         keys: &[RecordKey],
-    ) -> Result<Vec<T>> {
+    ) -> Result<Vec<Option<T>>> {
         let mut documents = Vec::with_capacity(keys.len());
         let firsts = self.read_all::<Part>(keys).await?;
         for (key, first) in keys.iter().zip(firsts) {
@@ -52,13 +50,15 @@ impl Ledger {
                 record: format!("{} {}", key.kind, key.id),
                 source,
             };
-            let missing = || damaged(serde_json::Error::custom("the record is missing"));
-            let Part { parts, mut text } = first.ok_or_else(missing)?.value;
+            let Some(Part { parts, text }) = first.map(|first| first.value) else {
+                documents.push(None);
+                continue;
+            };
             let rest: Vec<_> = (1..parts).map(|part| part_key(key, part)).collect();
-            for part in self.read_all::<Part>(&rest).await? {
-                text.push_str(&part.ok_or_else(missing)?.value.text);
-            }
-            documents.push(serde_json::from_str(&text).map_err(damaged)?);
+            let mut rest = self.read_all::<Part>(&rest).await?.into_iter();
+            let text = rest.try_fold(text, |text, part| Some(text + &part?.value.text));
+            let document = text.map(|text| serde_json::from_str(&text)).transpose();
+            documents.push(document.map_err(damaged)?);
         }
         Ok(documents)
     }

@@ -73,6 +73,7 @@ impl Graph {
                 Mark::Cancelled | Mark::Void => NodeState::Cancelled,
                 _ if head.state == BatchState::Cancelled => NodeState::Cancelled,
                 Mark::Unset if head.cancelled_at.is_some() => NodeState::Cancelled,
+                Mark::Unset if !head.is_sealed => NodeState::Waiting,
                 Mark::Unset if node.after.iter().chain(&node.after_end).any(is_pending) => {
                     NodeState::Waiting
                 }

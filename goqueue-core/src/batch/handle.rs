@@ -142,12 +142,17 @@ impl Batch {
     }
 
     /// Cancels all jobs that have not ended. Within two seconds none starts, and running ones are stopped. Then `on_end`
-    /// runs. Returns false if all jobs had ended before.
+    /// runs. Returns false if all jobs had ended before. A batch from `into_job` can be cancelled before it is unpacked.
     ///
     /// # Errors
     /// As for [`status`](Self::status).
     pub async fn cancel(&self) -> Result<bool> {
-        self.read().await?.0.cancel().await
+        let ledger = Ledger::new(&self.queue, self.id);
+        match ledger.head().await? {
+            Some(head) if head.kind == self.kind => ledger.cancel().await,
+            Some(_) => Err(ledger.unknown(self.kind)),
+            None => ledger.cancel_early(self.kind).await,
+        }
     }
 
     pub(crate) async fn read(&self) -> Result<(Ledger, Arc<Head>)> {

@@ -1,17 +1,24 @@
 //! The main record of a batch or workflow. One conditional write of it ends the batch and releases its callbacks.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::{
     BatchId, BatchState,
+    definition::StoredJob,
     marks::{Counts, Mark, Marks},
 };
+pub(crate) use crate::job::membership::CALLBACKS;
+use crate::{
+    job::{QueueName, membership::Role},
+    queue::Prepared,
+};
 
-/// The first dependents are the callbacks. The jobs of a workflow follow.
+/// The positions of the callbacks among the dependents.
 pub(crate) const ON_FIRST_FAILURE: usize = 0;
 pub(crate) const ON_SUCCESS: usize = 1;
 pub(crate) const ON_END: usize = 2;
-pub(crate) const CALLBACKS: usize = 3;
 
 /// How long a cancelled batch waits for its members, in milliseconds. Running ones are stopped by then.
 pub(super) const CANCEL_WAIT: u64 = 5_000;
@@ -38,6 +45,7 @@ impl Kind {
 pub(crate) struct Head {
     pub(crate) kind: Kind,
     pub(crate) name: String,
+    /// The [`patience`](Self::patience) plus the planned waits, since earlier releases know only this field.
     pub(crate) deadline: u64,
     pub(crate) keep: u64,
     /// The workflow and its job that has fanned out into this batch. That job is member 0.
@@ -57,9 +65,113 @@ pub(crate) struct Head {
     pub(crate) dependents: Marks,
     /// A token of each caller that has released dependents and not pushed them yet.
     pub(crate) senders: Vec<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) key: Option<String>,
+    /// The deadline that was set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) patience: Option<u64>,
+    /// The end of the last planned wait.
+    #[serde(default)]
+    pub(crate) waits_until: u64,
+    /// Whether a queue of its jobs was paused at the last check.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_paused: bool,
+    /// The queues of its jobs, unless they are too many or an earlier release has created it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) queues: Option<BTreeSet<QueueName>>,
+    /// Whether a job has a unique or ordering key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_keys: bool,
+    /// Whether a push may have been repeated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_copies: bool,
+    /// Whether its creator was told that it will start, although no job may have been pushed yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_accepted: bool,
+    /// How many callbacks were duplicates. Their marks are those of callbacks that were not set.
+    #[serde(default)]
+    pub(crate) duplicate_callbacks: u64,
 }
 
 impl Head {
+    /// Returns for how long the batch may make no progress.
+    pub(super) fn patience(&self) -> u64 {
+        self.patience.unwrap_or(self.deadline)
+    }
+
+    pub(super) fn wait_until(&mut self, time: u64) {
+        if time > self.waits_until {
+            let (patience, wait) = (self.patience(), time.saturating_sub(self.changed_at));
+            (self.patience, self.waits_until) = (Some(patience), time);
+            self.deadline = self.deadline.max(patience.saturating_add(wait));
+        }
+    }
+
+    pub(super) fn note_jobs(&mut self, jobs: &[Prepared]) {
+        for Prepared { job, .. } in jobs {
+            self.note_job(
+                &job.queue,
+                job.unique.is_some() || job.ordering_key.is_some(),
+            );
+        }
+    }
+
+    pub(super) fn note_stored(&mut self, job: &StoredJob) {
+        let job = &job.envelope;
+        self.note_job(
+            &job.queue,
+            job.unique_key.is_some() || job.ordering_key.is_some(),
+        );
+    }
+
+    pub(super) fn note_job(&mut self, queue: &QueueName, has_key: bool) {
+        const MAX_QUEUES: usize = 32;
+        self.has_keys |= has_key;
+        if let Some(queues) = self
+            .queues
+            .as_mut()
+            .filter(|queues| !queues.contains(queue))
+        {
+            queues.insert(queue.clone());
+        }
+        self.queues.take_if(|queues| queues.len() > MAX_QUEUES);
+    }
+
+    /// Sets the mark of a dependent, as [`Marks::record`] does.
+    pub(super) fn record(&mut self, at: usize, mark: Mark) -> bool {
+        let had_ended = self.dependents.record(at, mark);
+        self.duplicate_callbacks += u64::from(!had_ended && at < CALLBACKS && mark == Mark::Void);
+        had_ended
+    }
+
+    /// Returns how many dependents do not run because another job had their unique key.
+    pub(super) fn duplicates(&self) -> u64 {
+        let jobs = self.dependents.0.iter().skip(CALLBACKS);
+        self.duplicate_callbacks + jobs.filter(|mark| **mark == Mark::Void).count() as u64
+    }
+
+    /// Returns whether a job must not run. Callbacks also run in a cancelled batch.
+    pub(crate) fn cancels(&self, role: Role) -> bool {
+        self.cancelled_at.is_some() && !role.is_callback() && role != Role::Start
+    }
+
+    /// Returns whether this is a whole workflow of which no job is known to be pushed, and its creator has not returned.
+    pub(crate) fn is_unstarted(&self) -> bool {
+        let mut jobs = self.dependents.0.iter().skip(CALLBACKS);
+        (self.kind, self.state) == (Kind::Workflow, BatchState::Running)
+            && self.is_sealed
+            && !self.is_accepted
+            && self.cancelled_at.is_none()
+            && jobs.all(|mark| matches!(mark, Mark::Unset | Mark::Released))
+    }
+
+    /// Lets a batch run again that has expired while it was incomplete.
+    pub(super) fn resume(&mut self) {
+        if self.state == BatchState::Expired && !self.is_sealed {
+            (self.state, self.ended_at) = (BatchState::Running, None);
+        }
+    }
+
     /// Returns whether the state can no longer change.
     pub(super) fn is_final(&self) -> bool {
         matches!(self.state, BatchState::Succeeded | BatchState::Cancelled)

@@ -199,6 +199,11 @@ impl Ledger {
         Ok(head)
     }
 
+    /// Keeps a head that is known to be current.
+    pub(super) fn remember(&self, head: &Head) {
+        *self.recent.lock() = Some((Instant::now(), Some(Arc::new(head.clone()))));
+    }
+
     /// Returns the head if it was read just now.
     pub(super) fn cached_head(&self) -> Option<Arc<Head>> {
         self.recent
@@ -228,29 +233,40 @@ impl Ledger {
         }
     }
 
-    /// Changes the head of a batch without drawing conclusions, and returns it.
+    /// Changes the head of a batch without drawing conclusions, and returns it. That counts as progress.
     pub(super) async fn change_head(&self, change: impl Fn(&mut Head)) -> Result<Head> {
+        let now = self.now().await?;
+        let change = |head: &mut Head| {
+            change(head);
+            head.changed_at = head.changed_at.max(now);
+        };
+        self.update_head(change).await
+    }
+
+    /// Like [`change_head`](Self::change_head), for a change that is no progress.
+    pub(super) async fn update_head(&self, change: impl Fn(&mut Head)) -> Result<Head> {
         let mut conflicts = 0;
         loop {
-            let now = self.now().await?;
             let found = self.read::<Head>(self.head_key()).await?;
-            let Versioned {
-                stored,
-                value: mut head,
-            } = found.ok_or_else(|| self.unknown(Kind::Batch))?;
+            let found = found.ok_or_else(|| self.unknown(Kind::Batch))?;
+            let mut head = found.value.clone();
             change(&mut head);
-            head.changed_at = now;
-            if self
-                .swap(self.head_key(), Some(&stored), &head, &mut conflicts)
-                .await?
+            if head == found.value
+                || self
+                    .swap(self.head_key(), Some(&found.stored), &head, &mut conflicts)
+                    .await?
             {
+                self.remember(&head);
                 return Ok(head);
             }
         }
     }
 
     pub(crate) async fn graph(&self) -> Result<&Graph> {
-        let read = || async { Ok(self.read_documents(&[self.graph_key()]).await?.remove(0)) };
+        let read = || async {
+            let graph = self.read_documents(&[self.graph_key()]).await?.pop();
+            graph.flatten().ok_or_else(|| self.unknown(Kind::Workflow))
+        };
         self.graph.get_or_try_init(read).await
     }
 }

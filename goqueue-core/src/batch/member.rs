@@ -40,27 +40,31 @@ pub(crate) struct Member {
     pub(crate) head: Arc<Head>,
     pub(crate) output: Mutex<Option<Box<RawValue>>>,
     pub(super) added: Added,
+    /// Whether it has started before, and may have left an output.
+    pub(super) is_repeated: bool,
 }
 
 impl Member {
-    fn attach(running: &RunningJob, ledger: Arc<Ledger>, role: Role, head: Arc<Head>) {
+    fn attach(
+        running: &RunningJob,
+        ledger: Arc<Ledger>,
+        role: Role,
+        head: Arc<Head>,
+        is_repeated: bool,
+    ) {
         running.join(Self {
             ledger,
             role,
             head,
             output: Mutex::default(),
             added: Added::default(),
+            is_repeated,
         });
     }
 
     pub(crate) fn keeps_output(&self) -> bool {
         matches!(self.role, Role::Dependent(CALLBACKS..))
     }
-}
-
-/// Callbacks also run in a cancelled batch.
-fn is_cancelled(head: &Head, role: Role) -> bool {
-    head.cancelled_at.is_some() && !matches!(role, Role::Dependent(..CALLBACKS))
 }
 
 /// The batches of which a worker has jobs.
@@ -93,7 +97,7 @@ impl Batches {
         let head = ledger
             .cached_head()
             .filter(|head| is_first(running, of) && head.cancelled_at.is_none());
-        head.map(|head| Member::attach(running, ledger, of.role, head))
+        head.map(|head| Member::attach(running, ledger, of.role, head, false))
             .is_some()
     }
 
@@ -111,34 +115,42 @@ impl Batches {
         };
         // A dead letter may outlive its batch, and then runs as an ordinary job.
         let Some(head) = head else { return Ok(None) };
-        let mut is_chosen = true;
+        let mut is_repeated = running.attempt() > 1;
         if let Some(copy) = &of.copy {
-            is_chosen = ledger
+            let chosen = ledger
                 .choose(&head, &[(copy.clone(), context.id())])
-                .await?[0]
-                .token
-                == copy.token;
-        }
-        let mark = match of.role {
-            _ if !is_chosen => {
+                .await?[0];
+            if chosen.token != copy.token {
                 return Ok(Some(Decision::discarded(
                     "another copy of this job has started",
                 )));
             }
-            Role::Member(number) if !is_first(running, of) => ledger.mark_of(number).await?,
-            Role::Dependent(at) if head.dependents.get(at).has_fanned_out() => {
-                ledger.fan(at).mark_of(0).await?
-            }
-            Role::Dependent(at) => head.dependents.get(at),
-            _ => Mark::Unset,
+            is_repeated |= chosen.is_repeated;
+        }
+        let is_cancelled = head.cancels(of.role);
+        let mark = if is_first(running, of) && !is_cancelled {
+            Mark::Unset
+        } else {
+            ledger.mark_of_job(&head, of.role).await?
         };
         let decision = match mark {
             Mark::Succeeded => Some(Decision::succeeded()),
             Mark::Cancelled => Some(Decision::cancelled()),
+            // Its dead letter was requeued, and must not be lost.
+            Mark::Dead if is_cancelled => Some(Decision::dead(
+                DeadReason::Permanent,
+                "the job was not run again: its batch or workflow is cancelled",
+            )),
             // A dead one runs, since its dead letter may have been requeued.
-            _ => is_cancelled(&head, of.role).then(Decision::cancelled),
+            _ => is_cancelled.then(Decision::cancelled),
         };
-        Member::attach(running, ledger, of.role, head);
+        Member::attach(
+            running,
+            ledger,
+            of.role,
+            head,
+            is_repeated || mark.has_ended(),
+        );
         Ok(decision)
     }
 
@@ -148,8 +160,7 @@ impl Batches {
             match serde_json::from_str::<BatchStart>(context.payload().get()) {
                 Ok(start) => {
                     let ledger = self.ledger(start.id());
-                    start.unpack(&ledger).await?;
-                    Decision::succeeded()
+                    start.run(&ledger, context).await?
                 }
                 Err(error) => Decision::dead(DeadReason::Undecodable, error.to_string()),
             },
@@ -181,9 +192,8 @@ fn is_first(running: &RunningJob, of: &Membership) -> bool {
 async fn stop_if_cancelled(ledger: &Ledger, running: &RunningSet) {
     match ledger.head().await {
         Ok(Some(head)) if head.cancelled_at.is_some() => {
-            let is_meant = |member: &Arc<Member>| {
-                member.ledger.id == ledger.id && is_cancelled(&head, member.role)
-            };
+            let is_meant =
+                |member: &Arc<Member>| member.ledger.id == ledger.id && head.cancels(member.role);
             for job in running.matching(|job| job.member().is_some_and(is_meant)) {
                 job.stop(StopReason::Cancelled);
             }

@@ -10,7 +10,7 @@ use super::{
     ledger::{CHUNK, Ledger},
     marks::{Counts, Mark, Marks},
 };
-use crate::{driver::RecordKey, error::Result};
+use crate::{driver::RecordKey, error::Result, job::membership::Role};
 
 const PAGE: u64 = 1_024;
 /// The first number of members that other members add. These count once they have a mark, those of the creator without.
@@ -67,6 +67,18 @@ impl Ledger {
         Ok(page.map_or(Mark::Unset, |page| {
             page.value.marks.get((member % PAGE) as usize)
         }))
+    }
+
+    /// Returns the mark of a job itself, also if it has fanned out.
+    pub(crate) async fn mark_of_job(&self, head: &Head, role: Role) -> Result<Mark> {
+        match role {
+            Role::Member(number) => self.mark_of(number).await,
+            Role::Dependent(at) if head.dependents.get(at).has_fanned_out() => {
+                self.fan(at).mark_of(0).await
+            }
+            Role::Dependent(at) => Ok(head.dependents.get(at)),
+            Role::Start => Ok(Mark::Unset),
+        }
     }
 
     /// Sets the marks of members, with one write per page. `head` may be outdated.

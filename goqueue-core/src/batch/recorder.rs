@@ -1,16 +1,22 @@
 //! Records the ends of members before they are settled. Those that end during one write share the next.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::{sync::mpsc, task::yield_now, time::sleep};
 
 use super::{
     BatchId,
+    documents::PART,
     ledger::{Ledger, insert},
     marks::Mark,
 };
 use crate::{
+    driver::{RecordWrite, WriteCondition},
     error::Result,
     job::membership::Role,
     outcome::StoredValue,
@@ -32,6 +38,20 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// For how long jobs are released whose end the store refuses.
 const REFUSED: Duration = Duration::from_secs(60);
 
+/// Returns for how long a job waits after this run, if that is planned.
+fn planned_wait(run: &Run) -> Option<Duration> {
+    match run.decision.outcome {
+        JobOutcome::Retried(wait) | JobOutcome::Snoozed(wait) => Some(wait),
+        _ => None,
+    }
+}
+
+/// Returns whether a run has to pass the recorder: it ends a job of a batch, or lets it wait.
+pub(crate) fn wants(run: &Run) -> bool {
+    run.running.member().is_some()
+        && (run.decision.outcome.is_final() || planned_wait(run).is_some())
+}
+
 /// Passes runs from `ended` to `settlements`, until the channel is closed. Each batch has one write in progress, and does
 /// not wait for other batches.
 pub(crate) async fn run(
@@ -40,7 +60,17 @@ pub(crate) async fn run(
     settlements: &Settlements,
 ) {
     let record = async |ledger: Arc<Ledger>, mut runs: Vec<Run>| {
+        let mut waiting: Vec<_> = runs
+            .extract_if(.., |run| planned_wait(run).is_some())
+            .collect();
+        if let Err(error) = record_waits(&ledger, &waiting).await {
+            tracing::debug!(%error, batch = %ledger.id, "failed to note the waits of jobs in their batch");
+        }
         record_or_release(&ledger, &mut runs, running).await;
+        if let Err(error) = delete_payloads(&ledger, &runs).await {
+            tracing::debug!(%error, batch = %ledger.id, "failed to delete the payloads of jobs that have ended");
+        }
+        runs.append(&mut waiting);
         let count = runs.len();
         for run in runs {
             settlements.send(run).await;
@@ -117,12 +147,60 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
             _ => Mark::Cancelled,
         };
         if let (Role::Dependent(at), Mark::Succeeded) = (member.role, mark)
-            && let Some(value) = member.output.lock().clone()
+            && member.keeps_output()
         {
-            outputs.insert(at, insert(ledger.output_key(at), &StoredValue { value }));
+            let (key, value) = (ledger.output_key(at), member.output.lock().clone());
+            let write = value.map(|value| insert(key.clone(), &StoredValue { value }));
+            if !member.is_repeated {
+                outputs.extend(write.map(|write| (at, write)));
+            } else if let Some(head) = ledger.head().await?
+                && ledger.mark_of_job(&head, member.role).await? != Mark::Succeeded
+            {
+                // An earlier run may have stored its output, and was lost before its end counted.
+                let mut write =
+                    write.unwrap_or(RecordWrite::new(key, WriteCondition::Always, None));
+                write.condition = WriteCondition::Always;
+                outputs.insert(at, write);
+            }
         }
         ends.push((member.role, mark));
     }
     ledger.write(&Vec::from_iter(outputs.into_values())).await?;
     ledger.record(&ends, repairs).await
+}
+
+async fn record_waits(ledger: &Ledger, runs: &[Run]) -> Result<()> {
+    let Some(longest) = runs.iter().filter_map(planned_wait).max() else {
+        return Ok(());
+    };
+    ledger.plan(longest, |_| {}).await?;
+    let head = ledger.recent_head().await?;
+    for run in runs {
+        if let Some(Role::Dependent(at)) = run.running.member().map(|member| member.role)
+            && head
+                .as_ref()
+                .is_some_and(|head| head.dependents.get(at).has_fanned_out())
+        {
+            ledger
+                .fan(at)
+                .plan(planned_wait(run).unwrap_or_default(), |_| {})
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the stored form of dependents whose end is recorded. A dead letter has its own.
+async fn delete_payloads(ledger: &Ledger, runs: &[Run]) -> Result<()> {
+    let mut sizes = BTreeMap::new();
+    for run in runs.iter().filter(|run| run.decision.outcome.is_final()) {
+        if let Some(Role::Dependent(at)) = run.running.member().map(|member| member.role) {
+            sizes.insert(ledger.job_key(at), run.running.body().len());
+        }
+    }
+    // A small job has one part, which need not be read first.
+    let (small, large): (Vec<_>, Vec<_>) =
+        sizes.keys().cloned().partition(|key| sizes[key] < PART / 2);
+    ledger.delete(small).await?;
+    ledger.delete_documents(&large).await
 }

@@ -9,7 +9,7 @@ use super::{BatchId, ledger::Ledger, marks::Mark, timers::TIMER};
 use crate::{
     driver::{
         Inspect, InspectCapability, JobState, PageRequest, QueueShare, ReserveRequest, Settlement,
-        Verdict,
+        StateStore, Verdict,
     },
     error::Result,
     job::{Envelope, QueueName, membership::Role},
@@ -22,7 +22,7 @@ const CHUNK: usize = 500;
 
 type Members = BTreeSet<(BatchId, Role)>;
 
-fn member_in(body: &[u8]) -> Option<(BatchId, Role)> {
+pub(crate) fn member_in(body: &[u8]) -> Option<(BatchId, Role)> {
     Envelope::decode(body)
         .ok()?
         .batch
@@ -46,14 +46,18 @@ pub(crate) async fn duplicate(queue: &Queue, body: &[u8]) -> Result<()> {
     }
 }
 
+/// Returns whether any batch or workflow is kept. Each has a timer.
+pub(crate) async fn has_batches(store: &dyn StateStore) -> Result<bool> {
+    let timers = store.list(TIMER, PageRequest::first(1)).await?;
+    Ok(!timers.items.is_empty() || timers.next.is_some())
+}
+
 /// Purges a queue. The ends are recorded afterwards, so that the callbacks are not purged as well.
 pub(crate) async fn purge(queue: &Queue, inspect: &dyn Inspect, name: &QueueName) -> Result<u64> {
     let Some(store) = queue.state_store() else {
         return inspect.purge(name).await;
     };
-    // Every batch has a timer.
-    let timers = store.list(TIMER, PageRequest::first(1)).await?;
-    if timers.items.is_empty() && timers.next.is_none() {
+    if !has_batches(store).await? {
         return inspect.purge(name).await;
     }
     let mut members = Members::new();
@@ -97,8 +101,13 @@ async fn purge_by_reserving(
     members: &mut Members,
 ) -> Result<u64> {
     let (stats, mut purged) = (inspect.stats(name).await?, 0);
-    // SQS refuses to purge a queue with delayed jobs, which must then stay whole.
-    let (started, mut is_done) = (now(), stats.scheduled > 0);
+    // The driver's own purge is never called: it would remove a member unseen that has just become due.
+    if stats.scheduled > 0 {
+        return Err(
+            queue.unsupported("purging a queue with delayed jobs, which cannot be received")
+        );
+    }
+    let (started, mut is_done) = (now(), false);
     while !is_done {
         let mut request = ReserveRequest::new(
             vec![QueueShare::new(name.clone(), CHUNK)],
@@ -126,7 +135,7 @@ async fn purge_by_reserving(
             .collect();
         queue.driver().settle(acks).await?;
     }
-    Ok(purged + inspect.purge(name).await?)
+    Ok(purged)
 }
 
 async fn record(queue: &Queue, members: Members) -> Result<()> {

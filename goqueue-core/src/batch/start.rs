@@ -1,19 +1,35 @@
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::{
-    BatchId,
+    BatchId, BatchState,
     definition::{Definition, StoredJob},
-    head::CALLBACKS,
-    ledger::Ledger,
+    head::{CALLBACKS, Head, Kind},
+    ledger::{Ledger, insert},
     marks::Mark,
 };
 use crate::{
+    context::JobContext,
+    driver::{RecordKey, WriteCondition},
     error::Result,
     job::{
-        Job, JobOptions,
+        Job, JobOptions, hash_key,
         membership::{Membership, Role},
     },
+    worker::run::decision::Decision,
 };
+
+/// Begins the ordering key of the jobs of a schedule that run one after the other.
+pub(crate) const IN_TURN: &str = "schedule ";
+/// How often such a job checks whether the batch before it has ended.
+const TURN_PAUSE: Duration = Duration::from_secs(2);
+
+/// The last batch of such a schedule.
+#[derive(Serialize, Deserialize)]
+struct Turn {
+    id: BatchId,
+}
 
 /// A whole batch or workflow as one job, for `enqueue_in`. From
 /// [`BatchBuilder::into_job`](super::BatchBuilder::into_job) or
@@ -27,41 +43,127 @@ pub struct BatchStart {
     id: BatchId,
     definition: Definition,
     members: Vec<StoredJob>,
+    /// The copy keys of the members, if the batch has a key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    keys: Vec<String>,
 }
 
 impl BatchStart {
-    pub(crate) fn new(id: BatchId, definition: Definition, members: Vec<StoredJob>) -> Self {
+    pub(crate) fn new(
+        id: BatchId,
+        definition: Definition,
+        members: Vec<StoredJob>,
+        keys: Vec<String>,
+    ) -> Self {
         Self {
             id,
             definition,
             members,
+            keys,
         }
     }
 
-    /// Returns the id that the batch or workflow will have.
+    /// Returns the id that the batch or workflow will have. If it has a key that another one has by then, this id stays
+    /// unused.
     #[must_use]
     pub fn id(&self) -> BatchId {
         self.id
     }
 
-    /// Creates the batch, or completes what an earlier delivery has begun.
-    pub(super) async fn unpack(self, ledger: &Ledger) -> Result<()> {
-        let found = ledger.head().await?;
-        let is_sealed = found.as_deref().unwrap_or(&self.definition.head).is_sealed;
-        if found.is_none() {
-            ledger.create(self.definition).await?;
+    pub(super) fn kind(&self) -> Kind {
+        self.definition.head.kind
+    }
+
+    /// Runs as the job of `context`.
+    pub(super) async fn run(self, ledger: &Ledger, context: &JobContext) -> Result<Decision> {
+        // The ordering key alone would only order the unpacking.
+        let key = context.envelope().ordering_key.as_ref();
+        let turn = key.filter(|key| key.starts_with(IN_TURN));
+        let turn = turn.map(|key| RecordKey::new("batchturn", format!("{:032x}", hash_key(key))));
+        if let Some(turn) = &turn
+            && let Some(last) = ledger.read::<Turn>(turn.clone()).await?
+            && last.value.id != self.id
+            && ledger.other(last.value.id).is_running().await?
+        {
+            return Ok(Decision::released_for(TURN_PAUSE));
         }
-        if !is_sealed {
-            let marks = ledger.push_stored(self.members).await?;
-            let duplicates: Vec<_> = (0..)
-                .map(Role::Member)
-                .zip(marks)
-                .filter(|(_, mark)| *mark == Mark::Void)
-                .collect();
-            ledger.record(&duplicates, false).await?;
+        let id = self.unpack(ledger).await?;
+        if let Some(turn) = turn {
+            let mut write = insert(turn, &Turn { id });
+            write.condition = WriteCondition::Always;
+            ledger.write(&[write]).await?;
+        }
+        if let Some(tracked) = context.running().tracked() {
+            tracked.started_batch(id);
+        }
+        Ok(Decision::succeeded())
+    }
+
+    /// Creates the batch, or completes what an earlier delivery or call has begun. Returns its id.
+    pub(super) async fn unpack(mut self, own: &Ledger) -> Result<BatchId> {
+        let head = &mut self.definition.head;
+        // Nothing is released before the check for a cancellation.
+        (head.is_sealed, head.is_accepted) = (false, true);
+        self.members.iter().for_each(|job| head.note_stored(job));
+        let (key, mut is_new) = (head.key.clone(), false);
+        let holder = match &key {
+            Some(key) => Some(own.claim(key, self.definition).await?.0),
+            None => {
+                is_new = own.head().await?.is_none() && own.create(self.definition, None).await?;
+                None
+            }
+        };
+        let ledger = holder.as_ref().unwrap_or(own);
+        if own.is_cancelled_early().await? {
+            if ledger.id != own.id {
+                return Ok(ledger.id);
+            }
+            ledger.cancel().await?;
+        }
+        let accept = |head: &mut Head| {
+            if !head.is_sealed || head.is_unstarted() {
+                head.is_accepted = true;
+                head.has_copies |= !is_new && head.initial > 0;
+            }
+        };
+        let head = if is_new {
+            ledger.recent_head().await?
+        } else {
+            Some(ledger.update_head(accept).await?.into())
+        };
+        if let Some(head) = head.filter(|head| !head.is_sealed) {
+            if head.cancelled_at.is_some() {
+                let members =
+                    (0..head.initial).map(|number| (Role::Member(number), Mark::Cancelled));
+                ledger.record(&Vec::from_iter(members), false).await?;
+            } else if key.is_none() {
+                let marks = ledger.push_stored(self.members).await?;
+                let duplicates: Vec<_> = (0..)
+                    .map(Role::Member)
+                    .zip(marks)
+                    .filter(|(_, mark)| *mark == Mark::Void)
+                    .collect();
+                ledger.record(&duplicates, false).await?;
+            } else if !self.members.is_empty() {
+                let prepare = |mut job: StoredJob, of: Membership| {
+                    job.envelope.id = of.id.job(of.role).unwrap_or_default();
+                    job.envelope.batch = Some(Box::new(of));
+                    ledger.prepare_stored(job)
+                };
+                ledger.fill(self.keys, self.members, prepare).await?;
+            }
             ledger.seal().await?;
         }
-        ledger.advance(found.is_some(), |_| {}).await.map(drop)
+        ledger.advance(!is_new, |_| {}).await?;
+        Ok(ledger.id)
+    }
+}
+
+impl Ledger {
+    /// Returns whether the batch exists and has not ended.
+    pub(crate) async fn is_running(&self) -> Result<bool> {
+        let head = self.head().await?;
+        Ok(head.is_some_and(|head| head.state == BatchState::Running))
     }
 }
 
@@ -82,6 +184,7 @@ impl Job for BatchStart {
                 id: self.id,
                 role: Role::Start,
                 copy: None,
+                has_key: self.definition.head.key.is_some(),
             })),
             ..JobOptions::default()
         }

@@ -50,6 +50,8 @@ pub struct BatchStatus {
     pub id: BatchId,
     /// The name that it was given.
     pub name: String,
+    /// The key that it was given.
+    pub key: Option<String>,
     /// Whether it has ended, and how.
     pub state: BatchState,
     /// The sum of `succeeded`, `dead`, `cancelled`, `skipped` and `pending`.
@@ -66,6 +68,12 @@ pub struct BatchStatus {
     pub pending: u64,
     /// The same as `pending` if the deadline has passed, and 0 otherwise.
     pub missing: u64,
+    /// Whether its creator has not stored all jobs: it is still adding them, has failed, or was killed. The counts lack the
+    /// others.
+    pub is_incomplete: bool,
+    /// Callbacks and jobs of a workflow that do not run, because an unrelated job had their unique key. The jobs also count
+    /// as `cancelled`.
+    pub duplicates: u64,
     /// When it was created, in milliseconds since the Unix epoch.
     pub created_at: u64,
     /// When it ended, in milliseconds since the Unix epoch.
@@ -80,7 +88,10 @@ impl BatchStatus {
         Self {
             id,
             name: head.name.clone(),
+            key: head.key.clone(),
             state: head.state,
+            is_incomplete: !head.is_sealed || head.is_unstarted(),
+            duplicates: head.duplicates(),
             total: counts.total(),
             succeeded: counts.succeeded,
             dead: counts.dead,

@@ -9,10 +9,12 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     BatchId, BatchState,
+    create::TOO_LATE,
     head::{CANCEL_WAIT, Head, Kind},
     ledger::{Ledger, insert, random},
     marks::Mark,
     member::AT_ONCE,
+    scan::LONG_SCAN,
 };
 use crate::{
     driver::{PageRequest, RecordKey, RecordWrite},
@@ -28,12 +30,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// How long a due timer belongs to one worker.
 const HOLD: Duration = Duration::from_secs(15);
 /// In milliseconds, like all times of a batch.
-const MINUTE: u64 = 60_000;
-const DAY: u64 = 24 * 60 * MINUTE;
-/// How long a batch that has ended is kept at least while jobs of it are in queues.
-pub(super) const KEEP_PENDING: u64 = 14 * DAY;
-/// How long a cancelled batch is kept while jobs of it are in queues. They can be delayed by a year.
-const KEEP_CANCELLED: u64 = 400 * DAY;
+pub(super) const MINUTE: u64 = 60_000;
+pub(super) const DAY: u64 = 24 * 60 * MINUTE;
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Timer {
@@ -44,7 +42,7 @@ struct Timer {
 
 /// What it takes to delete a batch without its head.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-struct Owned {
+pub(super) struct Owned {
     kind: Kind,
     dependents: usize,
     created_at: u64,
@@ -117,16 +115,25 @@ impl Ledger {
         };
         self.set_timer(head.created_at + head.deadline.min(head.keep), Some(owned))
             .await
+            .map(drop)
     }
 
     /// Lets a worker repair the batch at this time.
-    pub(super) async fn check_at(&self, time: u64) -> Result<()> {
+    pub(super) async fn check_at(&self, time: u64) -> Result<RecordKey> {
         self.set_timer(time, None).await
     }
 
-    async fn set_timer(&self, time: u64, owns: Option<Owned>) -> Result<()> {
+    async fn set_timer(&self, time: u64, owns: Option<Owned>) -> Result<RecordKey> {
+        let write = [self.timer(time, owns).await?];
+        self.write(&write).await?;
+        let [RecordWrite { key, .. }] = write;
+        Ok(key)
+    }
+
+    /// Returns the write of a timer.
+    pub(super) async fn timer(&self, time: u64, owns: Option<Owned>) -> Result<RecordWrite> {
         let key = RecordKey::new(TIMER, format!("{time:015}-{:x}", random()));
-        let write = RecordWrite {
+        Ok(RecordWrite {
             expires_in: None,
             wakes_in: Some(Duration::from_millis(
                 time.saturating_sub(self.now().await?),
@@ -138,14 +145,26 @@ impl Ledger {
                     owns,
                 },
             )
-        };
-        self.write(&[write]).await.map(drop)
+        })
     }
 
     async fn fire(&self, key: &RecordKey, owns: Option<Owned>) -> Result<()> {
-        let (now, head) = (self.now().await?, self.advance(true, |_| {}).await?);
+        let now = self.now().await?;
+        if let Some(head) = self.head().await? {
+            if !head.is_sealed && head.key.is_some() && self.key_removal(&head).await?.is_none() {
+                return self.drop_unclaimed(key, owns, &head, now).await;
+            }
+            // An earlier release sets other timers only when it has told the creator that the workflow will start.
+            if owns.is_some() || head.patience.is_some() {
+                self.abandon_if_late(&head, now).await?;
+            }
+        }
+        let head = self.advance(true, |_| {}).await?;
         if let Some(head) = &head {
             self.cancel_fans(head).await?;
+            if owns.is_none() && self.free_keys(head, LONG_SCAN).await? {
+                self.check_at(now).await?;
+            }
         }
         let next = match (head, owns) {
             (
@@ -164,9 +183,30 @@ impl Ledger {
             _ => None,
         };
         match (next, owns) {
-            (Some(next), _) => self.set_timer(next, owns).await?,
-            (None, Some(owned)) => self.delete_rest(owned).await?,
+            (Some(next), _) => drop(self.set_timer(next, owns).await?),
+            (None, Some(owned)) => self.delete_definition(owned.kind, owned.dependents).await?,
             (None, None) => {}
+        }
+        self.delete(vec![key.clone()]).await
+    }
+
+    /// Deletes a batch whose creator was lost before it had claimed its key. Nothing of it has run, and nobody knows it.
+    async fn drop_unclaimed(
+        &self,
+        key: &RecordKey,
+        owns: Option<Owned>,
+        head: &Head,
+        now: u64,
+    ) -> Result<()> {
+        match owns {
+            Some(_) if now <= head.created_at + TOO_LATE => {
+                self.set_timer(now + TOO_LATE, owns).await?;
+            }
+            Some(owned) => {
+                self.delete(vec![self.head_key()]).await?;
+                self.delete_definition(owned.kind, owned.dependents).await?;
+            }
+            None => {}
         }
         self.delete(vec![key.clone()]).await
     }
@@ -174,52 +214,43 @@ impl Ledger {
     /// Ends or deletes the batch if its time has come. Returns when to check again, unless it is deleted.
     async fn check_times(&self, head: &Head, now: u64) -> Result<Option<u64>> {
         let (counts, progress) = self.count(head).await?;
-        let has = |mark| head.dependents.0.contains(&mark);
         // A batch that ends does not move its timer.
         let soon = now + head.keep.max(MINUTE);
         if head.state == BatchState::Running {
             // The batch of a job that has fanned out has its own deadline.
-            let deadline = head.deadline + if has(Mark::FannedOut) { now } else { progress };
+            let has_fan = head.dependents.0.contains(&Mark::FannedOut);
+            let since = if has_fan {
+                now
+            } else {
+                progress.max(head.waits_until)
+            };
+            let mut deadline = since.saturating_add(head.patience());
+            if now >= deadline {
+                let waits_until = self.find_waits(head, progress, now).await?;
+                deadline = waits_until.saturating_add(head.patience());
+            }
             if now < deadline {
                 return Ok(Some(deadline.min(soon)));
             }
             let expire = |current: &mut Head| {
-                if current == head {
+                if (current.state, current.changed_at) == (head.state, head.changed_at)
+                    && current.dependents == head.dependents
+                    && now >= current.waits_until.saturating_add(current.patience())
+                {
                     current.state = BatchState::Expired;
                 }
             };
             self.advance(false, expire).await?;
-            return Ok(Some(soon.min(now + head.deadline)));
+            return Ok(Some(soon.min(now + head.patience())));
         }
-        // Jobs in queues still need the head: to be dropped, or to read the status.
-        let keep = match (
-            counts.pending > 0 || has(Mark::Queued) || has(Mark::Released),
-            head.state,
-        ) {
-            (true, BatchState::Cancelled) => head.keep.max(KEEP_CANCELLED),
-            (true, _) => head.keep.max(KEEP_PENDING),
-            (false, _) => head.keep,
-        };
-        if now < progress + keep {
-            return Ok(Some(soon.min(progress + keep)));
+        if let Some(next) = self.next_check(head, counts, progress, now, soon).await? {
+            return Ok(Some(next));
         }
         if let Some((workflow, _)) = head.parent
             && self.other(workflow).head().await?.is_some()
         {
             return Ok(Some(soon));
         }
-        self.delete_pages(head).await?;
-        self.delete(vec![self.head_key()]).await?;
-        Ok(None)
-    }
-
-    async fn delete_rest(&self, owned: Owned) -> Result<()> {
-        let (mut documents, mut others): (Vec<_>, Vec<_>) = (0..owned.dependents)
-            .map(|at| (self.job_key(at), self.output_key(at)))
-            .unzip();
-        documents.push(self.graph_key());
-        others.push(self.index_key(owned.kind));
-        self.delete_documents(&documents).await?;
-        self.delete(others).await
+        Ok((!self.delete_head(head).await?).then_some(now))
     }
 }

@@ -11,4 +11,4 @@ pub use cancel::MAX_CANCELLED;
 pub(crate) use cancel::{Cancellations, Cancelling, cancel_running, cancellations_key};
 use pause::pause_key;
 pub use pause::{Pause, PauseInfo};
-pub(crate) use requeue::{is_requeued, lift_cancellations};
+pub(crate) use requeue::{is_requeued, requeue};

@@ -1,19 +1,28 @@
-//! Lifts the cancellations of dead letters that are requeued. Otherwise a worker would drop them.
+//! Lifts the cancellations of dead letters that are requeued. Otherwise a worker would drop them. Those of a cancelled batch
+//! stay where they are.
 //!
 //! An id is removed from the list. A name still applies to other jobs, so the dead letter gets a record of its own.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
 use super::{Cancellations, cancel::FORGET_NAME, cancellations_key};
 use crate::{
-    driver::{
-        DeadLetterInfo, Inspect, PageRequest, RecordKey, RecordWrite, Selection, StateStore,
-        WriteCondition,
+    batch::{
+        ledger::Ledger,
+        removal::{has_batches, member_in},
     },
-    error::Result,
+    driver::{
+        DeadLetterInfo, Inspect, InspectCapability, PageRequest, RecordKey, RecordWrite, Selection,
+        StateStore, WriteCondition,
+    },
+    error::{Error, Result},
     job::{JobId, QueueName},
+    queue::Queue,
     state::{Versioned, encode, newer_format, read, update},
 };
 
@@ -40,9 +49,63 @@ pub(crate) async fn is_requeued(
     Ok(found.is_some_and(|found| found.value.after == cancelled_at))
 }
 
+/// Requeues the selected dead letters that can run again.
+pub(crate) async fn requeue(
+    queue: &Queue,
+    inspect: &dyn Inspect,
+    name: &QueueName,
+    mut which: Selection,
+) -> Result<u64> {
+    if let Some(store) = queue.state_store() {
+        let can_look_up = queue.capabilities().inspect == InspectCapability::Full;
+        if has_batches(store).await? {
+            which = without_cancelled_batches(queue, inspect, can_look_up, name, which).await?;
+        }
+        lift_cancellations(store, inspect, can_look_up, name, &which).await?;
+    }
+    inspect.requeue_dead(name, which).await
+}
+
+/// Leaves out the jobs of cancelled batches. It is an error if no other one is selected.
+async fn without_cancelled_batches(
+    queue: &Queue,
+    inspect: &dyn Inspect,
+    can_look_up: bool,
+    name: &QueueName,
+    which: Selection,
+) -> Result<Selection> {
+    let (mut letters, mut heads) = (Vec::new(), BTreeMap::new());
+    let note = |letter: DeadLetterInfo| letters.push((letter.id, member_in(&letter.body)));
+    each_selected(inspect, can_look_up, name, &which, note).await?;
+    let (mut allowed, mut refused) = (Vec::new(), Vec::new());
+    for (id, member) in letters {
+        if let Some((batch, role)) = member {
+            if let Entry::Vacant(entry) = heads.entry(batch) {
+                entry.insert(Ledger::new(queue, batch).head().await?);
+            }
+            if heads[&batch]
+                .as_ref()
+                .is_some_and(|head| head.cancels(role))
+            {
+                refused.push(id);
+                continue;
+            }
+        }
+        allowed.push(id);
+    }
+    match refused.first() {
+        None => Ok(which),
+        Some(id) if allowed.is_empty() => Err(Error::CancelledBatch(*id)),
+        Some(_) => {
+            tracing::warn!(queue = %name, jobs = refused.len(), "not retrying dead letters of a cancelled batch or workflow");
+            Ok(Selection::Ids(allowed))
+        }
+    }
+}
+
 /// Lifts the cancellations of dead letters, before they are requeued. Without `can_look_up`, each call of `inspect` goes
 /// through all dead letters.
-pub(crate) async fn lift_cancellations(
+async fn lift_cancellations(
     store: &dyn StateStore,
     inspect: &dyn Inspect,
     can_look_up: bool,
@@ -60,7 +123,7 @@ pub(crate) async fn lift_cancellations(
         _ => return Ok(()),
     };
     let (mut ids, mut writes) = (Vec::new(), Vec::new());
-    let mut lift = |letter: DeadLetterInfo| {
+    let lift = |letter: DeadLetterInfo| {
         ids.extend(list.has_job(letter.id).then_some(letter.id));
         if let Some(after) = list.by_name_in(&letter.body) {
             let record = Some(encode(&Requeued { after }));
@@ -71,27 +134,11 @@ pub(crate) async fn lift_cancellations(
         }
     };
     // Only dead letters count: a live job stays cancelled, even if it is selected.
-    match which {
-        Selection::Ids(selected) => {
-            let mut selected: BTreeSet<_> = selected.iter().copied().collect();
-            selected.retain(|id| list.has_names() || list.has_job(*id));
-            if can_look_up || selected.len() < 2 {
-                for id in selected {
-                    if let Some(letter) = inspect.dead_letter(queue, id).await? {
-                        lift(letter);
-                    }
-                }
-            } else {
-                let lift_selected = |letter: DeadLetterInfo| {
-                    if selected.contains(&letter.id) {
-                        lift(letter);
-                    }
-                };
-                each_dead_letter(inspect, can_look_up, queue, lift_selected).await?;
-            }
-        }
-        Selection::All => each_dead_letter(inspect, can_look_up, queue, lift).await?,
+    let mut which = which.clone();
+    if let Selection::Ids(selected) = &mut which {
+        selected.retain(|id| list.has_names() || list.has_job(*id));
     }
+    each_selected(inspect, can_look_up, queue, &which, lift).await?;
     if ids.is_empty() && writes.is_empty() {
         return Ok(());
     }
@@ -104,6 +151,33 @@ pub(crate) async fn lift_cancellations(
         Ok(Some(list))
     };
     update(store, key, change).await
+}
+
+async fn each_selected(
+    inspect: &dyn Inspect,
+    can_look_up: bool,
+    queue: &QueueName,
+    which: &Selection,
+    mut visit: impl FnMut(DeadLetterInfo),
+) -> Result<()> {
+    let Selection::Ids(selected) = which else {
+        return each_dead_letter(inspect, can_look_up, queue, visit).await;
+    };
+    let selected: BTreeSet<_> = selected.iter().copied().collect();
+    if can_look_up || selected.len() < 2 {
+        for id in selected {
+            if let Some(letter) = inspect.dead_letter(queue, id).await? {
+                visit(letter);
+            }
+        }
+        return Ok(());
+    }
+    let visit_selected = |letter: DeadLetterInfo| {
+        if selected.contains(&letter.id) {
+            visit(letter);
+        }
+    };
+    each_dead_letter(inspect, can_look_up, queue, visit_selected).await
 }
 
 async fn each_dead_letter(

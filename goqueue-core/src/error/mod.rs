@@ -259,6 +259,10 @@ pub enum Error {
     /// The job was not added to the batch.
     #[error("cannot add to batch {0}: only its members can, and only until it has ended")]
     BatchClosed(BatchId),
+
+    /// The dead letter was not requeued, and stays.
+    #[error("cannot retry job {0}: its batch or workflow is cancelled")]
+    CancelledBatch(crate::job::JobId),
 }
 
 impl Error {

@@ -111,11 +111,14 @@ pub(crate) const TRACKED: &str = "tracked";
 /// The word for the jobs of batches and workflows.
 pub(crate) const BATCH: &str = "batch";
 
+/// Required by a job that creates a batch or workflow with a key.
+pub(crate) const BATCH_KEY: &str = "batch_key";
+
 /// The word for the jobs of groups.
 pub(crate) const GROUP: &str = "group";
 
 /// All words in [`Envelope::requires`] that this version understands.
-const UNDERSTOOD: [&str; 3] = [TRACKED, BATCH, GROUP];
+const UNDERSTOOD: [&str; 4] = [TRACKED, BATCH, BATCH_KEY, GROUP];
 
 impl Envelope {
     /// Returns the first requirement that this version does not understand.

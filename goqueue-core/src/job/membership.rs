@@ -38,6 +38,9 @@ pub(crate) struct Membership {
     /// Set if the job may have been pushed more than once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) copy: Option<JobCopy>,
+    /// Set if the job creates a batch with a key. That is stored as a word of `requires`.
+    #[serde(skip)]
+    pub(crate) has_key: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -49,6 +52,15 @@ pub(crate) enum Role {
     Dependent(usize),
     /// The job that creates the batch.
     Start,
+}
+
+/// The first dependents are the callbacks. The jobs of a workflow follow.
+pub(crate) const CALLBACKS: usize = 3;
+
+impl Role {
+    pub(crate) fn is_callback(self) -> bool {
+        matches!(self, Self::Dependent(..CALLBACKS))
+    }
 }
 
 /// Tells the pushes of one job apart. Of all copies with the same key, only one runs.

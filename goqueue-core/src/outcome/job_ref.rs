@@ -5,9 +5,10 @@ use tokio::time::{Instant, sleep};
 
 use super::{JobRecord, Outcome, Progress, outcome_key};
 use crate::{
+    batch::{BatchId, cancel::WorkflowJob},
     control::cancel_running,
     dead_letter::DeadReason,
-    driver::{InspectCapability, JobInfo, JobState, RecordWrite, Removal, WriteCondition},
+    driver::{Inspect, InspectCapability, JobInfo, JobState, RecordWrite, Removal, WriteCondition},
     error::{Error, Result},
     job::{Envelope, JobId, QueueName},
     queue::Queue,
@@ -39,7 +40,7 @@ pub struct JobRef {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum JobStatus {
-    /// Waiting for a worker, a retry, or its time.
+    /// Waiting for a worker, a retry, its time, or other jobs of its workflow.
     Waiting,
     /// Running, with the last progress that its handler reported. Only tracked jobs have one.
     Running(Option<Progress>),
@@ -132,7 +133,7 @@ impl JobRef {
         self.queue.within_deadline("look up a job", job).await
     }
 
-    /// Cancels the job.
+    /// Cancels the job, also if it still waits for other jobs of its workflow.
     ///
     /// # Errors
     /// An invalid queue name, [`Error::Unsupported`] if there is no store to tell other workers, or the error of
@@ -140,8 +141,24 @@ impl JobRef {
     pub async fn cancel(&self) -> Result<Cancelled> {
         let name = QueueName::new(&self.name)?;
         let can_remove = self.queue.capabilities().inspect == InspectCapability::Full;
+        let mut removal = Removal::Missing;
         if can_remove {
-            match self.remove(&name).await? {
+            removal = self.remove(&name).await?;
+        }
+        if removal == Removal::Missing
+            && let Some(job) = WorkflowJob::find(&self.queue, &name, self.id, true).await?
+        {
+            if let Some(envelope) = job.cancel().await? {
+                self.note_cancelled(Some(envelope)).await?;
+                return Ok(Cancelled::Cancelled);
+            }
+            // It may have been pushed in the meantime.
+            if can_remove {
+                removal = self.remove(&name).await?;
+            }
+        }
+        if can_remove {
+            match removal {
                 Removal::Removed(_) => return Ok(Cancelled::Cancelled),
                 Removal::Missing => {
                     return Ok(match self.status().await? {
@@ -164,18 +181,27 @@ impl JobRef {
 
     /// Cancels the job if it is waiting.
     pub(crate) async fn remove(&self, name: &QueueName) -> Result<Removal> {
-        let remove = self.queue.inspect()?.remove(name, self.id);
+        self.remove_with(self.queue.inspect()?, name).await
+    }
+
+    /// Like [`remove`](Self::remove), but the caller records the end in the job's batch.
+    pub(crate) async fn remove_unrecorded(&self, name: &QueueName) -> Result<Removal> {
+        let inspect = self.queue.driver().inspect();
+        let inspect = inspect.ok_or_else(|| self.queue.unsupported("inspection"))?;
+        self.remove_with(inspect, name).await
+    }
+
+    async fn remove_with(&self, inspect: &dyn Inspect, name: &QueueName) -> Result<Removal> {
+        let remove = inspect.remove(name, self.id);
         let removal = self.queue.within_deadline("cancel", remove).await?;
         if let Removal::Removed(body) = &removal {
-            let note = self.note_cancelled(body);
-            self.queue.within_deadline("cancel", note).await?;
+            self.note_cancelled(Envelope::decode(body).ok()).await?;
         }
         Ok(removal)
     }
 
     /// Stores the outcome of a job that was removed, if it is tracked.
-    async fn note_cancelled(&self, body: &[u8]) -> Result<()> {
-        let envelope = Envelope::decode(body).ok();
+    async fn note_cancelled(&self, envelope: Option<Envelope>) -> Result<()> {
         let Some(keep) = envelope.as_ref().and_then(|envelope| envelope.tracked_for) else {
             return Ok(());
         };
@@ -190,11 +216,8 @@ impl JobRef {
             expires_in: Some(keep),
             ..RecordWrite::new(outcome_key(self.id), WriteCondition::Always, Some(record))
         };
-        self.queue
-            .state("tracked")?
-            .write(vec![write])
-            .await
-            .map(drop)
+        let write = self.queue.state("tracked")?.write(vec![write]);
+        self.queue.within_deadline("cancel", write).await.map(drop)
     }
 
     /// Returns the status of the job.
@@ -203,6 +226,10 @@ impl JobRef {
     /// An invalid queue name, or the error of the backend.
     pub async fn status(&self) -> Result<JobStatus> {
         let name = QueueName::new(&self.name)?;
+        let in_workflow = WorkflowJob::find(&self.queue, &name, self.id, false).await?;
+        if in_workflow.is_some_and(|job| job.is_waiting) {
+            return Ok(JobStatus::Waiting);
+        }
         if self.queue.capabilities().inspect != InspectCapability::Full {
             return Ok(self.outcome().await?.unwrap_or(JobStatus::Unknown));
         }
@@ -243,6 +270,12 @@ impl JobRef {
 
     async fn progress(&self) -> Result<Option<Progress>> {
         Ok(self.record().await?.and_then(|record| record.progress))
+    }
+
+    /// Returns whether a tracked job is done, and the batch that it has unpacked.
+    pub(crate) async fn done_and_batch(&self) -> Result<(bool, Option<BatchId>)> {
+        let record = self.record().await?.unwrap_or_default();
+        Ok((record.outcome == Some(Outcome::Done), record.batch))
     }
 
     pub(crate) async fn outcome(&self) -> Result<Option<JobStatus>> {

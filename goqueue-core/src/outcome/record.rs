@@ -9,7 +9,7 @@ use super::StoredValue;
 use crate::{
     dead_letter::DeadReason,
     driver::{Record, RecordKey, RecordWrite},
-    job::{JobError, JobId, QueueName},
+    job::{JobError, JobId, QueueName, membership::BatchId},
     state::{Versioned, replace},
 };
 
@@ -67,6 +67,9 @@ pub(crate) struct JobRecord {
     pub(crate) name: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) queue: Option<QueueName>,
+    /// The batch or workflow that the job has unpacked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) batch: Option<BatchId>,
 }
 
 impl Outcome {
@@ -100,6 +103,7 @@ struct Report {
     is_new: bool,
     progress: Option<Progress>,
     output: Option<Box<RawValue>>,
+    batch: Option<BatchId>,
 }
 
 impl Tracked {
@@ -159,6 +163,10 @@ impl Tracked {
         Ok(())
     }
 
+    pub(crate) fn started_batch(&self, id: BatchId) {
+        self.report.lock().batch = Some(id);
+    }
+
     /// Returns the write of new progress, if there is any.
     pub(crate) fn take_progress(&self, id: JobId) -> Option<RecordWrite> {
         let mut report = self.report.lock();
@@ -187,6 +195,7 @@ impl Tracked {
                 progress: report.progress.clone(),
                 name: Some(self.name.clone()),
                 queue: Some(self.queue.clone()),
+                batch: report.batch,
             },
         );
         let keep = if has_ended {

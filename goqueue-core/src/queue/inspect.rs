@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use super::{Inner, Queue};
 use crate::{
     batch::removal,
-    control::lift_cancellations,
+    control::requeue,
     driver::{
-        DeadLetterInfo, Inspect, InspectCapability, JobInfo, JobState, Page, PageRequest,
-        QueueStats, QuickStats, Removal, Selection,
+        DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, QuickStats,
+        Removal, Selection,
     },
     error::{Error, Result},
     job::{JobId, QueueName},
@@ -36,12 +36,7 @@ impl Inner {
 )]
 impl Inspect for Inner {
     async fn requeue_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
-        let inspect = self.of_driver()?;
-        if let Some(store) = self.state.as_ref().unwrap_or(&self.driver).state() {
-            let can_look_up = self.driver.capabilities().inspect == InspectCapability::Full;
-            lift_cancellations(store, inspect, can_look_up, queue, &which).await?;
-        }
-        inspect.requeue_dead(queue, which).await
+        requeue(&self.to_queue(), self.of_driver()?, queue, which).await
     }
 
     async fn queues(&self) -> Result<Vec<QueueName>> {

@@ -13,7 +13,10 @@ use super::{
 use crate::{
     driver::UniqueCapability,
     error::Result,
-    job::{Envelope, Job, membership::Membership},
+    job::{
+        Envelope, Job,
+        membership::{BatchId, Membership},
+    },
     retry::hash,
 };
 
@@ -38,6 +41,7 @@ impl IntoEnqueue for Enqueue {
 impl Enqueue {
     /// Like [`prepare`](Self::prepare), for a job of a batch or workflow.
     pub(crate) fn prepare_as(mut self, queue: &Queue, membership: Membership) -> Result<Prepared> {
+        self.over.id = membership.id.job(membership.role);
         if self
             .draft
             .options
@@ -53,6 +57,11 @@ impl Enqueue {
             return Err(queue.unsupported("unique_key in a batch or workflow"));
         }
         Ok(prepared)
+    }
+
+    /// Returns the batch that this job creates, if it is a [`BatchStart`](crate::batch::BatchStart).
+    pub(crate) fn starts_batch(&self) -> Option<BatchId> {
+        self.draft.options.batch.as_ref().map(|of| of.id)
     }
 
     /// Returns whether the job is due at a time, not after a delay.

@@ -9,8 +9,9 @@ use crate::{
     driver::{NewJob, UniqueCapability, UniqueKey},
     error::{Error, Result},
     job::{
-        BATCH, Envelope, GROUP, Group, Headers, Job, JobId, JobOptions, QueueName, TRACKED,
-        check_header, check_job_name, check_key, check_whole_millis, note_shared_key, to_json,
+        BATCH, BATCH_KEY, Envelope, GROUP, Group, Headers, Job, JobId, JobOptions, QueueName,
+        TRACKED, check_header, check_job_name, check_key, check_whole_millis, note_shared_key,
+        to_json,
     },
 };
 
@@ -140,8 +141,11 @@ fn encode(queue: &Queue, job: IncomingJob, replaces: bool) -> Result<Prepared> {
     if options.tracked_for.is_some() {
         envelope.requires.push(TRACKED.into());
     }
-    if options.batch.is_some() {
+    if let Some(of) = &options.batch {
         envelope.requires.push(BATCH.into());
+        envelope
+            .requires
+            .extend(of.has_key.then(|| BATCH_KEY.into()));
     }
     envelope.batch = options.batch;
     wrap(queue, envelope, job.delay)

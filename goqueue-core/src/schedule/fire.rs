@@ -13,6 +13,7 @@ use super::{
     writes::Writes,
 };
 use crate::{
+    batch::{ledger::Ledger, start::IN_TURN},
     driver::StateStore,
     error::{Error, Result},
     job::{JobId, QueueName},
@@ -118,7 +119,7 @@ async fn fire(firing: &Firing<'_>, declared: &Declared, mut hold: Hold) -> Resul
     for slot in due.slots.into_iter().chain(requested) {
         if record.schedule.overlap_policy() == Overlap::Skip
             && Some(slot) != requested
-            && let Some(job) = &record.job
+            && let Some(job) = &mut record.job
             && is_live(firing, job).await?
         {
             tracing::info!(schedule = name, job = %job.id, "the last job of the schedule has not ended; skipping this time");
@@ -129,9 +130,9 @@ async fn fire(firing: &Firing<'_>, declared: &Declared, mut hold: Hold) -> Resul
             .with_id(slot.job_id(name))
             .tracked_at_least(keep);
         if record.schedule.overlap_policy() == Overlap::Queue {
-            job = job.ordering_key(format!("schedule {name}"));
+            job = job.ordering_key(format!("{IN_TURN}{name}"));
         }
-        let job = job.prepare()?;
+        let (batch, job) = (job.starts_batch(), job.prepare()?);
         let (queue, mut id) = (job.job.queue.clone(), job.job.id);
         if !is_repeated || !is_known(firing, &queue, id).await? {
             let _permit = match job.job.is_plain() {
@@ -144,7 +145,12 @@ async fn fire(firing: &Firing<'_>, declared: &Declared, mut hold: Hold) -> Resul
             id = enqueue(firing, name, job).await?;
         }
         let slot = unix_millis(slot.time());
-        record.job = Some(LastJob { queue, id, slot });
+        record.job = Some(LastJob {
+            queue,
+            id,
+            slot,
+            batch,
+        });
     }
     record.last = record.last.max(now);
     let write = record.write(name, &timetable, Some(&hold.stored), now);
@@ -182,16 +188,26 @@ async fn is_known(firing: &Firing<'_>, queue: &QueueName, id: JobId) -> Result<b
     }
 }
 
-async fn is_live(firing: &Firing<'_>, job: &LastJob) -> Result<bool> {
+/// Returns whether the last job has not ended, or the batch that it has created.
+async fn is_live(firing: &Firing<'_>, job: &mut LastJob) -> Result<bool> {
     let last = firing.queue.job(job.queue.as_str(), job.id);
-    // The usual case, in which all schedules share a read.
-    if last.outcome().await? == Some(JobStatus::Done) {
+    // In the usual case the job is done, and all schedules share this read.
+    let (is_done, unpacked) = last.done_and_batch().await?;
+    // Another batch may have had its key. The outcome that says so expires.
+    job.batch = unpacked.or(job.batch);
+    if is_done && job.batch.is_none() {
         return Ok(false);
     }
     let _permit = firing.single_calls.acquire().await;
-    let status = last.status().await?;
-    Ok(match status {
+    let is_live = match last.status().await? {
         JobStatus::Unknown => firing.now < job.slot.saturating_add(FORGET_UNKNOWN),
         status => !status.has_ended(),
-    })
+    };
+    match job.batch {
+        Some(batch) if !is_live => {
+            let batch = last.done_and_batch().await?.1.unwrap_or(batch);
+            Ledger::new(firing.queue, batch).is_running().await
+        }
+        _ => Ok(is_live),
+    }
 }

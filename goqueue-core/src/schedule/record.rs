@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{CatchUp, Due, Schedule, Slot, timetable::Timetable};
 use crate::{
     driver::{self, RecordKey, RecordWrite},
-    job::{JobId, QueueName},
+    job::{JobId, QueueName, membership::BatchId},
     retry::{fraction, hash, whole_millis},
     state::replace,
 };
@@ -53,6 +53,9 @@ pub(crate) struct LastJob {
     pub(crate) queue: QueueName,
     pub(crate) id: JobId,
     pub(crate) slot: u64,
+    /// The batch or workflow that the job creates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) batch: Option<BatchId>,
 }
 
 impl Record {

@@ -98,11 +98,18 @@ impl WorkflowBuilder {
     ///
     /// # Errors
     /// An invalid job, name or dependency, more than [`MAX_JOBS`] jobs, or [`Error::Unsupported`] without a state store:
-    /// then nothing is stored. After an error of the store, or if the future is dropped, the workflow is cancelled if the
-    /// store can be reached.
+    /// then nothing is stored. After an error of the store, or if the future is dropped, the workflow starts within a minute
+    /// or never. With a [`key`](Self::key), repeat the call. Without one, it is cancelled if the store can be reached.
     pub async fn enqueue(self) -> Result<Workflow> {
-        let (ledger, definition) = self.define()?;
-        ledger.launch(definition, ready(Ok(()))).await?;
+        let (ledger, definition) = self.define(false)?;
+        let Some(key) = definition.head.key.clone() else {
+            ledger.launch(definition, ready(Ok(()))).await?;
+            return Ok(ledger.queue.workflow_by_id(ledger.id));
+        };
+        let (ledger, head) = ledger.claim(&key, definition).await?;
+        if head.is_unstarted() || (!head.is_sealed && head.cancelled_at.is_none()) {
+            ledger.commit(head.is_sealed).await?;
+        }
         Ok(ledger.queue.workflow_by_id(ledger.id))
     }
 
@@ -111,11 +118,16 @@ impl WorkflowBuilder {
     /// # Errors
     /// If it is invalid, as for [`enqueue`](Self::enqueue).
     pub fn into_job(self) -> Result<BatchStart> {
-        let (ledger, definition) = self.define()?;
-        Ok(BatchStart::new(ledger.id, definition, Vec::new()))
+        let (ledger, definition) = self.define(true)?;
+        Ok(BatchStart::new(
+            ledger.id,
+            definition,
+            Vec::new(),
+            Vec::new(),
+        ))
     }
 
-    fn define(self) -> Result<(Ledger, Definition)> {
+    fn define(self, is_packed: bool) -> Result<(Ledger, Definition)> {
         let invalid = |given, allowed| Error::InvalidSetting {
             setting: "workflow",
             given,
@@ -127,8 +139,9 @@ impl WorkflowBuilder {
                 "at most 10000 jobs (a batch has no limit)",
             ));
         }
-        let _span = self.options.span().entered();
-        let (ledger, mut definition) = self.options.define()?;
+        let (own, options) = (self.options.id, self.options.finish(is_packed));
+        let _span = options.span().entered();
+        let (ledger, mut definition) = options.define()?;
         let (mut nodes, mut names) = (Vec::new(), HashSet::new());
         for (at, (name, job, dependencies)) in self.jobs.into_iter().enumerate() {
             check_key("name of a job in a workflow", &name)?;
@@ -139,7 +152,7 @@ impl WorkflowBuilder {
             if lists
                 .iter()
                 .flatten()
-                .any(|other| other.workflow != ledger.id || other.at >= at)
+                .any(|other| other.workflow != own || other.at >= at)
             {
                 return Err(invalid(
                     format!("another one for `{name}`"),
@@ -158,7 +171,6 @@ impl WorkflowBuilder {
             definition.dependents.push(Some(job));
         }
         definition.graph = Some(Graph(nodes));
-        definition.head.is_sealed = true;
         Ok((ledger, definition))
     }
 }

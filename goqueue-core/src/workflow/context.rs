@@ -9,9 +9,10 @@ use crate::{
     batch::{
         head::{CALLBACKS, Kind},
         ledger::Ledger,
+        marks::Mark,
     },
     context::JobContext,
-    job::JobError,
+    job::{JobError, membership::Role},
     outcome::StoredValue,
 };
 
@@ -45,10 +46,16 @@ impl JobContext {
                 "the workflow has no job `{name}`"
             )));
         };
-        match ledger
-            .read::<StoredValue>(ledger.output_key(CALLBACKS + at))
-            .await?
-        {
+        // A run that was lost before its end counted may have left an output.
+        let (at, own) = (CALLBACKS + at, self.running().member());
+        let mut has_succeeded =
+            own.is_some_and(|own| own.head.dependents.get(at) == Mark::Succeeded);
+        if !has_succeeded && let Some(head) = ledger.head().await? {
+            has_succeeded =
+                ledger.mark_of_job(&head, Role::Dependent(at)).await? == Mark::Succeeded;
+        }
+        let output = ledger.read::<StoredValue>(ledger.output_key(at)).await?;
+        match output.filter(|_| has_succeeded) {
             Some(output) => output.value.decode(&format!("output of `{name}`")),
             None => serde_json::from_str("null").map_err(|_| {
                 JobError::permanent(format!(

@@ -5,6 +5,7 @@ use crate::{
     batch::{
         Batch, BatchId, BatchStatus,
         head::{CALLBACKS, Kind},
+        marks::Mark,
     },
     driver::{Page, PageRequest},
     error::Result,
@@ -28,6 +29,8 @@ pub struct NodeStatus {
     pub queue: QueueName,
     /// Its state.
     pub state: NodeState,
+    /// Whether it is cancelled because another job had its unique key.
+    pub is_duplicate: bool,
     /// The names of the jobs that have to succeed first.
     pub after: Vec<String>,
     /// The names of the jobs that have to end first.
@@ -44,6 +47,15 @@ impl Queue {
             kind: Kind::Workflow,
             ..self.batch_by_id(id)
         })
+    }
+
+    /// Returns the workflow with this [key](super::WorkflowBuilder::key), while it is kept.
+    ///
+    /// # Errors
+    /// As for [`batch_by_key`](Queue::batch_by_key).
+    pub async fn workflow_by_key(&self, key: impl AsRef<str>) -> Result<Option<Workflow>> {
+        let found = self.find_by_key(Kind::Workflow, key.as_ref()).await?;
+        Ok(found.map(Workflow))
     }
 
     /// Lists the workflows, the newest first.
@@ -104,6 +116,7 @@ impl Workflow {
             id: node.id,
             queue: node.queue.clone(),
             state,
+            is_duplicate: head.dependents.get(at) == Mark::Void,
             after: names(&node.after),
             after_end: names(&node.after_end),
             batch: head

@@ -1,0 +1,244 @@
+//! Cancels a batch, also before it is unpacked, and single jobs of a workflow that are in no queue yet.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::{
+    BatchId, BatchStart, BatchState,
+    cleanup::{KEEP_CANCELLED, KEEP_PENDING},
+    definition::{Listed, StoredJob},
+    graph::NodeState,
+    head::{CALLBACKS, CANCEL_WAIT, Head, Kind},
+    ledger::{Ledger, insert},
+    marks::Mark,
+    scan::{LIVE, SHORT_SCAN},
+};
+use crate::{
+    driver::{PageRequest, RecordKey, RecordWrite, Removal},
+    error::Result,
+    job::{Envelope, JobId, QueueName, membership::Role},
+    queue::Queue,
+    state::Versioned,
+    workflow::MAX_JOBS,
+};
+
+/// How many workflows of an earlier release are searched for a job: those that were begun last before its id was made.
+const SEARCHED: usize = 100;
+/// How long before that, in milliseconds.
+const BUILDING: u64 = 3_600_000;
+
+/// The record of a cancellation that came before the batch.
+#[derive(Serialize, Deserialize)]
+struct Early {
+    at: u64,
+}
+
+impl Ledger {
+    /// Cancels the batch unless all of its jobs have ended. Returns whether it is cancelled.
+    pub(super) async fn cancel(&self) -> Result<bool> {
+        let Some(head) = self.cancel_only().await? else {
+            return Ok(false);
+        };
+        self.cancel_fans(&head).await?;
+        if let Err(error) = self.free_keys(&head, SHORT_SCAN).await {
+            tracing::debug!(%error, batch = %self.id, "failed to remove cancelled jobs; a worker does it");
+        }
+        Ok(head.cancelled_at.is_some())
+    }
+
+    async fn cancel_only(&self) -> Result<Option<Head>> {
+        let now = self.now().await?;
+        // First, so that workers finish what this caller begins.
+        self.check_at(now + CANCEL_WAIT).await?;
+        let cancel = |head: &mut Head| {
+            if matches!(head.state, BatchState::Running | BatchState::Expired) {
+                head.cancelled_at.get_or_insert(now);
+            }
+        };
+        self.advance(false, cancel).await
+    }
+
+    /// Cancels the batches of a cancelled workflow.
+    pub(super) async fn cancel_fans(&self, head: &Head) -> Result<()> {
+        if head.cancelled_at.is_some() {
+            for at in 0..head.dependents.0.len() {
+                if head.dependents.get(at).has_fanned_out() {
+                    self.fan(at).cancel_only().await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the waiting jobs of a cancelled batch that hold a unique or ordering key, for about `limit`. Workers drop the
+    /// others. Returns whether it has removed any.
+    pub(super) async fn free_keys(&self, head: &Head, limit: Duration) -> Result<bool> {
+        if head.cancelled_at.is_none() || !head.has_keys {
+            return Ok(false);
+        }
+        let (mut jobs, mut ends, began) = (Vec::new(), Vec::new(), Instant::now());
+        self.scan_queues(Some(head), &LIVE[..2], limit / 2, |job| {
+            let has_key = job.envelope.unique_key.is_some() || job.envelope.ordering_key.is_some();
+            if job.of.id == self.id && head.cancels(job.of.role) && has_key {
+                jobs.push((job.queue.clone(), job.info.id, job.of.role));
+            }
+        })
+        .await?;
+        for (queue, id, role) in jobs {
+            let job = self.queue.job(queue.as_str(), id);
+            if let Removal::Removed(_) = job.remove_unrecorded(&queue).await? {
+                ends.push((role, Mark::Cancelled));
+            }
+            if began.elapsed() > limit {
+                break;
+            }
+        }
+        self.record(&ends, false).await?;
+        Ok(!ends.is_empty())
+    }
+
+    pub(super) fn early_key(&self) -> RecordKey {
+        RecordKey::new("batchcancel", self.id.to_string())
+    }
+
+    pub(super) async fn is_cancelled_early(&self) -> Result<bool> {
+        Ok(self.read::<Early>(self.early_key()).await?.is_some())
+    }
+
+    /// Cancels a batch that has no head, if a [`BatchStart`] may still create it.
+    pub(super) async fn cancel_early(&self, kind: Kind) -> Result<bool> {
+        let (mut start, now) = (None, self.now().await?);
+        self.scan_queues(None, &LIVE, SHORT_SCAN, |job| {
+            if (job.of.id, job.of.role) == (self.id, Role::Start) {
+                start = serde_json::from_str::<BatchStart>(job.envelope.payload.get()).ok();
+            }
+        })
+        .await?;
+        let start = start.filter(|start| start.kind() == kind);
+        // It may be in an open transaction or an outbox.
+        let may_come = self.id.is_packed(kind) && now < self.id.time() + KEEP_PENDING;
+        if start.is_some() || may_come {
+            let write = RecordWrite {
+                expires_in: Some(Duration::from_millis(KEEP_CANCELLED)),
+                ..insert(self.early_key(), &Early { at: now })
+            };
+            self.write(&[write]).await?;
+        }
+        // Whoever unpacks it either sees that record, or has stored the head by now.
+        match (self.head().await?, start) {
+            (Some(head), _) if head.kind == kind => self.cancel().await,
+            // Workers of an earlier release only understand the head.
+            (None, Some(start)) => start.unpack(self).await.map(|_| true),
+            (None, None) if may_come => Ok(true),
+            _ => Err(self.unknown(kind)),
+        }
+    }
+}
+
+/// A job of a workflow.
+pub(crate) struct WorkflowJob {
+    ledger: Ledger,
+    at: usize,
+    /// Whether it is in no queue, and will be.
+    pub(crate) is_waiting: bool,
+}
+
+impl WorkflowJob {
+    /// Finds a job by its id. Those of an earlier release are only found with `searches`, which takes more calls.
+    pub(crate) async fn find(
+        queue: &Queue,
+        name: &QueueName,
+        id: JobId,
+        searches: bool,
+    ) -> Result<Option<Self>> {
+        if queue.state_store().is_none() {
+            return Ok(None);
+        }
+        let workflows = match BatchId::of_job(id) {
+            Some((workflow, Role::Dependent(at)))
+                if workflow.is_of_workflow() && at < CALLBACKS + MAX_JOBS =>
+            {
+                vec![workflow]
+            }
+            _ if searches => begun_before(queue, id).await?,
+            _ => Vec::new(),
+        };
+        for workflow in workflows {
+            let ledger = Ledger::new(queue, workflow);
+            let head = ledger.head().await?;
+            let Some(head) = head.filter(|head| head.kind == Kind::Workflow && !head.is_final())
+            else {
+                continue;
+            };
+            let graph = ledger.graph().await?;
+            if let Some(at) = graph
+                .0
+                .iter()
+                .position(|job| job.id == id && job.queue == *name)
+            {
+                let is_waiting = graph.states(&head)[at] == NodeState::Waiting;
+                return Ok(Some(Self {
+                    ledger,
+                    at: CALLBACKS + at,
+                    is_waiting,
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Cancels the job and returns it, unless it has been pushed or has ended.
+    pub(crate) async fn cancel(&self) -> Result<Option<Envelope>> {
+        let Self { ledger, at, .. } = self;
+        let is_unpushed =
+            |head: &Head| matches!(head.dependents.get(*at), Mark::Unset | Mark::Released);
+        let Some(head) = ledger.head().await?.filter(|head| is_unpushed(head)) else {
+            return Ok(None);
+        };
+        ledger.abandon_if_late(&head, ledger.now().await?).await?;
+        let key = [ledger.job_key(*at)];
+        let job = ledger
+            .read_documents::<StoredJob>(&key)
+            .await?
+            .pop()
+            .flatten();
+        let (timer, is_cancelled) = (ledger.take_over_soon().await?, AtomicBool::new(false));
+        let cancel = |head: &mut Head| {
+            if is_unpushed(head) {
+                head.dependents.set(*at, Mark::Cancelled);
+            }
+            is_cancelled.store(head.dependents.get(*at) == Mark::Cancelled, Relaxed);
+        };
+        ledger.advance(false, cancel).await?;
+        ledger.stop_timer(timer).await;
+        if !is_cancelled.load(Relaxed) {
+            return Ok(None);
+        }
+        ledger.delete_documents(&key).await?;
+        Ok(job.map(|job| job.envelope))
+    }
+}
+
+/// Returns the workflows of an earlier release to which a job may belong.
+async fn begun_before(queue: &Queue, job: JobId) -> Result<Vec<BatchId>> {
+    let (kind, own) = (Kind::Workflow, BatchId(job.as_uuid()));
+    let next_millisecond = BatchId(uuid::Uuid::from_u64_pair((own.time() + 1) << 16, 0));
+    let page = PageRequest {
+        limit: SEARCHED,
+        after: Some(Ledger::new(queue, next_millisecond).index_key(kind).id),
+    };
+    let list = queue.state("workflows")?.list(kind.as_str(), page);
+    let records = queue.within_deadline("read state", list).await?.items;
+    let ids = records.into_iter().filter_map(|(id, record)| {
+        Versioned::<Listed>::decode_or_warn(&RecordKey::new(kind.as_str(), id), &record)
+    });
+    Ok(ids
+        .map(|listed| listed.value.id)
+        .filter(|id| !id.is_of_workflow() && id.time() + BUILDING > own.time())
+        .collect())
+}

@@ -1,0 +1,103 @@
+//! Deletes the records of a batch when they are no longer needed.
+
+use super::{
+    BatchState,
+    head::{CALLBACKS, Head, Kind},
+    ledger::Ledger,
+    marks::{Counts, Mark},
+    scan::{LIVE, LONG_SCAN},
+    timers::DAY,
+};
+use crate::error::Result;
+
+/// How long a batch that has ended is kept at least while jobs of it are in queues.
+pub(super) const KEEP_PENDING: u64 = 14 * DAY;
+/// How long a cancelled batch is kept while jobs of it are in queues. They can be delayed by a year.
+pub(super) const KEEP_CANCELLED: u64 = 400 * DAY;
+
+impl Ledger {
+    /// Returns when to check a batch again that has ended, as a rule by `soon`. `None` if it need not be kept.
+    pub(super) async fn next_check(
+        &self,
+        head: &Head,
+        counts: Counts,
+        progress: u64,
+        now: u64,
+        soon: u64,
+    ) -> Result<Option<u64>> {
+        let kept_until = |end: u64| Ok((now < end).then(|| end.min(soon)));
+        let has = |mark| head.dependents.0.contains(&mark);
+        // A creator that was lost may have pushed jobs that are not counted.
+        let has_uncounted = !head.is_sealed && head.added > 0;
+        let after_waits = progress.max(head.waits_until);
+        let long = head.keep.max(KEEP_PENDING);
+        // Jobs in queues still need the head: to be dropped, or to read the status.
+        if counts.pending > 0 || has(Mark::Queued) || has(Mark::Released) || has_uncounted {
+            if head.state == BatchState::Cancelled {
+                return kept_until(after_waits.saturating_add(head.keep.max(KEEP_CANCELLED)));
+            }
+            let mut until = after_waits;
+            if now >= until.saturating_add(long) {
+                until = until.max(self.find_waits(head, progress, now).await?);
+            }
+            return kept_until(until.saturating_add(long));
+        }
+        // A dead letter that was retried may be waiting.
+        let is_healing = head.state == BatchState::Failed && counts.dead > 0;
+        let end = if is_healing { after_waits } else { progress }.saturating_add(head.keep);
+        // Without the head, a surplus copy would run. Each one that a member has added leaves a number unused.
+        let may_have_copies =
+            head.has_copies || (head.added > 0 && counts.total() < head.initial + head.added);
+        let last = after_waits.saturating_add(long);
+        if may_have_copies && (end..last).contains(&now) && self.may_have_live_jobs(head).await? {
+            // The pauses double, since the check reads queues.
+            return Ok(Some(last.min(soon.max(now + (now - progress)))));
+        }
+        kept_until(end)
+    }
+
+    async fn may_have_live_jobs(&self, head: &Head) -> Result<bool> {
+        let mut is_found = false;
+        let scan = self.scan_queues(Some(head), &LIVE, LONG_SCAN, |job| {
+            is_found |= job.of.id == self.id;
+        });
+        Ok(!scan.await? || is_found)
+    }
+
+    /// Deletes the head and all that only it leads to. Returns false if there is more to delete.
+    pub(super) async fn delete_head(&self, head: &Head) -> Result<bool> {
+        if !self.delete_copies(head).await? {
+            return Ok(false);
+        }
+        self.write(&Vec::from_iter(self.key_removal(head).await?))
+            .await?;
+        self.delete_pages(head).await?;
+        self.delete(vec![self.head_key()]).await?;
+        Ok(true)
+    }
+
+    /// Deletes what was stored before the head, and the outputs.
+    pub(super) async fn delete_definition(&self, kind: Kind, dependents: usize) -> Result<()> {
+        let (mut documents, mut others): (Vec<_>, Vec<_>) = (0..dependents)
+            .map(|at| (self.job_key(at), self.output_key(at)))
+            .unzip();
+        documents.push(self.graph_key());
+        others.push(self.index_key(kind));
+        self.delete_documents(&documents).await?;
+        self.delete(others).await
+    }
+
+    /// Deletes the payloads that a batch in a final state will never push. After an error they go with the batch.
+    pub(super) async fn delete_unused_jobs(&self, head: &Head) {
+        let is_unused = |at: &usize| match head.dependents.get(*at) {
+            // In a cancelled batch, a job that was running may still release `on_first_failure`.
+            Mark::Unset => *at >= CALLBACKS || head.state == BatchState::Succeeded,
+            _ => false,
+        };
+        let unused = (0..head.dependents.0.len()).filter(is_unused);
+        let keys: Vec<_> = unused.map(|at| self.job_key(at)).collect();
+        if let Err(error) = self.delete_documents(&keys).await {
+            tracing::debug!(%error, batch = %self.id, "failed to delete unused jobs");
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! Pushes the jobs of a batch. A job only counts as a duplicate if the holder of its unique key does the work instead.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep};
+
+use super::{
+    BatchId,
+    definition::StoredJob,
+    head::{Head, Kind},
+    ledger::{Ledger, random},
+    marks::Mark,
+};
+use crate::{
+    driver::Removal,
+    error::Result,
+    job::{Envelope, JobId, membership::Role},
+    queue::{Enqueued, Prepared},
+    state::now,
+};
+
+/// How long to wait for the key of a running job of a cancelled batch, and the pause between two tries.
+const STOPPING: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(250);
+/// How many holders of the keys of members are looked up in vain per push. Each lookup may read a whole queue.
+const VAIN_LOOKUPS: usize = 2;
+
+/// A job whose unique key is taken.
+struct Duplicate {
+    at: usize,
+    job: Envelope,
+    role: Role,
+    delay: Duration,
+    holder: JobId,
+}
+
+enum Next {
+    StayDuplicate,
+    Push,
+    PushLater,
+    PushWithoutKey,
+}
+
+/// What one push has learned about holders.
+#[derive(Default)]
+struct Holders {
+    heads: BTreeMap<BatchId, Option<Head>>,
+    vain_lookups: usize,
+    /// Those that were in no queue. If one still has its key, that is due to `unique_for`.
+    gone: BTreeSet<JobId>,
+    removed: BTreeMap<BatchId, Vec<(Role, Mark)>>,
+}
+
+impl Ledger {
+    /// Stores jobs of this batch in order. After an error, any of them may be stored.
+    pub(super) async fn push(&self, jobs: Vec<Prepared>) -> Result<Vec<Enqueued>> {
+        let wait = jobs.iter().map(|one| one.job.delay).max();
+        self.plan(wait.unwrap_or_default(), |head| head.note_jobs(&jobs))
+            .await?;
+        let unique = jobs
+            .iter()
+            .enumerate()
+            .filter(|(_, one)| one.job.unique.is_some());
+        let unique: Vec<_> = unique.map(|(at, one)| (at, one.job.clone())).collect();
+        let mut results = self.queue.push_all(jobs).await?;
+        let duplicates = unique.into_iter().filter_map(|(at, new)| {
+            // An earlier copy may hold the key.
+            let holder = Some(results[at].id()).filter(|holder| *holder != new.id)?;
+            let job = Envelope::decode(&new.body).ok()?;
+            let (role, delay) = (job.batch.as_ref()?.role, new.delay);
+            Some(Duplicate {
+                at,
+                job,
+                role,
+                delay,
+                holder,
+            })
+        });
+        let mut duplicates: Vec<_> = duplicates.collect();
+        let (mut holders, began) = (Holders::default(), Instant::now());
+        while !duplicates.is_empty() {
+            self.read_heads(&duplicates, &mut holders).await?;
+            let (mut again, mut prepared, mut waits) = (Vec::new(), Vec::new(), false);
+            for mut one in duplicates {
+                match self.judge(&one, &mut holders).await? {
+                    Next::StayDuplicate => continue,
+                    Next::Push => {}
+                    Next::PushLater if began.elapsed() < STOPPING => waits = true,
+                    Next::PushLater | Next::PushWithoutKey => {
+                        (one.job.unique_key, one.job.unique_for) = (None, None);
+                    }
+                }
+                prepared.push(self.queue.prepare_again(one.job.clone(), one.delay)?);
+                again.push(one);
+            }
+            if waits {
+                sleep(PAUSE).await;
+            }
+            for (one, pushed) in again.iter_mut().zip(self.queue.push_all(prepared).await?) {
+                (results[one.at], one.holder) = (pushed, pushed.id());
+            }
+            again.retain(|one| one.holder != one.job.id);
+            duplicates = again;
+            for (batch, ends) in std::mem::take(&mut holders.removed) {
+                self.other(batch).record_removed(ends).await?;
+            }
+        }
+        Ok(results)
+    }
+
+    async fn read_heads(&self, duplicates: &[Duplicate], holders: &mut Holders) -> Result<()> {
+        let ids = duplicates
+            .iter()
+            .filter_map(|one| BatchId::of_job(one.holder));
+        let ids: BTreeSet<_> = ids.map(|(id, _)| id).collect();
+        let keys: Vec<_> = ids.iter().map(|id| self.other(*id).head_key()).collect();
+        let heads = self.read_all::<Head>(&keys).await?.into_iter();
+        let heads = heads.map(|found| found.map(|found| found.value));
+        holders.heads = ids.into_iter().zip(heads).collect();
+        Ok(())
+    }
+
+    async fn judge(&self, one: &Duplicate, holders: &mut Holders) -> Result<Next> {
+        let is_member = matches!(one.role, Role::Member(_));
+        let is_known = |(id, _): &(BatchId, Role)| matches!(holders.heads.get(id), Some(Some(_)));
+        let mut owner = BatchId::of_job(one.holder).filter(is_known);
+        let looks_up = owner.is_none() && (!is_member || holders.vain_lookups < VAIN_LOOKUPS);
+        if looks_up {
+            holders.vain_lookups += 1;
+            let Some(info) = self.look_up(&one.job.queue, one.holder).await? else {
+                let is_new = !is_member && holders.gone.insert(one.holder);
+                return Ok(if is_new {
+                    Next::Push
+                } else {
+                    Next::StayDuplicate
+                });
+            };
+            let of = Envelope::decode(&info.body).ok().and_then(|job| job.batch);
+            owner = of.map(|of| (of.id, of.role));
+        }
+        let Some((id, role)) = owner else {
+            return Ok(Next::StayDuplicate);
+        };
+        let ledger = self.other(id);
+        let head = match holders.heads.get(&id) {
+            Some(head) => head.clone(),
+            None => ledger.head().await?.as_deref().cloned(),
+        };
+        holders.heads.insert(id, head.clone());
+        let Some(head) = head else {
+            return Ok(Next::StayDuplicate);
+        };
+        if id == self.id || head.parent.is_some_and(|(parent, _)| parent == self.id) {
+            // A job that has ended keeps its key until what waited for it is pushed.
+            let is_own_turn = one.role.is_callback()
+                || role.is_callback()
+                || (!is_member && ledger.mark_of_job(&head, role).await?.has_ended());
+            return Ok(if is_own_turn {
+                Next::PushWithoutKey
+            } else {
+                Next::StayDuplicate
+            });
+        }
+        let is_cancelled = head.cancels(role);
+        // This may be the repetition of a call that has failed, whose cancellation is still on its way.
+        let is_unfinished = is_member
+            && head.kind == Kind::Batch
+            && !(head.is_sealed || head.is_accepted || head.key.is_some() || role.is_callback());
+        if !is_cancelled && !is_unfinished {
+            return Ok(Next::StayDuplicate);
+        }
+        holders.vain_lookups -= usize::from(looks_up);
+        let job = self.queue.job(one.job.queue.as_str(), one.holder);
+        let removal = job.remove_unrecorded(&one.job.queue).await?;
+        if let Removal::Removed(_) = removal {
+            let mark = if is_cancelled {
+                Mark::Cancelled
+            } else {
+                Mark::Void
+            };
+            holders.removed.entry(id).or_default().push((role, mark));
+            return Ok(Next::Push);
+        }
+        let mark = ledger.mark_of_job(&head, role).await?;
+        Ok(match removal {
+            _ if mark == Mark::Succeeded => Next::StayDuplicate,
+            Removal::Running if is_cancelled => Next::PushLater,
+            Removal::Missing if holders.gone.insert(one.holder) => Next::Push,
+            Removal::Missing if is_cancelled => Next::PushWithoutKey,
+            _ => Next::StayDuplicate,
+        })
+    }
+
+    /// Boxed, since recording may push again.
+    fn record_removed(
+        self,
+        ends: Vec<(Role, Mark)>,
+    ) -> futures_util::future::BoxFuture<'static, Result<()>> {
+        Box::pin(async move { self.record(&ends, false).await })
+    }
+
+    /// Pushes a new copy of each job, and returns whether it is queued or void.
+    pub(super) async fn push_stored(&self, jobs: Vec<StoredJob>) -> Result<Vec<Mark>> {
+        let (mut own, mut prepared) = (Vec::new(), Vec::new());
+        for mut job in jobs {
+            let of = job.envelope.batch.as_mut();
+            if let Some(copy) = of.and_then(|of| of.copy.as_mut()) {
+                copy.token = random();
+            }
+            let role = job.envelope.batch.as_ref().map(|of| of.role);
+            let is_dependent = matches!(role, Some(Role::Dependent(_)));
+            own.push((
+                job.envelope.id,
+                is_dependent.then(|| job.envelope.name.clone()),
+            ));
+            prepared.push(self.prepare_stored(job)?);
+        }
+        let mut marks = Vec::with_capacity(own.len());
+        for (pushed, (id, dependent)) in self.push(prepared).await?.into_iter().zip(own) {
+            let holder = pushed.id();
+            if let Some(name) = dependent.filter(|_| holder != id) {
+                tracing::warn!(
+                    batch = %self.id, job = %id, name, %holder,
+                    "a callback or a job of a workflow does not run: it is a duplicate of another job"
+                );
+            }
+            marks.push(if holder == id {
+                Mark::Queued
+            } else {
+                Mark::Void
+            });
+        }
+        Ok(marks)
+    }
+
+    pub(super) fn prepare_stored(&self, job: StoredJob) -> Result<Prepared> {
+        let StoredJob {
+            mut envelope,
+            mut delay,
+            has_fixed_time,
+        } = job;
+        let defined_at = std::mem::replace(&mut envelope.enqueued_at, now());
+        if has_fixed_time {
+            // One more, since both times are rounded.
+            delay = delay
+                .saturating_add(defined_at + 1)
+                .saturating_sub(envelope.enqueued_at);
+        }
+        self.queue
+            .prepare_again(envelope, Duration::from_millis(delay))
+    }
+}

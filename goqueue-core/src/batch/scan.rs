@@ -1,0 +1,99 @@
+//! Looks for the jobs of batches in the queues. That takes long, so only rare events do it.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{head::Head, ledger::Ledger};
+use crate::{
+    driver::{InspectCapability, JobInfo, JobState, PageRequest},
+    error::Result,
+    job::{Envelope, QueueName, membership::Membership},
+};
+
+/// The number of jobs per call.
+const CHUNK: usize = 500;
+/// The longest scan of a timer, which has to end while the timer belongs to its worker.
+pub(super) const LONG_SCAN: Duration = Duration::from_secs(8);
+/// The longest scan for which a caller waits.
+pub(super) const SHORT_SCAN: Duration = Duration::from_secs(2);
+/// In the order in which jobs move, so that few are missed.
+pub(super) const LIVE: [JobState; 3] = [JobState::Scheduled, JobState::Ready, JobState::Running];
+
+/// A job of some batch.
+pub(super) struct Found<'a> {
+    pub(super) queue: &'a QueueName,
+    pub(super) info: &'a JobInfo,
+    pub(super) envelope: &'a Envelope,
+    pub(super) of: &'a Membership,
+}
+
+impl Ledger {
+    pub(super) fn can_look_up(&self) -> bool {
+        self.queue.capabilities().inspect == InspectCapability::Full
+    }
+
+    /// Returns the waiting or running job with this id, if the backend can tell.
+    pub(super) async fn look_up(
+        &self,
+        queue: &QueueName,
+        id: crate::job::JobId,
+    ) -> Result<Option<JobInfo>> {
+        if !self.can_look_up() {
+            return Ok(None);
+        }
+        self.queue.job(queue.as_str(), id).info().await
+    }
+
+    /// Visits the jobs of all batches in the queues that `head` names, or else in all. Returns whether it has seen all of
+    /// them in time.
+    pub(super) async fn scan_queues(
+        &self,
+        head: Option<&Head>,
+        states: &[JobState],
+        limit: Duration,
+        mut visit: impl FnMut(Found<'_>) + Send,
+    ) -> Result<bool> {
+        if !self.can_look_up() {
+            return Ok(false);
+        }
+        let (inspect, began) = (self.queue.inspect()?, Instant::now());
+        let queues = match head.and_then(|head| head.queues.as_ref()) {
+            Some(queues) => queues.iter().cloned().collect(),
+            None => {
+                self.queue
+                    .within_deadline("list queues", inspect.queues())
+                    .await?
+            }
+        };
+        for state in states {
+            for queue in &queues {
+                let mut request = PageRequest::first(CHUNK);
+                loop {
+                    if began.elapsed() > limit {
+                        return Ok(false);
+                    }
+                    let page = inspect.peek(queue, *state, request.clone());
+                    let page = self.queue.within_deadline("list jobs", page).await?;
+                    for info in &page.items {
+                        if let Ok(envelope) = &Envelope::decode(&info.body)
+                            && let Some(of) = &envelope.batch
+                        {
+                            visit(Found {
+                                queue,
+                                info,
+                                envelope,
+                                of,
+                            });
+                        }
+                    }
+                    request.after = page.next;
+                    if request.after.is_none() {
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(true)
+    }
+}

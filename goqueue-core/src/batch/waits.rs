@@ -1,0 +1,128 @@
+//! Planned waits: delays, snoozes, retry delays, pauses and holds. Neither the deadline nor the time for which records are
+//! kept runs during them.
+//!
+//! Whoever plans a wait notes its end in the head. Pauses, and waits that an earlier release has planned, are looked up when
+//! the time seems to be over.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use super::{
+    definition::StoredJob,
+    head::Head,
+    ledger::Ledger,
+    marks::Mark,
+    scan::{LIVE, LONG_SCAN},
+};
+use crate::{
+    driver::JobInfo,
+    error::Result,
+    job::{Envelope, QueueName, membership::Role},
+};
+
+/// A wait is not noted if it ends at most this much later than the last one, or a sixteenth of the deadline. In milliseconds.
+const SLACK: u64 = 60_000;
+/// A worker that only passes a job on releases it for less than this.
+const PASSED_ON: Duration = Duration::from_secs(3600);
+
+pub(super) fn millis(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// Returns when a job in a queue is due, or 0 if it has no wait that the head may lack.
+fn due_at(head: &Head, progress: u64, now: u64, info: &JobInfo, job: &Envelope) -> u64 {
+    let is_unnoted = head.queues.is_none();
+    let is_planned = job.delayed_for.is_some() || info.last_error.is_some();
+    match job.delayed_for {
+        // It was pushed at the last progress or before.
+        Some(delay) if info.due_in.is_zero() && is_unnoted => {
+            progress.saturating_add(delay).min(now)
+        }
+        _ if info.due_in.is_zero() => 0,
+        _ if is_unnoted || is_planned || info.due_in > PASSED_ON => {
+            now.saturating_add(millis(info.due_in))
+        }
+        _ => 0,
+    }
+}
+
+impl Ledger {
+    /// Notes that a job waits for this long, and applies `change` as well. Mostly needs no call.
+    pub(super) async fn plan(&self, wait: Duration, change: impl Fn(&mut Head)) -> Result<()> {
+        let Some(head) = self.recent_head().await? else {
+            return Ok(());
+        };
+        let until = self.now().await?.saturating_add(millis(wait));
+        let plan = |head: &mut Head| {
+            change(head);
+            let slack = (head.patience() / 16).min(SLACK);
+            if millis(wait) > slack && until > head.waits_until.saturating_add(slack) {
+                head.wait_until(until);
+            }
+        };
+        let mut planned = Head::clone(&head);
+        plan(&mut planned);
+        if planned != *head {
+            self.update_head(plan).await?;
+        }
+        Ok(())
+    }
+
+    /// Looks for waits that the head does not know. Returns the end of the last wait.
+    pub(super) async fn find_waits(&self, head: &Head, progress: u64, now: u64) -> Result<u64> {
+        let (mut until, mut queues) = (head.waits_until, BTreeSet::new());
+        let is_pending =
+            |at: &usize| matches!(head.dependents.get(*at), Mark::Queued | Mark::Released);
+        for at in (0..head.dependents.0.len()).filter(is_pending) {
+            let jobs = self
+                .read_documents::<StoredJob>(&[self.job_key(at)])
+                .await?;
+            let Some(job) = jobs.into_iter().flatten().next() else {
+                continue;
+            };
+            if let Some(info) = self.look_up(&job.envelope.queue, job.envelope.id).await? {
+                until = until.max(due_at(head, progress, now, &info, &job.envelope));
+            } else if !self.can_look_up() && head.queues.is_none() && job.delay > 0 {
+                until = until.max(progress.saturating_add(job.delay));
+            }
+            queues.insert(job.envelope.queue);
+        }
+        if head.initial + head.added > 0 && !head.is_final() {
+            queues.extend(head.queues.iter().flatten().cloned());
+            let parent = head.parent.map(|(id, at)| (id, Role::Dependent(at)));
+            // Ready jobs have no wait left, and only tell what an earlier release has not noted.
+            let states = &LIVE[..if head.queues.is_some() { 1 } else { 3 }];
+            self.scan_queues(Some(head), states, LONG_SCAN, |job| {
+                if job.of.id == self.id || Some((job.of.id, job.of.role)) == parent {
+                    until = until.max(due_at(head, progress, now, job.info, job.envelope));
+                    queues.insert(job.queue.clone());
+                }
+            })
+            .await?;
+        }
+        let is_paused = self.is_any_paused(&queues).await?;
+        // Nothing tells when a pause has ended, so the time starts over when that is noticed.
+        if is_paused || head.was_paused {
+            until = until.max(now);
+        }
+        let note = |head: &mut Head| {
+            head.was_paused = is_paused;
+            head.wait_until(until);
+        };
+        if until > head.waits_until || is_paused != head.was_paused {
+            self.update_head(note).await?;
+        }
+        Ok(until)
+    }
+
+    async fn is_any_paused(&self, queues: &BTreeSet<QueueName>) -> Result<bool> {
+        for queue in queues {
+            if self.queue.paused(queue.as_str()).await?.is_some() {
+                return Ok(true);
+            }
+        }
+        let limits = self.queue.limits().await?;
+        let held = limits.iter().filter(|limit| limit.held_until.is_some());
+        let mut held = held.flat_map(|limit| &limit.limit.queues);
+        Ok(held.any(|name| queues.iter().any(|queue| queue.as_str() == name)))
+    }
+}
