@@ -32,6 +32,7 @@ pub(crate) mod c18_cancel_races;
 pub(crate) mod c18_pause_and_cancel;
 pub(crate) mod c19_one_outcome;
 pub(crate) mod c20_batches;
+pub(crate) mod c20_repeated;
 pub(crate) mod c21_workflows;
 pub(crate) mod c22_limits;
 pub(crate) mod c23_groups;

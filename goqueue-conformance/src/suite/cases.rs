@@ -303,6 +303,13 @@ macro_rules! for_each_case {
                 purged_members_end_their_batch,
                 a_batch_ends_at_its_deadline_and_is_deleted_later,
             }
+            State c20_repeated {
+                concurrent_calls_with_one_key_make_one_batch,
+                a_repeated_batch_runs_the_rows_of_a_cancelled_one,
+                the_records_of_added_members_go_with_their_batch,
+                a_purge_counts_a_member_that_becomes_due,
+                a_delay_does_not_count_towards_the_deadline,
+            }
             State c21_workflows {
                 a_job_runs_once_with_the_outputs_that_it_waited_for,
                 a_retried_dead_letter_continues_its_workflow,

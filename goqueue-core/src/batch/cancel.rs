@@ -84,8 +84,11 @@ impl Ledger {
         let (mut jobs, mut ends, began) = (Vec::new(), Vec::new(), Instant::now());
         self.scan_queues(Some(head), &LIVE[..2], limit / 2, |job| {
             let has_key = job.envelope.unique_key.is_some() || job.envelope.ordering_key.is_some();
-            if job.of.id == self.id && head.cancels(job.of.role) && has_key {
-                jobs.push((job.queue.clone(), job.info.id, job.of.role));
+            if let Some(role) = job
+                .role_in(self.id)
+                .filter(|role| has_key && head.cancels(*role))
+            {
+                jobs.push((job.queue.clone(), job.info.id, role));
             }
         })
         .await?;
@@ -114,7 +117,7 @@ impl Ledger {
     pub(super) async fn cancel_early(&self, kind: Kind) -> Result<bool> {
         let (mut start, now) = (None, self.now().await?);
         self.scan_queues(None, &LIVE, SHORT_SCAN, |job| {
-            if (job.of.id, job.of.role) == (self.id, Role::Start) {
+            if job.role_in(self.id) == Some(Role::Start) {
                 start = serde_json::from_str::<BatchStart>(job.envelope.payload.get()).ok();
             }
         })

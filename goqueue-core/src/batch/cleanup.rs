@@ -59,7 +59,7 @@ impl Ledger {
     async fn may_have_live_jobs(&self, head: &Head) -> Result<bool> {
         let mut is_found = false;
         let scan = self.scan_queues(Some(head), &LIVE, LONG_SCAN, |job| {
-            is_found |= job.of.id == self.id;
+            is_found |= job.role_in(self.id).is_some();
         });
         Ok(!scan.await? || is_found)
     }

@@ -6,7 +6,7 @@ use super::{
     BatchState,
     definition::{Definition, Listed},
     documents::document,
-    head::{CALLBACKS, Head, Kind},
+    head::{CALLBACKS, Head, Kind, LONGEST_WAIT},
     ledger::{Ledger, insert},
     marks::{Mark, Marks},
 };
@@ -48,7 +48,7 @@ impl Ledger {
         head.patience = Some(head.deadline);
         // A worker of an earlier release may push a job without noting its delay.
         let longest = dependents.iter().flatten().map(|job| job.delay).max();
-        head.deadline = head.deadline.saturating_add(longest.unwrap_or_default());
+        head.deadline += longest.unwrap_or_default().min(LONGEST_WAIT);
         let mut writes = Vec::from_iter(head.key.is_none().then(|| self.listing(head.kind)));
         writes.extend(
             graph

@@ -20,6 +20,9 @@ pub(crate) const ON_FIRST_FAILURE: usize = 0;
 pub(crate) const ON_SUCCESS: usize = 1;
 pub(crate) const ON_END: usize = 2;
 
+/// Longer waits count as ten years, so that expiries stay within what stores accept.
+pub(super) const LONGEST_WAIT: u64 = 10 * 365 * 24 * 3_600_000;
+
 /// How long a cancelled batch waits for its members, in milliseconds. Running ones are stopped by then.
 pub(super) const CANCEL_WAIT: u64 = 5_000;
 
@@ -100,6 +103,7 @@ impl Head {
     }
 
     pub(super) fn wait_until(&mut self, time: u64) {
+        let time = time.min(self.changed_at + LONGEST_WAIT);
         if time > self.waits_until {
             let (patience, wait) = (self.patience(), time.saturating_sub(self.changed_at));
             (self.patience, self.waits_until) = (Some(patience), time);

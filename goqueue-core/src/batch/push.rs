@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -195,10 +196,7 @@ impl Ledger {
     }
 
     /// Boxed, since recording may push again.
-    fn record_removed(
-        self,
-        ends: Vec<(Role, Mark)>,
-    ) -> futures_util::future::BoxFuture<'static, Result<()>> {
+    fn record_removed(self, ends: Vec<(Role, Mark)>) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move { self.record(&ends, false).await })
     }
 

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{head::Head, ledger::Ledger};
+use super::{BatchId, head::Head, ledger::Ledger};
 use crate::{
     driver::{InspectCapability, JobInfo, JobState, PageRequest},
     error::Result,
-    job::{Envelope, QueueName, membership::Membership},
+    job::{Envelope, JobId, QueueName, membership::Role},
 };
 
 /// The number of jobs per call.
@@ -20,12 +20,19 @@ pub(super) const SHORT_SCAN: Duration = Duration::from_secs(2);
 /// In the order in which jobs move, so that few are missed.
 pub(super) const LIVE: [JobState; 3] = [JobState::Scheduled, JobState::Ready, JobState::Running];
 
-/// A job of some batch.
+/// A job in a queue.
 pub(super) struct Found<'a> {
     pub(super) queue: &'a QueueName,
     pub(super) info: &'a JobInfo,
     pub(super) envelope: &'a Envelope,
-    pub(super) of: &'a Membership,
+}
+
+impl Found<'_> {
+    /// Returns the role of the job if it belongs to this batch.
+    pub(super) fn role_in(&self, batch: BatchId) -> Option<Role> {
+        let of = self.envelope.batch.as_ref()?;
+        (of.id == batch).then_some(of.role)
+    }
 }
 
 impl Ledger {
@@ -34,18 +41,14 @@ impl Ledger {
     }
 
     /// Returns the waiting or running job with this id, if the backend can tell.
-    pub(super) async fn look_up(
-        &self,
-        queue: &QueueName,
-        id: crate::job::JobId,
-    ) -> Result<Option<JobInfo>> {
+    pub(super) async fn look_up(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
         if !self.can_look_up() {
             return Ok(None);
         }
         self.queue.job(queue.as_str(), id).info().await
     }
 
-    /// Visits the jobs of all batches in the queues that `head` names, or else in all. Returns whether it has seen all of
+    /// Visits the jobs in the queues that `head` names, or else in all. Returns whether it has seen all of
     /// them in time.
     pub(super) async fn scan_queues(
         &self,
@@ -76,14 +79,11 @@ impl Ledger {
                     let page = inspect.peek(queue, *state, request.clone());
                     let page = self.queue.within_deadline("list jobs", page).await?;
                     for info in &page.items {
-                        if let Ok(envelope) = &Envelope::decode(&info.body)
-                            && let Some(of) = &envelope.batch
-                        {
+                        if let Ok(envelope) = &Envelope::decode(&info.body) {
                             visit(Found {
                                 queue,
                                 info,
                                 envelope,
-                                of,
                             });
                         }
                     }

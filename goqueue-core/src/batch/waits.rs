@@ -24,23 +24,31 @@ const SLACK: u64 = 60_000;
 /// A worker that only passes a job on releases it for less than this.
 const PASSED_ON: Duration = Duration::from_secs(3600);
 
-pub(super) fn millis(time: Duration) -> u64 {
+fn millis(time: Duration) -> u64 {
     time.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// Returns whether a job is not due yet because of a delay, a retry or a long snooze.
+fn is_planned(info: &JobInfo, job: &Envelope) -> bool {
+    let has_reason = job.delayed_for.is_some() || info.last_error.is_some();
+    info.due_in
+        > if has_reason {
+            Duration::ZERO
+        } else {
+            PASSED_ON
+        }
 }
 
 /// Returns when a job in a queue is due, or 0 if it has no wait that the head may lack.
 fn due_at(head: &Head, progress: u64, now: u64, info: &JobInfo, job: &Envelope) -> u64 {
     let is_unnoted = head.queues.is_none();
-    let is_planned = job.delayed_for.is_some() || info.last_error.is_some();
     match job.delayed_for {
         // It was pushed at the last progress or before.
         Some(delay) if info.due_in.is_zero() && is_unnoted => {
             progress.saturating_add(delay).min(now)
         }
         _ if info.due_in.is_zero() => 0,
-        _ if is_unnoted || is_planned || info.due_in > PASSED_ON => {
-            now.saturating_add(millis(info.due_in))
-        }
+        _ if is_unnoted || is_planned(info, job) => now.saturating_add(millis(info.due_in)),
         _ => 0,
     }
 }
@@ -69,7 +77,14 @@ impl Ledger {
 
     /// Looks for waits that the head does not know. Returns the end of the last wait.
     pub(super) async fn find_waits(&self, head: &Head, progress: u64, now: u64) -> Result<u64> {
-        let (mut until, mut queues) = (head.waits_until, BTreeSet::new());
+        let (mut until, mut queues, mut ordering) =
+            (head.waits_until, BTreeSet::new(), BTreeSet::new());
+        let mut see = |info: &JobInfo, job: &Envelope| {
+            until = until.max(due_at(head, progress, now, info, job));
+            queues.insert(job.queue.clone());
+            ordering.extend(job.ordering_key.clone().map(|key| (job.queue.clone(), key)));
+        };
+        let mut unseen = Vec::new();
         let is_pending =
             |at: &usize| matches!(head.dependents.get(*at), Mark::Queued | Mark::Released);
         for at in (0..head.dependents.0.len()).filter(is_pending) {
@@ -79,22 +94,41 @@ impl Ledger {
             let Some(job) = jobs.into_iter().flatten().next() else {
                 continue;
             };
-            if let Some(info) = self.look_up(&job.envelope.queue, job.envelope.id).await? {
-                until = until.max(due_at(head, progress, now, &info, &job.envelope));
-            } else if !self.can_look_up() && head.queues.is_none() && job.delay > 0 {
-                until = until.max(progress.saturating_add(job.delay));
+            match self.look_up(&job.envelope.queue, job.envelope.id).await? {
+                Some(info) => see(&info, &Envelope::decode(&info.body).unwrap_or(job.envelope)),
+                None => unseen.push((job.envelope.queue, job.delay)),
             }
-            queues.insert(job.envelope.queue);
         }
         if head.initial + head.added > 0 && !head.is_final() {
+            // Ready jobs only matter if they may be blocked, or an earlier release has not noted their waits.
+            let states = &LIVE[..if head.queues.is_none() || head.has_keys {
+                3
+            } else {
+                1
+            }];
+            self.scan_queues(Some(head), states, LONG_SCAN / 2, |job| {
+                let is_parent = |(id, at)| job.role_in(id) == Some(Role::Dependent(at));
+                if job.role_in(self.id).is_some() || head.parent.is_some_and(is_parent) {
+                    see(job.info, job.envelope);
+                }
+            })
+            .await?;
             queues.extend(head.queues.iter().flatten().cloned());
-            let parent = head.parent.map(|(id, at)| (id, Role::Dependent(at)));
-            // Ready jobs have no wait left, and only tell what an earlier release has not noted.
-            let states = &LIVE[..if head.queues.is_some() { 1 } else { 3 }];
-            self.scan_queues(Some(head), states, LONG_SCAN, |job| {
-                if job.of.id == self.id || Some((job.of.id, job.of.role)) == parent {
-                    until = until.max(due_at(head, progress, now, job.info, job.envelope));
-                    queues.insert(job.queue.clone());
+        }
+        for (queue, delay) in unseen {
+            if !self.can_look_up() && head.queues.is_none() && delay > 0 {
+                until = until.max(progress.saturating_add(delay));
+            }
+            queues.insert(queue);
+        }
+        if !ordering.is_empty() {
+            // A job also waits for as long as an earlier one with its ordering key does.
+            self.scan_queues(Some(head), &LIVE[..1], LONG_SCAN / 2, |job| {
+                let key = job.envelope.ordering_key.clone();
+                if key.is_some_and(|key| ordering.contains(&(job.queue.clone(), key)))
+                    && is_planned(job.info, job.envelope)
+                {
+                    until = until.max(now.saturating_add(millis(job.info.due_in)));
                 }
             })
             .await?;

@@ -2,9 +2,15 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod crashes;
+mod creation;
+mod duplicates;
+mod keys;
 mod model;
+mod old_records;
+mod operators;
 mod rules;
 mod steps;
+mod waits;
 mod workflows;
 
 use std::{sync::Arc, time::Duration};

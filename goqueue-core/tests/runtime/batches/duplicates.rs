@@ -1,0 +1,105 @@
+//! Unique keys in batches and workflows.
+
+use goqueue_conformance::wrap::{Faults, Op};
+use goqueue_core::BatchState::*;
+use tokio::time::{sleep, timeout};
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_batch_runs_the_rows_of_the_one_that_failed() {
+    let app = App::succeeding();
+    let rows = || (0..2_100).map(|row| app.queue.enqueue(tag("row")).unique_key(row.to_string()));
+    let invalid = rows()
+        .take(2_050)
+        .chain([app.queue.enqueue(tag("")).queue("no name")]);
+    app.queue.batch("b").enqueue_all(invalid).await.unwrap_err();
+    let batch = app.queue.batch("b").enqueue_all(rows()).await.unwrap();
+    app.drain().await;
+    assert_eq!(counts(batch.status().await), (Succeeded, [2_100, 0, 0, 0]));
+    assert_eq!(app.count("row"), 2_100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_batch_takes_over_the_rows_of_a_lost_creator() {
+    let app = App::succeeding();
+    let rows = || ["a", "b"].map(|row| app.queue.enqueue(tag(row)).unique_key(row));
+    let (queue, faults) = app.faulty();
+    faults.lose(Op::Push, 1);
+    queue.batch("b").enqueue_all(rows()).await.unwrap_err();
+    faults.cut().await;
+    let batch = app.queue.batch("b").enqueue_all(rows()).await.unwrap();
+    app.drain().await;
+    assert_eq!(counts(batch.status().await), (Succeeded, [2, 0, 0, 0]));
+    assert_eq!(app.notes(), "a b");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_job_of_a_cancelled_batch_makes_no_duplicate() {
+    let app = App::new(|name, cx| async move {
+        if name == "old" {
+            cx.cancelled().await;
+            return Err("stopped".into());
+        }
+        Ok(())
+    });
+    let row = |name| [app.queue.enqueue(tag(name)).unique_key("k").unique_for(DAY)];
+    let old = app.queue.batch("b").enqueue_all(row("old")).await.unwrap();
+    tokio::spawn(app.worker(&app.queue).build().unwrap().run());
+    sleep(SECOND).await;
+    old.cancel().await.unwrap();
+    let new = timeout(MINUTE, app.queue.batch("b").enqueue_all(row("new"))).await;
+    let new = new.unwrap().unwrap();
+    assert_eq!(counts(new.wait(MINUTE).await), (Succeeded, [1, 0, 0, 0]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancelling_frees_the_keys_of_waiting_members() {
+    let app = App::succeeding();
+    let job = |name| app.queue.enqueue(tag(name)).unique_key("k");
+    let batch = app.queue.batch("b").enqueue_all([job("old").delay(DAY)]);
+    batch.await.unwrap().cancel().await.unwrap();
+    assert!(!job("new").await.unwrap().is_duplicate());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_is_no_duplicate_of_one_that_it_waited_for() {
+    for hold in [None, Some(DAY)] {
+        let app = App::succeeding();
+        let job = |name, key| {
+            let job = app.queue.enqueue(tag(name)).unique_key(key);
+            match hold {
+                Some(hold) => job.unique_for(hold),
+                None => job,
+            }
+        };
+        let batch = app.queue.batch("b").on_success(job("success", "b"));
+        let members = [
+            job("member", "b"),
+            app.queue.enqueue(tag("late")).delay(MINUTE),
+        ];
+        batch
+            .enqueue_all(members.into_iter().take(1 + usize::from(hold.is_some())))
+            .await
+            .unwrap();
+        let mut flow = app.queue.workflow("w").on_end(job("end", "w"));
+        let first = flow.add("a", job("a", "w")).id();
+        flow.add("b", job("b", "w")).after(first);
+        flow.enqueue().await.unwrap();
+        app.drain().await;
+        app.drain_after(MINUTE).await;
+        assert_eq!(["success", "b", "end"].map(|name| app.count(name)), [1; 3]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_duplicate_of_an_unrelated_job_shows_in_the_status() {
+    let app = App::succeeding();
+    let unique = || app.queue.enqueue(tag("a")).unique_key("k").delay(DAY);
+    unique().await.unwrap();
+    let mut flow = app.queue.workflow("w").on_end(unique());
+    flow.add("a", unique());
+    let flow = flow.enqueue().await.unwrap();
+    assert_eq!(flow.status().await.unwrap().duplicates, 2);
+    assert!(flow.jobs().await.unwrap()[0].is_duplicate);
+}

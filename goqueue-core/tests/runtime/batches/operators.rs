@@ -1,0 +1,123 @@
+//! Cancelling, retrying and scheduling batches and workflows.
+
+use goqueue_core::{
+    BatchState::*,
+    Error, JobError, Schedule,
+    driver::PageRequest,
+    schedule::Overlap,
+    state::{Cancelled as Answer, JobStatus},
+};
+use tokio::time::sleep;
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_packed_batch_can_be_cancelled_before_it_is_unpacked() {
+    for is_committed in [true, false] {
+        let app = App::succeeding();
+        let mut flow = app.queue.workflow("w").on_end(tag("end"));
+        flow.add("a", tag("a"));
+        let batch = app.queue.batch("b").on_end(tag("end"));
+        let mut starts = vec![
+            flow.into_job().unwrap(),
+            batch.into_job([tag("a")]).unwrap(),
+        ];
+        let flow = app.queue.workflow_by_id(starts[0].id());
+        let batch = app.queue.batch_by_id(starts[1].id());
+        if is_committed {
+            app.queue.enqueue_all(starts.drain(..)).await.unwrap();
+        }
+        assert!(flow.cancel().await.unwrap() && batch.cancel().await.unwrap());
+        app.queue.enqueue_all(starts).await.unwrap();
+        app.drain().await;
+        assert_eq!(app.notes(), "end end");
+        assert_eq!(counts(flow.status().await), (Cancelled, [0, 0, 1, 0]));
+        assert_eq!(counts(batch.status().await), (Cancelled, [0, 0, 1, 0]));
+        let unknown = "0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e".parse().unwrap();
+        let refused = app.queue.batch_by_id(unknown).cancel().await;
+        assert!(matches!(refused, Err(Error::UnknownBatch { .. })));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_dead_letter_of_a_cancelled_workflow_stays() {
+    let app = App::new(|_, _| async { Err(JobError::permanent("bad")) });
+    let mut flow = app.queue.workflow("w");
+    flow.add("a", tag("a"));
+    flow.add("late", tag("late")).delay(DAY);
+    let flow = flow.enqueue().await.unwrap();
+    app.drain().await;
+    flow.cancel().await.unwrap();
+    let (inspect, name) = (
+        app.queue.inspect().unwrap(),
+        QueueName::new("default").unwrap(),
+    );
+    let refused = inspect.requeue_dead(&name, Selection::All).await;
+    assert!(matches!(refused, Err(Error::CancelledBatch(_))));
+    app.queue.enqueue(tag("plain")).await.unwrap();
+    app.drain().await;
+    app.retry_dead().await;
+    // The command of an earlier release does not refuse.
+    let driver = app.queue.driver().inspect().unwrap();
+    assert_eq!(driver.requeue_dead(&name, Selection::All).await.unwrap(), 2);
+    app.drain().await;
+    assert_eq!(app.notes(), "a plain plain plain");
+    assert_eq!(app.test.dead_letters().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_waits_for_another_is_cancelled_by_its_id() {
+    let app = App::succeeding();
+    let mut flow = app.queue.workflow("w");
+    let first = flow.add("a", tag("a")).id();
+    let second = flow.add("b", tag("b")).after(first).tracked(DAY).id();
+    flow.add("c", tag("c")).after(second);
+    let flow = flow.enqueue().await.unwrap();
+    let id = flow.jobs().await.unwrap()[1].id;
+    assert_eq!(
+        app.queue.job("other", id).cancel().await.unwrap(),
+        Answer::Gone
+    );
+    let job = app.queue.job("default", id);
+    assert_eq!(job.status().await.unwrap(), JobStatus::Waiting);
+    assert_eq!(job.cancel().await.unwrap(), Answer::Cancelled);
+    assert_eq!(job.status().await.unwrap(), JobStatus::Cancelled);
+    app.drain().await;
+    assert_eq!(app.notes(), "a");
+    assert_eq!(counts(flow.status().await), (Failed, [1, 0, 1, 0]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_runs_one_batch_at_a_time() {
+    for overlap in [Overlap::Skip, Overlap::Queue] {
+        let app = App::new(|_, _| async {
+            sleep(25 * SECOND).await;
+            Ok(())
+        });
+        let (queue, schedule) = (
+            app.queue.clone(),
+            Schedule::every(10 * SECOND).overlap(overlap),
+        );
+        let start = move |_| queue.batch("b").into_job([tag("a")]).unwrap();
+        let worker = app
+            .worker(&app.queue)
+            .concurrency(10)
+            .schedule("import", schedule, start);
+        worker
+            .build()
+            .unwrap()
+            .run_until(sleep(2 * MINUTE))
+            .await
+            .unwrap();
+        let batches = app
+            .queue
+            .batches(PageRequest::first(99))
+            .await
+            .unwrap()
+            .items;
+        assert!(batches.len() >= 3, "{batches:?}");
+        for pair in batches.windows(2) {
+            assert!(pair[1].ended_at.unwrap() <= pair[0].created_at, "{pair:?}");
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Planned waits stop the clocks of a batch, and records go when they are no longer needed.
+
+use goqueue_core::{
+    BatchId,
+    BatchState::*,
+    JobError,
+    driver::{PageRequest, RecordKey},
+};
+
+use super::*;
+
+pub(super) async fn pass_days(app: &App, days: u32) {
+    for _ in 0..days {
+        app.drain_after(DAY).await;
+    }
+}
+
+async fn is_stored(app: &App, kind: &'static str, id: BatchId, part: &str) -> bool {
+    let key = RecordKey::new(kind, format!("{id}{part}"));
+    let read = app.queue.state_store().unwrap().read(vec![key]);
+    read.await.unwrap()[0].is_some()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_workflow_outlasts_the_delay_of_a_job() {
+    for step in [1, 31] {
+        let app = App::succeeding();
+        let mut flow = app.queue.workflow("w").on_end(tag("end"));
+        let welcome = flow.add("welcome", tag("welcome")).id();
+        let bill = flow
+            .add("bill", tag("bill"))
+            .after(welcome)
+            .delay(30 * DAY)
+            .id();
+        flow.add("receipt", tag("receipt")).after(bill);
+        let flow = flow.enqueue().await.unwrap();
+        app.drain().await;
+        for _ in 0..31 / step {
+            app.drain_after(DAY * step).await;
+        }
+        assert_eq!(app.notes(), "welcome bill receipt end");
+        assert_eq!(counts(flow.status().await), (Succeeded, [3, 0, 0, 0]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snooze_or_retry_delay_is_no_lack_of_progress() {
+    for (name, step) in [("snooze", 1), ("snooze", 41), ("retry", 41)] {
+        let app = App::new(|name, cx| async move {
+            if name == "child" || name == "end" {
+                return Ok(());
+            }
+            cx.batch()?.enqueue(tag("child")).await?;
+            match (&*name, cx.state::<App>()?.count(&name)) {
+                ("snooze", 1) => Err(JobError::snooze(40 * DAY)),
+                (_, 1) => Err("again".into()),
+                _ => Ok(()),
+            }
+        });
+        let job = || {
+            app.queue
+                .enqueue(tag(name))
+                .retry(RetryPolicy::constant(40 * DAY))
+        };
+        let batch = app.queue.batch("b").on_end(tag("end"));
+        batch.enqueue_all([job()]).await.unwrap();
+        app.drain().await;
+        for _ in 0..41 / step {
+            app.drain_after(DAY * step).await;
+        }
+        assert_eq!(app.notes(), format!("{name} child {name} end"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_stops_the_deadline() {
+    let app = App::succeeding();
+    app.queue.pause("slow").await.unwrap();
+    let job = app.queue.enqueue(tag("a")).queue("slow");
+    let batch = app.queue.batch("b").enqueue_all([job]).await.unwrap();
+    pass_days(&app, 41).await;
+    app.queue.resume("slow").await.unwrap();
+    pass_days(&app, 13).await;
+    assert_eq!(counts(batch.status().await), (Running, [0, 0, 0, 1]));
+    pass_days(&app, 4).await;
+    assert_eq!(counts(batch.status().await), (Expired, [0, 0, 0, 1]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_callback_finds_its_batch() {
+    let app = App::new(|_, cx| async move {
+        let status = cx.batch()?.status().await?;
+        cx.state::<App>()?.note(status.state.as_str());
+        Ok(())
+    });
+    let end = app.queue.enqueue(tag("end")).delay(40 * DAY);
+    let batch = app.queue.batch("b").on_end(end);
+    batch.enqueue_all(Vec::<Tag>::new()).await.unwrap();
+    pass_days(&app, 41).await;
+    assert_eq!(app.notes(), "end succeeded");
+}
+
+#[tokio::test(start_paused = true)]
+async fn payloads_go_at_success_and_all_else_after_keep() {
+    let app = App::new(|name, cx| async move {
+        if name == "a" {
+            cx.batch()?.enqueue(tag("child")).await?;
+        }
+        cx.output(&1)
+    });
+    let flow = app.queue.workflow("w").key("k").keep(SECOND);
+    let mut flow = flow.on_first_failure(tag("unused"));
+    let first = flow.add("a", tag("a")).id();
+    flow.add("b", tag("b".repeat(70_000)))
+        .after(first)
+        .delay(MINUTE);
+    let id = flow.enqueue().await.unwrap().id();
+    let start = app
+        .queue
+        .batch("b")
+        .keep(SECOND)
+        .into_job([tag("m")])
+        .unwrap();
+    let packed = start.id();
+    app.queue.enqueue(start).await.unwrap();
+    app.drain().await;
+    let payloads = async || {
+        let mut stored = Vec::new();
+        for part in ["/0", "/3", "/4", "/4/2"] {
+            stored.push(is_stored(&app, "batchjob", id, part).await);
+        }
+        stored
+    };
+    assert_eq!(payloads().await, [true, false, true, true]);
+    app.drain_after(MINUTE).await;
+    assert_eq!(payloads().await, [false; 4]);
+    let records = [
+        ("batchhead", id, ""),
+        ("batchjob", id, "/graph"),
+        ("batchcopy", id, "/d4"),
+        ("batchoutput", id, "/4"),
+    ];
+    for (kind, id, part) in records {
+        assert!(is_stored(&app, kind, id, part).await, "{kind}");
+    }
+    for _ in 0..3 {
+        app.drain_after(MINUTE).await;
+    }
+    for (kind, id, part) in records.into_iter().chain([("batchcopy", packed, "/m0")]) {
+        assert!(!is_stored(&app, kind, id, part).await, "{kind}");
+    }
+    for kind in ["batchcopy", "batchtimer", "batch", "workflow"] {
+        let list = app
+            .queue
+            .state_store()
+            .unwrap()
+            .list(kind, PageRequest::first(9));
+        assert_eq!(list.await.unwrap().items, [], "{kind}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_is_kept_while_a_surplus_copy_waits() {
+    let app = App::succeeding();
+    let (queue, faults) = app.faulty();
+    let batch = |queue: &Queue| queue.batch("b").key("k").keep(SECOND);
+    faults.lose(goqueue_conformance::wrap::Op::Push, 1);
+    let delayed = queue.enqueue(tag("a")).delay(DAY);
+    batch(&queue).enqueue_all([delayed]).await.unwrap_err();
+    batch(&app.queue).enqueue_all([tag("a")]).await.unwrap();
+    app.drain().await;
+    app.drain_after(DAY / 2).await;
+    pass_days(&app, 3).await;
+    assert_eq!(app.notes(), "a");
+    assert!(app.queue.batch_by_key("k").await.unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_blocked_by_a_delayed_one_waits_as_planned() {
+    let app = App::succeeding();
+    let job = |name| app.queue.enqueue(tag(name)).ordering_key("k");
+    job("first").delay(40 * DAY).await.unwrap();
+    let batch = app.queue.batch("b").on_end(tag("end"));
+    batch.enqueue_all([job("member")]).await.unwrap();
+    pass_days(&app, 41).await;
+    assert_eq!(app.notes(), "first member end");
+}
