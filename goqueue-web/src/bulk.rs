@@ -148,7 +148,11 @@ async fn step(
         let ids: Vec<JobId> = chosen.map(|letter| letter.id).collect();
         let changed = match (ids.is_empty(), action) {
             (true, _) => 0,
-            (_, "retry-all") => inspect.requeue_dead(name, Selection::Ids(ids)).await?,
+            (_, "retry-all") => match inspect.requeue_dead(name, Selection::Ids(ids)).await {
+                // These stay, and later pages may have others.
+                Err(goqueue_core::Error::CancelledBatch(_)) => 0,
+                requeued => requeued?,
+            },
             _ => inspect.delete_dead(name, Selection::Ids(ids)).await?,
         };
         if changed > 0 {

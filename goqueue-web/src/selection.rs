@@ -203,25 +203,26 @@ pub(crate) async fn run(
 /// Chooses the jobs of the list on this page, from its start.
 async fn select_all(cx: &RequestContext<'_>, form: &Params) -> Result<(Jobs, Counts)> {
     let state = State::parse(form.get("state").unwrap_or_default())?;
-    let lists = match cx.params.get("queue") {
-        Some(queue) => vec![Source::new(&QueueName::new(queue)?, state)],
-        None => Source::all(cx, &[state]).await?,
-    };
-    let (found, mut jobs) = (scan(cx, lists, ALL).await?, Jobs::default());
-    if let Some(error) = found.lists.into_iter().find_map(|list| list.refusal) {
-        return Err(error);
+    let (mut jobs, mut counts) = (Jobs::default(), Counts::default());
+    // Blocked jobs are listed last. One that is unblocked during the first scan is found by the second.
+    for _ in 0..if state == State::Ready { 2 } else { 1 } {
+        let lists = match cx.params.get("queue") {
+            Some(queue) => vec![Source::new(&QueueName::new(queue)?, state)],
+            None => Source::all(cx, &[state]).await?,
+        };
+        let found = scan(cx, lists, ALL).await?;
+        if let Some(error) = found.lists.into_iter().find_map(|list| list.refusal) {
+            return Err(error);
+        }
+        for row in &found.jobs {
+            jobs.add(&row.queue, &row.job.id)?;
+        }
+        counts.partial = !found.complete;
+        if counts.partial {
+            break;
+        }
     }
-    found
-        .jobs
-        .iter()
-        .try_for_each(|row| jobs.add(&row.queue, &row.job.id))?;
-    Ok((
-        jobs,
-        Counts {
-            partial: !found.complete,
-            ..Counts::default()
-        },
-    ))
+    Ok((jobs, counts))
 }
 
 /// Changes some jobs, and removes them from `jobs`.

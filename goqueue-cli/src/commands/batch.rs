@@ -80,7 +80,7 @@ async fn list(
     for one in &all {
         table.plain_row(&[
             &one.id.to_string(),
-            one.state.as_str(),
+            &state(one),
             &count(one.total),
             &count(one.pending),
             &count(one.dead),
@@ -95,6 +95,15 @@ async fn list(
     Ok(())
 }
 
+fn state(status: &BatchStatus) -> String {
+    let note = if status.is_incomplete {
+        ", incomplete"
+    } else {
+        ""
+    };
+    format!("{}{note}", status.state)
+}
+
 fn show(args: &One, status: &BatchStatus, jobs: Option<&[NodeStatus]>) -> Result {
     if args.output.json {
         return output::json(&shown_json(status, jobs));
@@ -102,7 +111,7 @@ fn show(args: &One, status: &BatchStatus, jobs: Option<&[NodeStatus]>) -> Result
     let lines = [
         ("id", status.id.to_string()),
         ("name", status.name.clone()),
-        ("state", status.state.to_string()),
+        ("state", state(status)),
         ("created", time(status.created_at)),
         ("ended", status.ended_at.map_or_else(|| "-".into(), time)),
         ("total", count(status.total)),
@@ -116,6 +125,12 @@ fn show(args: &One, status: &BatchStatus, jobs: Option<&[NodeStatus]>) -> Result
             .map(|(name, value)| format!("{name:<11}{value}\n"))
             .concat(),
     )?;
+    if let Some(key) = &status.key {
+        output::text(&format!("key        {key}\n"))?;
+    }
+    if status.duplicates > 0 {
+        output::text(&format!("duplicates {}\n", count(status.duplicates)))?;
+    }
     let Some(jobs) = jobs else { return Ok(()) };
     output::text(&format!("skipped    {}\n\n", count(status.skipped)))?;
     let mut table = Table::new(&["JOB", "STATE", "QUEUE", "ID", "AFTER"]);
@@ -129,6 +144,9 @@ fn show(args: &One, status: &BatchStatus, jobs: Option<&[NodeStatus]>) -> Result
             &job.id.to_string(),
             &after,
         ]);
+        if job.is_duplicate {
+            table.note("another job had its unique key");
+        }
         if let Some(batch) = job.batch {
             table.note(&format!("fanned out into batch {batch}"));
         }

@@ -76,3 +76,23 @@ async fn batches_and_workflows_are_listed_shown_and_cancelled(kind: Kind) {
     );
     place.leave().await;
 }
+
+on_backends!(an_incomplete_batch_shows_as_such: sqlite);
+async fn an_incomplete_batch_shows_as_such(kind: Kind) {
+    let place = Place::new(kind).await;
+    let queue = place.queue().await;
+    let invalid = queue.enqueue_raw("receipt", "1").queue("no name");
+    let batch = queue.batch("import").key("import:7");
+    batch.enqueue_all([invalid]).await.unwrap_err();
+    let batch = queue.batch_by_key("import:7").await.unwrap();
+    let id = batch.unwrap().id().to_string();
+    for args in [&["batch", "list"][..], &["batch", "show", &id]] {
+        let shown = place.run(args).out();
+        assert!(shown.contains("running, incomplete"), "{shown}");
+    }
+    let shown = place.run(&["batch", "show", &id, "--json"]).json();
+    assert_eq!(
+        (&shown["incomplete"], &shown["key"]),
+        (&json!(true), &json!("import:7"))
+    );
+}

@@ -65,7 +65,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
             tr { th { "Name" } th { "State" } th { "Ended jobs" } th.number { "Dead" } th.number { "Took" } th.number { "Created" } }
             @for status in &page.items { tr data-row {
                 td.text.name { a href=(link(&[("view", view), ("id", &status.id.to_string())])) { (cell(&status.name)) } }
-                td { (state(status.state.as_str())) }
+                td { (state(status.state.as_str())) @if status.is_incomplete { " " (state("incomplete")) } }
                 td.fill { (progress(status)) }
                 td.number.bad data-label="Dead" { @if status.dead > 0 { (count(status.dead)) } }
                 td.number data-label="Took" { @if let Some(at) = ended_at(status) { (age(at.saturating_sub(status.created_at))) } }
@@ -102,6 +102,8 @@ async fn one(cx: &RequestContext<'_>, id: BatchId) -> Result<Reply> {
         div #status data-live[is_live] {
             p.lead {
                 (state(status.state.as_str()))
+                @if status.is_incomplete { " It is incomplete: its creator has not stored all jobs." }
+                @if status.duplicates > 0 { " Callbacks or jobs that did not run because another job had their unique key: " (count(status.duplicates)) "." }
                 @if status.missing > 0 { " The deadline has passed without progress. Pending jobs still count if they end." }
             }
             (progress(&status))
@@ -115,10 +117,11 @@ async fn one(cx: &RequestContext<'_>, id: BatchId) -> Result<Reply> {
         }
         div #actions .actions data-live[is_live] { @if cx.can_change && can_progress {
             @if status.dead > 0 { (button(again, "continue", &[("batch", &id)])) }
-            @if status.pending > 0 { (button(&format!("Cancel {kind}"), "cancel", &[("batch", &id)])) }
+            @if status.pending > 0 || status.is_incomplete { (button(&format!("Cancel {kind}"), "cancel", &[("batch", &id)])) }
         } }
         @if let Some(jobs) = &jobs { div #jobs data-live[is_live] { (workflow::jobs(jobs)) } }
         dl #facts data-live[is_live] {
+            @if let Some(key) = &status.key { dt { "Key" } dd { (cell(key)) } }
             dt { "Created" } dd { (time(status.created_at, cx.now)) }
             @if let Some(at) = ended_at(&status) { dt { "Ended" } dd { (time(at, cx.now)) } }
         }

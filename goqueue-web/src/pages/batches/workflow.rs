@@ -83,7 +83,7 @@ pub(super) fn jobs(jobs: &[NodeStatus]) -> Markup {
                 @let ends = job.after_end.iter().map(|name| format!("end of {name}"));
                 tr {
                     td.text.name { a href=[job_link(job)] { (cell(&job.name)) } }
-                    td { (state(&job.state.to_string())) }
+                    td { (state(&job.state.to_string())) @if job.is_duplicate { " as a duplicate" } }
                     td data-label="Queue" { a href=(link(&[("queue", job.queue.as_str())])) { (job.queue) } }
                     td.text.wide { (cell(&Vec::from_iter(job.after.iter().cloned().chain(ends)).join(", "))) }
                 }

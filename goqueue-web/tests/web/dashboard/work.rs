@@ -252,3 +252,19 @@ async fn text_has_enough_contrast_in_light_and_dark() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_incomplete_batch_shows_as_such() {
+    let browser = Browser::open();
+    let invalid = browser.queue.enqueue(Task::Succeed).queue("no name");
+    let batch = browser.queue.batch("import").key("import:7");
+    batch.enqueue_all([invalid]).await.unwrap_err();
+    let batch = browser.queue.batch_by_key("import:7").await.unwrap();
+    let link = format!("?view=batches&id={}", batch.unwrap().id());
+    has(&browser.see("?view=batches").await, &[">incomplete<"]);
+    has(
+        &browser.see(&link).await,
+        &["It is incomplete", "import:7", "Cancel batch"],
+    );
+    assert_eq!(browser.json(&link).await["incomplete"], true);
+}
