@@ -261,7 +261,7 @@ async fn an_incomplete_batch_shows_as_such() {
     batch.enqueue_all([invalid]).await.unwrap_err();
     let batch = browser.queue.batch_by_key("import:7").await.unwrap();
     let link = format!("?view=batches&id={}", batch.unwrap().id());
-    has(&browser.see("?view=batches").await, &[">incomplete<"]);
+    has(&browser.see("?view=batches").await, &[" incomplete<"]);
     has(
         &browser.see(&link).await,
         &["It is incomplete", "import:7", "Cancel batch"],
