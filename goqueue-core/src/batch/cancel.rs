@@ -132,7 +132,7 @@ impl Ledger {
             };
             self.write(&[write]).await?;
         }
-        // Whoever unpacks it either sees that record, or has stored the head by now.
+        // The worker that unpacks it either sees that record, or has stored the head by now.
         match (self.head().await?, start) {
             (Some(head), _) if head.kind == kind => self.cancel().await,
             // Workers of an earlier release only understand the head.

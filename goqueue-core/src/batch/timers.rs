@@ -190,7 +190,7 @@ impl Ledger {
         self.delete(vec![key.clone()]).await
     }
 
-    /// Deletes a batch whose creator was lost before it had claimed its key. Nothing of it has run, and nobody knows it.
+    /// Deletes a batch whose creator was lost before it had claimed its key. Nothing of it has run, and no client knows it.
     async fn drop_unclaimed(
         &self,
         key: &RecordKey,

@@ -1,7 +1,7 @@
 //! Planned waits: delays, snoozes, retry delays, pauses and holds. Neither the deadline nor the time for which records are
 //! kept runs during them.
 //!
-//! Whoever plans a wait notes its end in the head. Pauses, and waits that an earlier release has planned, are looked up when
+//! The process that plans a wait notes its end in the head. Pauses, and waits that an earlier release has planned, are looked up when
 //! the time seems to be over.
 
 use std::{collections::BTreeSet, time::Duration};
