@@ -4,3 +4,4 @@ mod enqueue_in;
 mod other_languages;
 mod settings;
 mod stored_data;
+mod waits;
