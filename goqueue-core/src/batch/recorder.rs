@@ -1,7 +1,7 @@
 //! Records the ends of members before they are settled. Those that end during one write share the next.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     sync::Arc,
     time::Duration,
 };

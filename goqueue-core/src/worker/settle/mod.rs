@@ -141,7 +141,7 @@ pub(super) async fn submit(shared: &Shared, mut run: Run) {
 
 /// Returns where a run goes once its outcome is stored, or if it has none to store.
 pub(crate) fn after_outcome<'a>(shared: &'a Shared, run: &Run) -> &'a Settlements {
-    if run.running.member().is_some() && run.decision.outcome.is_final() {
+    if crate::batch::recorder::wants(run) {
         shared.running.mark_ended(&run.running);
         return &shared.member_ends;
     }
