@@ -114,6 +114,7 @@ pub(crate) struct Progress {
     pub(crate) total: u64,
     pub(crate) succeeded: u64,
     pub(crate) pending: u64,
+    pub(crate) is_incomplete: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]

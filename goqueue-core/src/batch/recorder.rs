@@ -1,10 +1,6 @@
 //! Records the ends of members before they are settled. Those that end during one write share the next.
 
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::{sync::mpsc, task::yield_now, time::sleep};

@@ -338,7 +338,9 @@ impl<'a> Model<'a> {
                     self.lives[life].passes[pass].settled = settled;
                 } else if let Some(life) = current(&id).map(|life| &mut self.lives[life]) {
                     // The report of a dead letter may come after it was requeued.
-                    let is_late = life.is_requeued && at < life.offered.0 + Duration::from_secs(1);
+                    let is_late = life.is_requeued
+                        && matches!(outcome, JobOutcome::Dead(_))
+                        && at < life.offered.0 + Duration::from_secs(1);
                     life.passes.extend((!is_late).then_some(Pass {
                         pid,
                         id,

@@ -176,7 +176,11 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
             && model.batch_removals(key).next().is_none()
         {
             ("wrong batch state", "it was not cancelled")
-        } else if state == BatchState::Running && pending == 0 && !model.history.is_real {
+        } else if state == BatchState::Running
+            && pending == 0
+            && !progress.is_incomplete
+            && !model.history.is_real
+        {
             ("batch hangs", "nothing is pending")
         } else {
             continue;

@@ -16,8 +16,8 @@ use crate::{
     program::QUEUES,
 };
 
-/// The kinds of records that may stay, with a fixed number for each queue or limit.
-const LASTING: [&str; 1] = ["worker"];
+/// The kinds of records that may stay: those of the workers that still run, and of the limits that they have.
+const LASTING: [&str; 3] = ["worker", "limits", "permits"];
 
 #[derive(Default)]
 pub(super) struct Seen {
@@ -59,6 +59,7 @@ impl World {
                     total: status.total,
                     succeeded: status.succeeded,
                     pending: status.pending,
+                    is_incomplete: status.is_incomplete,
                 }),
                 Err(Error::UnknownBatch { .. }) => None,
                 Err(_) => continue,

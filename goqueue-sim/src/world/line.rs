@@ -10,11 +10,11 @@ use async_trait::async_trait;
 use goqueue::{
     DeadLetters, Error, JobId, QueueName, Result,
     driver::{
-        Capabilities, Claim, ClaimRequest, DeadLetterInfo, Dispatcher, Driver, DueRecords, Export,
-        ExportedJob, Feature, Inspect, JobInfo, JobState, Lease, LeaseOutcome, LongPoll,
-        Maintenance, NewJob, Page, PageRequest, PushOutcome, QueueStats, ReadyPriorities, Record,
-        RecordKey, RecordWrite, Removal, Reserved, Routing, Selection, Settlement, StateStore,
-        Transfer, WriteOutcome,
+        AttemptsById, Capabilities, Claim, ClaimRequest, DeadLetterInfo, Dispatcher, Driver,
+        DueRecords, Export, ExportedJob, Feature, Inspect, JobInfo, JobState, Lease, LeaseOutcome,
+        LongPoll, Maintenance, NewJob, Page, PageRequest, PushOutcome, QueueStats, ReadyPriorities,
+        Record, RecordKey, RecordWrite, Removal, Reserved, Routing, Selection, Settlement,
+        StateStore, Transfer, WriteOutcome,
     },
     transaction::Connection,
 };
@@ -314,6 +314,10 @@ impl StateStore for Line {
             .await
     }
 
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
+        self.process.call(true, self.store()?.scan(page)).await
+    }
+
     async fn forget(&self, keys: Vec<RecordKey>) -> Result<()> {
         self.process.call(true, self.store()?.forget(keys)).await
     }
@@ -327,6 +331,14 @@ impl Transfer for Line {
             .call(false, self.transfers()?.export(queue))
             .await?;
         Ok(pass.map(|pass| Box::new(Pass(self.process.clone(), pass)) as _))
+    }
+
+    async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>> {
+        let mut jobs = jobs.to_vec();
+        jobs.iter_mut().for_each(|job| self.change_job(job));
+        self.process
+            .call(false, self.transfers()?.import(&jobs, attempts))
+            .await
     }
 
     fn sink(&self) -> Box<dyn DeadLetters> {

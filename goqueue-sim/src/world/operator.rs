@@ -23,7 +23,11 @@ impl Process {
         let reply = match answer.await {
             Ok(reply) => reply,
             Err(
-                Error::Unsupported { .. } | Error::InvalidSetting { .. } | Error::Invalid { .. },
+                Error::Unsupported { .. }
+                | Error::InvalidSetting { .. }
+                | Error::Invalid { .. }
+                | Error::UnknownBatch { .. }
+                | Error::CancelledBatch { .. },
             ) => Reply::Nothing,
             Err(error) => Reply::Failed(error.to_string()),
         };

@@ -40,6 +40,9 @@ macro_rules! with_options {
         if let Some(job) = &spec.on_first_failure {
             builder = builder.on_first_failure(callback(job));
         }
+        if spec.has_key {
+            builder = builder.key(format!("{:?}", $key));
+        }
         if let Some(keep) = spec.keep {
             builder = builder.keep(keep.0);
         }
