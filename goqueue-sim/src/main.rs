@@ -47,6 +47,9 @@ struct Cli {
     /// Print all events of each run that is printed, or of the only one
     #[arg(long)]
     trace: bool,
+    /// Print a line for each rule that a seed breaks
+    #[arg(long)]
+    list: bool,
     /// Run each seed twice, and fail if the histories differ
     #[arg(long)]
     twice: bool,
@@ -123,6 +126,10 @@ fn run(cli: &Cli, seed: u64, is_only: bool, totals: &Mutex<Totals>) {
     let mut rules: Vec<_> = outcome.violations.iter().map(|one| one.rule).collect();
     rules.sort_unstable();
     rules.dedup();
+    for rule in rules.iter().filter(|rule| cli.list && rule.contains(&cli.rule)) {
+        let found = outcome.violations.iter().find(|one| one.rule == *rule);
+        found.inspect(|found| println!("seed {seed}: {found}"));
+    }
     if cli.twice && simulate(&program, options).history != outcome.history {
         println!("seed {seed}: two runs have different histories");
         *totals.lock().rules.entry("not repeatable").or_default() += 1;

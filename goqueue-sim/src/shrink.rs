@@ -4,18 +4,18 @@ use serde_json::Value;
 
 use crate::{Options, Program, simulate};
 
-/// The most runs of one search.
-const MOST_RUNS: usize = 3_000;
+/// The most calls to the backend in all runs of one search.
+const MOST_CALLS: u64 = 3_000_000;
 
-/// Returns a program from which nothing can be removed without it ceasing to break this rule.
+/// Removes all that a program does not need to break this rule. With a large fleet it may give up earlier.
 #[must_use]
 pub fn shrink(program: &Program, rule: &str, options: Options) -> Program {
-    let (mut best, mut runs) = (program.clone(), 0);
+    let (mut best, mut calls) = (program.clone(), 0);
     loop {
         let before = best.clone();
         // Each part, outer ones first. A change leaves the positions of the earlier parts as they are.
         let mut at = 0;
-        while let Ok(whole) = serde_json::to_value(&best)
+        while calls < MOST_CALLS && let Ok(whole) = serde_json::to_value(&best)
             && let Some((path, part)) = removals(&whole).into_iter().nth(at)
         {
             let mut smaller = whole;
@@ -27,14 +27,12 @@ pub fn shrink(program: &Program, rule: &str, options: Options) -> Program {
             let smaller = serde_json::from_value::<Program>(smaller).ok();
             let smaller =
                 smaller.filter(|one| (&one.setup, &one.steps) != (&best.setup, &best.steps));
-            runs += usize::from(smaller.is_some());
             let fails = |one: &Program| {
-                simulate(one, options)
-                    .violations
-                    .iter()
-                    .any(|one| one.rule == rule)
+                let outcome = simulate(one, options);
+                calls += outcome.history.calls;
+                outcome.violations.iter().any(|one| one.rule == rule)
             };
-            match smaller.filter(|one| runs <= MOST_RUNS && fails(one)) {
+            match smaller.filter(fails) {
                 Some(smaller) => best = smaller,
                 None => at += 1,
             }

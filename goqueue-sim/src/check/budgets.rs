@@ -23,7 +23,7 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
             Event::Jumped { to } => jumped += to.saturating_sub(line.at),
             Event::Logged(text) => warnings.push(text),
             Event::Started { .. } | Event::BulkCall { has_failed: false } => {
-                drop(failed.remove(&line.pid))
+                failed.remove(&line.pid);
             }
             Event::BulkCall { has_failed: true } => {
                 let count = failed.entry(line.pid).or_insert(0);

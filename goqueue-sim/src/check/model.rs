@@ -146,7 +146,7 @@ impl<'a> Model<'a> {
                 Event::Killed => drop(self.kills.insert(pid, at)),
                 Event::WorkerStarted { number } => drop(self.workers.insert(pid, *number)),
                 Event::Identified { job, id } | Event::Started { job, id } => {
-                    drop(self.keys.insert(*id, *job))
+                    self.keys.insert(*id, *job);
                 }
                 _ => {}
             }

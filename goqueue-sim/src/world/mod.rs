@@ -225,7 +225,7 @@ impl World {
             let process = world.process(Client::Producers, step.dies_after);
             match step.action {
                 Action::Enqueue { jobs, route } => {
-                    drop(process.live(process.enqueue(&jobs, 0, &route)).await)
+                    process.live(process.enqueue(&jobs, 0, &route)).await;
                 }
                 Action::Create {
                     batch,
