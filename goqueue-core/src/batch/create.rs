@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The time after which a worker continues for a creator that has stored everything, in milliseconds.
-const TAKE_OVER: u64 = 20_000;
+pub(super) const TAKE_OVER: u64 = 20_000;
 /// The time after which it no longer starts a workflow. The creator was told of an error, or nothing at all.
 pub(super) const TOO_LATE: u64 = 60_000;
 

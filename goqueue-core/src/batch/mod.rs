@@ -21,6 +21,7 @@ pub(crate) mod ledger;
 pub(crate) mod marks;
 pub(crate) mod member;
 mod pages;
+pub(crate) mod purge;
 mod push;
 pub(crate) mod recorder;
 pub(crate) mod removal;

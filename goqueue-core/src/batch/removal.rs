@@ -1,26 +1,29 @@
 //! Records the end of members that are removed from their queue, which no worker sees.
+//!
+//! The queue and the batch cannot be changed in one step. So a timer names the members first. If the caller is lost before
+//! it has recorded their ends, the timer does that for those that are gone.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
 
 use super::{BatchId, ledger::Ledger, marks::Mark, timers::TIMER};
 use crate::{
-    driver::{
-        Inspect, InspectCapability, JobState, PageRequest, QueueShare, ReserveRequest, Settlement,
-        StateStore, Verdict,
-    },
+    driver::{Inspect, PageRequest, RecordKey, Removal, StateStore},
     error::Result,
-    job::{Envelope, QueueName, membership::Role},
+    job::{Envelope, JobId, QueueName, membership::Role},
     queue::Queue,
-    state::now,
 };
 
-/// The number of jobs per call.
-const CHUNK: usize = 500;
+/// Jobs of one batch that a caller is about to remove.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Removing {
+    queue: QueueName,
+    jobs: Vec<(Role, JobId)>,
+}
 
-type Members = BTreeSet<(BatchId, Role)>;
+/// The timers of a removal in progress.
+pub(super) struct Announced(Vec<(Ledger, RecordKey, Removing)>);
 
 pub(crate) fn member_in(body: &[u8]) -> Option<(BatchId, Role)> {
     Envelope::decode(body)
@@ -29,17 +32,42 @@ pub(crate) fn member_in(body: &[u8]) -> Option<(BatchId, Role)> {
         .map(|of| (of.id, of.role))
 }
 
+/// Removes a waiting job, and records its end if it belongs to a batch.
+pub(crate) async fn remove(
+    queue: &Queue,
+    inspect: &dyn Inspect,
+    name: &QueueName,
+    id: JobId,
+) -> Result<Removal> {
+    let mut timer = Announced(Vec::new());
+    if let Some((batch, role)) = BatchId::of_job(id).filter(|_| queue.state_store().is_some())
+        && Ledger::new(queue, batch).head().await?.is_some()
+    {
+        timer = Announced::new(queue, name, [(batch, role, id)]).await?;
+    }
+    let removal = inspect.remove(name, id).await?;
+    if let Removal::Removed(body) = &removal {
+        removed(queue, body).await?;
+    }
+    timer.withdraw().await;
+    Ok(removal)
+}
+
 /// Records the end of a job that was removed, if it belongs to a batch.
 pub(crate) async fn removed(queue: &Queue, body: &[u8]) -> Result<()> {
-    record(queue, member_in(body).into_iter().collect()).await
+    record(queue, body, Mark::Cancelled).await
 }
 
 /// Takes a job out of its batch, if it has one, because it has turned out to be a duplicate.
 pub(crate) async fn duplicate(queue: &Queue, body: &[u8]) -> Result<()> {
+    record(queue, body, Mark::Void).await
+}
+
+async fn record(queue: &Queue, body: &[u8], mark: Mark) -> Result<()> {
     match member_in(body) {
         Some((batch, role)) => {
             Ledger::new(queue, batch)
-                .record(&[(role, Mark::Void)], false)
+                .record(&[(role, mark)], false)
                 .await
         }
         None => Ok(()),
@@ -52,103 +80,56 @@ pub(crate) async fn has_batches(store: &dyn StateStore) -> Result<bool> {
     Ok(!timers.items.is_empty() || timers.next.is_some())
 }
 
-/// Purges a queue. The ends are recorded afterwards, so that the callbacks are not purged as well.
-pub(crate) async fn purge(queue: &Queue, inspect: &dyn Inspect, name: &QueueName) -> Result<u64> {
-    let Some(store) = queue.state_store() else {
-        return inspect.purge(name).await;
-    };
-    if !has_batches(store).await? {
-        return inspect.purge(name).await;
-    }
-    let mut members = Members::new();
-    let purged = if queue.capabilities().inspect == InspectCapability::Full {
-        members = live_members(inspect, name).await?;
-        let purged = inspect.purge(name).await;
-        // Those that have ended in the meantime keep their marks.
-        for member in live_members(inspect, name).await? {
-            members.remove(&member);
+impl Announced {
+    /// Sets a timer for each batch of these members.
+    pub(super) async fn new(
+        queue: &Queue,
+        name: &QueueName,
+        members: impl IntoIterator<Item = (BatchId, Role, JobId)>,
+    ) -> Result<Self> {
+        let mut batches = BTreeMap::<_, Vec<_>>::new();
+        for (batch, role, id) in members
+            .into_iter()
+            .filter(|(_, role, _)| *role != Role::Start)
+        {
+            batches.entry(batch).or_default().push((role, id));
         }
-        purged
-    } else {
-        purge_by_reserving(queue, inspect, name, &mut members).await
-    };
-    record(queue, members).await?;
-    purged
+        let mut timers = Vec::new();
+        for (batch, jobs) in batches {
+            let (ledger, queue) = (Ledger::new(queue, batch), name.clone());
+            let removing = Removing { queue, jobs };
+            let timer = ledger.check_removal_soon(removing.clone()).await?;
+            timers.push((ledger, timer, removing));
+        }
+        Ok(Self(timers))
+    }
+
+    /// Records the ends. Unless `has_all` were removed, it looks each job up.
+    pub(super) async fn record(self, has_all: bool) -> Result<()> {
+        for (ledger, _, removing) in &self.0 {
+            ledger.record_removal(removing, has_all).await?;
+        }
+        self.withdraw().await;
+        Ok(())
+    }
+
+    async fn withdraw(self) {
+        for (ledger, timer, _) in self.0 {
+            ledger.stop_timer(timer).await;
+        }
+    }
 }
 
-async fn live_members(inspect: &dyn Inspect, name: &QueueName) -> Result<Members> {
-    let mut members = Members::new();
-    // In the order in which jobs move, so that few are missed.
-    for state in [JobState::Scheduled, JobState::Ready, JobState::Running] {
-        let mut request = PageRequest::first(CHUNK);
-        loop {
-            let page = inspect.peek(name, state, request.clone()).await?;
-            members.extend(page.items.iter().filter_map(|job| member_in(&job.body)));
-            request.after = page.next;
-            if request.after.is_none() {
-                break;
+impl Ledger {
+    /// Records as cancelled the jobs that are in no queue. Those that have ended in another way keep their marks. Where jobs
+    /// cannot be looked up, one that is still there is dropped when it is delivered again.
+    pub(super) async fn record_removal(&self, removing: &Removing, has_all: bool) -> Result<()> {
+        let mut ends = Vec::new();
+        for (role, id) in &removing.jobs {
+            if has_all || self.look_up(&removing.queue, *id).await?.is_none() {
+                ends.push((*role, Mark::Cancelled));
             }
         }
+        self.record(&ends, !has_all).await
     }
-    Ok(members)
-}
-
-/// Purges a backend that shows jobs only to the caller that reserves them.
-async fn purge_by_reserving(
-    queue: &Queue,
-    inspect: &dyn Inspect,
-    name: &QueueName,
-    members: &mut Members,
-) -> Result<u64> {
-    let (stats, mut purged) = (inspect.stats(name).await?, 0);
-    // The driver's own purge is never called: it would remove a member unseen that has just become due.
-    if stats.scheduled > 0 {
-        return Err(
-            queue.unsupported("purging a queue with delayed jobs, which cannot be received")
-        );
-    }
-    let (started, mut is_done) = (now(), false);
-    while !is_done {
-        let mut request = ReserveRequest::new(
-            vec![QueueShare::new(name.clone(), CHUNK)],
-            CHUNK,
-            Duration::from_secs(60),
-        );
-        // Counts are approximate, and so is the answer to a call that does not wait.
-        request.wait = Duration::from_secs(1);
-        let jobs = queue.driver().reserve(request).await?;
-        if jobs.is_empty() {
-            break;
-        }
-        purged += jobs.len() as u64;
-        let is_older =
-            |body: &[u8]| Envelope::decode(body).is_ok_and(|job| job.enqueued_at <= started);
-        // Ends although producers continue.
-        is_done = purged >= stats.ready && !jobs.iter().any(|job| is_older(&job.body));
-        members.extend(jobs.iter().filter_map(|job| member_in(&job.body)));
-        let acks = jobs
-            .into_iter()
-            .map(|job| Settlement {
-                lease: job.lease,
-                verdict: Verdict::Ack,
-            })
-            .collect();
-        queue.driver().settle(acks).await?;
-    }
-    Ok(purged)
-}
-
-async fn record(queue: &Queue, members: Members) -> Result<()> {
-    let mut batches = BTreeMap::<_, Vec<_>>::new();
-    for (batch, role) in members {
-        batches
-            .entry(batch)
-            .or_default()
-            .push((role, Mark::Cancelled));
-    }
-    let mut recorded = Ok(());
-    for (batch, ends) in batches {
-        recorded = recorded.and(Ledger::new(queue, batch).record(&ends, false).await);
-    }
-    recorded
 }

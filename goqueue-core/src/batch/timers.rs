@@ -9,18 +9,19 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     BatchId, BatchState,
-    create::TOO_LATE,
+    create::{TAKE_OVER, TOO_LATE},
     head::{CANCEL_WAIT, Head, Kind},
     ledger::{Ledger, insert, random},
     marks::Mark,
     member::AT_ONCE,
+    removal::Removing,
     scan::LONG_SCAN,
 };
 use crate::{
     driver::{PageRequest, RecordKey, RecordWrite},
     error::Result,
     queue::Queue,
-    state::Versioned,
+    state::{Versioned, encode},
     telemetry::unix_millis,
 };
 
@@ -33,11 +34,13 @@ const HOLD: Duration = Duration::from_secs(15);
 pub(super) const MINUTE: u64 = 60_000;
 pub(super) const DAY: u64 = 24 * 60 * MINUTE;
 
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Timer {
     batch: BatchId,
     /// Set in the timer that recurs until it deletes the batch. The others only repair it once.
     owns: Option<Owned>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    removing: Option<Removing>,
 }
 
 /// What it takes to delete a batch without its head.
@@ -88,7 +91,7 @@ pub(crate) async fn fire_due(queue: &Queue) -> Result<()> {
                 {
                     let ledger = Ledger::with_clock(queue, timer.value.batch, &clock);
                     fires.push(async move {
-                        if let Err(error) = ledger.fire(key, timer.value.owns).await {
+                        if let Err(error) = ledger.fire(key, timer.value).await {
                             tracing::warn!(%error, batch = %ledger.id, "failed to check a batch; retrying");
                         }
                     });
@@ -123,6 +126,18 @@ impl Ledger {
         self.set_timer(time, None).await
     }
 
+    /// Lets a worker record the ends of jobs that the caller is about to remove, unless it deletes the returned timer.
+    pub(super) async fn check_removal_soon(&self, removing: Removing) -> Result<RecordKey> {
+        let mut write = self.timer(self.now().await? + TAKE_OVER, None).await?;
+        write.record = Some(encode(&Timer {
+            batch: self.id,
+            owns: None,
+            removing: Some(removing),
+        }));
+        let key = write.key.clone();
+        self.write(&[write]).await.map(|_| key)
+    }
+
     async fn set_timer(&self, time: u64, owns: Option<Owned>) -> Result<RecordKey> {
         let write = [self.timer(time, owns).await?];
         self.write(&write).await?;
@@ -143,13 +158,17 @@ impl Ledger {
                 &Timer {
                     batch: self.id,
                     owns,
+                    removing: None,
                 },
             )
         })
     }
 
-    async fn fire(&self, key: &RecordKey, owns: Option<Owned>) -> Result<()> {
-        let now = self.now().await?;
+    async fn fire(&self, key: &RecordKey, timer: Timer) -> Result<()> {
+        let (now, owns) = (self.now().await?, timer.owns);
+        if let Some(removing) = &timer.removing {
+            self.record_removal(removing, false).await?;
+        }
         if let Some(head) = self.head().await? {
             if !head.is_sealed && head.key.is_some() && self.key_removal(&head).await?.is_none() {
                 return self.drop_unclaimed(key, owns, &head, now).await;

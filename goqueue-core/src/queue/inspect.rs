@@ -6,7 +6,7 @@ use async_trait::async_trait;
 
 use super::{Inner, Queue};
 use crate::{
-    batch::removal,
+    batch::{purge::purge, removal},
     control::requeue,
     driver::{
         DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, QuickStats,
@@ -78,11 +78,7 @@ impl Inspect for Inner {
     }
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
-        let removed = self.of_driver()?.remove(queue, id).await?;
-        if let Removal::Removed(body) = &removed {
-            removal::removed(&self.to_queue(), body).await?;
-        }
-        Ok(removed)
+        removal::remove(&self.to_queue(), self.of_driver()?, queue, id).await
     }
 
     async fn dead_letters(
@@ -110,6 +106,6 @@ impl Inspect for Inner {
     }
 
     async fn purge(&self, queue: &QueueName) -> Result<u64> {
-        removal::purge(&self.to_queue(), self.of_driver()?, queue).await
+        purge(&self.to_queue(), self.of_driver()?, queue).await
     }
 }
