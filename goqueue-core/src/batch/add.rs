@@ -53,6 +53,11 @@ pub(super) struct Added {
 }
 
 impl Added {
+    /// Forgets what was added, since the handler is called again in the same run.
+    pub(super) fn restart(&self) {
+        self.seen.lock().clear();
+    }
+
     /// Returns the copy key of the next job. By content, not by position: a run that adds in another order must lose nothing.
     pub(super) fn key(&self, prefix: &str, job: &Enqueue) -> String {
         let (fingerprint, mut seen) = (job.fingerprint(), self.seen.lock());

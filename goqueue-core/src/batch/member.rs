@@ -62,6 +62,10 @@ impl Member {
         });
     }
 
+    pub(crate) fn restart(&self) {
+        self.added.restart();
+    }
+
     pub(crate) fn keeps_output(&self) -> bool {
         matches!(self.role, Role::Dependent(CALLBACKS..))
     }

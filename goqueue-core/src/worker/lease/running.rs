@@ -158,6 +158,7 @@ impl RunningJob {
 
     /// Forgets what the handler has done so far, before it is called again in the same run.
     pub(crate) fn restart_handler(&self) {
+        self.member().inspect(|member| member.restart());
         self.steps.restart();
     }
 
