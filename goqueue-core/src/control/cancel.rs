@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::{
-    driver::{InspectCapability, RecordKey, Removal},
+    driver::{InspectCapability, RecordKey, RecordWrite, Removal},
     error::{Error, Result},
     job::{Envelope, JobId, QueueName, check_job_name},
     queue::Queue,
-    state::{now, update},
+    state::{Versioned, now, read, replace, update},
 };
 
 /// The maximum number of running jobs of one queue that can be cancelled at the same time, each by its id. On SQS, which
@@ -222,6 +222,39 @@ async fn forget_ended(queue: &Queue, name: &QueueName, jobs: Vec<JobId>) -> Resu
         Ok(Some(list))
     };
     update(queue.state("cancel")?, cancellations_key(name), forget).await
+}
+
+/// Removes the entries that no job can need any more, and the list with the last one. Otherwise workers would read it for
+/// good.
+pub(super) async fn tidy_cancellations(queue: &Queue, name: &QueueName) -> Result<()> {
+    let (store, key) = (queue.state("cancel")?, cancellations_key(name));
+    let Some(found) = read::<Cancellations>(store, &key).await? else {
+        return Ok(());
+    };
+    let can_look_up = queue.capabilities().inspect == InspectCapability::Full;
+    let age = if can_look_up { FRESH } else { FORGET_NAME };
+    forget_ended(queue, name, found.value.oldest(age, MAX_CANCELLED)).await?;
+    let Some(Versioned {
+        stored,
+        value: mut list,
+    }) = read::<Cancellations>(store, &key).await?
+    else {
+        return Ok(());
+    };
+    let (now, names) = (now(), list.names.len());
+    list.names.retain(|_, before| *before + FORGET_NAME > now);
+    if list.is_empty() || list.names.len() < names {
+        // After a conflict, the next call does it.
+        let (condition, record) = replace(Some(&stored), &list);
+        store
+            .write(vec![RecordWrite::new(
+                key,
+                condition,
+                (!list.is_empty()).then_some(record),
+            )])
+            .await?;
+    }
+    Ok(())
 }
 
 impl Queue {

@@ -127,6 +127,17 @@ async fn pass_regularly(shared: &Shared) {
             shared.queue.review_steps().await;
         }
         for queue in shared.settings.queue_names() {
+            if is_due
+                && shared.queue.state_store().is_some()
+                && let Err(error) = shared
+                    .unless_hanging(
+                        REVIEW,
+                        super::cancel::tidy_cancellations(&shared.queue, &queue),
+                    )
+                    .await
+            {
+                tracing::debug!(%error, %queue, "failed to remove former cancellations");
+            }
             if can_remove(shared)
                 && (is_due || lists.get(&queue) != before.get(&queue))
                 && let Err(error) = pass(shared, &queue).await
