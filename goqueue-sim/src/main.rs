@@ -126,7 +126,10 @@ fn run(cli: &Cli, seed: u64, is_only: bool, totals: &Mutex<Totals>) {
     let mut rules: Vec<_> = outcome.violations.iter().map(|one| one.rule).collect();
     rules.sort_unstable();
     rules.dedup();
-    for rule in rules.iter().filter(|rule| cli.list && rule.contains(&cli.rule)) {
+    for rule in rules
+        .iter()
+        .filter(|rule| cli.list && rule.contains(&cli.rule))
+    {
         let found = outcome.violations.iter().find(|one| one.rule == *rule);
         found.inspect(|found| println!("seed {seed}: {found}"));
     }

@@ -15,7 +15,8 @@ pub fn shrink(program: &Program, rule: &str, options: Options) -> Program {
         let before = best.clone();
         // Each part, outer ones first. A change leaves the positions of the earlier parts as they are.
         let mut at = 0;
-        while calls < MOST_CALLS && let Ok(whole) = serde_json::to_value(&best)
+        while calls < MOST_CALLS
+            && let Ok(whole) = serde_json::to_value(&best)
             && let Some((path, part)) = removals(&whole).into_iter().nth(at)
         {
             let mut smaller = whole;

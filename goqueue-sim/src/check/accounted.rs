@@ -219,7 +219,12 @@ fn check_answer(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
         }
         _ => &life.told,
     };
-    let is_only_call = life.offered.0 == life.offered.1;
+    // A batch with a key stays incomplete after an error, and `on_end` reports that at its deadline.
+    let is_kept = life.place == Place::OnEnd
+        && life
+            .batch
+            .is_some_and(|batch| model.batches[&batch].spec.has_key);
+    let is_only_call = life.offered.0 == life.offered.1 && !is_kept;
     match told {
         Some((_, told @ (Told::RolledBack | Told::Refused(_) | Told::Duplicate(_))))
             if has_run && is_only_call =>
@@ -241,7 +246,9 @@ fn check_answer(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
             found.add("valid call refused", format!("{key:?}: {error}"));
         }
         Some((time, Told::Failed(error)))
-            if life.place == Place::Alone && model.is_calm((life.offered.0, *time)) =>
+            if life.place == Place::Alone
+                && !life.is_requeued
+                && model.is_calm((life.offered.0, *time)) =>
         {
             found.add(
                 "call fails",

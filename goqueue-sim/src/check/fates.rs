@@ -19,7 +19,7 @@ use crate::{
 /// The precision of the times that the library stores.
 pub(super) const TICK: Duration = Duration::from_millis(2);
 /// How long a batch may take to end after it was cancelled.
-const BATCH_NOTICE: Duration = Duration::from_secs(12);
+pub(super) const BATCH_NOTICE: Duration = Duration::from_secs(12);
 /// How long a batch is certainly kept by default.
 const KEPT: Duration = Duration::from_secs(13 * 24 * 3_600);
 

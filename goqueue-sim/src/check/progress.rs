@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::{
     Found, at,
+    fates::BATCH_NOTICE,
     model::{Life, Model, Op, Pass, Place},
     spans::{Period, crowded, gap},
 };
@@ -132,16 +133,16 @@ impl Model<'_> {
                     }
                 ]
             });
-            periods.extend(used_up(passes.map(|pass| pass.start).chain(lost), rate));
+            periods.extend(used_up(passes.map(|pass| pass.start).chain(lost), rate, 1));
         }
         periods
     }
 }
 
 /// Returns the periods in which these starts may have used up a rate.
-fn used_up(starts: impl Iterator<Item = Time>, rate: RateSpec) -> Vec<Period> {
+fn used_up(starts: impl Iterator<Item = Time>, rate: RateSpec, windows: u32) -> Vec<Period> {
     // Starts are stored in groups, and count until the last of their group has left the window.
-    let counts_for = rate.window.0 + rate.window.0 / 4 + Duration::from_secs(2);
+    let counts_for = rate.window.0 * windows + rate.window.0 / 4 + Duration::from_secs(2);
     crowded(
         starts.map(|start| (start, start + counts_for)),
         rate.count as usize,
@@ -205,9 +206,11 @@ impl Reasons<'_> {
                     .hits
                     .iter()
                     .flat_map(|(_, (_, to))| vec![*to; rate.count as usize]);
+                // The jobs that have waited for a window are spread over the next one.
                 periods.extend(used_up(
                     passes.map(|pass| pass.start).chain(unseen).chain(lost),
                     rate,
+                    2,
                 ));
             }
         }
@@ -250,7 +253,9 @@ impl Reasons<'_> {
             return;
         };
         let is_first = model.first_push(batch) == Some(*pushed);
-        if matches!(life.place, Place::Added(_)) {
+        // `on_end` reports at the deadline that a batch was never completed.
+        let is_report = life.place == Place::OnEnd && model.accepted(batch).is_none();
+        if is_report || matches!(life.place, Place::Added(_)) {
             return;
         }
         let ready = self
@@ -301,7 +306,10 @@ impl Reasons<'_> {
             .filter(move |life| life.batch == Some(batch));
         let of_jobs = lives.flat_map(move |life| {
             let passes = life.passes.iter().flat_map(|pass| [pass.end, pass.over()]);
-            let calls = model.removals(life).map(|op| op.from);
+            // A cancelled batch waits a few seconds for its running jobs.
+            let calls = model
+                .removals(life)
+                .flat_map(|op| [op.from, op.to, op.to + BATCH_NOTICE / 2]);
             passes
                 .chain(calls)
                 .chain(life.pushes.iter().map(|(at, _)| *at))

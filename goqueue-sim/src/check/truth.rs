@@ -46,7 +46,8 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
                     );
                 }
             }
-            Event::PayloadSeen(key) => {
+            // After a fault it goes with its batch.
+            Event::PayloadSeen(key) if model.hits.is_empty() => {
                 let ended = model.lives_of(key).next_back().and_then(Life::reported_end);
                 if ended.is_some_and(|(end, outcome)| {
                     outcome == JobOutcome::Succeeded && end + Duration::from_secs(600) < time

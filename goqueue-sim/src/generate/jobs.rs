@@ -26,7 +26,8 @@ impl Generator {
 
     /// Returns whether to use an option. One that is refused is used rarely.
     fn allows(&mut self, is_supported: bool) -> bool {
-        is_supported || self.chance(6)
+        // An outbox would accept it, and keep it.
+        is_supported || (self.chance(6) && !self.setup.outbox)
     }
 
     pub(super) fn job(&mut self, place: Place) -> Labelled<JobSpec> {

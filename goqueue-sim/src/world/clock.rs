@@ -14,7 +14,7 @@ use tokio::time::{advance, sleep};
 use super::{OBSERVER, Site, World, fleet::SCHEDULE};
 use crate::{
     check,
-    history::{Event, Time},
+    history::{Call, Event, Time},
     program::QUEUES,
 };
 
@@ -119,18 +119,37 @@ impl World {
         {
             by = by.min(schedule.every.0);
         }
+        let (now, mut waits) = (self.now(), Vec::new());
+        for line in &self.known.lock().lines {
+            if let Event::Asked(Call::Pause(_, time) | Call::HoldLimit(time)) = line.event {
+                waits.push((line.at + time).saturating_sub(now));
+            }
+        }
         for site in self.sites.values().filter_map(|driver| driver.inspect()) {
             for name in QUEUES.iter().flat_map(QueueName::new) {
                 let page = site
                     .peek(&name, JobState::Scheduled, PageRequest::first(1_000))
                     .await;
-                let waits = page
-                    .iter()
-                    .flat_map(|page| &page.items)
-                    .map(|job| job.due_in);
-                by = waits.filter(|wait| !wait.is_zero()).fold(by, Duration::min);
+                waits.extend(
+                    page.iter()
+                        .flat_map(|page| &page.items)
+                        .map(|job| job.due_in),
+                );
             }
         }
+        // Ends a little earlier, so that the timers which the jump has passed fire before the wait is over.
+        let early = |wait: Duration| {
+            if wait > PATIENCE[0] * 3 {
+                wait - PATIENCE[0]
+            } else {
+                wait
+            }
+        };
+        by = waits
+            .into_iter()
+            .filter(|wait| !wait.is_zero())
+            .map(early)
+            .fold(by, Duration::min);
         *longest = (by * 12).clamp(JUMPS.0, JUMPS.1);
         self.jump(by).await;
     }
