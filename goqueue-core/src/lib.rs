@@ -29,6 +29,7 @@ pub mod retry;
 pub mod schedule;
 pub mod state;
 pub mod step;
+mod store;
 #[doc(hidden)]
 pub mod system;
 pub mod telemetry;

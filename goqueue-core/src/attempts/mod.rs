@@ -1,4 +1,7 @@
 //! The errors of earlier attempts: one state record for each job that was retried.
+//!
+//! The record is beside the job, and is written in the background. So the stored job keeps its format, and no retry waits
+//! for the store.
 
 mod writer;
 
@@ -7,11 +10,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) use writer::AttemptWriter;
 
 use crate::{
-    driver::RecordKey,
-    error::Result,
-    job::JobId,
-    queue::Queue,
-    state::{Versioned, now},
+    driver::RecordKey, error::Result, job::JobId, queue::Queue, store::Versioned,
+    system::now_millis,
 };
 
 /// The number of errors of one job, and the length of each in bytes. They fit into a record even if JSON escapes every byte.
@@ -44,7 +44,7 @@ impl FailedAttempt {
         };
         Self {
             attempt,
-            at: now(),
+            at: now_millis(),
             error,
         }
     }
@@ -71,10 +71,10 @@ fn key(id: JobId) -> RecordKey {
 }
 
 pub(crate) async fn failed_attempts(queue: &Queue, id: JobId) -> Result<Vec<FailedAttempt>> {
-    let key = key(id);
-    let record = queue
-        .within_deadline("read earlier errors", queue.read_shared(&key))
-        .await?;
+    let (key, Some(store)) = (key(id), queue.optional_store()) else {
+        return Ok(Vec::new());
+    };
+    let record = store.read_shared(&key).await?;
     let found = record.and_then(|record| Versioned::<Attempts>::decode_or_warn(&key, &record));
     Ok(found.map(|found| found.value.errors).unwrap_or_default())
 }

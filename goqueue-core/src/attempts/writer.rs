@@ -12,7 +12,7 @@ use crate::{
     error::Result,
     job::{Envelope, JobId},
     queue::Queue,
-    state::{Versioned, renew, replace},
+    state::{Versioned, replace},
     worker::{RunningJob, run::decision::Decision},
 };
 
@@ -170,10 +170,11 @@ impl AttemptWriter {
 impl Queue {
     /// Keeps the errors of jobs that still wait, as if they had become due now.
     pub(crate) async fn keep_errors(&self, jobs: &[JobId]) -> Result<()> {
-        let Some(store) = self.state_store().filter(|_| !jobs.is_empty()) else {
+        let Some(store) = self.optional_store() else {
             return Ok(());
         };
-        renew(store, jobs.iter().copied().map(key).collect(), KEEP).await
+        let keys: Vec<_> = jobs.iter().copied().map(key).collect();
+        store.patient().renew(&keys, KEEP).await
     }
 }
 

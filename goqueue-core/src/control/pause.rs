@@ -4,11 +4,12 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    driver::{RecordKey, RecordWrite, WriteCondition},
+    driver::RecordKey,
     error::{Error, Result},
     job::QueueName,
     queue::Queue,
-    state::{encode, now, read},
+    store::Write,
+    system::now_millis,
 };
 
 pub(crate) fn pause_key(queue: &QueueName) -> RecordKey {
@@ -68,18 +69,17 @@ impl Pause {
 
     async fn store(mut self) -> Result<()> {
         let key = pause_key(&QueueName::new(self.name)?);
-        self.info.since = now();
+        self.info.since = now_millis();
         self.info.until = self
             .resume_after
             .and_then(|pause| u64::try_from(pause.as_millis()).ok())
             .map(|pause| self.info.since.saturating_add(pause));
-        let write = RecordWrite {
-            expires_in: self.resume_after,
-            ..RecordWrite::new(key, WriteCondition::Always, Some(encode(&self.info)))
+        let write = Write::set(key, &self.info);
+        let write = match self.resume_after {
+            Some(pause) => write.expires_in(pause),
+            None => write.listed(),
         };
-        let store = self.queue.state("pause")?;
-        let write = store.write(vec![write]);
-        self.queue.within_deadline("pause", write).await.map(drop)
+        self.queue.store("pause")?.write_one(write).await.map(drop)
     }
 }
 
@@ -120,9 +120,10 @@ impl Queue {
     /// As for [`pause`](Queue::pause).
     pub async fn resume(&self, name: impl AsRef<str>) -> Result<()> {
         let key = pause_key(&QueueName::new(name)?);
-        let delete = RecordWrite::new(key, WriteCondition::Always, None);
-        let write = self.state("pause")?.write(vec![delete]);
-        self.within_deadline("resume", write).await.map(drop)
+        self.store("pause")?
+            .write_one(Write::delete(key))
+            .await
+            .map(drop)
     }
 
     /// Returns the pause of a queue, or `None` if it is not paused. If this program cannot read the details, the reason
@@ -132,15 +133,14 @@ impl Queue {
     /// As for [`pause`](Queue::pause).
     pub async fn paused(&self, name: impl AsRef<str>) -> Result<Option<PauseInfo>> {
         let key = pause_key(&QueueName::new(name)?);
-        let found = read(self.state("pause")?, &key);
-        match self.within_deadline("read a pause", found).await {
+        match self.store("pause")?.get(&key).await {
             // Workers only check that the record exists.
             Err(error @ Error::Record { .. }) => Ok(Some(PauseInfo {
-                since: now(),
+                since: now_millis(),
                 reason: Some(error.to_string()),
                 ..PauseInfo::default()
             })),
-            found => Ok(found?.map(|found| found.value)),
+            found => found,
         }
     }
 }

@@ -18,7 +18,6 @@ use crate::{
     driver::{InspectCapability, JobInfo, JobState, Lease, PageRequest, Removal},
     error::Result,
     job::{Envelope, JobId, QueueName},
-    state::take_daily_turn,
     worker::shared::Shared,
 };
 
@@ -209,11 +208,11 @@ async fn pass_in(shared: &Shared, queue: &QueueName, state: JobState) -> Result<
         if request.after.replace(next).is_none() {
             // Each cancellation by name has a pass of its own.
             let named = list.and_then(|list| list.last_name_at()).unwrap_or(0);
-            let turn = take_daily_turn(
-                shared.queue.state("cancel")?,
-                format!("{queue} {state} {named}"),
-            );
-            if !shared.unless_hanging(REVIEW, turn).await? {
+            let store = shared.queue.store("cancel")?.patient();
+            if !store
+                .take_daily_turn(&format!("{queue} {state} {named}"))
+                .await?
+            {
                 return Ok(());
             }
         }

@@ -1,61 +1,48 @@
 //! The rates of groups: one record for each group, with its recent starts.
 //!
 //! A job that comes too early gets a turn, and is released until then. It keeps its place in the group, so the backlog
-//! behind it stays blocked.
+//! behind it stays blocked. So only the jobs with a place wait for the rate, and no driver needs a rate limiter.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
 
 use crate::{
-    driver::{RecordKey, RecordWrite, StateStore, WriteOutcome},
+    driver::RecordKey,
     error::Result,
     job::{Envelope, MAX_GROUP_CONCURRENCY, hash_key},
-    retry::TransientBackoff,
-    state::{after_conflict, read, replace, store_time},
+    store::{Entry, Store},
 };
 
 /// Starts within this fraction of the rate's time share an entry, which bounds the size of a record.
 const SLICES: u64 = 64;
 
-/// Keeps the jobs of one worker from competing for a record.
-#[derive(Debug, Default)]
-pub(crate) struct GroupRates([Mutex<()>; 31]);
-
-impl GroupRates {
-    /// Counts the start of a job, or returns how long it has to wait.
-    pub(crate) async fn start(
-        &self,
-        store: &dyn StateStore,
-        job: &Envelope,
-        group: &str,
-        (most, time): (u32, Duration),
-    ) -> Result<Option<Duration>> {
-        let (hash, period) = (hash_key(group), time.as_micros() as u64);
-        let key = RecordKey::new("grouprate", format!("{} {hash:032x} {period}", job.queue));
-        let _writer = self.0[hash as usize % self.0.len()].lock().await;
-        let mut backoff = TransientBackoff::new();
-        loop {
-            let found = read::<Starts>(store, &key).await?;
-            let (stored, starts) = found.map(|found| (found.stored, found.value)).unzip();
-            let (mut starts, now) = (starts.unwrap_or_default(), store_time(store).await? * 1_000);
-            // The end of an id is random.
-            let turn = starts.ask(job.id.as_uuid().as_u128() as u32, now, most.into(), period);
-            let (condition, record) = replace(stored.as_ref(), &starts);
-            let waiting = Duration::from_micros(starts.last_turn().saturating_sub(now));
-            let write = RecordWrite {
-                expires_in: Some(waiting + time * 2),
-                ..RecordWrite::new(key.clone(), condition, Some(record))
-            };
-            if store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done) {
-                return Ok(
+/// Counts the start of a job, or returns how long it has to wait.
+pub(crate) async fn start(
+    store: Store<'_>,
+    job: &Envelope,
+    group: &str,
+    (most, time): (u32, Duration),
+) -> Result<Option<Duration>> {
+    let (hash, period) = (hash_key(group), time.as_micros() as u64);
+    let key = RecordKey::new("grouprate", format!("{} {hash:032x} {period}", job.queue));
+    let serve = |jobs: Vec<(u32, u32)>| {
+        store.update(key.clone(), move |mut starts: Entry<Starts>| {
+            let jobs = jobs.clone();
+            async move {
+                let now = store.now().await? * 1_000;
+                let waits = Vec::from_iter(jobs.into_iter().map(|(job, most)| {
+                    let turn = starts.value.ask(job, now, most.into(), period);
                     (turn > now).then(|| Duration::from_millis((turn - now).div_ceil(1_000)))
-                );
+                }));
+                let waiting = Duration::from_micros(starts.value.last_turn().saturating_sub(now));
+                Ok((Some(starts.write().expires_in(waiting + time * 2)), waits))
             }
-            after_conflict(&mut backoff).await;
-        }
-    }
+        })
+    };
+    // The end of an id is random.
+    let request = (job.id.as_uuid().as_u128() as u32, most);
+    store.combiner(&key).submit(request, serve).await
 }
 
 /// Times are microseconds since the Unix epoch, by the clock of the store.

@@ -8,12 +8,7 @@ use super::{
     Percentiles, Period,
     record::{OTHER, Step, Table, Totals},
 };
-use crate::{
-    error::Result,
-    job::QueueName,
-    queue::Queue,
-    state::{Versioned, store_time},
-};
+use crate::{error::Result, job::QueueName, queue::Queue, store::Versioned};
 
 /// The runs of a period, from [`Queue::history`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,14 +137,10 @@ impl HistoryQuery {
     async fn read(self) -> Result<History> {
         self.queue.as_ref().map(QueueName::new).transpose()?;
         let (backend, period) = (&self.backend, self.period);
-        let store = backend.state("history")?;
-        let now = backend
-            .within_deadline("read history", store_time(store))
-            .await?;
-        let keys = period.starts(now).map(|at| period.key(at)).collect();
-        let records = backend
-            .within_deadline("read history", store.read(keys))
-            .await?;
+        let store = backend.store("history")?;
+        let now = store.now().await?;
+        let keys: Vec<_> = period.starts(now).map(|at| period.key(at)).collect();
+        let records = store.read(&keys).await?;
 
         let (mut total, mut table, mut points) = (Totals::default(), Table::default(), Vec::new());
         for (at, record) in period.starts(now).zip(records) {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Period, histogram::Histogram};
 use crate::{
     driver::{MAX_RECORD, Record, RecordWrite},
-    state::{Versioned, newer_format, replace},
+    store::{Versioned, Write, newer_format},
 };
 
 /// Stands for the names or queues that a record has no room for, and for jobs without a handler.
@@ -121,12 +121,9 @@ impl RunReport {
             step.queues.add(queue, name, totals);
         }
         loop {
-            let (condition, record) = replace(stored, &step);
-            if record.value.len() <= MAX_RECORD {
-                return Some(RecordWrite {
-                    expires_in: Some(period.retention(self.at)),
-                    ..RecordWrite::new(key, condition, Some(record))
-                });
+            let write = Write::replace(key.clone(), stored, &step);
+            if write.record()?.value.len() <= MAX_RECORD {
+                return Some(write.expires_in(period.retention(self.at)).into());
             }
             step.queues = step.queues.coarser()?;
         }

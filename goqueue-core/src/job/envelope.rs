@@ -142,7 +142,7 @@ impl Envelope {
             queue,
             payload,
             headers: Headers::new(),
-            enqueued_at: crate::state::now(),
+            enqueued_at: crate::system::now_millis(),
             delayed_for: None,
             max_attempts: None,
             retry: None,

@@ -7,17 +7,14 @@ use serde::Serialize;
 use super::{
     LIMITS, Limit,
     catalog::{Catalog, catalog_key},
-    clock::{StoreClock, millis},
     rate::LONGEST,
-    usage::{Usage, usage_key},
+    usage::{self, Usage, usage_key},
 };
 use crate::{
     context::JobContext,
-    driver::StateStore,
     error::{Error, Result},
     queue::Queue,
-    retry::TransientBackoff,
-    state::{Versioned, after_conflict, read, store_time, update},
+    store::{Entry, Store, millis},
 };
 
 /// A limit and its use. Times are in milliseconds since the Unix epoch, by the clock of the state store.
@@ -82,9 +79,8 @@ impl LimitInfo {
     }
 }
 
-async fn read_catalog(store: &dyn StateStore, now: u64) -> Result<Catalog> {
-    let found = read::<Catalog>(store, &catalog_key()).await?;
-    let mut catalog = found.map(|found| found.value).unwrap_or_default();
+async fn read_catalog(store: Store<'_>, now: u64) -> Result<Catalog> {
+    let mut catalog: Catalog = store.get(&catalog_key()).await?.unwrap_or_default();
     catalog.expire(now);
     Ok(catalog)
 }
@@ -96,29 +92,19 @@ impl Queue {
     /// # Errors
     /// [`Error::Unsupported`] if the backend has no state store and `state.url` is not set, or the error of the backend.
     pub async fn limits(&self) -> Result<Vec<LimitInfo>> {
-        let store = self.state(LIMITS)?;
-        let list = async {
-            let now = store_time(store).await?;
-            let catalog = read_catalog(store, now).await?;
-            let limits = catalog.listed(&self.config().limits);
-            if limits.is_empty() {
-                return Ok(Vec::new());
-            }
-            let keys = limits.keys().map(|name| usage_key(name)).collect();
-            let records = store.read(keys).await?;
-            let infos = limits
-                .into_iter()
-                .zip(records)
-                .map(|((name, limit), record)| {
-                    let usage = match record {
-                        Some(record) => Versioned::decode(&usage_key(&name), &record)?.value,
-                        None => Usage::default(),
-                    };
-                    Ok(LimitInfo::new(name, limit, &catalog, usage, now))
-                });
-            infos.collect()
-        };
-        self.within_deadline("list limits", list).await
+        let store = self.store(LIMITS)?;
+        let now = store.now().await?;
+        let catalog = read_catalog(store, now).await?;
+        let limits = catalog.listed(&self.config().limits);
+        let keys: Vec<_> = limits.keys().map(|name| usage_key(name)).collect();
+        let usages = store.get_all::<Usage>(&keys).await?;
+        let infos = limits
+            .into_iter()
+            .zip(usages)
+            .map(|((name, limit), usage)| {
+                LimitInfo::new(name, limit, &catalog, usage.unwrap_or_default(), now)
+            });
+        Ok(infos.collect())
     }
 
     /// Creates or replaces a limit. Workers follow within two seconds, and their running jobs continue. It survives restarts,
@@ -127,17 +113,16 @@ impl Queue {
     /// # Errors
     /// [`Error::Config`] if the limit is invalid or contradicts another one. Otherwise as for [`limits`](Queue::limits).
     pub async fn set_limit(&self, name: &str, limit: Limit) -> Result<()> {
-        let store = self.state(LIMITS)?;
+        let store = self.store(LIMITS)?;
         let set = async {
-            let now = store_time(store).await?;
-            let change = |mut catalog: Catalog| {
+            let now = store.now().await?;
+            let change = |catalog: &mut Catalog| {
                 catalog.expire(now);
                 limit.check(name, &catalog.listed(&self.config().limits))?;
                 catalog.set.insert(name.into(), limit.clone());
-                catalog.check_size()?;
-                Ok(Some(catalog))
+                catalog.check_size()
             };
-            update(store, catalog_key(), change).await
+            store.edit(catalog_key(), change).await
         };
         self.within_deadline("set a limit", set).await
     }
@@ -147,17 +132,9 @@ impl Queue {
     /// # Errors
     /// As for [`limits`](Queue::limits).
     pub async fn reset_limit(&self, name: &str) -> Result<bool> {
-        let mut was_set = false;
-        let reset = update(
-            self.state(LIMITS)?,
-            catalog_key(),
-            |mut catalog: Catalog| {
-                was_set = catalog.set.remove(name).is_some();
-                Ok(was_set.then_some(catalog))
-            },
-        );
-        self.within_deadline("reset a limit", reset).await?;
-        Ok(was_set)
+        let reset = |catalog: &mut Catalog| Ok(catalog.set.remove(name).is_some());
+        let reset = self.store(LIMITS)?.edit(catalog_key(), reset);
+        self.within_deadline("reset a limit", reset).await
     }
 
     /// Keeps all workers from starting jobs under a limit for this long, at most 366 days. They follow within two seconds. A
@@ -180,8 +157,8 @@ impl Queue {
     }
 
     async fn change_hold(&self, name: &str, duration: Option<Duration>) -> Result<()> {
-        let (store, called) = (self.state(LIMITS)?, tokio::time::Instant::now());
-        let now = StoreClock::read(store).await?.latest(called);
+        let (store, called) = (self.store(LIMITS)?, tokio::time::Instant::now());
+        let now = store.read_clock().await?.latest(called);
         let limits = read_catalog(store, now)
             .await?
             .listed(&self.config().limits);
@@ -192,19 +169,12 @@ impl Queue {
         })?;
         // Rounded up, so that many jobs that fail together need few writes.
         let until = duration.map(|duration| (now + millis(duration)).next_multiple_of(100));
-        let mut backoff = TransientBackoff::new();
-        loop {
-            let (mut usage, stored) = Usage::read(store, name).await?;
-            let until = until.and(until.max(usage.held_until));
-            if std::mem::replace(&mut usage.held_until, until) == until
-                || usage
-                    .write(store, (name, limit), stored.as_ref(), now)
-                    .await?
-            {
-                return Ok(());
-            }
-            after_conflict(&mut backoff).await;
-        }
+        let hold = |mut entry: Entry<Usage>| async move {
+            let until = until.and(until.max(entry.value.held_until));
+            let is_changed = std::mem::replace(&mut entry.value.held_until, until) != until;
+            Ok((is_changed.then(|| usage::write(&entry, limit, now)), ()))
+        };
+        store.update(usage_key(name), hold).await
     }
 }
 

@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{LIMITS, Limit, clock::millis};
+use super::{LIMITS, Limit};
 use crate::{
     driver::{MAX_RECORD, RecordKey},
     error::{Error, Result},
     queue::Queue,
-    state::{encode, store_time, update},
+    store::{encode, millis},
 };
 
 /// How often workers renew the limits of their configuration.
@@ -73,11 +73,10 @@ impl Catalog {
 /// Stores the limits of the configuration, and removes those that no worker renews. A worker that has just started
 /// replaces the numbers of others.
 pub(super) async fn declare(queue: &Queue, is_start: bool) -> Result<()> {
-    let store = queue.state(LIMITS)?;
-    let now = store_time(store).await?;
+    let store = queue.store(LIMITS)?;
+    let now = store.now().await?;
     let until = now + millis(DECLARED_FOR);
-    let change = |before: Catalog| {
-        let mut catalog = before.clone();
+    let change = |catalog: &mut Catalog| {
         catalog.expire(now);
         for (name, limit) in &queue.config().limits {
             let is_outdated = |known: &Declared| {
@@ -90,8 +89,7 @@ pub(super) async fn declare(queue: &Queue, is_start: bool) -> Result<()> {
                     .insert(name.clone(), Declared { limit, until });
             }
         }
-        catalog.check_size()?;
-        Ok((catalog != before).then_some(catalog))
+        catalog.check_size()
     };
-    update(store, catalog_key(), change).await
+    store.edit(catalog_key(), change).await
 }

@@ -8,7 +8,6 @@ mod admin;
 mod allowance;
 mod backlog;
 mod catalog;
-mod clock;
 mod definition;
 mod permit;
 mod pool;

@@ -11,16 +11,15 @@ use tokio::{
 use super::{
     LIMITS, Limit,
     allowance::{Allowance, LINGER, Plan},
-    clock::{StoreClock, millis},
     share,
-    usage::{Amount, Holder, Usage},
+    usage::{self, Amount, Holder, Usage, usage_key},
 };
 use crate::{
     error::Result,
     job::QueueName,
     queue::Queue,
     retry::{TransientBackoff, jitter},
-    state::after_conflict,
+    store::{Attempt, Clock, millis, until_written},
     worker::lease::running::{RunningSet, StopReason},
 };
 
@@ -30,6 +29,8 @@ pub(super) const POLL: Duration = Duration::from_millis(350);
 pub(super) const REFRESH: Duration = Duration::from_secs(1);
 /// How long jobs may start after an exchange with the store, unless that is slow.
 const OPEN_FOR: Duration = Duration::from_secs(3);
+/// How long a reading of the store's clock is used.
+const TRUSTED_FOR: Duration = Duration::from_secs(10);
 /// How much later permits expire in the store than in their worker, in milliseconds. Handlers have ended by then.
 const MARGIN: u64 = 1_000;
 
@@ -60,7 +61,7 @@ pub(super) struct Pinned<'a>(&'a Pool);
 /// What one exchange leaves for the next.
 #[derive(Default)]
 struct Notes {
-    clock: Option<StoreClock>,
+    clock: Clock,
     /// Starts that have not reached the store.
     unsent: Vec<(u64, u32)>,
     /// When the worker last got starts.
@@ -157,25 +158,18 @@ impl Pool {
 
     async fn keep(&self) {
         let (mut notes, mut backoff) = (Notes::default(), TransientBackoff::new());
-        let mut conflicts = TransientBackoff::new();
         loop {
             self.until_due().await;
             self.lock().is_busy = true;
-            conflicts.reset();
-            loop {
-                match self.exchange(&mut notes).await {
-                    Ok(true) => break backoff.reset(),
-                    Ok(false) => after_conflict(&mut conflicts).await,
-                    Err(error) => {
-                        let error = Arc::new(error);
-                        if self.lock().error.replace(Arc::clone(&error)).is_none() {
-                            tracing::warn!(%error, limit = self.name, "failed to get permits; the limit's queues wait");
-                        }
-                        self.owner.changed.notify_waiters();
-                        sleep(backoff.next_pause().min(self.owner.lease / 4)).await;
-                    }
+            while let Err(error) = until_written(&mut notes, |notes| self.exchange(notes)).await {
+                let error = Arc::new(error);
+                if self.lock().error.replace(Arc::clone(&error)).is_none() {
+                    tracing::warn!(%error, limit = self.name, "failed to get permits; the limit's queues wait");
                 }
+                self.owner.changed.notify_waiters();
+                sleep(backoff.next_pause().min(self.owner.lease / 4)).await;
             }
+            backoff.reset();
             self.lock().is_busy = false;
             self.owner.changed.notify_waiters();
         }
@@ -204,24 +198,19 @@ impl Pool {
         }
     }
 
-    /// Reads the record, and writes it if the worker's part changes. Returns false if another worker was faster.
+    /// Reads the record, and writes it if the worker's part changes.
     ///
     /// If the reply to a write is lost, its starts are counted twice, which errs on the safe side.
-    async fn exchange(&self, notes: &mut Notes) -> Result<bool> {
-        let (store, began) = (self.owner.queue.state(LIMITS)?, Instant::now());
-        let clock = match notes.clock.filter(StoreClock::is_recent) {
-            Some(clock) => clock,
-            None => *notes
-                .clock
-                .insert(self.call(StoreClock::read(store)).await?),
-        };
+    async fn exchange<'a>(&self, notes: &'a mut Notes) -> Result<Attempt<(), &'a mut Notes>> {
+        let (store, began) = (self.owner.queue.store(LIMITS)?, Instant::now());
+        let clock = notes.clock.read(store, TRUSTED_FOR).await?;
         let revision = self.lock().revision;
-        let (mut usage, stored) = self.call(Usage::read(store, &self.name)).await?;
+        let mut entry = store.entry::<Usage>(usage_key(&self.name)).await?;
         let latency = began.elapsed().max(self.lock().latency);
         let open_for = OPEN_FOR.max(latency * 4).min(self.owner.lease);
         let (planned_at, time) = (Instant::now(), clock.earliest());
         let (limit, is_asked, plan, is_changed) = {
-            let mut own = self.lock();
+            let (mut own, usage) = (self.lock(), &mut entry.value);
             let started = mem::take(&mut own.started).into_iter();
             notes
                 .unsent
@@ -229,22 +218,21 @@ impl Pool {
             usage.advance(&own.limit, time, &notes.unsent);
             let before = usage.clone();
             let used = notes.unsent.iter().map(|(_, count)| count).sum();
-            let plan = self.plan(&mut own, &mut usage, used, time);
-            self.renew(&mut usage, &plan, clock.latest(planned_at), open_for);
+            let plan = self.plan(&mut own, usage, used, time);
+            self.renew(usage, &plan, clock.latest(planned_at), open_for);
             (
                 Arc::clone(&own.limit),
                 own.request.is_some(),
                 plan,
-                used > 0 || usage != before,
+                used > 0 || *usage != before,
             )
         };
-        let write = usage.write(store, (&self.name, &limit), stored.as_ref(), time);
-        if is_changed && !self.call(write).await? {
-            return Ok(false);
+        if is_changed && !store.write_one(usage::write(&entry, &limit, time)).await? {
+            return Ok(Attempt::Conflict(notes));
         }
         notes.unsent.clear();
 
-        let (mut own, now) = (self.lock(), Instant::now());
+        let (mut own, now, usage) = (self.lock(), Instant::now(), entry.value);
         // Workers that need the same two limits must not take them in lockstep.
         let poll_at = now + POLL + jitter(Duration::from_millis(50), began);
         if plan.starts.more_allowed > 0 {
@@ -276,11 +264,7 @@ impl Pool {
             }
         }
         (own.error, own.latency, own.confirmed) = (None, began.elapsed(), revision);
-        Ok(true)
-    }
-
-    async fn call<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
-        self.owner.queue.within_deadline("take permits", call).await
+        Ok(Attempt::Done(()))
     }
 
     /// Decides how much to hold, and notes in `usage` what the worker lacks.

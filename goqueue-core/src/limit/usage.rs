@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Limit, clock::millis, share::Share};
+use super::{Limit, share::Share};
 use crate::{
-    driver::{Record, RecordKey, RecordWrite, StateStore, WriteOutcome},
-    error::Result,
+    driver::RecordKey,
     job::QueueName,
-    state::{read, replace},
+    store::{Entry, Write, millis},
 };
 
 /// Starts within the same of this many parts of the window share an entry, with the time of the last one.
@@ -80,33 +79,16 @@ pub(super) fn sum(counts: impl Iterator<Item = u32>) -> u32 {
     counts.fold(0, u32::saturating_add)
 }
 
+/// Returns the write of a record, which expires some time after all that it has.
+pub(super) fn write(entry: &Entry<Usage>, limit: &Limit, now: u64) -> Write {
+    let ends = entry.value.holders.iter().map(|holder| holder.until);
+    let left = ends.chain(entry.value.held_until).fold(now, u64::max) - now;
+    entry.write().expires_in(Duration::from_millis(
+        left.saturating_add(window(limit) + KEPT),
+    ))
+}
+
 impl Usage {
-    /// Returns the usage of a limit, and the record that a write replaces.
-    pub(super) async fn read(store: &dyn StateStore, name: &str) -> Result<(Self, Option<Record>)> {
-        let found = read(store, &usage_key(name)).await?;
-        Ok(found.map_or_else(Default::default, |found| (found.value, Some(found.stored))))
-    }
-
-    /// Returns false if the record has changed since it was read.
-    pub(super) async fn write(
-        &self,
-        store: &dyn StateStore,
-        (name, limit): (&str, &Limit),
-        stored: Option<&Record>,
-        now: u64,
-    ) -> Result<bool> {
-        let ends = self.holders.iter().map(|holder| holder.until);
-        let left = ends.chain(self.held_until).fold(now, u64::max) - now;
-        let (condition, record) = replace(stored, self);
-        let write = RecordWrite {
-            expires_in: Some(Duration::from_millis(
-                left.saturating_add(window(limit) + KEPT),
-            )),
-            ..RecordWrite::new(usage_key(name), condition, Some(record))
-        };
-        Ok(store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done))
-    }
-
     /// Adds starts, and removes what no longer counts.
     pub(super) fn advance(&mut self, limit: &Limit, now: u64, started: &[(u64, u32)]) {
         self.started.extend(started);
@@ -247,7 +229,7 @@ impl Amount {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{driver::MAX_RECORD, state::encode};
+    use crate::{driver::MAX_RECORD, store::encode};
 
     #[test]
     fn the_largest_record_fits_the_store() {

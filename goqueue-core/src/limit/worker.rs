@@ -21,12 +21,8 @@ use super::{
     pool::{Owner, Pool, REFRESH},
 };
 use crate::{
-    driver::Record,
-    error::Result,
-    job::QueueName,
-    queue::Queue,
-    state::Versioned,
-    worker::{lease::running::RunningSet, shared::HANGING},
+    driver::Record, error::Result, job::QueueName, queue::Queue, store::Versioned,
+    worker::lease::running::RunningSet,
 };
 
 /// How long a stopping worker tries to return its permits. Otherwise they expire.
@@ -72,15 +68,15 @@ impl Limits {
         strict: bool,
         lease: Duration,
     ) -> Result<Self> {
-        let mut config = queue.config().clone();
+        let config = queue.config();
         check_all(&config.limits)?;
         if !config.limits.is_empty() {
-            queue.state(LIMITS)?;
+            queue.store(LIMITS)?;
         }
-        config.enqueue_timeout = config.enqueue_timeout.max(HANGING);
+
         let limits = Self {
             owner: Arc::new(Owner {
-                queue: queue.with_config(config),
+                queue: queue.patient(),
                 served: served.iter().map(|(name, _)| name.clone()).collect(),
                 lease,
                 changed: Notify::new(),

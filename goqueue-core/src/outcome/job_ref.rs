@@ -8,11 +8,11 @@ use crate::{
     batch::{BatchId, cancel::WorkflowJob},
     control::cancel_running,
     dead_letter::DeadReason,
-    driver::{Inspect, InspectCapability, JobInfo, JobState, RecordWrite, Removal, WriteCondition},
+    driver::{Inspect, InspectCapability, JobInfo, JobState, Removal},
     error::{Error, Result},
     job::{Envelope, JobId, QueueName},
     queue::Queue,
-    state::{Versioned, encode},
+    store::{Write, decode},
 };
 
 /// The first and the longest pause between two looks for a result.
@@ -206,18 +206,18 @@ impl JobRef {
             return Ok(());
         };
         let outcome = Some(Outcome::Cancelled);
-        let record = encode(&JobRecord {
+        let record = JobRecord {
             outcome,
             name: envelope.map(|envelope| envelope.name),
             queue: QueueName::new(&self.name).ok(),
             ..JobRecord::default()
-        });
-        let write = RecordWrite {
-            expires_in: Some(keep),
-            ..RecordWrite::new(outcome_key(self.id), WriteCondition::Always, Some(record))
         };
-        let write = self.queue.state("tracked")?.write(vec![write]);
-        self.queue.within_deadline("cancel", write).await.map(drop)
+        let write = Write::set(outcome_key(self.id), &record).expires_in(keep);
+        self.queue
+            .store("tracked")?
+            .write_one(write)
+            .await
+            .map(drop)
     }
 
     /// Returns the status of the job.
@@ -259,13 +259,10 @@ impl JobRef {
 
     pub(super) async fn record(&self) -> Result<Option<JobRecord>> {
         let key = outcome_key(self.id);
-        let record = self.queue.read_shared(&key);
-        let record = self
-            .queue
-            .within_deadline("read the status", record)
-            .await?;
-        let record = record.map(|record| Versioned::<JobRecord>::decode(&key, &record));
-        Ok(record.transpose()?.map(|record| record.value))
+        match self.queue.optional_store() {
+            Some(store) => decode(&key, store.read_shared(&key).await?.as_ref()),
+            None => Ok(None),
+        }
     }
 
     async fn progress(&self) -> Result<Option<Progress>> {
@@ -292,7 +289,7 @@ impl JobRef {
     /// [`Error::NoResult`] with the status of the job if it has not ended in time, did not succeed, or is gone;
     /// [`Error::Record`] if the output is not a `T`; or the error of the backend.
     pub async fn result<T: DeserializeOwned>(&self, wait: Duration) -> Result<T> {
-        self.queue.state("results")?;
+        self.queue.store("results")?;
         let (began, mut pause) = (Instant::now(), FIRST_PAUSE);
         loop {
             let left = wait.saturating_sub(began.elapsed());

@@ -10,7 +10,7 @@ use crate::{
     dead_letter::DeadReason,
     driver::{Record, RecordKey, RecordWrite},
     job::{JobError, JobId, QueueName, membership::BatchId},
-    state::{Versioned, replace},
+    store::{Versioned, Write},
 };
 
 /// The maximum size of an output as JSON, in bytes: 48 KiB.
@@ -183,30 +183,23 @@ impl Tracked {
 
     fn write(&self, id: JobId, outcome: Option<Outcome>) -> RecordWrite {
         let report = self.report.lock();
-        let has_ended = outcome.is_some();
-        let (condition, record) = replace(
-            report.stored.as_ref(),
-            &JobRecord {
-                output: report
-                    .output
-                    .clone()
-                    .filter(|_| outcome == Some(Outcome::Done)),
-                outcome,
-                progress: report.progress.clone(),
-                name: Some(self.name.clone()),
-                queue: Some(self.queue.clone()),
-                batch: report.batch,
-            },
-        );
-        let keep = if has_ended {
-            Duration::ZERO
-        } else {
-            KEEP_PROGRESS
+        let keep = match outcome {
+            Some(_) => self.keep,
+            None => self.keep.saturating_add(KEEP_PROGRESS),
         };
-        RecordWrite {
-            expires_in: Some(self.keep.saturating_add(keep)),
-            ..RecordWrite::new(outcome_key(id), condition, Some(record))
-        }
+        let record = JobRecord {
+            output: report
+                .output
+                .clone()
+                .filter(|_| outcome == Some(Outcome::Done)),
+            outcome,
+            progress: report.progress.clone(),
+            name: Some(self.name.clone()),
+            queue: Some(self.queue.clone()),
+            batch: report.batch,
+        };
+        let write = Write::replace(outcome_key(id), report.stored.as_ref(), &record);
+        write.expires_in(keep).into()
     }
 }
 

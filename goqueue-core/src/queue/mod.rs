@@ -8,14 +8,12 @@ mod hook;
 mod inspect;
 mod members;
 mod payload;
-mod reads;
 mod replace;
 mod request;
 mod routing;
+mod store;
 
-use std::{sync::Arc, time::Duration};
-
-use tokio::runtime::Handle;
+use std::sync::Arc;
 
 use crate::{
     config::Config,
@@ -23,6 +21,7 @@ use crate::{
     driver::{Capabilities, Driver, DriverUrl, Inspect, StateStore},
     error::{Error, Result},
     job::Job,
+    store::{Combiners, within},
 };
 
 pub use bulk::{BulkError, EnqueueAll};
@@ -59,7 +58,7 @@ struct Inner {
     config: Config,
     hooks: Hooks,
     cancelling: Arc<Cancelling>,
-    reads: Arc<reads::Reads>,
+    combiners: Arc<Combiners>,
 }
 
 impl Queue {
@@ -83,7 +82,7 @@ impl Queue {
             config: config.clone(),
             hooks: Hooks::default(),
             cancelling: Arc::default(),
-            reads: Arc::default(),
+            combiners: Arc::default(),
         })))
     }
 
@@ -109,7 +108,7 @@ impl Queue {
             config: Config::default(),
             hooks: Hooks::default(),
             cancelling: Arc::default(),
-            reads: Arc::default(),
+            combiners: Arc::default(),
         }))
     }
 
@@ -121,7 +120,7 @@ impl Queue {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
             cancelling: Arc::clone(&self.0.cancelling),
-            reads: Arc::clone(&self.0.reads),
+            combiners: Arc::clone(&self.0.combiners),
             config,
             hooks: self.0.hooks.clone(),
         }))
@@ -137,7 +136,7 @@ impl Queue {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
             cancelling: Arc::clone(&self.0.cancelling),
-            reads: Arc::clone(&self.0.reads),
+            combiners: Arc::clone(&self.0.combiners),
             config: self.0.config.clone(),
             hooks: self.0.hooks.with(hook),
         }))
@@ -211,7 +210,7 @@ impl Queue {
             driver: Arc::clone(&self.0.driver),
             state: Some(driver),
             cancelling: Arc::default(),
-            reads: Arc::default(),
+            combiners: Arc::default(),
             config: self.0.config.clone(),
             hooks: self.0.hooks.clone(),
         }))
@@ -285,17 +284,7 @@ impl Queue {
         operation: &'static str,
         call: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        if Handle::try_current().is_err() {
-            return Err(Error::NoRuntime);
-        }
-        let after: Duration = self.0.config.enqueue_timeout;
-        match tokio::time::timeout(after, call).await {
-            Ok(answer) => answer,
-            Err(_) => Err(Error::Timeout {
-                driver: self.capabilities().driver,
-                operation,
-                after,
-            }),
-        }
+        let after = self.0.config.enqueue_timeout;
+        within(&*self.0.driver, operation, after, call).await
     }
 }

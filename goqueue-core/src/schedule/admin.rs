@@ -2,13 +2,12 @@ use std::time::Duration;
 
 use super::{Schedule, record::Record, schedule_key};
 use crate::{
-    driver::{self, RecordWrite, WriteCondition, WriteOutcome},
+    driver,
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::Queue,
-    retry::TransientBackoff,
-    state::{Versioned, after_conflict, now, read_all},
-    telemetry::unix_millis,
+    store::{Versioned, Write},
+    system::now_millis,
 };
 
 /// A schedule as it is stored.
@@ -49,7 +48,7 @@ impl ScheduleInfo {
     #[must_use]
     pub fn overdue(&self) -> Duration {
         let next = self.next.unwrap_or(u64::MAX);
-        Duration::from_millis(now().saturating_sub(next))
+        Duration::from_millis(now_millis().saturating_sub(next))
     }
 
     /// Returns the next times from now on, in milliseconds since the Unix epoch, without jitter.
@@ -59,7 +58,7 @@ impl ScheduleInfo {
             return Vec::new();
         };
         let next = |at: &u64| timetable.next(*at);
-        std::iter::successors(timetable.next(now()), next)
+        std::iter::successors(timetable.next(now_millis()), next)
             .take(count)
             .collect()
     }
@@ -75,12 +74,11 @@ enum Change {
 }
 
 impl Change {
-    fn write(self, name: &str, stored: &driver::Record, now: u64) -> Result<RecordWrite> {
+    fn write(self, name: &str, stored: &driver::Record, now: u64) -> Result<Write> {
         let key = schedule_key(name);
         if self == Self::Delete {
             // Also if the record cannot be read.
-            let condition = WriteCondition::Version(stored.version);
-            return Ok(RecordWrite::new(key, condition, None));
+            return Ok(Write::delete_if(key, stored.version));
         }
         let mut record = Versioned::<Record>::decode(&key, stored)?.value;
         record.is_changed = true;
@@ -111,13 +109,14 @@ impl Queue {
     /// [`Error::Unsupported`] if there is no store for them, or the error of the backend. The same applies to the other
     /// methods for schedules.
     pub async fn schedules(&self) -> Result<Vec<ScheduleInfo>> {
-        let list = read_all(self.state("schedules")?, "schedule");
-        let records = self.within_deadline("list schedules", list).await?;
-        let schedules = records.into_iter().filter_map(|(name, record)| {
-            let record = Versioned::decode_or_warn(&schedule_key(&name), &record)?;
-            Some(ScheduleInfo::new(name, &record.value))
-        });
-        Ok(schedules.collect())
+        let records = self
+            .store("schedules")?
+            .list_all("schedule")
+            .await?
+            .into_iter();
+        Ok(records
+            .map(|(name, record)| ScheduleInfo::new(name, &record.value))
+            .collect())
     }
 
     /// Runs the job of a schedule now, in addition to its times. A worker that declares the schedule enqueues it within
@@ -154,27 +153,25 @@ impl Queue {
     }
 
     async fn change_schedule(&self, name: &str, change: Change) -> Result<()> {
-        let store = self.state("schedules")?;
+        let store = self.store("schedules")?;
         let change = async {
-            // By the clock of the backend, like the times of the schedule.
-            let key = vec![schedule_key(name)];
-            let now = unix_millis(store.due(key, Duration::ZERO).await?.now);
-            let mut backoff = TransientBackoff::new();
-            loop {
-                let found = store.read(vec![schedule_key(name)]).await?;
-                let Some(Some(stored)) = found.first() else {
-                    return Err(Error::Invalid {
-                        what: "schedule",
-                        given: name.into(),
-                        allowed: "a schedule that a worker has declared",
-                    });
-                };
-                let write = change.write(name, stored, now)?;
-                if store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done) {
-                    return Ok(());
-                }
-                after_conflict(&mut backoff).await;
-            }
+            // By the clock that wakes this schedule.
+            let now = store
+                .due(vec![schedule_key(name)], Duration::ZERO)
+                .await?
+                .clock
+                .time;
+            let write = |_: &(), stored: Option<&driver::Record>| {
+                let stored = stored.ok_or_else(|| Error::Invalid {
+                    what: "schedule",
+                    given: name.into(),
+                    allowed: "a schedule that a worker has declared",
+                })?;
+                change.write(name, stored, now).map(Some)
+            };
+            store
+                .update_all(&mut vec![()], |()| schedule_key(name), write)
+                .await
         };
         self.within_deadline("change a schedule", change).await
     }

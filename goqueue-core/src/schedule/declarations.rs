@@ -10,9 +10,9 @@ use tokio::time::Instant;
 
 use super::{Declared, Record, schedule_key};
 use crate::{
-    driver::{self, RecordKey, RecordWrite, StateStore, WriteCondition, WriteOutcome},
+    driver::{self, RecordKey},
     error::Result,
-    state::{Versioned, encode},
+    store::{Store, Versioned, Write},
 };
 
 /// How often a worker compares its schedules with the stored ones.
@@ -61,7 +61,7 @@ impl Declarations {
     /// Compares the schedules if it is time to. Returns whether it wrote anything.
     pub(crate) async fn compare(
         &mut self,
-        store: &dyn StateStore,
+        store: Store<'_>,
         schedules: &[Declared],
         now: u64,
     ) -> Result<bool> {
@@ -71,7 +71,7 @@ impl Declarations {
         let keys = schedules
             .iter()
             .flat_map(|one| [schedule_key(&one.name), dispute_key(&one.name)]);
-        let records = store.read(keys.collect()).await?;
+        let records = store.read(&Vec::from_iter(keys)).await?;
         let (mut writes, mut writers) = (Vec::new(), Vec::new());
         let all = self.each.iter_mut().zip(schedules);
         for ((known, declared), [stored, dispute]) in all.zip(records.as_chunks().0) {
@@ -82,15 +82,11 @@ impl Declarations {
             }
         }
         let has_writes = !writes.is_empty();
-        let outcomes = if has_writes {
-            store.write(writes).await?
-        } else {
-            Vec::new()
-        };
+        let done = store.write(writes).await?;
         // After a conflict, the next pass compares again.
-        self.compared = (!outcomes.contains(&WriteOutcome::Conflict)).then(Instant::now);
-        for (known, outcome) in writers.into_iter().zip(outcomes) {
-            known.was_stored |= outcome == WriteOutcome::Done;
+        self.compared = (!done.contains(&false)).then(Instant::now);
+        for (known, is_done) in writers.into_iter().zip(done) {
+            known.was_stored |= is_done;
         }
         Ok(has_writes)
     }
@@ -104,7 +100,7 @@ impl Declaration {
         stored: Option<&driver::Record>,
         dispute: Option<u64>,
         now: u64,
-    ) -> Option<RecordWrite> {
+    ) -> Option<Write> {
         let (name, own) = (&declared.name, &declared.schedule);
         let write = |record: Record| Some(record.write(name, &own.timetable().ok()?, stored, now));
         let found =
@@ -117,8 +113,7 @@ impl Declaration {
         };
         if record.schedule == *own {
             self.was_stored = true;
-            return dispute
-                .map(|_| RecordWrite::new(dispute_key(name), WriteCondition::Always, None));
+            return dispute.map(|_| Write::delete(dispute_key(name)));
         }
         if self.was_stored && !self.is_unanswered(dispute) {
             // Such as a time zone that only newer programs know.
@@ -140,12 +135,11 @@ impl Declaration {
             .is_some_and(|(_, since)| since.elapsed() >= UNANSWERED)
     }
 
-    fn open_dispute(&mut self, declared: &Declared) -> RecordWrite {
-        let (key, record) = (dispute_key(&declared.name), encode(&declared.schedule));
-        self.dispute = Some((record.version, Instant::now()));
-        RecordWrite {
-            expires_in: Some(KEEP_DISPUTE),
-            ..RecordWrite::new(key, WriteCondition::Absent, Some(record))
-        }
+    fn open_dispute(&mut self, declared: &Declared) -> Write {
+        let write = Write::insert(dispute_key(&declared.name), &declared.schedule);
+        self.dispute = write
+            .record()
+            .map(|record| (record.version, Instant::now()));
+        write.expires_in(KEEP_DISPUTE)
     }
 }

@@ -9,16 +9,16 @@ use futures_util::{FutureExt, StreamExt, stream};
 use tokio::{sync::Semaphore, time::Instant};
 
 use super::{
-    Declared, Due, HOLD, Hold, LastJob, Overlap, Record, Slot, keep_until, schedule_key,
-    writes::Writes,
+    Declared, Due, HOLD, Hold, LastJob, Overlap, Record, Slot, hold::Writes, keep_until,
+    schedule_key,
 };
 use crate::{
     batch::{ledger::Ledger, start::IN_TURN},
-    driver::StateStore,
     error::{Error, Result},
     job::{JobId, QueueName},
+    outcome::JobStatus,
     queue::{Enqueued, Prepared, Queue, push},
-    state::{JobStatus, Versioned},
+    store::{Store, Versioned},
     telemetry::unix_millis,
     worker::run::executor::panic_message,
 };
@@ -34,7 +34,7 @@ const FORGET_UNKNOWN: u64 = 24 * 3_600_000;
 struct Firing<'a> {
     queue: &'a Queue,
     single_calls: &'a Semaphore,
-    writes: Writes,
+    writes: Writes<'a>,
     /// The time of the store, and when this worker learned it.
     now: u64,
     since: Instant,
@@ -43,29 +43,25 @@ struct Firing<'a> {
 /// Fires schedules that the store has just returned, with `now` as its time.
 pub(super) async fn fire_all(
     queue: &Queue,
-    store: &dyn StateStore,
+    store: Store<'_>,
     single_calls: &Semaphore,
     due: Vec<(&Declared, Hold)>,
     now: u64,
 ) {
-    let (writes, send_writes) = Writes::to(store);
-    let fires = async move {
-        let firing = Firing {
-            queue,
-            single_calls,
-            writes,
-            now,
-            since: Instant::now(),
-        };
-        let mut fires = Vec::new();
-        for (declared, hold) in due {
-            fires.push(try_to_fire(&firing, declared, hold));
-        }
-        // No more than one push takes, or holds would end while jobs wait for theirs.
-        let at_once = queue.capabilities().batch.jobs.max(SINGLE_CALLS);
-        stream::iter(fires).buffer_unordered(at_once).count().await;
+    let firing = Firing {
+        queue,
+        single_calls,
+        writes: Writes::to(store),
+        now,
+        since: Instant::now(),
     };
-    tokio::join!(fires, send_writes);
+    let mut fires = Vec::new();
+    for (declared, hold) in due {
+        fires.push(try_to_fire(&firing, declared, hold));
+    }
+    // No more than one push takes, or holds would end while jobs wait for theirs.
+    let at_once = queue.capabilities().batch.jobs.max(SINGLE_CALLS);
+    stream::iter(fires).buffer_unordered(at_once).count().await;
 }
 
 /// Fires a schedule. After a failure, it is returned again when the hold ends.

@@ -12,7 +12,6 @@ pub(crate) mod scheduler;
 #[cfg(test)]
 mod tests;
 mod timetable;
-mod writes;
 
 use std::{
     fmt,
@@ -26,7 +25,6 @@ use crate::{
     job::Job,
     queue::{Enqueue, Queue},
     retry::{millis, whole_millis},
-    state::time,
 };
 
 pub use admin::ScheduleInfo;
@@ -187,7 +185,7 @@ impl Slot {
     /// Returns the time, before any jitter.
     #[must_use]
     pub fn time(&self) -> SystemTime {
-        time(self.0)
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.0)
     }
 }
 
@@ -242,7 +240,7 @@ impl Declared {
             let allowed = "`Overlap::Skip` or `Overlap::Allow` for a job type with a group";
             return Err(invalid("`Overlap::Queue`".into(), allowed));
         }
-        queue.state("schedules")?;
+        queue.store("schedules")?;
         if let Rule::Cron(cron) = &self.schedule.rule
             && let Some(warning) = expression::warning(cron)
         {

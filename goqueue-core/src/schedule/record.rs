@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{CatchUp, Due, Schedule, Slot, timetable::Timetable};
 use crate::{
-    driver::{self, RecordKey, RecordWrite},
+    driver::{self, RecordKey},
     job::{JobId, QueueName, membership::BatchId},
     retry::{fraction, hash, whole_millis},
-    state::replace,
+    store::Write,
 };
 
 /// How long a worker that fires a schedule has for it, before another one may try.
@@ -104,13 +104,11 @@ impl Record {
         timetable: &Timetable,
         stored: Option<&driver::Record>,
         now: u64,
-    ) -> RecordWrite {
-        let (condition, record) = replace(stored, self);
+    ) -> Write {
         let next = self.due(name, timetable);
-        RecordWrite {
-            wakes_in: next.map(|next| Duration::from_millis(next.saturating_sub(now))),
-            ..RecordWrite::new(schedule_key(name), condition, Some(record))
-        }
+        Write::replace(schedule_key(name), stored, self)
+            .listed()
+            .wakes_in(next.map(|next| Duration::from_millis(next.saturating_sub(now))))
     }
 }
 

@@ -6,10 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, sleep},
-};
+use tokio::{sync::Semaphore, time::sleep};
 
 use super::{
     Declarations, Declared, HOLD, Hold,
@@ -20,7 +17,6 @@ use crate::{
     error::Result,
     queue::Queue,
     retry::TransientBackoff,
-    telemetry::unix_millis,
     worker::{fetch::Mode, shared::Shared},
 };
 
@@ -76,12 +72,11 @@ async fn pass(
     known: &mut Declarations,
     single_calls: &Semaphore,
 ) -> Result<Duration> {
-    let store = queue.state("schedules")?;
+    let store = queue.store("schedules")?.patient();
     let schedules = known.readable(chunk);
     let keys = schedules.iter().map(|one| schedule_key(&one.name));
-    let asked = Instant::now();
     let due = store.due(keys.collect(), HOLD).await?;
-    let now = unix_millis(due.now);
+    let (now, asked) = (due.clock.time, due.clock.asked);
     let mut held = Vec::new();
     for (declared, record) in schedules.into_iter().zip(due.records) {
         held.extend(record.map(|record| (declared, Hold::new(record, asked))));

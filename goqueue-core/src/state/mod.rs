@@ -1,11 +1,7 @@
 //! What processes share besides jobs: paused queues, cancelled jobs, outcomes and schedules. All of it is
 //! stored as records of a [`StateStore`], which is the backend itself, or another one (`state.url`).
 
-mod expiry;
-mod format;
 mod workers;
-
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -21,8 +17,10 @@ pub use crate::{
     control::{MAX_CANCELLED, Pause, PauseInfo},
     outcome::{Cancelled, JobDetails, JobRef, JobStatus, MAX_OUTPUT, Progress},
 };
-pub(crate) use expiry::{end_turn, renew, take_daily_turn};
-pub(crate) use format::{Versioned, encode, newer_format, replace};
+pub(crate) use crate::{
+    store::{Versioned, encode, newer_format, replace},
+    system::now_millis as now,
+};
 pub use workers::WorkerInfo;
 pub(crate) use workers::{REPORT_INTERVAL, reports, store_time, worker_key};
 
@@ -79,16 +77,6 @@ pub(crate) async fn update<T: Serialize + DeserializeOwned + Default>(
 /// Waits before another conditional write, from 10 ms up to a second, so that competing writers spread out.
 pub(crate) async fn after_conflict(backoff: &mut TransientBackoff) {
     tokio::time::sleep(backoff.next_pause() / 5).await;
-}
-
-/// Returns milliseconds since the Unix epoch, by the clock of this process.
-pub(crate) fn now() -> u64 {
-    crate::telemetry::unix_millis(crate::system::now())
-}
-
-/// Returns a time in milliseconds since the Unix epoch.
-pub(crate) fn time(millis: u64) -> SystemTime {
-    UNIX_EPOCH + Duration::from_millis(millis)
 }
 
 impl Queue {

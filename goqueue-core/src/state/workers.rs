@@ -82,13 +82,16 @@ impl Queue {
     /// [`Error::Unsupported`](crate::Error::Unsupported) if the backend has no state store and `state.url` is not set,
     /// or the error of the backend.
     pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
-        let store = self.state("listing workers")?;
-        let list = async {
-            let (reports, now) = (reports(store).await?, store_time(store).await?);
-            let workers = reports.into_iter().map(|(_, report)| report.value);
-            Ok(workers.filter(|worker| !worker.is_lost(now)).collect())
-        };
-        let mut workers: Vec<WorkerInfo> = self.within_deadline("list workers", list).await?;
+        let store = self.store("listing workers")?;
+        let (reports, now) = (
+            store.list_all::<WorkerInfo>("worker").await?,
+            store.now().await?,
+        );
+        let mut workers: Vec<_> = reports
+            .into_iter()
+            .map(|(_, report)| report.value)
+            .collect();
+        workers.retain(|worker| !worker.is_lost(now));
         workers.sort_by(|a, b| (&a.host, a.started_at).cmp(&(&b.host, b.started_at)));
         Ok(workers)
     }

@@ -3,18 +3,17 @@
 //! No worker sees the end of a job that is cancelled, purged or deleted as a dead letter. So a job that waits with steps has
 //! an index of them, which wakes once a month. A worker then looks for the job, and renews or deletes the steps.
 
-use std::{collections::BTreeSet, iter, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
 use super::{KEEP, key, strays};
 use crate::{
-    driver::{InspectCapability, PageRequest, Record, RecordKey, RecordWrite, StateStore},
+    driver::{InspectCapability, Record, RecordKey},
     error::Result,
     job::{JobId, QueueName},
     queue::Queue,
-    state::{Versioned, read, renew, replace, store_time, take_daily_turn},
-    telemetry::unix_millis,
+    store::{Pages, Store, Versioned, Write, decode},
 };
 
 const KIND: &str = "steps";
@@ -42,15 +41,14 @@ fn index_key(job: JobId) -> RecordKey {
 
 /// Notes the steps of a job that waits for `delay`.
 pub(super) async fn keep(
-    store: &dyn StateStore,
+    store: Store<'_>,
     job: JobId,
     queue: QueueName,
     mut names: BTreeSet<String>,
     delay: Duration,
 ) -> Result<()> {
-    let now = store_time(store).await?;
-    let found = read::<Index>(store, &index_key(job)).await?;
-    let (stored, before) = found.map(|found| (found.stored, found.value)).unzip();
+    let (now, stored) = (store.now().await?, store.read_one(&index_key(job)).await?);
+    let before = decode::<Index>(&index_key(job), stored.as_ref())?;
     let (known, mut renewed_at) =
         before.map_or_else(Default::default, |index| (index.names, index.renewed_at));
     names.extend(known.iter().cloned());
@@ -67,59 +65,58 @@ pub(super) async fn keep(
         size <= MAX_NAMES
     });
     let due_at = now + delay.min(KEEP).as_millis() as u64;
-    write(
-        store,
-        job,
-        stored.as_ref(),
-        &Index {
-            queue,
-            names,
-            renewed_at,
-            due_at,
-        },
-    )
-    .await
+    let index = Index {
+        queue,
+        names,
+        renewed_at,
+        due_at,
+    };
+    write(store, job, stored.as_ref(), &index).await
 }
 
 /// Deletes these steps, the index, and the steps in it.
 pub(super) async fn delete(
-    store: &dyn StateStore,
+    store: Store<'_>,
     job: JobId,
     mut names: BTreeSet<String>,
 ) -> Result<()> {
-    let found = read::<Index>(store, &index_key(job)).await?;
-    names.extend(found.into_iter().flat_map(|found| found.value.names));
-    super::delete(store, job, &names).await?;
-    store.forget(vec![index_key(job)]).await
+    let found = store.get::<Index>(&index_key(job)).await?;
+    names.extend(found.into_iter().flat_map(|index| index.names));
+    delete_steps(store, job, &names).await?;
+    store.forget(&[index_key(job)]).await
+}
+
+pub(super) async fn delete_steps(
+    store: Store<'_>,
+    job: JobId,
+    names: &BTreeSet<String>,
+) -> Result<()> {
+    let deletions = Vec::from_iter(names.iter().map(|name| Write::delete(key(job, name))));
+    store.write(deletions).await.map(drop)
 }
 
 async fn renew_all(
-    store: &dyn StateStore,
+    store: Store<'_>,
     job: JobId,
     names: impl Iterator<Item = &String>,
 ) -> Result<()> {
-    renew(store, names.map(|name| key(job, name)).collect(), KEEP).await
+    let keys: Vec<_> = names.map(|name| key(job, name)).collect();
+    store.renew(&keys, KEEP).await
 }
 
 /// After a conflict, the index of the other writer wakes just as well.
-async fn write(
-    store: &dyn StateStore,
-    job: JobId,
-    stored: Option<&Record>,
-    index: &Index,
-) -> Result<()> {
-    let (condition, record) = replace(stored, index);
-    let write = RecordWrite {
-        wakes_in: Some(Duration::from_millis(MONTH)),
-        ..RecordWrite::new(index_key(job), condition, Some(record))
-    };
-    store.write(vec![write]).await.map(drop)
+async fn write(store: Store<'_>, job: JobId, stored: Option<&Record>, index: &Index) -> Result<()> {
+    let write = Write::replace(index_key(job), stored, index).listed();
+    store
+        .write_one(write.wakes_in(Duration::from_millis(MONTH)))
+        .await
+        .map(drop)
 }
 
 impl Queue {
     /// Renews or deletes the steps of the jobs that have not run for a month.
     pub(crate) async fn review_steps(&self) {
-        let Some(store) = self.state_store() else {
+        let Some(store) = self.optional_store() else {
             return;
         };
         let results = [review(self, store).await, strays::search(self, store).await];
@@ -129,43 +126,27 @@ impl Queue {
     }
 }
 
-async fn review(queue: &Queue, store: &dyn StateStore) -> Result<()> {
-    const REVIEW: &str = "review steps";
-    let mut request = PageRequest::first(PAGE);
-    loop {
-        let page = queue
-            .within_deadline(REVIEW, store.list(KIND, request.clone()))
-            .await?;
-        let jobs = Vec::from_iter(
-            page.items
-                .iter()
-                .filter_map(|(id, _)| id.parse::<JobId>().ok()),
-        );
-        if !jobs.is_empty() {
-            let due = store.due(jobs.iter().copied().map(index_key).collect(), HOLD);
-            let due = queue.within_deadline(REVIEW, due).await?;
-            for (job, record) in iter::zip(jobs, due.records) {
-                if let Some(index) =
-                    record.and_then(|record| Versioned::decode_or_warn(&index_key(job), &record))
-                {
-                    let check = check(queue, store, job, index, unix_millis(due.now));
-                    queue.within_deadline(REVIEW, check).await?;
-                }
+async fn review(queue: &Queue, store: Store<'_>) -> Result<()> {
+    let (mut pages, mut has_turn) = (Pages::of(PAGE), false);
+    while let Some(due) = store.next_due(KIND, &mut pages, HOLD).await? {
+        for (key, index) in due.timers {
+            if let Ok(job) = key.id.parse() {
+                let check = check(queue, store, job, index, due.clock.time);
+                queue.within_deadline("review steps", check).await?;
             }
         }
-        let turn = take_daily_turn(store, KIND.into());
-        if page.next.is_none()
-            || (request.after.is_none() && !queue.within_deadline(REVIEW, turn).await?)
-        {
-            return Ok(());
+        // Every worker reads the first page, and only one the others.
+        has_turn = pages.position().is_some() && (has_turn || store.take_daily_turn(KIND).await?);
+        if !has_turn {
+            break;
         }
-        request.after = page.next;
     }
+    Ok(())
 }
 
 async fn check(
     queue: &Queue,
-    store: &dyn StateStore,
+    store: Store<'_>,
     job: JobId,
     found: Versioned<Index>,
     now: u64,

@@ -11,13 +11,13 @@ use tokio::time::sleep;
 
 use crate::{
     context::JobContext,
-    driver::{Lease, RecordKey, RecordWrite, StateStore, WriteCondition, WriteOutcome},
+    driver::{Lease, RecordKey},
     error::Result,
     job::{JobError, JobId},
     outcome::StoredValue,
     queue::Queue,
     retry::TransientBackoff,
-    state::{encode, read},
+    store::Write,
     telemetry::JobOutcome,
 };
 
@@ -100,11 +100,11 @@ impl Steps {
         };
         Some(async move {
             let update = async {
-                let store = queue.state("steps")?;
+                let store = queue.store("steps")?;
                 match waits_for {
                     Some(delay) => index::keep(store, job, name, stored, delay).await,
                     None if is_resumed => index::delete(store, job, stored).await,
-                    None => delete(store, job, &stored).await,
+                    None => index::delete_steps(store, job, &stored).await,
                 }
             };
             if let Err(error) = queue.within_deadline("update steps", update).await {
@@ -112,14 +112,6 @@ impl Steps {
             }
         })
     }
-}
-
-async fn delete(store: &dyn StateStore, job: JobId, names: &BTreeSet<String>) -> Result<()> {
-    let delete = |name: &String| RecordWrite::new(key(job, name), WriteCondition::Always, None);
-    store
-        .write(names.iter().map(delete).collect())
-        .await
-        .map(drop)
 }
 
 fn key(job: JobId, name: &str) -> RecordKey {
@@ -159,7 +151,7 @@ impl JobContext {
         let steps = self.running().steps();
         let mut begun = steps.begin(name)?;
         let (key, what) = (key(self.id(), name), format!("value of step `{name}`"));
-        let stored = match stored(queue, &key).await? {
+        let stored = match queue.store("steps")?.get(&key).await? {
             Some(stored) => {
                 let mut names = steps.0.lock();
                 names.is_resumed |= names.stored.insert(name.into());
@@ -177,33 +169,18 @@ impl JobContext {
     }
 }
 
-async fn stored(queue: &Queue, key: &RecordKey) -> Result<Option<StoredValue>> {
-    let found = queue
-        .within_deadline("read a step", read(queue.state("steps")?, key))
-        .await?;
-    Ok(found.map(|found| found.value))
-}
-
 /// Stores a value and returns it, or the one that another delivery has stored first.
 async fn store(queue: &Queue, key: &RecordKey, value: StoredValue) -> Result<StoredValue> {
-    let record = RecordWrite {
-        expires_in: Some(KEEP),
-        ..RecordWrite::new(key.clone(), WriteCondition::Absent, Some(encode(&value)))
-    };
+    let store = queue.store("steps")?;
+    let write = Write::insert(key.clone(), &value).expires_in(KEEP);
     let (mut backoff, mut tries) = (TransientBackoff::new(), 1);
     loop {
-        match write(queue, vec![record.clone()]).await {
-            Ok(outcomes) if outcomes == [WriteOutcome::Done] => return Ok(value),
-            Ok(_) => return Ok(stored(queue, key).await?.unwrap_or(value)),
+        match store.write_one(write.clone()).await {
+            Ok(true) => return Ok(value),
+            Ok(false) => return Ok(store.get(key).await?.unwrap_or(value)),
             Err(error) if error.is_transient() && tries < TRIES => tries += 1,
             Err(error) => return Err(error),
         }
         sleep(backoff.next_pause()).await;
     }
-}
-
-async fn write(queue: &Queue, writes: Vec<RecordWrite>) -> Result<Vec<WriteOutcome>> {
-    queue
-        .within_deadline("store a step", queue.state("steps")?.write(writes))
-        .await
 }

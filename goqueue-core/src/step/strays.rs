@@ -5,13 +5,13 @@ use std::{
     time::Duration,
 };
 
-use super::{KEEP, delete, index};
+use super::{KEEP, index};
 use crate::{
-    driver::{InspectCapability, PageRequest, RecordWrite, StateStore},
+    driver::{InspectCapability, RecordWrite},
     error::Result,
     job::{JobId, QueueName},
     queue::Queue,
-    state::{end_turn, take_daily_turn},
+    store::{Pages, Store},
 };
 
 const MONTH: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -22,14 +22,11 @@ const PAGE: usize = 100;
 const FIRST_PAGES: usize = 2;
 const WORK: &str = "stray steps";
 
-pub(super) async fn search(queue: &Queue, store: &dyn StateStore) -> Result<()> {
-    let (mut request, mut pages) = (PageRequest::first(PAGE), 0);
-    loop {
-        let page = queue
-            .within_deadline(WORK, store.scan(request.clone()))
-            .await?;
+pub(super) async fn search(queue: &Queue, store: Store<'_>) -> Result<()> {
+    let (mut pages, mut read) = (Pages::of(PAGE), 0);
+    while let Some(records) = pages.next(|page| store.scan(page)).await? {
         let mut strays = BTreeMap::<_, BTreeSet<_>>::new();
-        for (job, name, left) in page.items.iter().filter_map(stray) {
+        for (job, name, left) in records.iter().filter_map(stray) {
             strays
                 .entry((job, left <= MONTH))
                 .or_default()
@@ -40,22 +37,14 @@ pub(super) async fn search(queue: &Queue, store: &dyn StateStore) -> Result<()> 
                 .within_deadline(WORK, adopt(queue, store, job, names, expires_soon))
                 .await?;
         }
-        (request.after, pages) = (page.next, pages + 1);
-        if request.after.is_none() {
-            break;
-        }
-        if pages == FIRST_PAGES
-            && !queue
-                .within_deadline(WORK, take_daily_turn(store, WORK.into()))
-                .await?
+        read += 1;
+        if read == FIRST_PAGES && pages.position().is_some() && !store.take_daily_turn(WORK).await?
         {
             return Ok(());
         }
     }
-    if pages > FIRST_PAGES {
-        queue
-            .within_deadline(WORK, end_turn(store, WORK.into(), INTERVAL))
-            .await?;
+    if read > FIRST_PAGES {
+        store.end_turn(WORK, INTERVAL).await?;
     }
     Ok(())
 }
@@ -73,7 +62,7 @@ fn stray(record: &RecordWrite) -> Option<(JobId, &str, Duration)> {
 
 async fn adopt(
     queue: &Queue,
-    store: &dyn StateStore,
+    store: Store<'_>,
     job: JobId,
     names: BTreeSet<String>,
     expires_soon: bool,
@@ -91,5 +80,5 @@ async fn adopt(
     if expires_soon {
         return Ok(());
     }
-    delete(store, job, &names).await
+    index::delete_steps(store, job, &names).await
 }

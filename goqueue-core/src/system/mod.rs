@@ -22,6 +22,11 @@ pub fn now() -> SystemTime {
     SystemTime::now()
 }
 
+/// Returns the time of the wall clock, in milliseconds since the Unix epoch.
+pub(crate) fn now_millis() -> u64 {
+    crate::telemetry::unix_millis(now())
+}
+
 /// Returns a UUID of version 7 that sorts after all earlier ones of this process.
 pub(crate) fn ordered_uuid() -> Uuid {
     #[cfg(feature = "simulation")]

@@ -85,12 +85,7 @@ pub(super) async fn admit(
         return without_handler(shared, running, context);
     }
     if super::options::need_check(context)
-        && let Some(refusal) = Box::pin(super::options::check(
-            &shared.queue,
-            &shared.run.group_rates,
-            context,
-        ))
-        .await
+        && let Some(refusal) = Box::pin(super::options::check(&shared.queue, context)).await
     {
         return refusal;
     }

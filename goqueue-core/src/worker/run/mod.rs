@@ -25,9 +25,7 @@ use tokio::{sync::Notify, task::yield_now};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{fetch::slots::Slot, lease::running::RunningJob, shared::Shared};
-use crate::{
-    context::StateMap, group_rate::GroupRates, middleware::JobService, registry::Registry,
-};
+use crate::{context::StateMap, middleware::JobService, registry::Registry};
 
 /// The maximum number of jobs that a runner starts before other tasks have a turn.
 const MAX_STARTED: usize = 64;
@@ -40,7 +38,6 @@ pub(super) struct Stage {
     job_names: Vec<&'static str>,
     state: Arc<StateMap>,
     unknown: unknown::Unknown,
-    group_rates: GroupRates,
 }
 
 impl Stage {
@@ -56,7 +53,6 @@ impl Stage {
             job_names,
             state: Arc::new(state),
             unknown: unknown::Unknown::default(),
-            group_rates: GroupRates::default(),
         }
     }
 

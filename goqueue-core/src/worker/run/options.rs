@@ -5,8 +5,8 @@ use super::{
     decision::Decision,
 };
 use crate::{
-    context::JobContext, dead_letter::DeadReason, error::Result, group_rate::GroupRates,
-    job::parse_group_rate, queue::Queue, telemetry::JobOutcome,
+    context::JobContext, dead_letter::DeadReason, error::Result, group_rate, job::parse_group_rate,
+    queue::Queue, telemetry::JobOutcome,
 };
 
 pub(super) fn need_check(context: &JobContext) -> bool {
@@ -15,12 +15,8 @@ pub(super) fn need_check(context: &JobContext) -> bool {
 }
 
 /// Returns `None` if the job may start.
-pub(super) async fn check(
-    queue: &Queue,
-    rates: &GroupRates,
-    context: &JobContext,
-) -> Option<Admission> {
-    let refusal = queue.within_deadline("check a job", refusal(queue, rates, context));
+pub(super) async fn check(queue: &Queue, context: &JobContext) -> Option<Admission> {
+    let refusal = queue.within_deadline("check a job", refusal(queue, context));
     refusal.await.unwrap_or_else(|error| {
         tracing::warn!(%error, job = %context.id(), "failed to check whether a job may start; postponing it");
         Some(Admission::InTurn(WITHOUT_STORE))
@@ -50,11 +46,7 @@ pub(super) async fn after_run(queue: &Queue, context: &JobContext, decision: Dec
     }
 }
 
-async fn refusal(
-    queue: &Queue,
-    rates: &GroupRates,
-    context: &JobContext,
-) -> Result<Option<Admission>> {
+async fn refusal(queue: &Queue, context: &JobContext) -> Result<Option<Admission>> {
     let job = context.envelope();
     // It was running when it was replaced, and its retries or snoozes would block the new job.
     if queue.is_replaced(job).await? {
@@ -66,8 +58,7 @@ async fn refusal(
         return Ok(None);
     };
     Ok(match parse_group_rate(rate) {
-        Ok(rate) => rates
-            .start(queue.state("group_rate")?, job, key, rate)
+        Ok(rate) => group_rate::start(queue.store("group_rate")?, job, key, rate)
             .await?
             .map(Admission::InTurn),
         Err(error) => Some(Admission::Never(Decision::dead(

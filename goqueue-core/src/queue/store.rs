@@ -1,0 +1,30 @@
+//! How the features of a queue get its [`Store`].
+
+use std::sync::Arc;
+
+use super::Queue;
+use crate::{
+    error::Result,
+    store::{HANGING, Store},
+};
+
+impl Queue {
+    /// Returns the records of the backend, or those of the one that is configured as `state.url`.
+    pub(crate) fn optional_store(&self) -> Option<Store<'_>> {
+        let lender = self.0.state.as_ref().unwrap_or(&self.0.driver);
+        Store::of(&**lender, &self.0.combiners, self.0.config.enqueue_timeout)
+    }
+
+    /// Like [`optional_store`](Self::optional_store), with an error that names the feature which needs records.
+    pub(crate) fn store(&self, feature: &'static str) -> Result<Store<'_>> {
+        self.optional_store()
+            .ok_or_else(|| self.unsupported(feature))
+    }
+
+    /// Returns a handle whose calls have a deadline of at least [`HANGING`], for work that no caller waits for.
+    pub(crate) fn patient(&self) -> Self {
+        let mut inner = (*self.0).clone();
+        inner.config.enqueue_timeout = inner.config.enqueue_timeout.max(HANGING);
+        Self::of(Arc::new(inner))
+    }
+}

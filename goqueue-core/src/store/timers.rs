@@ -1,0 +1,89 @@
+//! Timers: records that wake.
+//!
+//! Timers need no leader. The store gives a record that is due to one caller, who holds it for a while. That caller does
+//! the work, and then writes or deletes the record. If it is lost before, the record is due again when the hold ends.
+
+use std::{iter, time::Duration};
+
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+
+use super::{Pages, READ, Reading, Store, Versioned, Write};
+use crate::{
+    driver::{Record, RecordKey, WriteCondition},
+    error::Result,
+    telemetry::unix_millis,
+};
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// The records that a caller now holds.
+#[derive(Debug)]
+pub(crate) struct Due {
+    pub(crate) clock: Reading,
+    /// For each key, its record if it is due.
+    pub(crate) records: Vec<Option<Record>>,
+    /// The time until the next of the other records is due.
+    pub(crate) next: Option<Duration>,
+}
+
+/// The timers of one page that a caller now holds.
+#[derive(Debug)]
+pub(crate) struct Fired<T> {
+    pub(crate) clock: Reading,
+    pub(crate) timers: Vec<(RecordKey, Versioned<T>)>,
+}
+
+impl Store<'_> {
+    /// Takes those of these records that are due, for the time of `hold`.
+    pub(crate) async fn due(self, keys: Vec<RecordKey>, hold: Duration) -> Result<Due> {
+        let asked = Instant::now();
+        let due = self.within(READ, self.backend.due(keys, hold)).await?;
+        Ok(Due {
+            clock: Reading {
+                time: unix_millis(due.now),
+                asked,
+                answered: Instant::now(),
+            },
+            records: due.records,
+            next: due.next,
+        })
+    }
+
+    /// Takes the due ones from the next page of the listed records of a kind. Returns `None` after the last page.
+    pub(crate) async fn next_due<T: DeserializeOwned>(
+        self,
+        kind: &'static str,
+        pages: &mut Pages,
+        hold: Duration,
+    ) -> Result<Option<Fired<T>>> {
+        while let Some(listed) = pages.next(|page| self.list(kind, page)).await? {
+            let keys: Vec<_> = listed.into_iter().map(|(key, _)| key).collect();
+            if keys.is_empty() {
+                continue;
+            }
+            let Due { clock, records, .. } = self.due(keys.clone(), hold).await?;
+            let timers = Vec::from_iter(iter::zip(keys, records).filter_map(|(key, record)| {
+                Versioned::decode_or_warn(&key, &record?).map(|timer| (key, timer))
+            }));
+            return Ok(Some(Fired { clock, timers }));
+        }
+        Ok(None)
+    }
+
+    /// Returns true to one caller a day, for work that is too large for every worker to do.
+    pub(crate) async fn take_daily_turn(self, work: &str) -> Result<bool> {
+        let record = Some(Record::new("{}"));
+        let turn = Write::raw(turn_key(work), WriteCondition::Absent, record);
+        self.write_one(turn.expires_in(DAY)).await
+    }
+
+    /// Gives no caller a turn for this long, after the work of one was completed.
+    pub(crate) async fn end_turn(self, work: &str, pause: Duration) -> Result<()> {
+        self.renew(&[turn_key(work)], pause).await
+    }
+}
+
+fn turn_key(work: &str) -> RecordKey {
+    RecordKey::new("turn", work)
+}

@@ -1,0 +1,157 @@
+//! Read, change, write on the condition that nobody else has written, and otherwise start over.
+
+use std::{iter, time::Duration};
+
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::{Instant, sleep};
+
+use super::{Store, Write, decode};
+use crate::{
+    driver::{Record, RecordKey, RecordWrite},
+    error::Result,
+    retry::jitter,
+};
+
+/// How one attempt to change records has ended.
+#[derive(Debug)]
+pub(crate) enum Attempt<R, S> {
+    Done(R),
+    /// Another writer was faster. Has the state for the next attempt.
+    Conflict(S),
+}
+
+/// Repeats an attempt until it meets no conflict. `state` is for what the attempts change, which a closure cannot lend them.
+///
+/// The second attempt follows at once, since the winner has just left the record. After that the pauses are random, and
+/// their range doubles from 4 ms to a second, so that competing writers spread out.
+pub(crate) async fn until_written<R, S, F: Future<Output = Result<Attempt<R, S>>>>(
+    mut state: S,
+    attempt: impl Fn(S) -> F,
+) -> Result<R> {
+    let (began, mut conflicts) = (Instant::now(), 0_u32);
+    loop {
+        state = match attempt(state).await? {
+            Attempt::Done(result) => return Ok(result),
+            Attempt::Conflict(state) => state,
+        };
+        conflicts = (conflicts + 1).min(10);
+        if conflicts > 1 {
+            sleep(jitter(Duration::from_millis(1 << conflicts), began)).await;
+        }
+    }
+}
+
+/// A record that was read in order to change it.
+#[derive(Debug)]
+pub(crate) struct Entry<T> {
+    key: RecordKey,
+    stored: Option<Record>,
+    /// The default if there is no record.
+    pub(crate) value: T,
+}
+
+impl<T: Serialize + DeserializeOwned> Entry<T> {
+    pub(crate) fn exists(&self) -> bool {
+        self.stored.is_some()
+    }
+
+    /// Returns the write that stores `value`, unless the record has changed since it was read.
+    pub(crate) fn write(&self) -> Write {
+        Write::replace(self.key.clone(), self.stored.as_ref(), &self.value)
+    }
+}
+
+impl Store<'_> {
+    pub(crate) async fn entry<T: DeserializeOwned + Default>(
+        self,
+        key: RecordKey,
+    ) -> Result<Entry<T>> {
+        let stored = self.read_one(&key).await?;
+        let value = decode(&key, stored.as_ref())?.unwrap_or_default();
+        Ok(Entry { key, stored, value })
+    }
+
+    /// Changes a record. `change` returns what to write, if anything, and the result for the caller. After a conflict it is
+    /// called again with the newer record.
+    pub(crate) async fn update<T, R, F>(
+        self,
+        key: RecordKey,
+        change: impl Fn(Entry<T>) -> F,
+    ) -> Result<R>
+    where
+        T: DeserializeOwned + Default,
+        F: Future<Output = Result<(Option<Write>, R)>>,
+    {
+        until_written((), |()| async {
+            let (write, result) = change(self.entry(key.clone()).await?).await?;
+            if let Some(write) = write
+                && !self.write_one(write).await?
+            {
+                return Ok(Attempt::Conflict(()));
+            }
+            Ok(Attempt::Done(result))
+        })
+        .await
+    }
+
+    /// Like [`update`](Self::update), for a listed record that is written whenever `change` changes its value.
+    pub(crate) async fn edit<T, R>(
+        self,
+        key: RecordKey,
+        change: impl Fn(&mut T) -> Result<R>,
+    ) -> Result<R>
+    where
+        T: Serialize + DeserializeOwned + Default + Clone + PartialEq,
+    {
+        let change = &change;
+        self.update(key, |mut entry: Entry<T>| async move {
+            let before = entry.value.clone();
+            let result = change(&mut entry.value)?;
+            let write = (entry.value != before).then(|| entry.write().listed());
+            Ok((write, result))
+        })
+        .await
+    }
+
+    /// Changes one record for each item, all with the same calls. `change` gets the stored record, and returns what to write,
+    /// if anything. After an error, `items` has those that may not be done.
+    pub(crate) async fn update_all<I, W: Into<RecordWrite>>(
+        self,
+        items: &mut Vec<I>,
+        key: impl Fn(&I) -> RecordKey,
+        change: impl Fn(&I, Option<&Record>) -> Result<Option<W>>,
+    ) -> Result<()> {
+        let (key, change) = (&key, &change);
+        until_written(items, |items| async move {
+            let keys: Vec<_> = items.iter().map(key).collect();
+            let (mut writes, mut is_written) = (Vec::new(), Vec::new());
+            let records = self.read(&keys).await?;
+            for (item, stored) in iter::zip(&*items, records) {
+                let write = change(item, stored.as_ref())?;
+                is_written.push(write.is_some());
+                writes.extend(write);
+            }
+            let mut done = self.write(writes).await?.into_iter();
+            let mut is_written = is_written.into_iter();
+            items.retain(|_| is_written.next() == Some(true) && done.next() == Some(false));
+            Ok(match items.is_empty() {
+                true => Attempt::Done(()),
+                false => Attempt::Conflict(items),
+            })
+        })
+        .await
+    }
+
+    /// Lets those of these records that exist expire after `keep`. Leaves one alone that is changed at the same time.
+    pub(crate) async fn renew(self, keys: &[RecordKey], keep: Duration) -> Result<()> {
+        // Few at a time, since they may be large.
+        for keys in keys.chunks(100) {
+            let records = iter::zip(keys, self.read(keys).await?);
+            let writes = Vec::from_iter(records.filter_map(|(key, stored)| {
+                Some(Write::renew(key.clone(), &stored?).expires_in(keep))
+            }));
+            self.write(writes).await?;
+        }
+        Ok(())
+    }
+}
