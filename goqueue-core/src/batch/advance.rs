@@ -30,7 +30,7 @@ impl Ledger {
             match *role {
                 Role::Member(number) => members.push((number, *mark)),
                 Role::Dependent(at) => dependents.push((at, *mark)),
-                Role::Start => {}
+                Role::Start => self.end_unpacking().await?,
             }
         }
         self.record_members(&members, repairs).await?;

@@ -88,10 +88,7 @@ impl Announced {
         members: impl IntoIterator<Item = (BatchId, Role, JobId)>,
     ) -> Result<Self> {
         let mut batches = BTreeMap::<_, Vec<_>>::new();
-        for (batch, role, id) in members
-            .into_iter()
-            .filter(|(_, role, _)| *role != Role::Start)
-        {
+        for (batch, role, id) in members {
             batches.entry(batch).or_default().push((role, id));
         }
         let mut timers = Vec::new();

@@ -1,9 +1,11 @@
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::{
     BatchId, BatchState,
+    cleanup::KEEP_CANCELLED,
     definition::{Definition, StoredJob},
     head::{CALLBACKS, Head, Kind},
     ledger::{Ledger, insert},
@@ -91,6 +93,8 @@ impl BatchStart {
         if let Some(turn) = turn {
             let mut write = insert(turn, &Turn { id });
             write.condition = WriteCondition::Always;
+            // It outlasts the schedule otherwise.
+            write.expires_in = Some(Duration::from_millis(KEEP_CANCELLED));
             ledger.write(&[write]).await?;
         }
         if let Some(tracked) = context.running().tracked() {
@@ -160,6 +164,19 @@ impl BatchStart {
 }
 
 impl Ledger {
+    /// Deals with a batch whose [`BatchStart`] was removed, perhaps after a worker had begun to unpack it. Boxed, since it
+    /// may record the ends of members.
+    pub(super) fn end_unpacking(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            match self.head().await? {
+                Some(head) if head.is_sealed => self.advance(true, |_| {}).await.map(drop),
+                // One with a key waits for the call to be repeated.
+                Some(head) if head.key.is_none() => self.cancel().await.map(drop),
+                _ => Ok(()),
+            }
+        })
+    }
+
     /// Returns whether the batch exists and has not ended.
     pub(crate) async fn is_running(&self) -> Result<bool> {
         let head = self.head().await?;

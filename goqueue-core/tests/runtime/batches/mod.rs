@@ -8,6 +8,7 @@ mod keys;
 mod model;
 mod old_records;
 mod operators;
+mod removals;
 mod rules;
 mod steps;
 mod waits;

@@ -1,0 +1,177 @@
+//! Members that leave their queue without a worker, and a member whose bulk call is repeated.
+
+use goqueue_conformance::wrap::{Faults, Op};
+use goqueue_core::{
+    BatchState::*,
+    BulkHandler, Jobs, bulk,
+    driver::{Record, RecordKey, RecordWrite, WriteCondition},
+};
+use tokio::time::{sleep, timeout};
+
+use super::*;
+
+const CALL: Duration = Duration::from_millis(1);
+
+fn slow(app: &App) -> (Queue, FaultControl) {
+    let (queue, faults) = app.faulty();
+    for op in [Op::Push, Op::State, Op::StateWrite] {
+        faults.slow(op, CALL);
+    }
+    (queue, faults)
+}
+
+async fn purge(queue: &Queue) -> goqueue_core::Result<u64> {
+    queue.inspect()?.purge(&QueueName::new("default")?).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_ends_whenever_a_purge_meets_its_creation() {
+    let mut states = Vec::new();
+    for point in 0..12 {
+        let app = App::succeeding();
+        let (creator, operator) = (slow(&app).0, slow(&app).0);
+        let create = creator
+            .batch("b")
+            .on_end(tag("end"))
+            .enqueue_all([tag("a")]);
+        let purge = async {
+            sleep(CALL * point).await;
+            purge(&operator).await.unwrap()
+        };
+        let (batch, purged) = tokio::join!(create, purge);
+        app.drain().await;
+        let expected = [(Succeeded, [1, 0, 0, 0]), (Failed, [0, 0, 1, 0])][purged as usize];
+        assert_eq!(counts(batch.unwrap().status().await), expected, "{point}");
+        assert_eq!(app.count("end"), 1);
+        states.push(expected.0);
+    }
+    assert!(states.contains(&Succeeded) && states.contains(&Failed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_ends_if_the_caller_that_removes_a_member_is_killed_at_any_point() {
+    for purges in [false, true] {
+        for point in 0.. {
+            let app = App::succeeding();
+            let mut flow = app.queue.workflow("w").on_end(tag("end"));
+            flow.add("a", tag("a"));
+            let flow = flow.enqueue().await.unwrap();
+            let (operator, faults) = slow(&app);
+            let job = operator.job("default", flow.jobs().await.unwrap()[0].id);
+            let remove = async {
+                match purges {
+                    true => purge(&operator).await.map(drop),
+                    false => job.cancel().await.map(drop),
+                }
+            };
+            let removed = timeout(CALL * point, remove).await;
+            faults.cut().await;
+            app.drain_after(MINUTE).await;
+            let expected = [(Failed, [0, 0, 1, 0]), (Succeeded, [1, 0, 0, 0])][app.count("a")];
+            assert_eq!(counts(flow.status().await), expected, "{point}");
+            assert_eq!(app.count("end"), 1);
+            if removed.is_ok() {
+                break;
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_half_unpacked_batch_is_cancelled_when_its_job_is_purged() {
+    let app = App::succeeding();
+    let start = app
+        .queue
+        .batch("b")
+        .on_end(tag("end"))
+        .into_job([tag("a")])
+        .unwrap();
+    let batch = app.queue.batch_by_id(start.id());
+    app.queue.enqueue(start).await.unwrap();
+    let (queue, faults) = app.faulty();
+    faults.fail(Op::Push, usize::MAX);
+    app.worker(&queue)
+        .build()
+        .unwrap()
+        .run_until(sleep(2 * SECOND))
+        .await
+        .unwrap();
+    assert!(batch.status().await.unwrap().is_incomplete);
+    assert_eq!(purge(&app.queue).await.unwrap(), 1);
+    app.drain_after(MINUTE).await;
+    assert_eq!(
+        (batch.status().await.unwrap().state, app.notes()),
+        (Cancelled, "end".into())
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancellations_are_deleted_when_no_job_can_need_them() {
+    let app = App::succeeding();
+    let (store, key) = (
+        app.queue.state_store().unwrap(),
+        RecordKey::new("cancelled", "default"),
+    );
+    // The names are dated by the wall clock, which a test cannot advance.
+    for (days, stays) in [(399, true), (401, false)] {
+        let at = std::time::UNIX_EPOCH.elapsed().unwrap() - DAY * days;
+        let list = Record::new(format!(r#"{{"names":{{"tag":{}}}}}"#, at.as_millis()));
+        let write = RecordWrite::new(key.clone(), WriteCondition::Always, Some(list));
+        store.write(vec![write]).await.unwrap();
+        app.worker(&app.queue)
+            .build()
+            .unwrap()
+            .run_until(sleep(MINUTE))
+            .await
+            .unwrap();
+        assert_eq!(
+            store.read(vec![key.clone()]).await.unwrap()[0].is_some(),
+            stays
+        );
+    }
+}
+
+/// Adds a member, and fails a call with other jobs.
+#[derive(Serialize, Deserialize)]
+struct Parent(u8);
+
+impl Job for Parent {
+    const NAME: &'static str = "parent";
+}
+
+impl Handler for Parent {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        bulk::handle::<Self>(cx, 2, SECOND).await
+    }
+}
+
+impl BulkHandler for Parent {
+    async fn handle_all(jobs: Jobs<Self>) -> JobResult {
+        for (at, job) in jobs.iter().enumerate() {
+            jobs.context(at)
+                .batch()?
+                .enqueue(tag(job.0.to_string()))
+                .await?;
+        }
+        if jobs.len() > 1 {
+            Err("too many".into())
+        } else {
+            Ok(())
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_adds_once_although_its_bulk_call_is_split() {
+    let app = App::succeeding();
+    let batch = app
+        .queue
+        .batch("b")
+        .enqueue_all([Parent(1), Parent(2)])
+        .await
+        .unwrap();
+    let worker = app.worker(&app.queue).register::<Parent>();
+    app.test.drain_with(worker).await.unwrap();
+    assert_eq!(counts(batch.status().await), (Succeeded, [4, 0, 0, 0]));
+    assert_eq!([app.count("1"), app.count("2")], [1, 1]);
+}
