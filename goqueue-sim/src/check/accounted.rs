@@ -4,6 +4,7 @@ use goqueue::{JobErrorKind, JobOutcome, dead_letter::DeadReason, driver::UniqueC
 
 use super::{
     Found, at,
+    fates::BATCH_NOTICE,
     model::{Life, Model, Pass, Place},
 };
 use crate::{
@@ -125,9 +126,14 @@ impl Model<'_> {
         } else {
             time.saturating_sub(self.notice())
         };
-        let is_abandoned = holder
-            .batch
-            .is_some_and(|batch| self.accepted(batch).is_none());
+        // Only a new member takes the key at once; otherwise it is free when the cancellation is done.
+        let since = if life.batch.is_some() {
+            life.offered.0
+        } else {
+            asked.saturating_sub(BATCH_NOTICE)
+        };
+        let has_failed = |batch: Key| matches!(&self.batches[&batch].told, Some((at, Told::Failed(_))) if *at < since);
+        let is_abandoned = holder.batch.is_some_and(has_failed);
         let waits_for_it = match life.place {
             Place::OnSuccess | Place::OnEnd => life.batch == holder.batch && !holder.is_callback(),
             Place::Node => life

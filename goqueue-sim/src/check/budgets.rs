@@ -1,4 +1,4 @@
-//! Calls, failed writes and log lines stay below a bound for each job, at any size of the fleet.
+//! Calls, failed writes and log lines stay below a bound for each job and worker.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -7,6 +7,8 @@ use crate::history::Event;
 
 /// The most calls for each job, delivery and call of an operator.
 const CALLS_PER_JOB: f64 = 60.0;
+/// The most further calls for each of these and each worker, since a new job wakes all idle workers.
+const CALLS_PER_WAKE: f64 = 6.0;
 /// The most calls of each worker and mover in each second.
 const CALLS_PER_SECOND: f64 = 30.0;
 /// The most writes that meet a conflict, for each job and each worker.
@@ -49,7 +51,9 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
     let seconds = model.end.saturating_sub(jumped).as_secs_f64();
     let (calls, conflicts) = (model.history.calls as f64, model.history.conflicts as f64);
     // Real drivers poll at rates of their own.
-    if calls > CALLS_PER_JOB * jobs as f64 + CALLS_PER_SECOND * processes * seconds
+    if calls
+        > (CALLS_PER_JOB + CALLS_PER_WAKE * processes) * jobs as f64
+            + CALLS_PER_SECOND * processes * seconds
         && !model.history.is_real
     {
         found.add(

@@ -213,7 +213,18 @@ impl Model<'_> {
             let is_earlier =
                 matches!(&other.told, Some((at, Told::Stored)) if *at < life.offered.0);
             let is_void = matches!(other.told, Some((_, Told::Refused(_))));
-            other.spec.replace && !other.is_requeued && !is_void && !(is_earlier && is_ordered)
+            // A requeued job takes the key only from one that it had replaced before.
+            let has_replaced = |other: &Life<'_>| {
+                self.first(other.key)
+                    .zip(self.first(life.key))
+                    .is_some_and(|(other, own)| other.offered.0 > own.offered.0)
+            };
+            let is_later = if other.is_requeued {
+                life.is_requeued && has_replaced(other)
+            } else {
+                !(is_earlier && is_ordered)
+            };
+            other.spec.replace && !is_void && is_later
         })
     }
 
@@ -240,8 +251,15 @@ impl Model<'_> {
     /// Returns whether a job may have been dropped as a duplicate without any caller being told.
     pub(super) fn may_be_silent_duplicate(&self, life: &Life<'_>) -> bool {
         let is_hidden = life.outbox || self.history.can.unique != UniqueCapability::Exact;
+        // A new member takes the place of one whose batch is not complete yet.
+        let complete = life
+            .batch
+            .map(|batch| self.accepted(batch).unwrap_or(Time::MAX));
+        let is_displaced = self
+            .rivals(life)
+            .any(|other| other.batch.is_some() && Some(other.offered.0) < complete);
         let is_unanswered = life.batch.is_some() && !self.is_calm((life.offered.0, self.end));
-        (is_hidden || is_unanswered)
+        (is_hidden || is_unanswered || is_displaced)
             && !life.spec.replace
             && !life.is_requeued
             && self.rivals(life).next().is_some()
@@ -303,9 +321,9 @@ impl Model<'_> {
         let stored = life
             .stored_by()
             .filter(|_| life.spec.replace && !life.outbox)?;
-        let later = self
-            .replacements(life)
-            .filter(|other| !other.outbox && other.offered.0 > stored);
+        let later = self.replacements(life).filter(|other| {
+            !other.outbox && other.offered.0 > stored && other.spec.order == life.spec.order
+        });
         let accepted = later.filter_map(|other| {
             other
                 .told

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use goqueue::{JobId, JobOutcome};
+use goqueue::{JobErrorKind, JobId, JobOutcome};
 
 use super::spans::Period;
 use crate::{
@@ -330,9 +330,15 @@ impl<'a> Model<'a> {
             }
             Event::Settled { id, outcome } => {
                 let passes = open.entry((pid, id)).or_default();
+                // A surplus copy with the same id is discarded without a run.
+                let fits = |pass: &Pass| {
+                    let is_discard =
+                        matches!(pass.ending, Some(Ending::Failed(JobErrorKind::Discard, _)));
+                    pass.end < at && (is_discard || outcome != JobOutcome::Discarded)
+                };
                 let ended = passes
                     .iter()
-                    .position(|(life, pass)| self.lives[*life].passes[*pass].end < at);
+                    .position(|(life, pass)| fits(&self.lives[*life].passes[*pass]));
                 let settled = Some((at, outcome));
                 if let Some((life, pass)) = ended.map(|number| passes.remove(number)) {
                     self.lives[life].passes[pass].settled = settled;

@@ -133,6 +133,13 @@ impl Model<'_> {
                     }
                 ]
             });
+            // To the library, a jump of the clock is a freeze of all workers.
+            let jumps = self
+                .history
+                .lines
+                .iter()
+                .filter(|line| matches!(line.event, Event::Jumped { .. }));
+            let lost = lost.chain(jumps.flat_map(|line| vec![line.at; self.setup.fleet()]));
             periods.extend(used_up(passes.map(|pass| pass.start).chain(lost), rate, 1));
         }
         periods

@@ -26,8 +26,7 @@ impl Generator {
 
     /// Returns whether to use an option. One that is refused is used rarely.
     fn allows(&mut self, is_supported: bool) -> bool {
-        // An outbox would accept it, and keep it.
-        is_supported || (self.chance(6) && !self.setup.outbox)
+        is_supported || (self.chance(6) && self.may_refuse)
     }
 
     pub(super) fn job(&mut self, place: Place) -> Labelled<JobSpec> {

@@ -58,6 +58,8 @@ struct Generator {
     rng: Rng,
     is_real: bool,
     can: Abilities,
+    /// Whether some jobs get options that have to be refused.
+    may_refuse: bool,
     on: BTreeSet<Feature>,
     used: BTreeSet<Feature>,
     setup: Setup,
@@ -124,6 +126,8 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
         rng,
         is_real,
         can,
+        // An outbox would accept them, and keep the jobs.
+        may_refuse: !on.contains(&Outbox),
         on,
         used: BTreeSet::new(),
         setup: Setup {
@@ -236,7 +240,7 @@ impl Generator {
         }
         // Where a job that is given back spends an attempt, its pauses double, so a long time passes quickly.
         self.setup.unknown_job_timeout = match self.setup.imitates {
-            Some(Imitation::SqsFifo) => self.span(&[20 * SECOND, DAY]),
+            Some(Imitation::SqsFifo) if !self.on.contains(&Move) => self.span(&[20 * SECOND, DAY]),
             _ if self.is_real => self.span(&[SECOND]),
             _ => self.span(&[20 * SECOND]),
         };
@@ -274,12 +278,16 @@ impl Generator {
             self.span(&[SECOND, 5 * SECOND, 20 * SECOND, HOUR])
         };
         let has_batch = self.has_batches() && self.uses(IntoJob, 70);
+        // A refusal would fail the schedule at each of its times.
+        let may_refuse = std::mem::replace(&mut self.may_refuse, false);
+        let batch = has_batch.then(|| self.batch(false).spec);
+        self.may_refuse = may_refuse;
         ScheduleSpec {
             catches_up: overlap != Overlap::Skip && self.chance(50),
             overlap,
             every,
             job,
-            batch: has_batch.then(|| self.batch(false).spec),
+            batch,
         }
     }
 

@@ -8,7 +8,7 @@ use std::{
 
 use async_trait::async_trait;
 use goqueue::{
-    DeadLetters, Error, JobId, QueueName, Result,
+    DeadLetters, Envelope, Error, JobId, QueueName, Result,
     driver::{
         AttemptsById, Capabilities, Claim, ClaimRequest, DeadLetterInfo, Dispatcher, Driver,
         DueRecords, Export, ExportedJob, Feature, Inspect, JobInfo, JobState, Lease, LeaseOutcome,
@@ -19,8 +19,8 @@ use goqueue::{
     transaction::Connection,
 };
 
-use super::{Client, Process, Site, imitation};
-use crate::program::Imitation;
+use super::{Client, Process, Site, handlers::key_in, imitation};
+use crate::{history::Event, program::Imitation};
 
 struct Line {
     process: Process,
@@ -93,6 +93,17 @@ impl Line {
     }
 
     fn change_job(&self, job: &mut NewJob) {
+        // No hook sees the id that a member of a packed batch with a key gets.
+        let is_known = self.process.world.known.lock().keys.contains_key(&job.id);
+        let envelope = (!is_known)
+            .then(|| Envelope::decode(&job.body).ok())
+            .flatten();
+        if let Some(key) = envelope.and_then(|envelope| key_in(envelope.payload.get())) {
+            self.process.note(Event::Identified {
+                job: key,
+                id: job.id,
+            });
+        }
         self.imitates.inspect(|_| imitation::change_job(job));
         self.process
             .world
