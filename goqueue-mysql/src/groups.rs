@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt::Write,
+    fmt::{Display, Write},
     time::Duration,
 };
 
@@ -51,6 +51,8 @@ fn put_first_jobs(
     limits: BTreeMap<&Group, usize>,
 ) -> Vec<usize> {
     let (two, more): (Vec<_>, Vec<_>) = limits.into_iter().partition(|(_, limit)| *limit == 2);
+    let blocked =
+        |queue, id: &dyn Display| sql!("blocked_of_group", prefix, queue = Name(queue), id = id);
     let mut results = Vec::new();
     for of_queue in two.chunk_by(|((a, _), _), ((b, _), _)| a == b) {
         let ((queue, _), _) = of_queue[0];
@@ -60,7 +62,7 @@ fn put_first_jobs(
         results.push(message.add(sql!(
             "first_two_of_groups",
             prefix,
-            queue = Name(queue),
+            blocked = blocked(queue, &"asked.id"),
             groups = groups
         )));
     }
@@ -68,8 +70,7 @@ fn put_first_jobs(
         text.write_str(&sql!(
             "first_of_group",
             prefix,
-            queue = Name(queue),
-            id = Hex(id),
+            blocked = blocked(queue, &Hex(id)),
             limit = limit
         ))
     });

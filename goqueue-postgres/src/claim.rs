@@ -14,7 +14,7 @@ use crate::{
     PostgresDriver,
     connections::column,
     push::{job_id, secs},
-    routing,
+    routing, sql,
 };
 
 /// When to ask again if jobs are ready but locked by another worker.
@@ -165,16 +165,12 @@ impl PostgresDriver {
     ) -> Result<Claim> {
         let token = random_token();
         let claim = |share: usize| {
-            let claim = sqlx::query(
-                request
-                    .priority
-                    .map_or(sql!("claim"), |_| sql!("claim_priority")),
-            )
-            .bind(from.queue.as_str())
-            .bind(scan.start().unwrap_or(FRONT))
-            .bind(i64::try_from(share).unwrap_or(i64::MAX))
-            .bind(secs(request.lease))
-            .bind(token);
+            let claim = sqlx::query(request.priority.map_or(sql::CLAIM, |_| sql::CLAIM_PRIORITY))
+                .bind(from.queue.as_str())
+                .bind(scan.start().unwrap_or(FRONT))
+                .bind(i64::try_from(share).unwrap_or(i64::MAX))
+                .bind(secs(request.lease))
+                .bind(token);
             match request.priority {
                 Some(priority) => claim.bind(routing::offset(priority)),
                 None => claim,
@@ -242,7 +238,7 @@ impl PostgresDriver {
                 sleep(Duration::from_millis(1 << (tries - 2))).await;
             }
             let take = || {
-                sqlx::query(sql!("take_keys"))
+                sqlx::query(sql::TAKE_KEYS)
                     .bind(undecided.clone())
                     .bind(token)
                     .bind(tries == KEY_TRIES)

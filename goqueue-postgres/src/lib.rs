@@ -11,12 +11,8 @@
 #[doc = include_str!("../README.md")]
 mod readme {}
 
-/// Returns the text of a statement in `sql/`.
-macro_rules! sql {
-    ($name:literal) => {
-        include_str!(concat!("sql/", $name, ".sql"))
-    };
-}
+#[macro_use]
+mod sql;
 
 mod backlogs;
 mod claim;

@@ -12,6 +12,7 @@ use crate::{
     connections::column,
     groups,
     push::secs,
+    sql,
 };
 
 impl PostgresDriver {
@@ -59,9 +60,9 @@ impl PostgresDriver {
             });
             let reasons: Vec<_> = reasons.collect();
             let statement = if frees_places {
-                sql!("settle_groups")
+                sql::SETTLE_GROUPS
             } else {
-                sql!("settle")
+                sql::SETTLE
             };
             let leases = sqlx::query(statement)
                 .bind(seqs.clone())

@@ -4,12 +4,8 @@
 SELECT job.* FROM ({groups}) asked
 STRAIGHT_JOIN (SELECT TRUE AS is_first UNION ALL SELECT FALSE) turn
 STRAIGHT_JOIN {prefix}_group_jobs job FORCE INDEX (PRIMARY) ON job.seq = IF(turn.is_first, (
-    SELECT seq FROM {prefix}_group_jobs FORCE INDEX (members)
-    WHERE queue = {queue} AND has_place = 0 AND group_id = asked.id
-    ORDER BY queue, has_place, group_id, seq LIMIT 1
+    SELECT seq FROM {blocked} ORDER BY queue, has_place, group_id, seq LIMIT 1
 ), (
-    SELECT seq FROM {prefix}_group_jobs FORCE INDEX (members)
-    WHERE queue = {queue} AND has_place = 0 AND group_id = asked.id
-    ORDER BY queue, has_place, group_id, seq LIMIT 1 OFFSET 1
+    SELECT seq FROM {blocked} ORDER BY queue, has_place, group_id, seq LIMIT 1 OFFSET 1
 ))
 ORDER BY job.seq;

@@ -5,15 +5,7 @@
 -- them. If it is being deleted right now, the others stay leased for another try, or if $3 is true,
 -- go behind the ready jobs. Returns all but the blocked jobs, and whether each has its key.
 WITH claimed AS MATERIALIZED (
-    SELECT seq, coalesce((
-        SELECT seq FROM goqueue_jobs
-        WHERE queue = job.queue AND ordering_key = job.ordering_key AND has_key
-    ), (
-        -- A range, for the reason given at `goqueue_unblock`.
-        SELECT seq FROM goqueue_jobs
-        WHERE queue = job.queue AND ordering_key BETWEEN job.ordering_key AND job.ordering_key
-        ORDER BY ordering_key, seq LIMIT 1
-    )) AS first
+    SELECT seq, {first_of_key} AS first
     FROM goqueue_jobs AS job
     WHERE seq = ANY ($1) AND token = $2
 ), decided AS MATERIALIZED (

@@ -31,7 +31,7 @@ async fn a_scan_start_skips_the_entries_that_an_old_snapshot_keeps() {
     let mut tx = other.begin().await.unwrap();
     tx.execute("SET LOCAL enable_seqscan = off").await.unwrap();
     let mut entries_read = async |start: f64| {
-        let claim = sqlx::query(include_str!("../../src/sql/claim.sql"));
+        let claim = sqlx::query(crate::sql::CLAIM);
         let claim = claim.bind("q").bind(start).bind(1).bind(600.0).bind(1_i64);
         assert_eq!(claim.fetch_all(&mut *tx).await.unwrap().len(), 1);
         let read = "SELECT pg_stat_get_xact_tuples_returned('goqueue_jobs_ready'::regclass)";
@@ -108,7 +108,7 @@ async fn one_statement_claims_a_job_and_takes_its_key_if_that_is_free() {
     database.run(NOT_BLOCKED_YET).await;
     let mut connection = database.connection().await;
     let mut has_key = async || {
-        let claim = sqlx::query(include_str!("../../src/sql/claim.sql"));
+        let claim = sqlx::query(crate::sql::CLAIM);
         let claim = claim.bind("q").bind(0.0).bind(9_i64).bind(600.0);
         let rows = claim.bind(7_i64).fetch_all(&mut connection).await.unwrap();
         Vec::from_iter(rows.iter().map(|row| row.get::<bool, _>("has_key")))

@@ -14,7 +14,10 @@ use crate::support::*;
 
 macro_rules! query {
     ($name:literal $(, $value:expr)*) => {
-        sqlx::query(include_str!(concat!("../../src/sql/", $name, ".sql")))$(.bind($value))*
+        sqlx::query(sql!($name))$(.bind($value))*
+    };
+    ($name:ident $(, $value:expr)*) => {
+        sqlx::query(crate::sql::$name)$(.bind($value))*
     };
 }
 
@@ -57,15 +60,15 @@ async fn ordered_jobs_and_lookups_read_few_rows_with_any_statistics() {
         tx.execute(BEGIN).await.unwrap();
         let (firsts, token, new) = ([1_i64, 501, 1_001], 7_i64, JobId::new().to_string());
         let steps = [
-            (3, query!("claim", "q", 0.0, 100, 600.0, token)),
-            (3, query!("take_keys", firsts, token, false)),
+            (3, query!(CLAIM, "q", 0.0, 100, 600.0, token)),
+            (3, query!(TAKE_KEYS, firsts, token, false)),
             (3, query!("ack", firsts, [token; 3])),
-            (3, query!("claim", "q", 0.0, 100, 600.0, token)),
+            (3, query!(CLAIM, "q", 0.0, 100, 600.0, token)),
             (
                 3,
                 query!("ack_ordered", firsts.map(|seq| seq + 1), [token; 3]),
             ),
-            (3, query!("claim", "q", 0.0, 100, 600.0, token)),
+            (3, query!(CLAIM, "q", 0.0, 100, 600.0, token)),
             (
                 0,
                 query!(
@@ -133,7 +136,7 @@ async fn groups_and_priorities_read_few_rows_with_any_statistics() {
         );
         let claim = || {
             query!(
-                "claim_priority",
+                CLAIM_PRIORITY,
                 "q",
                 f64::NEG_INFINITY,
                 100,
@@ -148,7 +151,7 @@ async fn groups_and_priorities_read_few_rows_with_any_statistics() {
             (
                 2,
                 query!(
-                    "settle_groups",
+                    SETTLE_GROUPS,
                     [1_i64, 301],
                     [token; 2],
                     [None::<f64>; 2],

@@ -1,5 +1,10 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
+#[macro_use]
+#[path = "../../src/sql.rs"]
+#[allow(dead_code, reason = "not every statement is run by itself")]
+mod sql;
+
 mod claims;
 mod clients;
 mod commits;

@@ -1,0 +1,75 @@
+//! The text of the statements.
+//!
+//! A statement is a file in `sql/`. What several have in common is in `sql/parts/`, and is inserted into their slots, such
+//! as `{range}`, at compile time.
+//!
+//! A call without keys is one statement, which commits itself.
+
+/// Returns the text of a file in `sql/`, optionally with its slots filled.
+macro_rules! sql {
+    ($name:literal) => {
+        include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/sql/", $name, ".sql"))
+    };
+    ($name:literal $(, $slot:ident = $value:expr)+) => {{
+        const SLOTS: &[(&str, &str)] = &[$((concat!("{", stringify!($slot), "}"), $value)),+];
+        const BYTES: [u8; fill(sql!($name), SLOTS, &mut [])] = {
+            let mut bytes = [0; _];
+            fill(sql!($name), SLOTS, &mut bytes);
+            bytes
+        };
+        match str::from_utf8(&BYTES) {
+            Ok(text) => text,
+            Err(_) => panic!("the parts are UTF-8"),
+        }
+    }};
+}
+
+pub(crate) const CLAIM: &str = sql!(
+    "claim",
+    range = "BETWEEN to_timestamp($2) AND statement_timestamp()",
+    take_key = sql!("parts/take_key", first_of_key = sql!("parts/first_of_key"))
+);
+pub(crate) const CLAIM_PRIORITY: &str =
+    sql!("claim", range = sql!("parts/priority_range"), take_key = "");
+pub(crate) const TAKE_KEYS: &str = sql!("take_keys", first_of_key = sql!("parts/first_of_key"));
+
+pub(crate) const SETTLE: &str = sql!(
+    "settle",
+    end_leases = sql!("parts/end_leases", leave_group = "")
+);
+pub(crate) const SETTLE_GROUPS: &str = sql!(
+    "settle_groups",
+    end_leases = sql!("parts/end_leases", leave_group = LEAVE_GROUP)
+);
+const LEAVE_GROUP: &str = "has_key = has_key AND leaves IS NULL, group_key = CASE WHEN leaves IS NULL THEN group_key END,";
+
+/// Writes `text` to `out`, as far as it fits, with each slot replaced by its value. Returns the whole length.
+const fn fill(text: &str, slots: &[(&str, &str)], out: &mut [u8]) -> usize {
+    let (mut text, mut length) = (text.as_bytes(), 0);
+    while !text.is_empty() {
+        let (mut part, mut rest) = text.split_at(1);
+        let mut others = slots;
+        while let [(slot, value), tail @ ..] = others {
+            if let Some(after) = strip_prefix(text, slot.as_bytes()) {
+                (part, rest) = (value.as_bytes(), after);
+            }
+            others = tail;
+        }
+        if let Some((_, free)) = out.split_at_mut_checked(length)
+            && let Some((place, _)) = free.split_at_mut_checked(part.len())
+        {
+            place.copy_from_slice(part);
+        }
+        (text, length) = (rest, length + part.len());
+    }
+    length
+}
+
+/// That of the standard library is not `const`.
+const fn strip_prefix<'a>(text: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
+    match (text, prefix) {
+        (_, []) => Some(text),
+        ([a, text @ ..], [b, prefix @ ..]) if *a == *b => strip_prefix(text, prefix),
+        _ => None,
+    }
+}

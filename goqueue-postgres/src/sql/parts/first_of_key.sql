@@ -1,0 +1,10 @@
+-- The job that has the ordering key of `job`, or else the first job with that key.
+coalesce((
+    SELECT seq FROM goqueue_jobs
+    WHERE queue = job.queue AND ordering_key = job.ordering_key AND has_key
+), (
+    -- A range, for the reason given at `goqueue_unblock`.
+    SELECT seq FROM goqueue_jobs
+    WHERE queue = job.queue AND ordering_key BETWEEN job.ordering_key AND job.ordering_key
+    ORDER BY ordering_key, seq LIMIT 1
+))
