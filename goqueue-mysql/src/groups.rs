@@ -164,7 +164,12 @@ impl Shared {
         let (prefix, seqs) = (&self.settings.prefix, list(seqs.iter().copied()));
         let (mut session, mut message) = (self.pool.session().await?, Message::new());
         message.add(BEGIN);
-        let locked = message.add(sql!("lock_joining", prefix, seqs = seqs));
+        let locked = message.add(sql!(
+            "lock_joining",
+            prefix,
+            route = routing::ROUTE,
+            seqs = seqs
+        ));
         let known = message.add(sql!("groups_of", prefix, seqs = seqs));
         let answers = session.open(message).await?;
         let (known, mut jobs, mut rows) = (seqs_in(&answers[known].rows)?, Vec::new(), Vec::new());

@@ -288,7 +288,12 @@ async fn every_statement_uses_its_index(variable: &str) {
     );
     uses(
         &tables
-            .explain(sql!("release", PREFIX, verdicts = verdicts))
+            .explain(sql!(
+                "release",
+                PREFIX,
+                offset = crate::routing::OFFSET,
+                verdicts = verdicts
+            ))
             .await,
         "PRIMARY",
     );

@@ -26,6 +26,11 @@ use crate::{
 };
 
 const STEP: i64 = 1_000_000_000_000_000;
+/// Selects the bytes of a job that [`Route::of`] reads.
+pub(crate) const ROUTE: &str = "LEFT(body, 48)";
+/// Computes the [`offset`] of the row `job` from its route.
+pub(crate) const OFFSET: &str =
+    r#"1000000000000000 * FIELD(LEFT(job.body, 11), '{"route":"l', '{"route":"h')"#;
 /// The most jobs that one call reads.
 const MOST: usize = 1_000;
 /// How long after it is due a job may be committed and is still sorted, in milliseconds.
@@ -96,6 +101,7 @@ impl Shared {
         let read = sql!(
             "routes",
             self.settings.prefix,
+            route = ROUTE,
             queue = Name(queue),
             time = time,
             seq = seq,

@@ -20,7 +20,7 @@ use crate::{
     error::Fault,
     groups,
     ordering::{self, OrderedJob, OrderingKey},
-    row,
+    routing, row,
     session::Session,
     sql::{BEGIN, COMMIT, Hex, Message, chunks, joined, list, sql},
     unique::{self, Key},
@@ -281,7 +281,12 @@ impl Shared {
                     Hex(delivery.id.as_uuid().as_bytes())
                 )
             });
-            places.push(message.add(sql!("release", self.settings.prefix, verdicts = verdicts)));
+            places.push(message.add(sql!(
+                "release",
+                self.settings.prefix,
+                offset = routing::OFFSET,
+                verdicts = verdicts
+            )));
         }
         places
     }

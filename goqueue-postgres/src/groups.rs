@@ -7,7 +7,7 @@ use goqueue_core::{
 };
 use sqlx::postgres::PgRow;
 
-use crate::{PostgresDriver, claim::Delivery, connections::column};
+use crate::{PostgresDriver, claim::Delivery, connections::column, sql};
 
 /// Returns the group in which a settlement frees a place.
 pub(crate) fn left_by(Settlement { lease, verdict }: &Settlement) -> Option<String> {
@@ -55,7 +55,7 @@ impl PostgresDriver {
             return Ok(seqs);
         }
         let join = || {
-            sqlx::query(sql!("join_claimed"))
+            sqlx::query(sql::JOIN_CLAIMED)
                 .bind(seqs.clone())
                 .bind(token)
                 .bind(queue.as_str())

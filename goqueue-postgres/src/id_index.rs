@@ -13,6 +13,7 @@ use crate::{
     error::Fault,
     schema::{self, Location},
     servers::Servers,
+    sql,
 };
 
 pub(crate) const MISSING: &str = "an index of jobs is not built yet, so `status`, `cancel` and groups read all jobs, and \
@@ -26,11 +27,7 @@ const INDEXES: [(&str, &str); 3] = [
         "goqueue_jobs_groups",
         "goqueue_jobs (group_key, seq) WHERE group_key IS NOT NULL",
     ),
-    (
-        "goqueue_jobs_priorities",
-        r#"goqueue_jobs ((queue || ''), (visible_after AT TIME ZONE 'UTC'))
-           WHERE substring(body FOR 11) IN ('{"route":"h', '{"route":"l')"#,
-    ),
+    ("goqueue_jobs_priorities", sql::PRIORITY_INDEX),
 ];
 
 /// How often to ask whether the build of another program has ended.

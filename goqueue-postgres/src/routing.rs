@@ -7,7 +7,7 @@ use goqueue_core::{
     job::Route,
 };
 
-use crate::{PostgresDriver, connections::column, push::secs};
+use crate::{PostgresDriver, connections::column, push::secs, sql};
 
 /// The most jobs that one call sorts.
 const MOST: i64 = 1_000;
@@ -36,7 +36,7 @@ impl Routing for PostgresDriver {
     }
 
     async fn ready_priorities(&self, queue: &QueueName) -> Result<ReadyPriorities> {
-        let sort = || sqlx::query(sql!("sort")).bind(queue.as_str()).bind(MOST);
+        let sort = || sqlx::query(sql::SORT).bind(queue.as_str()).bind(MOST);
         let row = &self.connections().rows("claim", sort).await?[0];
         let [high, normal, low] = ["high", "normal", "low"].map(|name| column(row, name));
         Ok(ReadyPriorities::new(

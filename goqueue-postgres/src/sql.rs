@@ -43,6 +43,18 @@ pub(crate) const SETTLE_GROUPS: &str = sql!(
 );
 const LEAVE_GROUP: &str = "has_key = has_key AND leaves IS NULL, group_key = CASE WHEN leaves IS NULL THEN group_key END,";
 
+pub(crate) const SORT: &str = sql!("sort", priority = PRIORITY, has_priority = HAS_PRIORITY);
+pub(crate) const JOIN_CLAIMED: &str = sql!("join_claimed", has_group = HAS_GROUP);
+pub(crate) const PRIORITY_INDEX: &str = sql!("parts/priority_index", has_priority = HAS_PRIORITY);
+
+// How statements read the route of a job. `goqueue_core::job::Route` describes its bytes.
+/// The letter of the priority, if [`HAS_PRIORITY`] holds.
+const PRIORITY: &str = "substring(body FROM 11 FOR 1)";
+/// Whether the priority is high or low. The server only uses the index of priorities for exactly this condition.
+const HAS_PRIORITY: &str = r#"substring(body FOR 11) IN ('{"route":"h', '{"route":"l')"#;
+const HAS_GROUP: &str =
+    r#"substring(body FOR 10) = '{"route":"' AND substring(body FROM 12 FOR 1) <> '"'"#;
+
 /// Writes `text` to `out`, as far as it fits, with each slot replaced by its value. Returns the whole length.
 const fn fill(text: &str, slots: &[(&str, &str)], out: &mut [u8]) -> usize {
     let (mut text, mut length) = (text.as_bytes(), 0);

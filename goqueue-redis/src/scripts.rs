@@ -42,21 +42,21 @@ scripts! {
     PUSH_ANY:
         "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held, \
          old_ordering, old_blocked, old_blocked_due, old_unique, old_unique_held, ids",
-        "record" "priority" "keys" "old_keys" "push_any";
+        "record" "route" "priority" "keys" "old_keys" "push_any";
     CLAIM:
         "ready, scheduled, running, leases, waiting, moving, old_ready, old_scheduled, old_leases, ids",
-        "record" "priority" "due" "claim";
+        "record" "route" "priority" "due" "claim";
     EXTEND: "leases, waiting", "extend";
     ACK: "running, leases, waiting, ids", "ack";
     SETTLE:
         "ready, scheduled, running, leases, waiting, ordering, blocked, blocked_due, unique, \
          unique_held, dead, dead_ids, dead_times, ids",
-        "record" "priority" "keys" "dead" "settle";
+        "record" "route" "priority" "keys" "dead" "settle";
     MAINTAIN:
         "ready, scheduled, running, leases, waiting, unique, unique_held, dead, dead_ids, \
          dead_times, moving, old_ready, old_scheduled, old_leases, old_unique_held, \
          old_dead_times, blocked, ordering, ids",
-        "record" "priority" "due" "dead" "locate" "maintain";
+        "record" "route" "priority" "due" "dead" "locate" "maintain";
     STATS:
         "ready, scheduled, leases, blocked, blocked_due, dead_ids, old_ready, old_scheduled, \
          old_leases, old_blocked, old_blocked_due, old_dead_ids",
@@ -69,7 +69,7 @@ scripts! {
         "ready, scheduled, running, leases, waiting, ordering, blocked, blocked_due, unique, \
          unique_held, old_ready, old_scheduled, old_running, old_leases, old_blocked, \
          old_blocked_due, old_unique, ids",
-        "record" "old_record" "priority" "keys" "old_keys" "locate" "find";
+        "record" "old_record" "route" "priority" "keys" "old_keys" "locate" "find";
     INDEX:
         "ready, scheduled, leases, waiting, ordering, blocked, ids, old_ready, old_scheduled, \
          old_leases, old_blocked",
@@ -77,7 +77,7 @@ scripts! {
     PURGE:
         "ready, scheduled, ordering, blocked, blocked_due, unique, unique_held, old_blocked, \
          old_blocked_due, old_unique, waiting, ids",
-        "record" "old_record" "priority" "keys" "old_keys" "purge";
+        "record" "old_record" "route" "priority" "keys" "old_keys" "purge";
     DEAD_READ: "dead, old_dead", "record" "old_record" "dead_read";
     DEAD_STORE: "dead, dead_ids, dead_times", "record" "dead" "dead_store";
     DEAD_DELETE: "dead, dead_ids, dead_times", "dead" "dead_delete";
@@ -85,13 +85,13 @@ scripts! {
         "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held, dead, \
          dead_ids, dead_times, old_ordering, old_blocked, old_blocked_due, old_unique, \
          old_unique_held, ids",
-        "record" "priority" "keys" "old_keys" "dead" "dead_requeue";
+        "record" "route" "priority" "keys" "old_keys" "dead" "dead_requeue";
     MIGRATE:
         "ready, scheduled, waiting, moving, ordering, blocked, blocked_due, unique, unique_held, \
          dead, dead_ids, dead_times, old_ready, old_scheduled, old_running, old_leases, \
          old_ordering, old_blocked, old_blocked_due, old_unique, old_unique_held, old_dead, \
          old_dead_ids, old_dead_times, ids",
-        "record" "old_record" "priority" "keys" "old_keys" "dead" "migrate";
+        "record" "old_record" "route" "priority" "keys" "old_keys" "dead" "migrate";
     FORMATS:
         "ready, scheduled, old_ready, old_scheduled, old_leases, old_blocked, old_unique_held, \
          old_dead_times",
@@ -99,16 +99,16 @@ scripts! {
     EXPORT: "ready, scheduled, ordering, blocked, unique", "record" "export";
     EXPORT_REMOVE:
         "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held, ids",
-        "record" "priority" "keys" "export_remove";
+        "record" "route" "priority" "keys" "export_remove";
     JOIN:
         "ready, scheduled, running, leases, waiting, ordering, blocked, blocked_due, ids",
-        "record" "priority" "keys" "join";
+        "record" "route" "priority" "keys" "join";
     READY_PRIORITIES:
         "ready, scheduled, running, leases, waiting, ids",
-        "record" "priority" "due" "ready_priorities";
+        "record" "route" "priority" "due" "ready_priorities";
     UNIQUE_KEY:
         "unique, unique_held, old_unique, old_unique_held",
-        "record" "priority" "keys" "old_keys" "unique_key";
+        "record" "route" "priority" "keys" "old_keys" "unique_key";
     // These take any number of keys.
     STATE_WRITE: "_", "state_write";
     STATE_DUE: "_", "state_due";

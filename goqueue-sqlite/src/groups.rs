@@ -1,7 +1,10 @@
 //! The places of groups. `0005_routes.sql` describes how they are stored.
 
-use goqueue_core::{QueueName, job::GroupRoute};
-use rusqlite::{Connection, OptionalExtension, params};
+use goqueue_core::{
+    QueueName,
+    job::{GroupRoute, Route},
+};
+use rusqlite::{Connection, OptionalExtension, Row, params};
 
 /// Gives a due job a place or blocks it. Returns false if it had a place already.
 pub(crate) fn join(
@@ -27,10 +30,7 @@ pub(crate) fn fill(
 ) -> rusqlite::Result<()> {
     let key = key(queue, group);
     let mut next = connection.prepare_cached(sql!("next_of_group"))?;
-    while let Some((seq, free @ 1..)) = next
-        .query_row([&key], |row| <(i64, i64)>::try_from(row))
-        .optional()?
-    {
+    while let Some((seq, free @ 1..)) = next.query_row([&key], free_places).optional()? {
         connection
             .prepare_cached(sql!("give_place"))?
             .execute(params![seq, key, at])?;
@@ -39,6 +39,13 @@ pub(crate) fn fill(
         }
     }
     Ok(())
+}
+
+/// Returns the job in a row of `next_of_group.sql`, and how many places are free by its concurrency.
+fn free_places(row: &Row<'_>) -> rusqlite::Result<(i64, i64)> {
+    let body = row.get_ref(1)?.as_bytes().unwrap_or_default();
+    let concurrency = Route::of(body).group.map_or(1, |group| group.concurrency);
+    Ok((row.get(0)?, i64::from(concurrency) - row.get::<_, i64>(2)?))
 }
 
 fn key(queue: &QueueName, group: GroupRoute) -> String {

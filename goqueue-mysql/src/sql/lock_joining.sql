@@ -1,3 +1,3 @@
 -- Locks those of these jobs that are ready, and returns their routes. Uses the primary key.
-SELECT seq, queue, LEFT(body, 48) AS route FROM {prefix}_jobs FORCE INDEX (PRIMARY)
+SELECT seq, queue, {route} AS route FROM {prefix}_jobs FORCE INDEX (PRIMARY)
 WHERE seq IN ({seqs}) AND visible_after <= {now} AND ordering_key IS NULL FOR UPDATE SKIP LOCKED;

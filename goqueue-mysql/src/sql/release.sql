@@ -3,7 +3,7 @@
 -- `verdicts`: SELECT 1 AS seq, 1 AS token, x'…' AS id, 100 AS delay UNION ALL SELECT …
 UPDATE ({verdicts}) verdict STRAIGHT_JOIN {prefix}_jobs job FORCE INDEX (PRIMARY) ON job.seq = verdict.seq
 SET job.visible_after = IF(verdict.delay = 0,
-        -{now} - 1000000000000000 * FIELD(LEFT(job.body, 11), '{{"route":"l', '{{"route":"h'),
+        -{now} - {offset},
         {now} + verdict.delay),
     job.leased = 0,
     job.attempt = GREATEST(job.attempt, 1) - 1

@@ -9,6 +9,6 @@ SELECT goqueue_join_groups(ARRAY(
         WHERE queue = $3 AND visible_after BETWEEN to_timestamp($4) AND statement_timestamp()
         ORDER BY visible_after LIMIT 500
     )) AND (visible_after <= statement_timestamp()) IS TRUE AND group_key IS NULL
-        AND substring(body FOR 10) = '{"route":"' AND substring(body FROM 12 FOR 1) <> '"'
+        AND {has_group}
     FOR NO KEY UPDATE SKIP LOCKED
 ), $2)

@@ -2,10 +2,10 @@
 -- priorities have ready jobs. Normal ones are only searched if there are others.
 WITH sorted AS (
     UPDATE goqueue_jobs
-    SET visible_after = visible_after - interval '1000000000 s' * position(substring(body FROM 11 FOR 1) IN 'lh'::bytea)
+    SET visible_after = visible_after - interval '1000000000 s' * position({priority} IN 'lh'::bytea)
     WHERE seq = ANY (ARRAY(
         SELECT seq FROM goqueue_jobs
-        WHERE queue || '' = $1 AND substring(body FOR 11) IN ('{"route":"h', '{"route":"l')
+        WHERE queue || '' = $1 AND {has_priority}
             AND visible_after AT TIME ZONE 'UTC'
                 BETWEEN (statement_timestamp() AT TIME ZONE 'UTC') - interval '500000000 s'
                 AND statement_timestamp() AT TIME ZONE 'UTC'
@@ -15,7 +15,7 @@ WITH sorted AS (
         LIMIT $2
         FOR NO KEY UPDATE SKIP LOCKED
     ))
-    RETURNING substring(body FROM 11 FOR 1) AS priority
+    RETURNING {priority} AS priority
 ), found AS MATERIALIZED (
     SELECT (SELECT count(*) FROM sorted) AS sorted, 'h' IN (SELECT priority FROM sorted) OR (
         SELECT true FROM goqueue_jobs

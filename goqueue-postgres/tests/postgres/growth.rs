@@ -146,7 +146,7 @@ async fn groups_and_priorities_read_few_rows_with_any_statistics() {
             )
         };
         let steps = [
-            (1, query!("sort", "q", 1_000_i64)),
+            (1, query!(SORT, "q", 1_000_i64)),
             (2, claim()),
             (
                 2,

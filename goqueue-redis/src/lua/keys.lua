@@ -61,14 +61,6 @@ local function forget_key(...)
   end
 end
 
--- Returns the concurrency and the key of a job's group, and whether it has a rate.
-local function group_of(job)
-  local kind, concurrency, id = string.match(job.body, '^{"route":"[hnl]([cr])(%d%d%d%d)([0-9a-f]+)')
-  if id and #id >= 32 then
-    return math.max(1, concurrency), '\1' .. string.sub(id, 1, 32), kind == 'r'
-  end
-end
-
 -- Blocks a due job if its group has no place for it. Otherwise returns true, and the caller stores it.
 local function join_group(job, now)
   local concurrency, key = group_of(job)
@@ -99,7 +91,7 @@ local function leave_group(job, now)
   while member do
     local record = string.sub(member, 7)
     -- Most jobs have normal priority, no unique key and no error, and are moved without decoding them.
-    local plain_limit = string.match(record, '^%z%z%z%z%z%z{"route":"n[cr](%d%d%d%d)', 30 + #key)
+    local plain_limit = plain_concurrency(record, key)
     local next_job = not plain_limit and decode(record, now)
     local concurrency = math.max(1, plain_limit or group_of(next_job) or 1)
     if places < concurrency then

@@ -4,7 +4,7 @@ local STEP = 2 ^ 43
 
 -- Returns what to subtract from the time of a job whose body begins at `at`, or nil for normal priority.
 local function offset_of(text, at)
-  local priority = string.match(text, '^{"route":"([hl])', at)
+  local priority = priority_of(text, at)
   return priority and (priority == 'h' and 2 * STEP or STEP)
 end
 

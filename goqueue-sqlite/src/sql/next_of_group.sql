@@ -1,5 +1,5 @@
--- Returns the first blocked job of a group, and how many places are free by its concurrency.
-SELECT seq, max(1, CAST(substr(body, 13, 4) AS INTEGER)) - (
+-- Returns the first blocked job of a group, and how many places are taken.
+SELECT seq, body, (
     SELECT count(*) FROM goqueue_jobs INDEXED BY goqueue_groups WHERE group_key = ?1 || '+'
 )
 FROM goqueue_jobs INDEXED BY goqueue_groups WHERE group_key = ?1 || '-'
