@@ -40,6 +40,29 @@ pub const ROUTING_MUTANTS: &[Mutant] = &[
         },
     },
     Mutant {
+        name: "keeps_the_place_of_a_snoozed_job",
+        cases: &[(
+            C13,
+            "a_snoozed_job_gives_up_its_place_in_a_group_with_a_rate",
+        )],
+        fault: |memory, step| match step {
+            Claimed(claims) => {
+                for job in claims.iter().flat_map(|claim| &claim.jobs) {
+                    memory.leases.insert(job.lease.id, job.lease.clone());
+                }
+            }
+            // The lease as it was claimed does not say that the job gives up its place.
+            Settle(all) => {
+                for one in all {
+                    if let Some(claimed) = memory.leases.remove(&one.lease.id) {
+                        one.lease = claimed;
+                    }
+                }
+            }
+            _ => {}
+        },
+    },
+    Mutant {
         name: "forgets_the_starts_of_a_group",
         cases: &[(C13, "a_rate_holds_over_all_workers_and_only_for_its_group")],
         fault: |_, step| {
