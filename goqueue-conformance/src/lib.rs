@@ -3,6 +3,8 @@
 mod cases;
 mod check;
 mod clause;
+#[doc(hidden)]
+pub mod databases;
 mod harness;
 mod histories;
 #[cfg(feature = "log")]

@@ -2,7 +2,6 @@
 
 mod clients;
 mod conformance;
-mod connections;
 mod diagnose;
 mod direct_dispatch;
 mod faults;
@@ -19,8 +18,8 @@ mod odd_transactions;
 mod records;
 mod rows;
 mod schema;
+mod shared;
 mod sink;
-mod skipped_jobs;
 mod support;
 mod tls;
 mod transaction;

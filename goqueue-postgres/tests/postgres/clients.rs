@@ -7,11 +7,11 @@ use goqueue_core::{
 };
 use goqueue_postgres::sqlx::{self, AssertSqlSafe, Connection, PgConnection};
 
-use crate::support::{Database, bodies_of, take};
+use crate::support::Database;
 
 type Result<T = ()> = std::result::Result<T, BoxError>;
 
-struct Client<'a>(&'a mut PgConnection);
+pub(crate) struct Client<'a>(pub(crate) &'a mut PgConnection);
 
 #[async_trait]
 impl SqlClient for Client<'_> {
@@ -52,42 +52,4 @@ async fn a_rollback_leaves_no_job_and_a_commit_leaves_each() -> Result {
         database.drop().await;
     }
     Ok(())
-}
-
-#[tokio::test]
-async fn a_large_job_arrives_whole() -> Result {
-    let (database, queue, mut connection) = connect().await;
-    let text = format!("{:?}", "é".repeat(150_000));
-    let mut tx = connection.begin().await?;
-    queue
-        .enqueue_raw("note", &*text)
-        .queue("q")
-        .store_in(&mut Client(&mut tx))
-        .await?;
-    tx.commit().await?;
-    assert!(bodies_of(&take(&database.driver().await, 1).await)[0].contains(&text));
-    database.drop().await;
-    Ok(())
-}
-
-struct WithoutRows;
-
-#[async_trait]
-impl SqlClient for WithoutRows {
-    async fn run(&mut self, _: Statement) -> Result<Vec<String>> {
-        Ok(Vec::new())
-    }
-}
-
-#[tokio::test]
-async fn a_client_that_drops_the_rows_gets_an_error() {
-    let (database, queue, _) = connect().await;
-    let job = queue.enqueue_raw("note", "1").unique_key("k");
-    let error = job
-        .store_in(&mut WithoutRows)
-        .await
-        .unwrap_err()
-        .to_string();
-    assert!(error.contains("expected one row per unique key"), "{error}");
-    database.drop().await;
 }

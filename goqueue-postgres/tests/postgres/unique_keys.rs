@@ -1,4 +1,4 @@
-//! Unique keys whose holder a statement cannot see, or is the job itself.
+//! Unique keys whose holder a statement cannot see.
 
 use std::time::Duration;
 
@@ -79,29 +79,5 @@ async fn a_hold_that_began_while_a_push_waited_allows_no_second_job() {
     };
     assert_eq!([b, c], ids);
     assert_eq!(take(&driver, 9).await.len(), 1);
-    database.drop().await;
-}
-
-#[tokio::test]
-async fn a_job_that_is_pushed_twice_is_its_own_duplicate() {
-    let database = Database::new().await;
-    let driver = database.driver().await;
-    for (key, hold) in [("free", Duration::ZERO), ("held", LEASE)] {
-        let job = unique(key, hold);
-        let is_duplicate =
-            |outcome: &PushOutcome| matches!(outcome, PushOutcome::Duplicate(of) if *of == job.id);
-        let duplicates = async |times| {
-            let outcomes = driver.push(vec![job.clone(); times]).await.unwrap();
-            outcomes.iter().map(is_duplicate).collect::<Vec<_>>()
-        };
-        assert_eq!(duplicates(2).await, [false, true]);
-        assert_eq!(duplicates(2).await, [true, true]);
-        assert_eq!(duplicates(1).await, [true]);
-        let jobs = take(&driver, 9).await;
-        assert_eq!(jobs.len(), 1);
-        settle(&driver, &jobs, Verdict::Ack).await;
-        assert_eq!(duplicates(1).await, [!hold.is_zero()]);
-        take(&driver, 9).await;
-    }
     database.drop().await;
 }

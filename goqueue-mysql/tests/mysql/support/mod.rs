@@ -21,27 +21,24 @@ use goqueue_core::{
     Config, JobId, QueueName, Result,
     dead_letter::DeadReason,
     driver::{
-        Driver, Lease, LeaseOutcome, NewJob, PushOutcome, QueueShare, QueueStats, ReserveRequest,
-        Reserved, Settlement, UniqueKey, Verdict,
+        Driver, Lease, LeaseOutcome, NewJob, QueueShare, QueueStats, ReserveRequest, Reserved,
+        Settlement, Verdict,
     },
 };
 use goqueue_log::GroupName;
 use goqueue_mysql::MysqlDriver;
 
 pub use database::{Database, server_url};
+pub use goqueue_conformance::databases::shorthands::{
+    HANG, LEASE, push, queue, take, unique, until,
+};
 pub use harness::MysqlHarness;
 pub use kind::Kind;
 pub use log_harness::MysqlLogHarness;
 pub use server::{Server, line_to};
 
-pub const LEASE: Duration = Duration::from_secs(600);
-
 pub fn group(name: &str) -> GroupName {
     GroupName::new(name).unwrap()
-}
-
-pub fn queue(name: &str) -> QueueName {
-    QueueName::new(name).unwrap()
 }
 
 pub fn job(queue_name: &str, body: impl Into<Bytes>) -> NewJob {
@@ -62,16 +59,6 @@ pub fn ordered(key: &str, body: impl Into<Bytes>) -> NewJob {
     }
 }
 
-pub fn unique(key: &str, hold: Duration) -> NewJob {
-    NewJob {
-        unique: Some(UniqueKey {
-            key: key.into(),
-            hold,
-        }),
-        ..job("q", "unique")
-    }
-}
-
 pub fn request(queue_name: &str, max: usize) -> ReserveRequest {
     ReserveRequest::new(vec![QueueShare::new(queue(queue_name), max)], max, LEASE)
 }
@@ -83,19 +70,9 @@ pub fn waiting(queue_name: &str, max: usize, wait: Duration) -> ReserveRequest {
     }
 }
 
-pub async fn push(driver: &MysqlDriver, jobs: Vec<NewJob>) {
-    for outcome in driver.push(jobs).await.unwrap() {
-        assert!(matches!(outcome, PushOutcome::Stored), "{outcome:?}");
-    }
-}
-
 pub async fn reserve(driver: &MysqlDriver, request: ReserveRequest) -> Result<Vec<Reserved>> {
     let driver: &dyn Driver = driver;
     driver.reserve(request).await
-}
-
-pub async fn take(driver: &MysqlDriver, max: usize) -> Vec<Reserved> {
-    reserve(driver, request("q", max)).await.unwrap()
 }
 
 /// Reserves up to `max` jobs and returns their bodies.
@@ -149,19 +126,6 @@ pub async fn stats(driver: &MysqlDriver) -> QueueStats {
 pub async fn counts(driver: &MysqlDriver) -> (u64, u64, u64, u64) {
     let stats = stats(driver).await;
     (stats.ready, stats.scheduled, stats.running, stats.dead)
-}
-
-/// How long a test waits for an event before it fails.
-pub const HANG: Duration = Duration::from_secs(120);
-
-/// Waits until a condition holds.
-pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(HANG, wait).await.expect(what);
 }
 
 /// Returns a configuration with the settings in `toml`, whose other timeouts suit a slow machine.

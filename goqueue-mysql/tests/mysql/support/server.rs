@@ -1,11 +1,11 @@
 use std::{
     fs,
-    hash::{DefaultHasher, Hash, Hasher},
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
 };
 
+use goqueue_conformance::databases::from_template;
 use goqueue_conformance::server::{PrivateServer, Proxy};
 use goqueue_mysql::sqlx::{ConnectOptions, Connection, mysql::MySqlConnectOptions};
 
@@ -40,9 +40,14 @@ impl Server {
             kind,
             args,
         };
-        from_template(Command::new(kind.program()), &server.data(), || {
-            server.make_database();
-        });
+        from_template(
+            Path::new(env!("CARGO_TARGET_TMPDIR")),
+            Command::new(kind.program()),
+            &server.data(),
+            || {
+                server.make_database();
+            },
+        );
         server.resume().await;
         server
     }
@@ -142,32 +147,4 @@ async fn serves(options: MySqlConnectOptions) -> bool {
         Ok(connection) => connection.close().await.is_ok(),
         Err(_) => false,
     }
-}
-
-/// Fills `data` with a copy of what `create` made there for the first test with this server program.
-/// Copying is much cheaper than creating.
-fn from_template(mut server: Command, data: &Path, create: impl FnOnce()) {
-    let version = server
-        .arg("--version")
-        .output()
-        .expect("the server is installed");
-    let mut name = DefaultHasher::new();
-    (server.get_program(), version.stdout).hash(&mut name);
-    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("server-{:x}", name.finish()));
-    fs::create_dir_all(&dir).unwrap();
-    let copy = |from: &Path, to: &Path| {
-        let copied = Command::new("cp").arg("-Rp").args([from, to]).status();
-        assert!(copied.unwrap().success());
-    };
-    let (template, partial) = (dir.join("data"), dir.join("partial"));
-    let lock = fs::File::create(dir.join("lock")).unwrap();
-    lock.lock().unwrap();
-    if template.exists() {
-        drop(lock);
-        return copy(&template, data);
-    }
-    create();
-    let _ = fs::remove_dir_all(&partial);
-    copy(data, &partial);
-    fs::rename(partial, template).unwrap();
 }

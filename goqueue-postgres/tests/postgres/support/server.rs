@@ -1,11 +1,11 @@
 use std::{
     fs,
-    hash::{DefaultHasher, Hash, Hasher},
     path::{Path, PathBuf},
     process::Command,
     time::{Duration, Instant},
 };
 
+use goqueue_conformance::databases::from_template;
 use goqueue_conformance::server::PrivateServer;
 use goqueue_postgres::sqlx::{ConnectOptions, Executor, postgres::PgConnectOptions};
 
@@ -33,7 +33,12 @@ impl Server {
             process: PrivateServer::new("pg"),
             args: args.iter().map(|arg| (*arg).to_owned()).collect(),
         };
-        from_template(program("postgres"), &server.data(), || server.create());
+        from_template(
+            Path::new(env!("CARGO_TARGET_TMPDIR")),
+            program("postgres"),
+            &server.data(),
+            || server.create(),
+        );
         server.resume().await;
         server
     }
@@ -139,32 +144,4 @@ fn program(name: &str) -> Command {
     let dir = std::env::var_os("GOQUEUE_TEST_POSTGRES_BIN").map(PathBuf::from);
     let dir = dir.expect("`cargo xtask test` sets GOQUEUE_TEST_POSTGRES_BIN");
     Command::new(dir.join(name))
-}
-
-/// Fills `data` with a copy of what `create` made there for the first test with this server program.
-/// Copying is much cheaper than creating.
-fn from_template(mut server: Command, data: &Path, create: impl FnOnce()) {
-    let version = server
-        .arg("--version")
-        .output()
-        .expect("the server is installed");
-    let mut name = DefaultHasher::new();
-    (server.get_program(), version.stdout).hash(&mut name);
-    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("server-{:x}", name.finish()));
-    fs::create_dir_all(&dir).unwrap();
-    let copy = |from: &Path, to: &Path| {
-        let copied = Command::new("cp").arg("-Rp").args([from, to]).status();
-        assert!(copied.unwrap().success());
-    };
-    let (template, partial) = (dir.join("data"), dir.join("partial"));
-    let lock = fs::File::create(dir.join("lock")).unwrap();
-    lock.lock().unwrap();
-    if template.exists() {
-        drop(lock);
-        return copy(&template, data);
-    }
-    create();
-    let _ = fs::remove_dir_all(&partial);
-    copy(data, &partial);
-    fs::rename(partial, template).unwrap();
 }

@@ -1,45 +1,39 @@
 //! The driver's connections are lost, or lead to a server that has gone silent.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-use crate::support::*;
 use futures_util::future::try_join_all;
-use goqueue_conformance::server::Proxy;
 use goqueue_core::driver::Driver;
-use goqueue_mysql::MysqlDriver;
 use tokio::time::{pause, resume, timeout};
 
+use super::{Database, shorthands::*};
+use crate::server::Proxy;
+
 /// Returns a driver with several idle connections through a proxy.
-async fn through(database: &Database, proxy: &Proxy) -> MysqlDriver {
+async fn through<D: Database>(database: &D, proxy: &Proxy) -> D::Driver {
     let url = database.url_through(proxy.port());
-    let driver = MysqlDriver::connect(&database.config().with_driver(&*url))
-        .await
-        .unwrap();
+    let driver = D::driver(&database.config().with_driver(&*url)).await;
     try_join_all((0..5).map(|_| driver.ping())).await.unwrap();
     driver
 }
 
-#[tokio::test]
-async fn losing_all_connections_fails_at_most_one_call() {
-    let database = Database::new().await;
+pub async fn losing_all_connections_fails_at_most_one_call<D: Database>() {
+    let database = D::create().await;
     let proxy = Proxy::to(database.address(), b"COMMIT").await;
     let driver = through(&database, &proxy).await;
     proxy.cut();
     proxy.restore();
     let mut errors = Vec::new();
     for _ in 0..5 {
-        errors.extend(driver.push(vec![job("q", "x")]).await.err());
+        errors.extend(driver.push(vec![job("x")]).await.err());
     }
     assert!(
         errors.len() <= 1 && errors.iter().all(|error| error.is_transient()),
         "{errors:?}"
     );
-    database.drop().await;
+    database.remove().await;
 }
 
-#[tokio::test]
-async fn one_timeout_is_enough_to_leave_a_silent_primary() {
-    let database = Database::new().await;
+pub async fn one_timeout_is_enough_to_leave_a_silent_primary<D: Database>() {
+    let database = D::create().await;
     let old = Proxy::to(database.address(), b"COMMIT").await;
     let address = Proxy::to(format!("127.0.0.1:{}", old.port()), b"COMMIT").await;
     let driver = through(&database, &address).await;
@@ -54,5 +48,5 @@ async fn one_timeout_is_enough_to_leave_a_silent_primary() {
         .await
         .unwrap()
         .unwrap();
-    database.drop().await;
+    database.remove().await;
 }

@@ -1,0 +1,67 @@
+//! The tests that the PostgreSQL and MySQL drivers share. Not for other drivers: it may change in any release.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::missing_panics_doc,
+    clippy::must_use_candidate,
+    missing_docs,
+    reason = "these are tests, which fail by panicking"
+)]
+
+pub mod clients;
+pub mod connections;
+pub mod shorthands;
+pub mod skipped_jobs;
+mod template;
+pub mod unique_keys;
+
+use goqueue_core::{Config, driver::Driver, transaction::SqlClient};
+
+pub use template::from_template;
+
+/// An empty database for one test. Its methods panic if they fail.
+pub trait Database: Sized {
+    type Driver: Driver;
+    /// A connection beside those of the driver.
+    type Connection;
+
+    /// Inserts a job with the body `late` into the queue `q`, before all other jobs.
+    const INSERT_LATE_JOB: &str;
+
+    fn create() -> impl Future<Output = Self>;
+    fn remove(self) -> impl Future<Output = ()>;
+    fn config(&self) -> Config;
+    /// Returns the host and port of the server.
+    fn address(&self) -> String;
+    /// Returns the URL of the database behind a proxy on this local port.
+    fn url_through(&self, port: u16) -> String;
+    fn driver(config: &Config) -> impl Future<Output = Self::Driver>;
+    fn connection(&self) -> impl Future<Output = Self::Connection>;
+    fn execute(connection: &mut Self::Connection, sql: &'static str) -> impl Future<Output = ()>;
+    fn client(connection: &mut Self::Connection) -> impl SqlClient;
+}
+
+/// Defines the shared tests for a [`Database`].
+#[doc(hidden)]
+#[macro_export]
+macro_rules! database_tests {
+    ($database:ty) => {
+        $crate::database_tests! {
+            $database:
+            clients::a_large_job_arrives_whole
+            clients::a_client_that_drops_the_rows_gets_an_error
+            connections::losing_all_connections_fails_at_most_one_call
+            connections::one_timeout_is_enough_to_leave_a_silent_primary
+            skipped_jobs::a_drain_finds_a_job_before_the_scan_start
+            skipped_jobs::a_drain_waits_for_a_locked_job_and_takes_others_meanwhile
+            skipped_jobs::a_purge_waits_for_a_locked_job
+            unique_keys::a_job_that_is_pushed_twice_is_its_own_duplicate
+        }
+    };
+    ($database:ty: $($module:ident::$test:ident)+) => {$(
+        #[tokio::test]
+        async fn $test() {
+            $crate::databases::$module::$test::<$database>().await;
+        }
+    )+};
+}

@@ -1,0 +1,58 @@
+//! The tests that the PostgreSQL and MySQL drivers share.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use goqueue_conformance::{database_tests, databases};
+use goqueue_core::{Config, transaction::SqlClient};
+use goqueue_postgres::{
+    PostgresDriver,
+    sqlx::{Executor, PgConnection},
+};
+
+use crate::{clients::Client, support::Database};
+
+database_tests!(Database);
+
+impl databases::Database for Database {
+    type Driver = PostgresDriver;
+    type Connection = PgConnection;
+
+    const INSERT_LATE_JOB: &str =
+        "INSERT INTO goqueue_jobs (queue, body, visible_after) VALUES ('q', 'late', 'epoch')";
+
+    async fn create() -> Self {
+        Self::new().await
+    }
+
+    async fn remove(self) {
+        self.drop().await;
+    }
+
+    fn config(&self) -> Config {
+        self.config()
+    }
+
+    fn address(&self) -> String {
+        crate::support::address_of(&self.url()).into()
+    }
+
+    fn url_through(&self, port: u16) -> String {
+        self.url_through(&format!("127.0.0.1:{port}"))
+    }
+
+    async fn driver(config: &Config) -> PostgresDriver {
+        PostgresDriver::connect(config).await.unwrap()
+    }
+
+    async fn connection(&self) -> PgConnection {
+        self.connection().await
+    }
+
+    async fn execute(connection: &mut PgConnection, sql: &'static str) {
+        connection.execute(sql).await.unwrap();
+    }
+
+    fn client(connection: &mut PgConnection) -> impl SqlClient {
+        Client(connection)
+    }
+}
