@@ -1,4 +1,7 @@
 //! The log's own metadata entries, which mark dead letters and requeued messages.
+//!
+//! A requeued dead letter is a new message for one group. It names that group, and the other groups ack it
+//! automatically.
 
 use super::{
     message::{Message, Metadata},

@@ -2,6 +2,8 @@
 //!
 //! A job is stored like any other, and joins its group when it is due: after its push, or when a claim finds it. It is
 //! then blocked until it gets a place. A transaction locks its jobs first, and then their groups.
+//!
+//! Since claims check the place, any code may make a job ready, and the limit of the group still holds.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -3,6 +3,9 @@
 //! The program's own transaction may lock a unique key or a partition for any length of time. Calls
 //! that need the row wait on the server, and occupy a connection. Only a few per key may do so; the
 //! others wait here without a connection, so that the pool stays free for other calls.
+//!
+//! The connection of a dropped call counts as in use until the server has finished with it. A statement waits at most
+//! two seconds for a lock, and the call then repeats it.
 
 use std::{
     collections::{BTreeSet, HashMap},

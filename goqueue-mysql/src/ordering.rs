@@ -11,6 +11,8 @@
 //!   for the next claim.
 //! - Acking or dead-lettering the current job locks the row, makes the oldest remaining job the
 //!   current one, and makes it visible. If there is none, the row is deleted.
+//!
+//! A claim that blocks jobs continues its scan in the same transaction, until it has filled the share of the queue.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

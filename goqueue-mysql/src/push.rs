@@ -1,4 +1,12 @@
 //! Stores jobs.
+//!
+//! Jobs are inserted with prepared statements, one for each number of rows, because the server takes longer to parse a
+//! long text than to store its rows.
+//!
+//! A job for a worker that waits in this process is stored under that worker's lease. That takes one statement and one
+//! commit, where a push and a claim take two. It must not overtake other jobs, so any other push through this driver
+//! withdraws the worker's offer. Queues with jobs from `enqueue_in` have no such pushes, since the driver does not see
+//! those commits.
 
 use std::{
     collections::{BTreeSet, HashSet},

@@ -1,4 +1,7 @@
 //! The connection of a call, and the messages sent on it.
+//!
+//! A call in the program's transaction may be dropped halfway. Nothing can be sent while a future is dropped, and sqlx
+//! can only commit the whole transaction. So [`send_in_given`] makes the next statement fail in that case.
 
 use std::{
     sync::{

@@ -1,3 +1,12 @@
+//! Claims jobs.
+//!
+//! A claim locks its rows with `SKIP LOCKED` in a materialized part of the statement, since a plain subquery may lock
+//! more rows than its limit.
+//!
+//! Finished jobs leave index entries behind, which a scan has to pass. So a released or unblocked job moves the scan
+//! start back only to its own position, not to the front. For the same reason, the search for the next due job looks no
+//! further ahead than the next poll: each finished job has left an entry at the end of its lease.
+
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;

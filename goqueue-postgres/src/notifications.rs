@@ -4,6 +4,9 @@
 //! notifies after it has stored jobs, and one notification stands for all changes of the last 10 ms.
 //! For other transactions, the trigger `goqueue_notify` does it. Notifications may get lost: workers
 //! poll as well.
+//!
+//! The trigger is needed because the driver does not see those transactions commit. It notifies in at most two of them
+//! at a time, so that the others do not wait for the lock.
 
 use std::{collections::BTreeSet, convert::Infallible, mem, sync::Arc, time::Duration};
 

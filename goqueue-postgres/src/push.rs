@@ -1,3 +1,8 @@
+//! Stores jobs.
+//!
+//! A unique key may stay taken for a time after its job has ended. Such holds are checked after the new job is stored,
+//! and in a function, because a statement cannot see a hold that began after its snapshot.
+
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use goqueue_core::{

@@ -1,3 +1,15 @@
+//! Stores jobs.
+//!
+//! The client writes complete records, stamped with its own clock. A script that inserts the time creates a second
+//! string per job, and strings are the main cost on Redis. So the script does that only if the clocks differ by more
+//! than 100 ms.
+//!
+//! A call stores at most 500 jobs. `enqueue_all` encodes the next chunk while the last one is being stored, and larger
+//! chunks would leave the server idle.
+//!
+//! A job for a worker that waits in this process is stored under that worker's lease by one script (`push_leased.lua`).
+//! It checks the list of ready jobs first, so that none of them is overtaken.
+
 use std::{
     collections::HashSet,
     pin::pin,

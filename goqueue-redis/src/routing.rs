@@ -1,4 +1,7 @@
 //! Groups, priorities, and the calls for debouncing. `lua/keys.lua` and `lua/priority.lua` describe the storage.
+//!
+//! A job joins its group when it is due: at its push, or when a claim finds it without a place. So any code may make a
+//! job ready, and the limit of the group still holds.
 
 use async_trait::async_trait;
 use goqueue_core::{

@@ -1,5 +1,8 @@
 //! A driver's connections. sqlx's own pool pings the server after every use, which would add a round
 //! trip to every job.
+//!
+//! That costs more than storing the job, so the drivers use this pool even if they are created from a pool of sqlx.
+//! When one connection fails, all are replaced, since the others lead to the same server.
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,7 @@
 //! Where the scan for ready jobs starts.
+//!
+//! [`ScanStarts`] explains why that is not always the front of the queue. A drain must not miss the jobs before the
+//! start, so before it ends, it checks from the front without locks (`Driver::has_skipped_jobs`).
 
 use std::{collections::HashMap, time::Duration};
 

@@ -1,4 +1,7 @@
 //! The places of groups. `0005_routes.sql` describes how they are stored.
+//!
+//! A job joins its group when it is due: at its push, or when a claim finds it without a place. So any code may make a
+//! job ready, and the limit of the group still holds.
 
 use goqueue_core::{
     QueueName,

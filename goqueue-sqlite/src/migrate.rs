@@ -1,4 +1,6 @@
 //! Opens the file and migrates its tables.
+//!
+//! The version of the schema is stored as a view, so that it survives a dump without data.
 
 use std::path::Path;
 

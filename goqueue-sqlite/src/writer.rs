@@ -3,6 +3,12 @@
 //! SQLite has one writer at a time, and a commit costs far more than a statement. So all calls go to
 //! one thread, which runs those that are pending in one transaction. A single caller never waits for
 //! others, and many callers share each commit.
+//!
+//! While a worker waits for jobs, the thread reads `PRAGMA data_version`, by default every 5 ms. It changes with each
+//! commit of another connection, so jobs of other programs and of `enqueue_in` are found without polling the tables.
+//!
+//! Each transaction first checks that the file is still there. SQLite would continue to write to a deleted file, and
+//! all jobs stored from then on would be lost.
 
 use std::{
     io,

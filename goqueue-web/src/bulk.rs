@@ -1,5 +1,8 @@
 //! Retries or deletes many dead letters. Each request does one step and returns a page with the form of the next one,
 //! so the action can be stopped, repeated and continued.
+//!
+//! The server keeps no state, so an action also survives its restart. The form has the time at which it was made, which
+//! leaves out the jobs that die later.
 
 use goqueue_core::{
     JobId, QueueName, Result,

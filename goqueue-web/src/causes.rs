@@ -1,4 +1,7 @@
 //! The failures of all queues, grouped by their cause: the name of the job and its error.
+//!
+//! Only the constant part of an error counts: its first line, without addresses and without words that contain digits.
+//! The link to a cause contains this text, so it keeps its meaning over time.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},

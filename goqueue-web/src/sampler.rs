@@ -1,4 +1,7 @@
 //! The counts of all queues, read once for all visitors.
+//!
+//! Reading takes at most a twentieth of the time, except after an action. While the backend is unavailable, the last
+//! numbers stay, with their age and the cause.
 
 use std::{
     collections::{BTreeMap, VecDeque},

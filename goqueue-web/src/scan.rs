@@ -1,4 +1,6 @@
 //! Reads a bounded part of several lists of jobs, and notes how far it got in each.
+//!
+//! Lists and searches both use it. It reads a page of each list in turn.
 
 use std::{collections::VecDeque, time::Duration};
 

@@ -1,5 +1,8 @@
 //! Runs live jobs now, or cancels them. The form has the ids of the jobs that are left, so the action affects just the jobs
 //! that were confirmed, each once, and can be stopped and continued.
+//!
+//! A time, as for dead letters, would not do: a retry that fails again returns to its list, and would be run until its
+//! attempts are used up.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,6 @@
 //! Output of the commands: tables and JSON.
+//!
+//! Control characters are escaped here, where text is printed, so that no command can forget it.
 
 pub(crate) mod style;
 pub(crate) mod table;

@@ -16,7 +16,14 @@
 //! - Per partition, group and **open** message (read and not acked): its attempt, the time it
 //!   becomes visible again, the receipt of its last delivery, and whether it blocks its partition.
 //!   Acking removes the record, so `watermark = (lowest open offset) - 1`, or the cursor when
-//!   nothing is open. No query's cost grows with the number of acked messages.
+//!   nothing is open. No query's cost grows with the number of acked messages, and a stuck
+//!   message does not keep later ones from being acked.
+//!
+//! # Receipts
+//!
+//! Each fetch has a random [`Receipt`], which is stored with its messages. Settling with another receipt changes
+//! nothing. Settling with the latest one works even after the lease or the visibility timeout has expired, unless the
+//! message was delivered again. So a lease is needed to fetch, but not to settle.
 
 mod deliveries;
 mod heartbeats;

@@ -3,6 +3,8 @@
 //! Each partition worker has its own queue and checks its free space before fetching, so no message
 //! spends its visibility timeout waiting for space. The queues are drained round-robin, so a long
 //! one does not delay the others.
+//!
+//! Unlike a channel, the buffer also lets a worker take back the messages that were not delivered.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},

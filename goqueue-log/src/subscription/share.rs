@@ -1,4 +1,7 @@
 //! Distributes partitions evenly over a group's subscribers. Does no I/O.
+//!
+//! Idle partitions are not assigned: only those with new messages or a lag within the last two lease durations count
+//! towards the shares. All subscribers see the same offsets, so they compute the same shares.
 
 use std::{
     collections::{HashMap, HashSet},

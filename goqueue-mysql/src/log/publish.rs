@@ -2,6 +2,10 @@
 //!
 //! A partition's row is locked from assigning offsets until the commit. So offsets are committed in
 //! order, and a reader never encounters a new message below one it has seen.
+//!
+//! Long batches are stored in chunks, with prepared statements of a few fixed sizes. If a later chunk has an id that
+//! exists already, the call starts over, or returns to a savepoint if it is in the program's transaction. Otherwise its
+//! own earlier chunks would count as duplicates.
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -1,4 +1,7 @@
 //! What each sentinel has said, and which primary follows from that.
+//!
+//! The answer with the highest epoch wins, not the first one: that may come from a sentinel that is cut off together
+//! with a former primary.
 
 use redis::RedisError;
 

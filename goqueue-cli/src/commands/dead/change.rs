@@ -1,4 +1,8 @@
 //! Retrying and deleting dead letters, step by step, so that an interrupt loses nothing.
+//!
+//! Each step changes a few dead letters by id and is atomic, so the command can be interrupted and repeated. SQS shows
+//! a dead letter only to a receiver, so each step would have to go through all of them. There the driver makes one pass
+//! instead, in batches that always finish once they have started.
 
 use goqueue::{
     JobId, QueueName,
