@@ -111,7 +111,10 @@ impl Pool {
 
 /// Session settings, whatever the server's defaults: autocommit,
 /// and locks on only the rows that statements name.
-const SESSION: &str = "SET SESSION autocommit = 1; \
+///
+/// MariaDB would turn a list of 1,000 values or more into a join. It may then scan the table for that statement, and wait
+/// for the uncommitted job of an open transaction.
+const SESSION: &str = "SET SESSION autocommit = 1 /*M! , in_predicate_conversion_threshold = 0 */; \
                        SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
 
 /// How long a statement waits for locks. A call that times out is retried while its caller waits;
