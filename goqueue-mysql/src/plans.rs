@@ -118,7 +118,9 @@ fn uses(plan: &[[String; 4]], key: &str) {
         .filter(|[table, ..]| table != "verdict" && table != "ended")
         .collect();
     assert!(!ours.is_empty(), "{plan:?}");
-    for [_, kind, used, extra] in ours {
+    for [table, kind, used, extra] in ours {
+        // See `scan.sql`.
+        let key = if table == "claimed" { "PRIMARY" } else { key };
         assert_eq!(used, key, "{plan:?}");
         assert!(!matches!(kind.as_str(), "ALL" | "index"), "{plan:?}");
         assert!(

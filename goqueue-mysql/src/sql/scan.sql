@@ -2,8 +2,15 @@
 -- `ready` in order: nothing is sorted, and only the returned rows are locked.
 -- `from`: nothing, or AND ((visible_after = n AND seq > n) OR visible_after > n); `except`: nothing,
 -- or AND seq NOT IN (…).
-SELECT seq, visible_after, ordering_key FROM {prefix}_jobs FORCE INDEX (ready)
+--
+-- Only MySQL runs the parts in `/*!80000 */`: it reads `ready` without locks, and locks each job by its primary key.
+-- A locking read would also meet uncommitted jobs, and make their transactions hold locks in `ready`. At REPEATABLE READ,
+-- MySQL extends such a lock to the gap before the job when it splits a page, which blocks releases.
+-- MariaDB does the same, but has no `OF` with which to prevent it.
+-- `ordering_key` comes from `job`, since the server may scan all of an index that has every column it needs.
+SELECT seq, visible_after, job.ordering_key FROM {prefix}_jobs job FORCE INDEX (ready)
+/*!80000 STRAIGHT_JOIN {prefix}_jobs claimed FORCE INDEX (PRIMARY) USING (seq, queue, visible_after) */
 WHERE queue = {queue} AND visible_after <= {now} {from} {except}
 ORDER BY queue, visible_after, seq
 LIMIT {limit}
-FOR UPDATE SKIP LOCKED;
+FOR UPDATE /*!80000 OF claimed */ SKIP LOCKED;

@@ -5,6 +5,7 @@ mod conformance;
 mod diagnose;
 mod direct_dispatch;
 mod faults;
+mod gap_locks;
 mod given_up;
 mod large_batches;
 mod locked_keys;
