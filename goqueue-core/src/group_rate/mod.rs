@@ -16,6 +16,9 @@ use crate::{
 
 /// Starts within this fraction of the rate's time share an entry, which bounds the size of a record.
 const SLICES: u64 = 64;
+/// A turn is at most this far away, or one window if that is longer, in microseconds: ten minutes. The jobs before it may
+/// never come back, if they are cancelled or purged.
+const LONGEST_TURN: u64 = 600_000_000;
 
 /// Counts the start of a job, or returns how long it has to wait.
 pub(crate) async fn start(
@@ -81,7 +84,7 @@ impl Starts {
         let turn = if is_next || used + (self.waiting.len() as u64) < most {
             free
         } else {
-            free.max(self.last_turn() + spacing)
+            free.max((self.last_turn() + spacing).min(now + period.max(LONGEST_TURN)))
         };
 
         // The clock is rounded down to milliseconds.
@@ -103,6 +106,19 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn jobs_that_never_come_back_hold_up_a_new_one_for_at_most_one_window() {
+        const HOUR: u64 = 3_600_000_000;
+        let (mut record, now) = (Starts::default(), HOUR * 9);
+        for job in 0..100 {
+            record.ask(job, now, 12, HOUR);
+        }
+        // The window has a millisecond more, since the clock is rounded.
+        let turn = record.ask(100, now, 12, HOUR);
+        assert_eq!(turn, now + HOUR + 1_000);
+        assert_eq!(record.ask(100, turn, 12, HOUR), turn);
+    }
 
     #[test]
     fn a_backlog_uses_the_rate_without_exceeding_it_and_waits_few_times() {
