@@ -2,6 +2,9 @@
 //!
 //! The caller whose write releases a job pushes it. If that caller is lost, its own job is delivered again and finds its end
 //! recorded. Such a caller *repairs*: it pushes all that is released and not known to be queued.
+//!
+//! Callbacks and the jobs of a workflow are *dependents*: they wait in the store until one conditional write of the head
+//! releases them. Nothing else is needed, so drivers know nothing of batches.
 
 use std::time::Duration;
 
@@ -12,7 +15,11 @@ use super::{
     ledger::{CHUNK, Ledger, random},
     marks::Mark,
 };
-use crate::{error::Result, job::membership::Role};
+use crate::{
+    error::Result,
+    job::membership::Role,
+    store::{Entry, Write},
+};
 
 /// Changes a head, and returns whether to repair. Called again after a conflict.
 type Change<'a> = &'a (dyn Fn(&mut Head) -> bool + Sync);
@@ -21,6 +28,15 @@ type Change<'a> = &'a (dyn Fn(&mut Head) -> bool + Sync);
 const PUSH_AGAIN: u64 = 1_000;
 /// The time after which a timer takes over a push from another caller.
 const OTHER_SENDER: u64 = 10_000;
+
+/// A head after a change.
+struct Decided {
+    head: Head,
+    /// The dependents that the caller has to push.
+    released: Vec<usize>,
+    /// Whether this change has ended the batch.
+    has_ended: bool,
+}
 
 impl Ledger {
     /// Records the ends of jobs, and enqueues what they release.
@@ -146,66 +162,78 @@ impl Ledger {
 
     /// Stores a change with all that follows from it. Returns the dependents that this caller has to push.
     async fn decide(&self, token: u64, change: Change<'_>) -> Result<(Option<Head>, Vec<usize>)> {
-        let mut conflicts = 0;
-        loop {
-            let now = self.now().await?;
-            let Some(found) = self.read::<Head>(self.head_key()).await? else {
-                return Ok((None, Vec::new()));
-            };
-            let (before, mut head) = (&found.value, found.value.clone());
-            // A driver that repeats a write reports a conflict if another write has followed the first try.
-            let repairs = change(&mut head) || head.senders.contains(&token);
-            let ended = match head.kind {
-                _ if head.is_final() || !head.is_sealed => None,
-                Kind::Batch => self.counts_at_end(&head).await?,
-                Kind::Workflow => Some(self.graph().await?.release(&mut head))
-                    .filter(|counts| counts.pending == 0),
-            };
-            head.conclude(ended, now);
-            let mut released = head.dependents.positions(Mark::Released);
-            let is_new = |at: &usize| before.dependents.get(*at) != Mark::Released;
-            if released.is_empty() {
-                head.senders.clear();
-            } else if released.iter().any(is_new) {
-                head.add_sender(token);
-            }
-            if !repairs
-                && !released.iter().all(is_new)
-                && (head.kind == Kind::Batch || head == *before)
-            {
-                // Another caller has acted on this one's end, and may have no job left that would be delivered again.
-                self.check_at(now + OTHER_SENDER).await?;
-            }
-            if head.kind == Kind::Batch
-                && (before.state, head.state) == (BatchState::Failed, BatchState::Running)
-            {
-                // The last member may fail before this write, and then finds nothing to change.
-                self.check_at(now + OTHER_SENDER).await?;
-            }
-            released.retain(|at| repairs || is_new(at));
-            head.has_copies |= !released.iter().all(is_new);
-            if head == *before {
-                self.remember(&head);
-                return Ok((Some(head), released));
-            }
-            head.changed_at = now;
-            if head.state != before.state {
-                head.ended_at = (head.state != BatchState::Running).then_some(now);
-            }
-            if self
-                .swap(self.head_key(), Some(&found.stored), &head, &mut conflicts)
-                .await?
-            {
-                self.remember(&head);
-                if head.state != before.state && head.ended_at.is_some() {
-                    self.report_end(&head);
-                    if head.is_final() {
-                        self.delete_unused_jobs(&head).await;
-                    }
-                }
-                return Ok((Some(head), released));
+        let clock = self.clock().await?;
+        let decide = |entry| self.follow(entry, token, change, clock.earliest());
+        let Some(decided) = self.store()?.update(self.head_key(), decide).await? else {
+            return Ok((None, Vec::new()));
+        };
+        self.remember(&decided.head);
+        if decided.has_ended {
+            self.report_end(&decided.head);
+            if decided.head.is_final() {
+                self.delete_unused_jobs(&decided.head).await;
             }
         }
+        Ok((Some(decided.head), decided.released))
+    }
+
+    /// Applies a change to a head, with all that follows from it.
+    async fn follow(
+        &self,
+        mut entry: Entry<Head>,
+        token: u64,
+        change: Change<'_>,
+        now: u64,
+    ) -> Result<(Option<Write>, Option<Decided>)> {
+        if !entry.exists() {
+            return Ok((None, None));
+        }
+        let (before, mut head) = (&entry.value, entry.value.clone());
+        // A driver that repeats a write reports a conflict if another write has followed the first try.
+        let repairs = change(&mut head) || head.senders.contains(&token);
+        let ended = match head.kind {
+            _ if head.is_final() || !head.is_sealed => None,
+            Kind::Batch => self.counts_at_end(&head).await?,
+            Kind::Workflow => {
+                Some(self.graph().await?.release(&mut head)).filter(|counts| counts.pending == 0)
+            }
+        };
+        head.conclude(ended, now);
+        let mut released = head.dependents.positions(Mark::Released);
+        let is_new = |at: &usize| before.dependents.get(*at) != Mark::Released;
+        if released.is_empty() {
+            head.senders.clear();
+        } else if released.iter().any(is_new) {
+            head.add_sender(token);
+        }
+        if !repairs && !released.iter().all(is_new) && (head.kind == Kind::Batch || head == *before)
+        {
+            // Another caller has acted on this one's end, and may have no job left that would be delivered again.
+            self.check_at(now + OTHER_SENDER).await?;
+        }
+        if head.kind == Kind::Batch
+            && (before.state, head.state) == (BatchState::Failed, BatchState::Running)
+        {
+            // The last member may fail before this write, and then finds nothing to change.
+            self.check_at(now + OTHER_SENDER).await?;
+        }
+        released.retain(|at| repairs || is_new(at));
+        head.has_copies |= !released.iter().all(is_new);
+        let (is_changed, has_new_state) = (head != *before, head.state != before.state);
+        if is_changed {
+            head.changed_at = now;
+        }
+        if has_new_state {
+            head.ended_at = (head.state != BatchState::Running).then_some(now);
+        }
+        entry.value = head;
+        let write = is_changed.then(|| entry.write());
+        let decided = Decided {
+            has_ended: has_new_state && entry.value.ended_at.is_some(),
+            head: entry.value,
+            released,
+        };
+        Ok((write, Some(decided)))
     }
 
     /// Pushes dependents, and returns their new marks.

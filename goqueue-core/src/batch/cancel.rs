@@ -14,16 +14,16 @@ use super::{
     definition::{Listed, StoredJob},
     graph::NodeState,
     head::{CALLBACKS, CANCEL_WAIT, Head, Kind},
-    ledger::{Ledger, insert},
+    ledger::Ledger,
     marks::Mark,
     scan::{LIVE, SHORT_SCAN},
 };
 use crate::{
-    driver::{PageRequest, RecordKey, RecordWrite, Removal},
+    driver::{PageRequest, RecordKey, Removal},
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
     queue::Queue,
-    state::Versioned,
+    store::{Versioned, Write},
     workflow::MAX_JOBS,
 };
 
@@ -110,7 +110,11 @@ impl Ledger {
     }
 
     pub(super) async fn is_cancelled_early(&self) -> Result<bool> {
-        Ok(self.read::<Early>(self.early_key()).await?.is_some())
+        Ok(self
+            .store()?
+            .get::<Early>(&self.early_key())
+            .await?
+            .is_some())
     }
 
     /// Cancels a batch that has no head, if a [`BatchStart`] may still create it.
@@ -126,11 +130,9 @@ impl Ledger {
         // It may be in an open transaction or an outbox.
         let may_come = self.id.is_packed(kind) && now < self.id.time() + KEEP_PENDING;
         if start.is_some() || may_come {
-            let write = RecordWrite {
-                expires_in: Some(Duration::from_millis(KEEP_CANCELLED)),
-                ..insert(self.early_key(), &Early { at: now })
-            };
-            self.write(&[write]).await?;
+            let write = Write::insert(self.early_key(), &Early { at: now });
+            let keep = Duration::from_millis(KEEP_CANCELLED);
+            self.store()?.write_one(write.expires_in(keep)).await?;
         }
         // The worker that unpacks it either sees that record, or has stored the head by now.
         match (self.head().await?, start) {
@@ -159,7 +161,7 @@ impl WorkflowJob {
         id: JobId,
         searches: bool,
     ) -> Result<Option<Self>> {
-        if queue.state_store().is_none() {
+        if queue.optional_store().is_none() {
             return Ok(None);
         }
         let workflows = match BatchId::of_job(id) {
@@ -235,11 +237,11 @@ async fn begun_before(queue: &Queue, job: JobId) -> Result<Vec<BatchId>> {
         limit: SEARCHED,
         after: Some(Ledger::new(queue, next_millisecond).index_key(kind).id),
     };
-    let list = queue.state("workflows")?.list(kind.as_str(), page);
-    let records = queue.within_deadline("read state", list).await?.items;
-    let ids = records.into_iter().filter_map(|(id, record)| {
-        Versioned::<Listed>::decode_or_warn(&RecordKey::new(kind.as_str(), id), &record)
-    });
+    let listed = queue.store("workflows")?.list(kind.as_str(), page).await?;
+    let ids = listed
+        .items
+        .iter()
+        .filter_map(|(key, record)| Versioned::<Listed>::decode_or_warn(key, record));
     Ok(ids
         .map(|listed| listed.value.id)
         .filter(|id| !id.is_of_workflow() && id.time() + BUILDING > own.time())

@@ -69,10 +69,11 @@ impl Ledger {
         if !self.delete_copies(head).await? {
             return Ok(false);
         }
-        self.write(&Vec::from_iter(self.key_removal(head).await?))
-            .await?;
+        if let Some(removal) = self.key_removal(head).await? {
+            self.store()?.write_one(removal).await?;
+        }
         self.delete_pages(head).await?;
-        self.delete(vec![self.head_key()]).await?;
+        self.store()?.forget(&[self.head_key()]).await?;
         Ok(true)
     }
 
@@ -84,7 +85,7 @@ impl Ledger {
         documents.push(self.graph_key());
         others.push(self.index_key(kind));
         self.delete_documents(&documents).await?;
-        self.delete(others).await
+        self.store()?.forget(&others).await
     }
 
     /// Deletes the payloads that a batch in a final state will never push. After an error they go with the batch.

@@ -1,4 +1,5 @@
 //! Chooses one of the copies of a job. A push is repeated if it is unknown whether it took effect, and backends store both.
+//! So each push has a token, and the first token that is stored here wins.
 
 use std::time::Duration;
 
@@ -9,13 +10,14 @@ use super::{
     add::CREATOR,
     cleanup::KEEP_PENDING,
     head::Head,
-    ledger::{CHUNK, Ledger, insert},
+    ledger::{CHUNK, Ledger},
     marks::Mark,
 };
 use crate::{
-    driver::{PageRequest, RecordKey, RecordWrite, WriteOutcome},
+    driver::RecordKey,
     error::Result,
     job::{Envelope, JobId, QueueName, membership::JobCopy},
+    store::{Pages, Write},
 };
 
 const COPY: &str = "batchcopy";
@@ -40,8 +42,7 @@ impl Ledger {
     /// Returns the copies that were chosen for these keys.
     pub(super) async fn chosen(&self, keys: &[String]) -> Result<Vec<Option<Chosen>>> {
         let keys: Vec<_> = keys.iter().map(|key| self.copy_key(key)).collect();
-        let found = self.read_all(&keys).await?;
-        Ok(found.into_iter().map(|found| Some(found?.value)).collect())
+        self.store()?.get_all(&keys).await
     }
 
     /// Returns the copy of `key` that an interrupted attempt has pushed, if that is the holder of a unique key.
@@ -78,17 +79,17 @@ impl Ledger {
                 is_repeated: false,
             };
             chosen.push(own);
-            writes.push(RecordWrite {
+            let write = Write::insert(self.copy_key(&copy.key), &own);
+            let keep = head.deadline.saturating_add(head.keep.max(KEEP_PENDING));
+            writes.push(match copy.key.contains('-') {
                 // The keys of added members are not known, so their records are found by listing them.
-                expires_in: (!copy.key.contains('-')).then(|| {
-                    Duration::from_millis(head.deadline.saturating_add(head.keep.max(KEEP_PENDING)))
-                }),
-                ..insert(self.copy_key(&copy.key), &own)
+                true => write.listed(),
+                false => write.expires_in(Duration::from_millis(keep)),
             });
         }
-        let outcomes = self.write(&writes).await?;
-        let (taken, keys): (Vec<_>, Vec<_>) = (0..outcomes.len())
-            .filter(|at| outcomes[*at] == WriteOutcome::Conflict)
+        let done = self.store()?.write(writes).await?;
+        let (taken, keys): (Vec<_>, Vec<_>) = (0..done.len())
+            .filter(|at| !done[*at])
             .map(|at| (at, copies[at].0.key.clone()))
             .unzip();
         for (at, first) in taken.into_iter().zip(self.chosen(&keys).await?) {
@@ -100,28 +101,17 @@ impl Ledger {
 
     /// Deletes the choices. Returns false if some are left.
     pub(super) async fn delete_copies(&self, head: &Head) -> Result<bool> {
-        let prefix = self.copy_key("").id;
-        let (mut after, mut lists) = ((head.added > 0).then(|| prefix.clone()), 0);
-        while after.is_some() {
+        let (store, prefix) = (self.store()?, self.copy_key("").id);
+        let (mut pages, mut lists) = (Pages::after(prefix.clone(), CHUNK), 0);
+        while head.added > 0 && pages.position().is_some_and(|id| id.starts_with(&prefix)) {
             if lists == MAX_LISTS {
                 return Ok(false);
             }
             lists += 1;
-            let list = self.store()?.list(
-                COPY,
-                PageRequest {
-                    limit: CHUNK,
-                    after,
-                },
-            );
-            let page = self.queue.within_deadline("read state", list).await?;
-            let own = page
-                .items
-                .into_iter()
-                .filter(|(id, _)| id.starts_with(&prefix));
-            self.delete(own.map(|(id, _)| RecordKey::new(COPY, id)).collect())
-                .await?;
-            after = page.next.filter(|next| next.starts_with(&prefix));
+            let listed = pages.next(|page| store.list(COPY, page)).await?;
+            let mut keys: Vec<_> = listed.into_iter().flatten().map(|(key, _)| key).collect();
+            keys.retain(|key| key.id.starts_with(&prefix));
+            store.forget(&keys).await?;
         }
         let is_used = |at: &usize| head.dependents.get(*at) != Mark::Void;
         let dependents = (0..head.dependents.0.len()).filter(is_used);
@@ -136,7 +126,7 @@ impl Ledger {
             .iter()
             .map(|key| self.copy_key(key))
             .chain([self.early_key()]);
-        self.delete(keys.collect()).await?;
+        store.forget(&Vec::from_iter(keys)).await?;
         Ok(true)
     }
 }

@@ -7,12 +7,13 @@ use super::{
     definition::{Definition, Listed},
     documents::document,
     head::{CALLBACKS, Head, Kind, LONGEST_WAIT},
-    ledger::{Ledger, insert},
+    ledger::Ledger,
     marks::{Mark, Marks},
 };
 use crate::{
-    driver::{RecordKey, RecordWrite, WriteOutcome},
+    driver::RecordKey,
     error::{Error, Result},
+    store::Write,
 };
 
 /// The time after which a worker continues for a creator that has stored everything, in milliseconds.
@@ -23,11 +24,7 @@ pub(super) const TOO_LATE: u64 = 60_000;
 impl Ledger {
     /// Stores the records of a new batch, with `also` before its head. Repeating it changes nothing. Returns whether the
     /// head is new. A batch with a key is not listed yet.
-    pub(super) async fn create(
-        &self,
-        definition: Definition,
-        also: Option<RecordWrite>,
-    ) -> Result<bool> {
+    pub(super) async fn create(&self, definition: Definition, also: Option<Write>) -> Result<bool> {
         let Definition {
             mut head,
             graph,
@@ -62,8 +59,11 @@ impl Ledger {
             }
         }
         writes.extend(also);
-        self.write(&writes).await?;
-        let is_new = self.write(&[insert(self.head_key(), &head)]).await? == [WriteOutcome::Done];
+        self.store()?.write(writes).await?;
+        let is_new = self
+            .store()?
+            .write_one(Write::insert(self.head_key(), &head))
+            .await?;
         if is_new {
             self.remember(&head);
         }
@@ -71,11 +71,8 @@ impl Ledger {
     }
 
     /// Returns the write that lists the batch.
-    pub(super) fn listing(&self, kind: Kind) -> RecordWrite {
-        RecordWrite {
-            expires_in: None,
-            ..insert(self.index_key(kind), &Listed { id: self.id })
-        }
+    pub(super) fn listing(&self, kind: Kind) -> Write {
+        Write::insert(self.index_key(kind), &Listed { id: self.id }).listed()
     }
 
     /// Creates a batch without a key, awaits `fill`, and lets the batch end. Cancels it after an error, or if this future is
@@ -93,8 +90,9 @@ impl Ledger {
                 return self.commit(false).await;
             }
             definition.head.is_sealed = true;
-            let timer = self.timer(self.now().await? + TAKE_OVER, None).await?;
-            let key = timer.key.clone();
+            let (key, timer) = self
+                .timer(self.now().await? + TAKE_OVER, None, None)
+                .await?;
             self.create(definition, Some(timer)).await?;
             self.start(key, false).await
         };
@@ -121,7 +119,9 @@ impl Ledger {
     }
 
     pub(super) async fn stop_timer(&self, timer: RecordKey) {
-        if let Err(error) = self.delete(vec![timer]).await {
+        if let Ok(store) = self.store()
+            && let Err(error) = store.forget(&[timer]).await
+        {
             tracing::debug!(%error, batch = %self.id, "failed to delete a timer; it fires once");
         }
     }

@@ -2,10 +2,11 @@
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::ledger::{CHUNK, Ledger, insert};
+use super::ledger::{CHUNK, Ledger};
 use crate::{
-    driver::{RecordKey, RecordWrite},
+    driver::RecordKey,
     error::{Error, Result},
+    store::Write,
 };
 
 /// The bytes of JSON per record. Escaping at most doubles them.
@@ -25,14 +26,14 @@ fn part_key(key: &RecordKey, part: usize) -> RecordKey {
 }
 
 /// Returns the writes of a document. The types of documents have nothing that cannot be encoded.
-pub(super) fn document(key: &RecordKey, value: &impl Serialize) -> Vec<RecordWrite> {
+pub(super) fn document(key: &RecordKey, value: &impl Serialize) -> Vec<Write> {
     let json = serde_json::to_string(value).unwrap_or_default();
     let (parts, start) = (json.len().div_ceil(PART), |part| {
         json.floor_char_boundary(part * PART)
     });
     let write = |part| {
         let text = json[start(part)..start(part + 1)].into();
-        insert(part_key(key, part), &Part { parts, text })
+        Write::insert(part_key(key, part), &Part { parts, text })
     };
     (0..parts).map(write).collect()
 }
@@ -44,19 +45,19 @@ impl Ledger {
         keys: &[RecordKey],
     ) -> Result<Vec<Option<T>>> {
         let mut documents = Vec::with_capacity(keys.len());
-        let firsts = self.read_all::<Part>(keys).await?;
+        let firsts = self.store()?.get_all::<Part>(keys).await?;
         for (key, first) in keys.iter().zip(firsts) {
             let damaged = |source| Error::Record {
                 record: format!("{} {}", key.kind, key.id),
                 source,
             };
-            let Some(Part { parts, text }) = first.map(|first| first.value) else {
+            let Some(Part { parts, text }) = first else {
                 documents.push(None);
                 continue;
             };
             let rest: Vec<_> = (1..parts).map(|part| part_key(key, part)).collect();
-            let mut rest = self.read_all::<Part>(&rest).await?.into_iter();
-            let text = rest.try_fold(text, |text, part| Some(text + &part?.value.text));
+            let mut rest = self.store()?.get_all::<Part>(&rest).await?.into_iter();
+            let text = rest.try_fold(text, |text, part| Some(text + &part?.text));
             let document = text.map(|text| serde_json::from_str(&text)).transpose();
             documents.push(document.map_err(damaged)?);
         }
@@ -65,13 +66,13 @@ impl Ledger {
 
     pub(super) async fn delete_documents(&self, keys: &[RecordKey]) -> Result<()> {
         for keys in keys.chunks(CHUNK) {
-            let (firsts, mut all) = (self.read_all::<Part>(keys).await?, Vec::new());
+            let (firsts, mut all) = (self.store()?.get_all::<Part>(keys).await?, Vec::new());
             for (key, first) in keys.iter().zip(firsts) {
                 // The first part goes last, since it tells of the others.
-                let parts = first.map_or(0, |first| first.value.parts);
+                let parts = first.map_or(0, |first| first.parts);
                 all.extend((0..parts).rev().map(|part| part_key(key, part)));
             }
-            self.delete(all).await?;
+            self.store()?.forget(&all).await?;
         }
         Ok(())
     }

@@ -10,10 +10,10 @@ use super::{
     marks::Counts,
 };
 use crate::{
-    driver::{Page, PageRequest, RecordKey},
+    driver::{Page, PageRequest},
     error::{Error, Result},
     queue::Queue,
-    state::Versioned,
+    store::Versioned,
 };
 
 /// The first and the longest pause between two polls.
@@ -52,16 +52,10 @@ impl Queue {
         kind: Kind,
         page: PageRequest,
     ) -> Result<Page<BatchStatus>> {
-        let list = self
-            .state("batches and workflows")?
-            .list(kind.as_str(), page);
-        let Page {
-            items: records,
-            next,
-        } = self.within_deadline("read state", list).await?;
+        let store = self.store("batches and workflows")?;
+        let listed = store.list(kind.as_str(), page).await?;
         let mut items = Vec::new();
-        for (key, record) in records {
-            let key = RecordKey::new(kind.as_str(), key);
+        for (key, record) in listed.items {
             let Some(listed) = Versioned::<Listed>::decode_or_warn(&key, &record) else {
                 continue;
             };
@@ -77,7 +71,10 @@ impl Queue {
                 status => items.push(status?),
             }
         }
-        Ok(Page { items, next })
+        Ok(Page {
+            items,
+            next: listed.next,
+        })
     }
 }
 

@@ -12,11 +12,11 @@ use super::{
     ledger::Ledger,
 };
 use crate::{
-    driver::{RecordKey, RecordWrite, WriteCondition},
+    driver::RecordKey,
     error::Result,
     job::{check_key, hash_key},
     queue::Queue,
-    state::Versioned,
+    store::{Attempt, Write, decode, until_written},
 };
 
 #[derive(Serialize, Deserialize)]
@@ -48,16 +48,11 @@ impl Queue {
 
     pub(crate) async fn find_by_key(&self, kind: Kind, key: &str) -> Result<Option<Batch>> {
         check(key)?;
-        // This ledger only lends its calls.
-        let any = Ledger::new(self, BatchId(uuid::Uuid::nil()));
-        let Some(Versioned {
-            value: Keyed { id },
-            ..
-        }) = any.read(record_key(kind, key)).await?
-        else {
+        let store = self.store("batches and workflows")?;
+        let Some(Keyed { id }) = store.get(&record_key(kind, key)).await? else {
             return Ok(None);
         };
-        let head = any.other(id).head().await?;
+        let head = Ledger::new(self, id).head().await?;
         Ok(head.map(|_| Batch {
             kind,
             ..self.batch_by_id(id)
@@ -73,47 +68,47 @@ impl Ledger {
         definition: Definition,
     ) -> Result<(Self, Arc<Head>)> {
         let (kind, dependents) = (definition.head.kind, definition.dependents.len());
-        let (mut definition, mut conflicts) = (Some(definition), 0);
-        loop {
-            let found = self.read::<Keyed>(record_key(kind, key)).await?;
-            if let Some(found) = &found {
-                let holder = self.other(found.value.id);
-                if let Some(head) = holder.head().await? {
-                    if !head.is_sealed {
-                        holder.write(&[holder.listing(kind)]).await?;
-                    }
-                    if holder.id != self.id && definition.is_none() {
-                        self.delete(vec![self.head_key()]).await?;
-                        self.delete_definition(kind, dependents).await?;
-                    }
-                    return Ok((holder, head));
-                }
-            }
-            if let Some(definition) = definition.take() {
-                self.create(definition, None).await?;
-            } else if found
-                .as_ref()
-                .is_some_and(|found| found.value.id == self.id)
+        let (store, key) = (self.store()?, &record_key(kind, key));
+        // The definition is gone once it is stored.
+        let claim = |definition: Option<Definition>| async move {
+            let stored = store.read_one(key).await?;
+            let holder = decode::<Keyed>(key, stored.as_ref())?.map(|keyed| keyed.id);
+            if let Some(holder) = holder.map(|id| self.other(id))
+                && let Some(head) = holder.head().await?
             {
+                if !head.is_sealed {
+                    store.write_one(holder.listing(kind)).await?;
+                }
+                if holder.id != self.id && definition.is_none() {
+                    store.forget(&[self.head_key()]).await?;
+                    self.delete_definition(kind, dependents).await?;
+                }
+                return Ok(Attempt::Done((holder, head)));
+            }
+            if let Some(definition) = definition {
+                self.create(definition, None).await?;
+            } else if holder == Some(self.id) {
                 // This creator was so slow that a timer has deleted its records.
                 return Err(self.unknown(kind));
             }
-            let (stored, own) = (
-                found.as_ref().map(|found| &found.stored),
-                Keyed { id: self.id },
-            );
-            self.swap(record_key(kind, key), stored, &own, &mut conflicts)
-                .await?;
-        }
+            let own = Write::replace(key.clone(), stored.as_ref(), &Keyed { id: self.id });
+            store.write_one(own).await?;
+            // The next attempt finds the holder: this batch, or one whose creator was faster.
+            Ok(Attempt::Conflict(None))
+        };
+        until_written(Some(definition), claim).await
     }
 
     /// Returns the write that frees the key of this batch. `None` if it has none, or another batch has claimed it.
-    pub(super) async fn key_removal(&self, head: &Head) -> Result<Option<RecordWrite>> {
+    pub(super) async fn key_removal(&self, head: &Head) -> Result<Option<Write>> {
         let Some(key) = head.key.as_ref().map(|key| record_key(head.kind, key)) else {
             return Ok(None);
         };
-        let found = self.read::<Keyed>(key.clone()).await?;
-        let own = found.filter(|found| found.value.id == self.id);
-        Ok(own.map(|own| RecordWrite::new(key, WriteCondition::Version(own.stored.version), None)))
+        let stored = self.store()?.read_one(&key).await?;
+        let is_own =
+            decode::<Keyed>(&key, stored.as_ref())?.is_some_and(|keyed| keyed.id == self.id);
+        Ok(stored
+            .filter(|_| is_own)
+            .map(|own| Write::delete_if(key, own.version)))
     }
 }

@@ -3,36 +3,26 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use serde::{Serialize, de::DeserializeOwned};
-use tokio::{
-    sync::OnceCell,
-    time::{Instant, sleep},
-};
+use tokio::{sync::OnceCell, time::Instant};
 use uuid::Uuid;
 
 use super::{
     BatchId,
-    combiner::Combiner,
     graph::Graph,
     head::{Head, Kind},
 };
 use crate::{
-    driver::{Record, RecordKey, RecordWrite, StateStore, WriteCondition, WriteOutcome},
+    driver::RecordKey,
     error::{Error, Result},
     queue::Queue,
-    retry::{hash, jitter},
-    state::{Versioned, encode, replace, store_time},
+    retry::hash,
+    store::{Clock, Combiner, Entry, Reading, Store},
 };
 
 /// How long a head that was read counts as current. A cancellation takes this long to be noticed.
 pub(super) const FRESH: Duration = Duration::from_secs(1);
-/// The maximum number of records per call.
+/// The number of records that are kept in memory at a time.
 pub(super) const CHUNK: usize = 100;
-/// The expiry of records that a timer deletes. Without any, stores would also list them.
-pub(super) const UNTIL_DELETED: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-
-/// The last reading of the store's clock.
-pub(super) type Clock = Arc<Mutex<Option<(Instant, u64)>>>;
 
 /// The records of one batch, and what this process remembers of them.
 #[derive(Debug)]
@@ -56,7 +46,7 @@ impl Ledger {
         Self {
             queue: queue.clone(),
             id,
-            clock: Arc::clone(clock),
+            clock: clock.clone(),
             recent: Mutex::default(),
             reading: tokio::sync::Mutex::default(),
             graph: OnceCell::new(),
@@ -102,99 +92,22 @@ impl Ledger {
         self.key("batchoutput", dependent)
     }
 
-    pub(super) fn store(&self) -> Result<&dyn StateStore> {
-        self.queue.state("batches and workflows")
+    pub(crate) fn store(&self) -> Result<Store<'_>> {
+        self.queue.store("batches and workflows")
+    }
+
+    pub(super) async fn clock(&self) -> Result<Reading> {
+        self.clock.read(self.store()?, FRESH).await
     }
 
     /// Returns the time of the store, in milliseconds since the Unix epoch.
     pub(super) async fn now(&self) -> Result<u64> {
-        let last = *self.clock.lock();
-        if let Some((at, time)) = last.filter(|(at, _)| at.elapsed() < FRESH) {
-            return Ok(time + at.elapsed().as_millis() as u64);
-        }
-        let time = self
-            .queue
-            .within_deadline("read state", store_time(self.store()?))
-            .await?;
-        *self.clock.lock() = Some((Instant::now(), time));
-        Ok(time)
-    }
-
-    pub(super) async fn read_all<T: DeserializeOwned>(
-        &self,
-        keys: &[RecordKey],
-    ) -> Result<Vec<Option<Versioned<T>>>> {
-        let mut found = Vec::with_capacity(keys.len());
-        for keys in keys.chunks(CHUNK) {
-            let read = self.store()?.read(keys.to_vec());
-            let records = self.queue.within_deadline("read state", read).await?;
-            for (key, record) in keys.iter().zip(records) {
-                found.push(
-                    record
-                        .map(|record| Versioned::decode(key, &record))
-                        .transpose()?,
-                );
-            }
-        }
-        Ok(found)
-    }
-
-    pub(crate) async fn read<T: DeserializeOwned>(
-        &self,
-        key: RecordKey,
-    ) -> Result<Option<Versioned<T>>> {
-        Ok(self.read_all(&[key]).await?.pop().flatten())
-    }
-
-    pub(super) async fn write(&self, writes: &[RecordWrite]) -> Result<Vec<WriteOutcome>> {
-        let mut outcomes = Vec::with_capacity(writes.len());
-        for writes in writes.chunks(CHUNK) {
-            let write = self.store()?.write(writes.to_vec());
-            outcomes.extend(self.queue.within_deadline("write state", write).await?);
-        }
-        Ok(outcomes)
-    }
-
-    pub(super) async fn delete(&self, keys: Vec<RecordKey>) -> Result<()> {
-        for keys in keys.chunks(CHUNK) {
-            let forget = self.store()?.forget(keys.to_vec());
-            self.queue.within_deadline("write state", forget).await?;
-        }
-        Ok(())
-    }
-
-    /// Replaces a record. If it has changed since it was read, returns false when it is time to try again.
-    pub(super) async fn swap<T: Serialize + DeserializeOwned>(
-        &self,
-        key: RecordKey,
-        stored: Option<&Record>,
-        value: &T,
-        conflicts: &mut u32,
-    ) -> Result<bool> {
-        let (condition, record) = replace(stored, value);
-        let write = RecordWrite {
-            expires_in: Some(UNTIL_DELETED),
-            ..RecordWrite::new(key, condition, Some(record))
-        };
-        let began = Instant::now();
-        if self.write(&[write]).await? == [WriteOutcome::Done] {
-            return Ok(true);
-        }
-        // The workers of a batch often meet at one record, and the winner has then just left it.
-        *conflicts += 1;
-        if *conflicts > 2 {
-            let most = Duration::from_millis((1 << (*conflicts - 2).min(7)) - 1);
-            sleep(jitter(most, began)).await;
-        }
-        Ok(false)
+        Ok(self.clock().await?.earliest())
     }
 
     /// Reads the head. `None` if the batch does not exist yet, or no longer.
     pub(crate) async fn head(&self) -> Result<Option<Arc<Head>>> {
-        let head = self
-            .read(self.head_key())
-            .await?
-            .map(|found| Arc::new(found.value));
+        let head = self.store()?.get(&self.head_key()).await?.map(Arc::new);
         *self.recent.lock() = Some((Instant::now(), head.clone()));
         Ok(head)
     }
@@ -223,7 +136,7 @@ impl Ledger {
                 None => self.head().await,
             }
         };
-        self.queue.within_deadline("read state", read).await
+        self.store()?.within("read state", read).await
     }
 
     pub(super) fn unknown(&self, kind: Kind) -> Error {
@@ -245,21 +158,18 @@ impl Ledger {
 
     /// Like [`change_head`](Self::change_head), for a change that is no progress.
     pub(super) async fn update_head(&self, change: impl Fn(&mut Head)) -> Result<Head> {
-        let mut conflicts = 0;
-        loop {
-            let found = self.read::<Head>(self.head_key()).await?;
-            let found = found.ok_or_else(|| self.unknown(Kind::Batch))?;
-            let mut head = found.value.clone();
-            change(&mut head);
-            if head == found.value
-                || self
-                    .swap(self.head_key(), Some(&found.stored), &head, &mut conflicts)
-                    .await?
-            {
-                self.remember(&head);
-                return Ok(head);
+        let change = &change;
+        let update = |mut head: Entry<Head>| async move {
+            if !head.exists() {
+                return Err(self.unknown(Kind::Batch));
             }
-        }
+            let before = head.value.clone();
+            change(&mut head.value);
+            Ok(((head.value != before).then(|| head.write()), head.value))
+        };
+        let head = self.store()?.update(self.head_key(), update).await?;
+        self.remember(&head);
+        Ok(head)
     }
 
     pub(crate) async fn graph(&self) -> Result<&Graph> {
@@ -268,14 +178,6 @@ impl Ledger {
             graph.flatten().ok_or_else(|| self.unknown(Kind::Workflow))
         };
         self.graph.get_or_try_init(read).await
-    }
-}
-
-/// Returns the write of a record that keeps its first value.
-pub(super) fn insert(key: RecordKey, value: &impl Serialize) -> RecordWrite {
-    RecordWrite {
-        expires_in: Some(UNTIL_DELETED),
-        ..RecordWrite::new(key, WriteCondition::Absent, Some(encode(value)))
     }
 }
 

@@ -11,7 +11,7 @@ use super::{
     BatchId, BatchStart,
     add::Added,
     head::{CALLBACKS, Head},
-    ledger::{Clock, FRESH, Ledger},
+    ledger::{FRESH, Ledger},
     marks::Mark,
 };
 use crate::{
@@ -20,6 +20,7 @@ use crate::{
     error::Result,
     job::membership::{Membership, Role},
     queue::Queue,
+    store::Clock,
     worker::{
         RunningJob,
         lease::running::{RunningSet, StopReason},

@@ -7,7 +7,6 @@ mod advance;
 mod builder;
 pub(crate) mod cancel;
 mod cleanup;
-mod combiner;
 mod copies;
 mod create;
 pub(crate) mod definition;

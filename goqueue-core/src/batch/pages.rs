@@ -1,4 +1,7 @@
 //! The marks of the members of a batch, 1,024 per record.
+//!
+//! An end sets a mark and counts nothing up, so a job that ends twice counts once. The head is only checked when a page has no
+//! pending member left, or a member is dead.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +13,7 @@ use super::{
     ledger::{CHUNK, Ledger},
     marks::{Counts, Mark, Marks},
 };
-use crate::{driver::RecordKey, error::Result, job::membership::Role};
+use crate::{driver::RecordKey, error::Result, job::membership::Role, store::Entry};
 
 const PAGE: u64 = 1_024;
 /// The first number of members that other members add. These count once they have a mark, those of the creator without.
@@ -63,10 +66,8 @@ impl Ledger {
     }
 
     pub(super) async fn mark_of(&self, member: u64) -> Result<Mark> {
-        let page = self.read::<Page>(self.page_key(member / PAGE)).await?;
-        Ok(page.map_or(Mark::Unset, |page| {
-            page.value.marks.get((member % PAGE) as usize)
-        }))
+        let page: Option<Page> = self.store()?.get(&self.page_key(member / PAGE)).await?;
+        Ok(page.unwrap_or_default().marks.get((member % PAGE) as usize))
     }
 
     /// Returns the mark of a job itself, also if it has fanned out.
@@ -111,35 +112,23 @@ impl Ledger {
         number: u64,
         marks: Vec<(usize, Mark)>,
     ) -> Result<Marked> {
-        let mut conflicts = 0;
-        loop {
-            let now = self.now().await?;
-            let found = self.read::<Page>(self.page_key(number)).await?;
-            let (stored, page) = found.map(|found| (found.stored, found.value)).unzip();
-            let mut page = page.unwrap_or_default();
+        let (clock, marks) = (self.clock().await?, &marks);
+        let mark = |mut entry: Entry<Page>| async move {
+            let page = &mut entry.value;
             let (before, mut is_repeated) = (page.marks.clone(), false);
-            for (at, mark) in &marks {
+            for (at, mark) in marks {
                 is_repeated |= page.marks.record(*at, *mark);
             }
-            page.changed_at = now;
-            if page.marks == before
-                || self
-                    .swap(
-                        self.page_key(number),
-                        stored.as_ref(),
-                        &page,
-                        &mut conflicts,
-                    )
-                    .await?
-            {
-                let mut counts = Counts::default();
-                page.count(number, head, &mut counts);
-                return Ok(Marked {
-                    is_repeated,
-                    has_pending: counts.pending > 0,
-                });
-            }
-        }
+            page.changed_at = clock.earliest();
+            let mut counts = Counts::default();
+            page.count(number, head, &mut counts);
+            let marked = Marked {
+                is_repeated,
+                has_pending: counts.pending > 0,
+            };
+            Ok(((page.marks != before).then(|| entry.write()), marked))
+        };
+        self.store()?.update(self.page_key(number), mark).await
     }
 
     /// Counts the members, and returns the time of the last change as well.
@@ -171,9 +160,9 @@ impl Ledger {
                 .iter()
                 .map(|number| self.page_key(*number))
                 .collect();
-            let found = self.read_all::<Page>(&keys).await?;
+            let found = self.store()?.get_all::<Page>(&keys).await?;
             for (number, page) in numbers.iter().zip(found) {
-                let page = page.map(|page| page.value).unwrap_or_default();
+                let page = page.unwrap_or_default();
                 page.count(*number, head, &mut counts);
                 changed_at = changed_at.max(page.changed_at);
             }
@@ -185,10 +174,10 @@ impl Ledger {
     }
 
     pub(super) async fn delete_pages(&self, head: &Head) -> Result<()> {
-        let keys = pages(head)
+        let keys: Vec<_> = pages(head)
             .into_iter()
             .map(|number| self.page_key(number))
             .collect();
-        self.delete(keys).await
+        self.store()?.forget(&keys).await
     }
 }

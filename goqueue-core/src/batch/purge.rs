@@ -8,13 +8,14 @@ use std::time::Duration;
 use super::removal::{Announced, has_batches};
 use crate::{
     driver::{
-        ExportedJob, Inspect, InspectCapability, JobState, PageRequest, QueueShare, Removal,
-        ReserveRequest, Settlement, Transfer, Verdict,
+        ExportedJob, Inspect, InspectCapability, JobState, QueueShare, Removal, ReserveRequest,
+        Settlement, Transfer, Verdict,
     },
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
     queue::Queue,
-    state::now,
+    store::Pages,
+    system::now_millis,
 };
 
 /// The number of jobs per call.
@@ -31,10 +32,10 @@ struct Purge<'a> {
 }
 
 pub(crate) async fn purge(queue: &Queue, inspect: &dyn Inspect, name: &QueueName) -> Result<u64> {
-    let Some(store) = queue.state_store() else {
+    let Some(store) = queue.optional_store() else {
         return inspect.purge(name).await;
     };
-    let (started, stats) = (now(), inspect.quick_stats(name).await?.stats);
+    let (started, stats) = (now_millis(), inspect.quick_stats(name).await?.stats);
     let can_list = queue.capabilities().inspect == InspectCapability::Full;
     let can_read_all = can_list || stats.scheduled == 0;
     if (stats.ready + stats.scheduled > FEW || !can_read_all) && !has_batches(store).await? {
@@ -141,19 +142,14 @@ impl Purge<'_> {
         let mut ends = Vec::new();
         // In the order in which jobs move, so that few are missed.
         for state in [JobState::Scheduled, JobState::Ready, JobState::Running] {
-            let mut request = Some(PageRequest::first(CHUNK));
-            while let Some(asked) = request {
-                let page = self.inspect.peek(self.name, state, asked).await?;
-                let jobs = Vec::from_iter(
-                    page.items
-                        .iter()
-                        .flat_map(|job| Envelope::decode(&job.body)),
-                );
+            let mut pages = Pages::of(CHUNK);
+            while let Some(listed) = pages
+                .next(|page| self.inspect.peek(self.name, state, page))
+                .await?
+            {
+                let jobs =
+                    Vec::from_iter(listed.iter().flat_map(|job| Envelope::decode(&job.body)));
                 ends.push((self.announce(jobs.iter()).await?, false));
-                request = page.next.map(|after| PageRequest {
-                    limit: CHUNK,
-                    after: Some(after),
-                });
             }
         }
         self.purged = self.inspect.purge(self.name).await?;

@@ -20,7 +20,7 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, membership::Role},
     queue::{Enqueued, Prepared},
-    state::now,
+    system::now_millis,
 };
 
 /// How long to wait for the key of a running job of a cancelled batch, and the pause between two tries.
@@ -118,8 +118,7 @@ impl Ledger {
             .filter_map(|one| BatchId::of_job(one.holder));
         let ids: BTreeSet<_> = ids.map(|(id, _)| id).collect();
         let keys: Vec<_> = ids.iter().map(|id| self.other(*id).head_key()).collect();
-        let heads = self.read_all::<Head>(&keys).await?.into_iter();
-        let heads = heads.map(|found| found.map(|found| found.value));
+        let heads = self.store()?.get_all(&keys).await?;
         holders.heads = ids.into_iter().zip(heads).collect();
         Ok(())
     }
@@ -240,7 +239,7 @@ impl Ledger {
             mut delay,
             has_fixed_time,
         } = job;
-        let defined_at = std::mem::replace(&mut envelope.enqueued_at, now());
+        let defined_at = std::mem::replace(&mut envelope.enqueued_at, now_millis());
         if has_fixed_time {
             // One more, since both times are rounded.
             delay = delay

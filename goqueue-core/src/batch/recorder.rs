@@ -5,18 +5,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::{sync::mpsc, task::yield_now, time::sleep};
 
-use super::{
-    BatchId,
-    documents::PART,
-    ledger::{Ledger, insert},
-    marks::Mark,
-};
+use super::{BatchId, documents::PART, ledger::Ledger, marks::Mark};
 use crate::{
-    driver::{RecordWrite, WriteCondition},
     error::Result,
     job::membership::Role,
     outcome::StoredValue,
     retry::TransientBackoff,
+    store::Write,
     telemetry::JobOutcome,
     worker::{
         lease::running::RunningSet,
@@ -146,22 +141,24 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
             && member.keeps_output()
         {
             let (key, value) = (ledger.output_key(at), member.output.lock().clone());
-            let write = value.map(|value| insert(key.clone(), &StoredValue { value }));
+            let value = value.map(|value| StoredValue { value });
             if !member.is_repeated {
-                outputs.extend(write.map(|write| (at, write)));
+                outputs.extend(value.map(|value| (at, Write::insert(key, &value))));
             } else if let Some(head) = ledger.head().await?
                 && ledger.mark_of_job(&head, member.role).await? != Mark::Succeeded
             {
                 // An earlier run may have stored its output, and was lost before its end counted.
-                let mut write =
-                    write.unwrap_or(RecordWrite::new(key, WriteCondition::Always, None));
-                write.condition = WriteCondition::Always;
+                let write = match value {
+                    Some(value) => Write::set(key, &value),
+                    None => Write::delete(key),
+                };
                 outputs.insert(at, write);
             }
         }
         ends.push((member.role, mark));
     }
-    ledger.write(&Vec::from_iter(outputs.into_values())).await?;
+    let outputs = Vec::from_iter(outputs.into_values());
+    ledger.store()?.write(outputs).await?;
     ledger.record(&ends, repairs).await
 }
 
@@ -197,6 +194,6 @@ async fn delete_payloads(ledger: &Ledger, runs: &[Run]) -> Result<()> {
     // A small job has one part, which need not be read first.
     let (small, large): (Vec<_>, Vec<_>) =
         sizes.keys().cloned().partition(|key| sizes[key] < PART / 2);
-    ledger.delete(small).await?;
+    ledger.store()?.forget(&small).await?;
     ledger.delete_documents(&large).await
 }

@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{BatchId, ledger::Ledger, marks::Mark, timers::TIMER};
 use crate::{
-    driver::{Inspect, PageRequest, RecordKey, Removal, StateStore},
+    driver::{Inspect, PageRequest, RecordKey, Removal},
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
     queue::Queue,
+    store::Store,
 };
 
 /// Jobs of one batch that a caller is about to remove.
@@ -40,7 +41,7 @@ pub(crate) async fn remove(
     id: JobId,
 ) -> Result<Removal> {
     let mut timer = Announced(Vec::new());
-    if let Some((batch, role)) = BatchId::of_job(id).filter(|_| queue.state_store().is_some())
+    if let Some((batch, role)) = BatchId::of_job(id).filter(|_| queue.optional_store().is_some())
         && Ledger::new(queue, batch).head().await?.is_some()
     {
         timer = Announced::new(queue, name, [(batch, role, id)]).await?;
@@ -75,7 +76,7 @@ async fn record(queue: &Queue, body: &[u8], mark: Mark) -> Result<()> {
 }
 
 /// Returns whether any batch or workflow is kept. Each has a timer.
-pub(crate) async fn has_batches(store: &dyn StateStore) -> Result<bool> {
+pub(crate) async fn has_batches(store: Store<'_>) -> Result<bool> {
     let timers = store.list(TIMER, PageRequest::first(1)).await?;
     Ok(!timers.items.is_empty() || timers.next.is_some())
 }

@@ -6,9 +6,10 @@ use tokio::time::Instant;
 
 use super::{BatchId, head::Head, ledger::Ledger};
 use crate::{
-    driver::{InspectCapability, JobInfo, JobState, PageRequest},
+    driver::{InspectCapability, JobInfo, JobState},
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
+    store::Pages,
 };
 
 /// The number of jobs per call.
@@ -71,14 +72,16 @@ impl Ledger {
         };
         for state in states {
             for queue in &queues {
-                let mut request = PageRequest::first(CHUNK);
-                loop {
+                let mut pages = Pages::of(CHUNK);
+                let peek = |page| {
+                    self.queue
+                        .within_deadline("list jobs", inspect.peek(queue, *state, page))
+                };
+                while !pages.is_done() {
                     if began.elapsed() > limit {
                         return Ok(false);
                     }
-                    let page = inspect.peek(queue, *state, request.clone());
-                    let page = self.queue.within_deadline("list jobs", page).await?;
-                    for info in &page.items {
+                    for info in pages.next(peek).await?.iter().flatten() {
                         if let Ok(envelope) = &Envelope::decode(&info.body) {
                             visit(Found {
                                 queue,
@@ -86,10 +89,6 @@ impl Ledger {
                                 envelope,
                             });
                         }
-                    }
-                    request.after = page.next;
-                    if request.after.is_none() {
-                        break;
                     }
                 }
             }

@@ -1,3 +1,8 @@
+//! A batch as one job, which a worker unpacks.
+//!
+//! That is how a batch is created in a transaction of the program. Its records cannot be written there: the store may be another
+//! backend, and on SQLite a write beside the open transaction would wait for it.
+
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -8,17 +13,18 @@ use super::{
     cleanup::KEEP_CANCELLED,
     definition::{Definition, StoredJob},
     head::{CALLBACKS, Head, Kind},
-    ledger::{Ledger, insert},
+    ledger::Ledger,
     marks::Mark,
 };
 use crate::{
     context::JobContext,
-    driver::{RecordKey, WriteCondition},
+    driver::RecordKey,
     error::Result,
     job::{
         Job, JobOptions, hash_key,
         membership::{Membership, Role},
     },
+    store::Write,
     worker::run::decision::Decision,
 };
 
@@ -83,19 +89,18 @@ impl BatchStart {
         let turn = key.filter(|key| key.starts_with(IN_TURN));
         let turn = turn.map(|key| RecordKey::new("batchturn", format!("{:032x}", hash_key(key))));
         if let Some(turn) = &turn
-            && let Some(last) = ledger.read::<Turn>(turn.clone()).await?
-            && last.value.id != self.id
-            && ledger.other(last.value.id).is_running().await?
+            && let Some(last) = ledger.store()?.get::<Turn>(turn).await?
+            && last.id != self.id
+            && ledger.other(last.id).is_running().await?
         {
             return Ok(Decision::released_for(TURN_PAUSE));
         }
         let id = self.unpack(ledger).await?;
         if let Some(turn) = turn {
-            let mut write = insert(turn, &Turn { id });
-            write.condition = WriteCondition::Always;
             // It outlasts the schedule otherwise.
-            write.expires_in = Some(Duration::from_millis(KEEP_CANCELLED));
-            ledger.write(&[write]).await?;
+            let keep = Duration::from_millis(KEEP_CANCELLED);
+            let write = Write::set(turn, &Turn { id }).expires_in(keep);
+            ledger.store()?.write_one(write).await?;
         }
         if let Some(tracked) = context.running().tracked() {
             tracked.started_batch(id);

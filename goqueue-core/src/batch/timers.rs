@@ -1,28 +1,28 @@
-//! Deadlines, and the deletion of old batches. The key of a timer begins with its time, so workers read only the first few.
+//! Timers end batches at their deadline, repeat pushes that have failed, and delete old records.
+//!
+//! The key of a timer begins with its time. So workers read only the first few, however many batches wait.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::{
     BatchId, BatchState,
     create::{TAKE_OVER, TOO_LATE},
     head::{CANCEL_WAIT, Head, Kind},
-    ledger::{Ledger, insert, random},
+    ledger::{Ledger, random},
     marks::Mark,
     member::AT_ONCE,
     removal::Removing,
     scan::LONG_SCAN,
 };
 use crate::{
-    driver::{PageRequest, RecordKey, RecordWrite},
+    driver::RecordKey,
     error::Result,
     queue::Queue,
-    state::{Versioned, encode},
-    telemetry::unix_millis,
+    store::{Clock, Pages, Write},
 };
 
 pub(super) const TIMER: &str = "batchtimer";
@@ -63,50 +63,26 @@ pub(crate) async fn run(queue: &Queue) {
 
 /// Fires the timers that are due, and that no other worker has.
 pub(crate) async fn fire_due(queue: &Queue) -> Result<()> {
-    let Some(store) = queue.state_store() else {
+    let Some(store) = queue.optional_store() else {
         return Ok(());
     };
-    let mut request = PageRequest::first(AT_ONCE);
-    loop {
-        let page = queue
-            .within_deadline("read state", store.list(TIMER, request.clone()))
-            .await?;
-        let keys: Vec<_> = page
-            .items
-            .into_iter()
-            .map(|(id, _)| RecordKey::new(TIMER, id))
-            .collect();
-        if let Some(last) = keys.last() {
-            let due = queue
-                .within_deadline("read state", store.due(keys.clone(), HOLD))
-                .await?;
-            let now = unix_millis(due.now);
-            let (clock, mut fires) = (
-                Arc::new(Mutex::new(Some((Instant::now(), now)))),
-                Vec::new(),
-            );
-            for (key, record) in keys.iter().zip(due.records) {
-                if let Some(timer) =
-                    record.and_then(|record| Versioned::<Timer>::decode_or_warn(key, &record))
-                {
-                    let ledger = Ledger::with_clock(queue, timer.value.batch, &clock);
-                    fires.push(async move {
-                        if let Err(error) = ledger.fire(key, timer.value).await {
-                            tracing::warn!(%error, batch = %ledger.id, "failed to check a batch; retrying");
-                        }
-                    });
+    let mut pages = Pages::of(AT_ONCE);
+    while let Some(due) = store.next_due::<Timer>(TIMER, &mut pages, HOLD).await? {
+        let (clock, mut fires) = (Clock::starting_with(due.clock), Vec::new());
+        for (key, timer) in due.timers {
+            let ledger = Ledger::with_clock(queue, timer.value.batch, &clock);
+            fires.push(async move {
+                if let Err(error) = ledger.fire(&key, timer.value).await {
+                    tracing::warn!(%error, batch = %ledger.id, "failed to check a batch; retrying");
                 }
-            }
-            join_all(fires).await;
-            if last.id > format!("{now:015}~") {
-                return Ok(());
-            }
+            });
         }
-        request.after = page.next;
-        if request.after.is_none() {
-            return Ok(());
+        join_all(fires).await;
+        if pages.position() > Some(&format!("{:015}~", due.clock.time)) {
+            break;
         }
     }
+    Ok(())
 }
 
 impl Ledger {
@@ -128,40 +104,34 @@ impl Ledger {
 
     /// Lets a worker record the ends of jobs that the caller is about to remove, unless it deletes the returned timer.
     pub(super) async fn check_removal_soon(&self, removing: Removing) -> Result<RecordKey> {
-        let mut write = self.timer(self.now().await? + TAKE_OVER, None).await?;
-        write.record = Some(encode(&Timer {
-            batch: self.id,
-            owns: None,
-            removing: Some(removing),
-        }));
-        let key = write.key.clone();
-        self.write(&[write]).await.map(|_| key)
+        let time = self.now().await? + TAKE_OVER;
+        let (key, write) = self.timer(time, None, Some(removing)).await?;
+        self.store()?.write_one(write).await.map(|_| key)
     }
 
     async fn set_timer(&self, time: u64, owns: Option<Owned>) -> Result<RecordKey> {
-        let write = [self.timer(time, owns).await?];
-        self.write(&write).await?;
-        let [RecordWrite { key, .. }] = write;
-        Ok(key)
+        let (key, write) = self.timer(time, owns, None).await?;
+        self.store()?.write_one(write).await.map(|_| key)
     }
 
-    /// Returns the write of a timer.
-    pub(super) async fn timer(&self, time: u64, owns: Option<Owned>) -> Result<RecordWrite> {
+    /// Returns the key and the write of a timer.
+    pub(super) async fn timer(
+        &self,
+        time: u64,
+        owns: Option<Owned>,
+        removing: Option<Removing>,
+    ) -> Result<(RecordKey, Write)> {
         let key = RecordKey::new(TIMER, format!("{time:015}-{:x}", random()));
-        Ok(RecordWrite {
-            expires_in: None,
-            wakes_in: Some(Duration::from_millis(
-                time.saturating_sub(self.now().await?),
-            )),
-            ..insert(
-                key,
-                &Timer {
-                    batch: self.id,
-                    owns,
-                    removing: None,
-                },
-            )
-        })
+        let (batch, wait) = (self.id, time.saturating_sub(self.now().await?));
+        let write = Write::insert(
+            key.clone(),
+            &Timer {
+                batch,
+                owns,
+                removing,
+            },
+        );
+        Ok((key, write.listed().wakes_in(Duration::from_millis(wait))))
     }
 
     async fn fire(&self, key: &RecordKey, timer: Timer) -> Result<()> {
@@ -206,7 +176,7 @@ impl Ledger {
             (None, Some(owned)) => self.delete_definition(owned.kind, owned.dependents).await?,
             (None, None) => {}
         }
-        self.delete(vec![key.clone()]).await
+        self.store()?.forget(std::slice::from_ref(key)).await
     }
 
     /// Deletes a batch whose creator was lost before it had claimed its key. Nothing of it has run, and no client knows it.
@@ -222,12 +192,12 @@ impl Ledger {
                 self.set_timer(now + TOO_LATE, owns).await?;
             }
             Some(owned) => {
-                self.delete(vec![self.head_key()]).await?;
+                self.store()?.forget(&[self.head_key()]).await?;
                 self.delete_definition(owned.kind, owned.dependents).await?;
             }
             None => {}
         }
-        self.delete(vec![key.clone()]).await
+        self.store()?.forget(std::slice::from_ref(key)).await
     }
 
     /// Ends or deletes the batch if its time has come. Returns when to check again, unless it is deleted.

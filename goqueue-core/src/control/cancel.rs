@@ -1,21 +1,20 @@
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-};
+//! The list of a queue's cancelled jobs.
+//!
+//! A waiting job is cancelled by removing it from its queue. Only jobs that are running, or that the backend cannot find, are
+//! put on the list. Each further cancellation checks some older entries, so the list stays short.
 
-use parking_lot::Mutex;
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::{
-    driver::{InspectCapability, RecordKey, RecordWrite, Removal},
+    driver::{InspectCapability, RecordKey, Removal},
     error::{Error, Result},
     job::{Envelope, JobId, QueueName, check_job_name},
     queue::Queue,
-    state::{Versioned, now, read, replace, update},
+    store::Entry,
+    system::now_millis,
 };
 
 /// The maximum number of running jobs of one queue that can be cancelled at the same time, each by its id. On SQS, which
@@ -89,7 +88,7 @@ impl Cancellations {
     fn add_job(&mut self, id: JobId) -> bool {
         let fits = self.jobs.len() < MAX_CANCELLED || self.has_job(id);
         if fits {
-            self.jobs.insert(id, now());
+            self.jobs.insert(id, now_millis());
         }
         fits
     }
@@ -102,7 +101,7 @@ impl Cancellations {
 
     /// Returns the oldest entries that are older than `age`, in milliseconds.
     fn oldest(&self, age: u64, count: usize) -> Vec<JobId> {
-        let before = now().saturating_sub(age);
+        let before = now_millis().saturating_sub(age);
         let old = self.jobs.iter().filter(|(_, at)| **at < before);
         let mut old: Vec<_> = old.map(|(id, at)| (*at, *id)).collect();
         old.sort_unstable();
@@ -110,57 +109,20 @@ impl Cancellations {
     }
 }
 
-/// The cancellations of this process that wait to be stored. Those of one queue share a write, instead of competing for
-/// its record.
-#[derive(Debug, Default)]
-pub(crate) struct Cancelling(Mutex<BTreeMap<QueueName, Arc<Pending>>>);
-
-#[derive(Debug, Default)]
-struct Pending {
-    /// Weak, since callers may give up.
-    requests: Mutex<Vec<Weak<Request>>>,
-    writer: tokio::sync::Mutex<()>,
-}
-
-#[derive(Debug)]
-struct Request {
-    id: JobId,
-    is_added: AtomicBool,
-}
-
-impl Pending {
-    fn open_requests(&self) -> Vec<Arc<Request>> {
-        let open = |one: &Weak<Request>| one.upgrade().filter(|one| !one.is_added.load(Relaxed));
-        let mut requests = self.requests.lock();
-        requests.retain(|one| open(one).is_some());
-        requests.iter().filter_map(open).collect()
-    }
-}
-
 /// Adds a job to the list, and removes others that have ended.
 pub(crate) async fn cancel_running(queue: &Queue, name: &QueueName, id: JobId) -> Result<()> {
-    let pending = Arc::clone(queue.cancelling().0.lock().entry(name.clone()).or_default());
-    let own = Arc::new(Request {
-        id,
-        is_added: AtomicBool::new(false),
-    });
-    pending.requests.lock().push(Arc::downgrade(&own));
-    let add = async || {
-        queue
-            .within_deadline("cancel", add(queue, name, &pending, &own))
-            .await
-    };
+    let add = || queue.within_deadline("cancel", add(queue, name, id));
     // First, since looking for the others can take long in a large queue.
-    let to_check = add().await?;
+    let (mut is_added, to_check) = add().await?;
     let forget = forget_ended(queue, name, to_check);
     let forgotten = queue.within_deadline("cancel", forget).await;
-    if !own.is_added.load(Relaxed) {
+    if !is_added {
         forgotten?;
-        add().await?;
+        is_added = add().await?.0;
     } else if let Err(error) = forgotten {
         tracing::debug!(%error, queue = %name, "failed to remove former cancellations");
     }
-    if own.is_added.load(Relaxed) {
+    if is_added {
         return Ok(());
     }
     Err(Error::InvalidSetting {
@@ -170,34 +132,28 @@ pub(crate) async fn cancel_running(queue: &Queue, name: &QueueName, id: JobId) -
     })
 }
 
-/// Adds all pending jobs that fit into the list, unless another caller has added this one. Returns the entries that this
-/// caller is to check.
-async fn add(
-    queue: &Queue,
-    name: &QueueName,
-    pending: &Pending,
-    own: &Request,
-) -> Result<Vec<JobId>> {
-    let _writer = pending.writer.lock().await;
-    let (mut added, mut to_check) = (Vec::new(), Vec::new());
-    if own.is_added.load(Relaxed) {
-        return Ok(to_check);
-    }
-    let change = |mut list: Cancellations| {
-        added = pending.open_requests();
-        added.retain(|one| list.add_job(one.id));
-        to_check = match queue.capabilities().inspect {
-            InspectCapability::Full => list.oldest(FRESH, CHECKED * added.len().max(1)),
-            _ if list.jobs.len() >= MAX_CANCELLED => list.oldest(FORGET_ID, MAX_CANCELLED / 10),
-            _ => list.oldest(FORGET_NAME, MAX_CANCELLED),
-        };
-        Ok((!added.is_empty()).then_some(list))
+/// Adds a job if it fits into the list, with one write for all callers in this process. Returns whether it fits, and the
+/// entries that this caller is to check.
+async fn add(queue: &Queue, name: &QueueName, id: JobId) -> Result<(bool, Vec<JobId>)> {
+    let (store, key) = (queue.store("cancel")?, cancellations_key(name));
+    let serve = |ids: Vec<JobId>| {
+        store.edit(key.clone(), move |list: &mut Cancellations| {
+            let fit: Vec<_> = ids.iter().map(|id| list.add_job(*id)).collect();
+            let added = fit.iter().filter(|fits| **fits).count();
+            let to_check = match queue.capabilities().inspect {
+                InspectCapability::Full => list.oldest(FRESH, CHECKED * added.max(1)),
+                _ if list.jobs.len() >= MAX_CANCELLED => list.oldest(FORGET_ID, MAX_CANCELLED / 10),
+                _ => list.oldest(FORGET_NAME, MAX_CANCELLED),
+            };
+            // One caller checks for all, and so does each one that needs room.
+            let reply = |(at, fits): (usize, bool)| match at == 0 || !fits {
+                true => (fits, to_check.clone()),
+                false => (fits, Vec::new()),
+            };
+            Ok(Vec::from_iter(fit.into_iter().enumerate().map(reply)))
+        })
     };
-    update(queue.state("cancel")?, cancellations_key(name), change).await?;
-    for one in added {
-        one.is_added.store(true, Relaxed);
-    }
-    Ok(to_check)
+    store.combiner(&key).submit(id, serve).await
 }
 
 /// Removes the entries of those jobs that have ended, as far as it gets in a quarter of the timeout.
@@ -217,44 +173,36 @@ async fn forget_ended(queue: &Queue, name: &QueueName, jobs: Vec<JobId>) -> Resu
     if ended.is_empty() {
         return Ok(());
     }
-    let forget = |mut list: Cancellations| {
+    let forget = |list: &mut Cancellations| {
         list.remove_jobs(&ended);
-        Ok(Some(list))
+        Ok(())
     };
-    update(queue.state("cancel")?, cancellations_key(name), forget).await
+    queue
+        .store("cancel")?
+        .edit(cancellations_key(name), forget)
+        .await
 }
 
 /// Removes the entries that no job can need any more, and the list with the last one. Otherwise workers would read it for
 /// good.
 pub(super) async fn tidy_cancellations(queue: &Queue, name: &QueueName) -> Result<()> {
-    let (store, key) = (queue.state("cancel")?, cancellations_key(name));
-    let Some(found) = read::<Cancellations>(store, &key).await? else {
+    let (store, key) = (queue.store("cancel")?, cancellations_key(name));
+    let Some(list) = store.get::<Cancellations>(&key).await? else {
         return Ok(());
     };
     let can_look_up = queue.capabilities().inspect == InspectCapability::Full;
     let age = if can_look_up { FRESH } else { FORGET_NAME };
-    forget_ended(queue, name, found.value.oldest(age, MAX_CANCELLED)).await?;
-    let Some(Versioned {
-        stored,
-        value: mut list,
-    }) = read::<Cancellations>(store, &key).await?
-    else {
-        return Ok(());
+    forget_ended(queue, name, list.oldest(age, MAX_CANCELLED)).await?;
+    let tidy = |mut list: Entry<Cancellations>| async move {
+        let (now, names) = (now_millis(), list.value.names.len());
+        list.value
+            .names
+            .retain(|_, before| *before + FORGET_NAME > now);
+        let deletion = list.deletion().filter(|_| list.value.is_empty());
+        let shorter = || (list.value.names.len() < names).then(|| list.write().listed());
+        Ok((deletion.or_else(shorter), ()))
     };
-    let (now, names) = (now(), list.names.len());
-    list.names.retain(|_, before| *before + FORGET_NAME > now);
-    if list.is_empty() || list.names.len() < names {
-        // After a conflict, the next call does it.
-        let (condition, record) = replace(Some(&stored), &list);
-        store
-            .write(vec![RecordWrite::new(
-                key,
-                condition,
-                (!list.is_empty()).then_some(record),
-            )])
-            .await?;
-    }
-    Ok(())
+    store.update(key, tidy).await
 }
 
 impl Queue {
@@ -270,13 +218,13 @@ impl Queue {
     pub async fn cancel_named(&self, queue: &str, name: &str) -> Result<()> {
         check_job_name(name)?;
         let key = cancellations_key(&QueueName::new(queue)?);
-        let cancel = update(self.state("cancel")?, key, |mut list: Cancellations| {
-            let now = now();
+        let cancel = self.store("cancel")?.edit(key, |list: &mut Cancellations| {
+            let now = now_millis();
             list.names.retain(|_, before| *before + FORGET_NAME > now);
             // Jobs that were enqueued in this millisecond are meant as well. Each cancellation has a time of its own.
             let before = list.names.entry(name.into()).or_default();
             *before = now.max(*before) + 1;
-            Ok(Some(list))
+            Ok(())
         });
         self.within_deadline("cancel", cancel).await
     }

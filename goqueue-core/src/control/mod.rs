@@ -8,7 +8,7 @@ mod run_now;
 pub(crate) mod watch;
 
 pub use cancel::MAX_CANCELLED;
-pub(crate) use cancel::{Cancellations, Cancelling, cancel_running, cancellations_key};
+pub(crate) use cancel::{Cancellations, cancel_running, cancellations_key};
 use pause::pause_key;
 pub use pause::{Pause, PauseInfo};
 pub(crate) use requeue::{is_requeued, requeue};

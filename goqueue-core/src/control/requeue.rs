@@ -16,17 +16,14 @@ use crate::{
         ledger::Ledger,
         removal::{has_batches, member_in},
     },
-    driver::{
-        DeadLetterInfo, Inspect, InspectCapability, PageRequest, RecordKey, RecordWrite, Selection,
-        StateStore, WriteCondition,
-    },
+    driver::{DeadLetterInfo, Inspect, InspectCapability, RecordKey, Selection},
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::Queue,
-    state::{Versioned, encode, newer_format, read, update},
+    store::{Pages, Store, Versioned, Write, newer_format},
 };
 
-/// The maximum number of dead letters or records per call.
+/// The maximum number of dead letters per call.
 const CHUNK: usize = 200;
 
 #[derive(Serialize, Deserialize)]
@@ -40,13 +37,9 @@ fn requeued_key(id: JobId) -> RecordKey {
 }
 
 /// Returns whether a job was requeued after the cancellation of its name at this time.
-pub(crate) async fn is_requeued(
-    store: &dyn StateStore,
-    id: JobId,
-    cancelled_at: u64,
-) -> Result<bool> {
-    let found = read::<Requeued>(store, &requeued_key(id)).await?;
-    Ok(found.is_some_and(|found| found.value.after == cancelled_at))
+pub(crate) async fn is_requeued(store: Store<'_>, id: JobId, cancelled_at: u64) -> Result<bool> {
+    let found = store.get::<Requeued>(&requeued_key(id)).await?;
+    Ok(found.is_some_and(|found| found.after == cancelled_at))
 }
 
 /// Requeues the selected dead letters that can run again.
@@ -56,7 +49,7 @@ pub(crate) async fn requeue(
     name: &QueueName,
     mut which: Selection,
 ) -> Result<u64> {
-    if let Some(store) = queue.state_store() {
+    if let Some(store) = queue.optional_store() {
         let can_look_up = queue.capabilities().inspect == InspectCapability::Full;
         if has_batches(store).await? {
             which = without_cancelled_batches(queue, inspect, can_look_up, name, which).await?;
@@ -106,14 +99,14 @@ async fn without_cancelled_batches(
 /// Lifts the cancellations of dead letters, before they are requeued. Without `can_look_up`, each call of `inspect` goes
 /// through all dead letters.
 async fn lift_cancellations(
-    store: &dyn StateStore,
+    store: Store<'_>,
     inspect: &dyn Inspect,
     can_look_up: bool,
     queue: &QueueName,
     which: &Selection,
 ) -> Result<()> {
     let key = cancellations_key(queue);
-    let Some(stored) = store.read(vec![key.clone()]).await?.pop().flatten() else {
+    let Some(stored) = store.read_one(&key).await? else {
         return Ok(());
     };
     let list = match Versioned::<Cancellations>::decode(&key, &stored) {
@@ -126,11 +119,8 @@ async fn lift_cancellations(
     let lift = |letter: DeadLetterInfo| {
         ids.extend(list.has_job(letter.id).then_some(letter.id));
         if let Some(after) = list.by_name_in(&letter.body) {
-            let record = Some(encode(&Requeued { after }));
-            writes.push(RecordWrite {
-                expires_in: Some(Duration::from_millis(FORGET_NAME)),
-                ..RecordWrite::new(requeued_key(letter.id), WriteCondition::Always, record)
-            });
+            let write = Write::set(requeued_key(letter.id), &Requeued { after });
+            writes.push(write.expires_in(Duration::from_millis(FORGET_NAME)));
         }
     };
     // Only dead letters count: a live job stays cancelled, even if it is selected.
@@ -142,15 +132,13 @@ async fn lift_cancellations(
     if ids.is_empty() && writes.is_empty() {
         return Ok(());
     }
-    for chunk in writes.chunks(CHUNK) {
-        store.write(chunk.to_vec()).await?;
-    }
-    let change = |mut list: Cancellations| {
+    let has_requeued = !store.write(writes).await?.is_empty();
+    let change = |list: &mut Cancellations| {
         list.remove_jobs(&ids);
-        list.has_requeued |= !writes.is_empty();
-        Ok(Some(list))
+        list.has_requeued |= has_requeued;
+        Ok(())
     };
-    update(store, key, change).await
+    store.edit(key, change).await
 }
 
 async fn each_selected(
@@ -186,13 +174,9 @@ async fn each_dead_letter(
     queue: &QueueName,
     mut visit: impl FnMut(DeadLetterInfo),
 ) -> Result<()> {
-    let mut request = PageRequest::first(if can_look_up { CHUNK } else { 100_000 });
-    loop {
-        let page = inspect.dead_letters(queue, request.clone()).await?;
-        page.items.into_iter().for_each(&mut visit);
-        request.after = page.next;
-        if request.after.is_none() {
-            return Ok(());
-        }
+    let mut pages = Pages::of(if can_look_up { CHUNK } else { 100_000 });
+    while let Some(letters) = pages.next(|page| inspect.dead_letters(queue, page)).await? {
+        letters.into_iter().for_each(&mut visit);
     }
+    Ok(())
 }

@@ -293,7 +293,7 @@ pub(super) async fn is_on_list(
     }
     match list.by_name_in(body) {
         Some(at) if list.has_requeued => {
-            let is_requeued = is_requeued(shared.queue.state("cancel")?, id, at);
+            let is_requeued = is_requeued(shared.queue.store("cancel")?.patient(), id, at);
             Ok(!shared.unless_hanging("read records", is_requeued).await?)
         }
         at => Ok(at.is_some()),

@@ -1,4 +1,7 @@
 //! The stored form: one record for each step of each period, which expires when the step leaves the period.
+//!
+//! No process collects the history. Each worker adds its runs to the records of the current minute, half hour and day, and the
+//! records expire. A record has the ids of its last reports, so a report whose reply was lost is not added again.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 

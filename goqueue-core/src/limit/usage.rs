@@ -1,4 +1,10 @@
 //! The record of one limit: who holds how much of it, and when jobs have started. Times are by the clock of the store.
+//!
+//! The record has an entry per worker, not per job. A worker reuses its permits and takes starts in advance, so the number of
+//! calls does not grow with the jobs. Entries hold totals and expire, so a lost reply or a lost worker leaks nothing.
+//!
+//! A start counts from when it is granted until one window after it was used. So no delay between the store and the handler
+//! lets two windows overlap. A token bucket would allow twice the rate in one window.
 
 use std::time::Duration;
 

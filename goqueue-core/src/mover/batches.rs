@@ -5,7 +5,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    mem,
     sync::atomic::Ordering::Relaxed,
 };
 
@@ -17,10 +16,9 @@ use super::{
     records::{PAGE, Scope},
 };
 use crate::{
-    driver::{
-        Export, InspectCapability, RecordKey, RecordWrite, StateStore, WriteCondition, WriteOutcome,
-    },
+    driver::{Export, InspectCapability, RecordKey, RecordWrite, WriteCondition},
     error::Result,
+    store::{Store, Write},
 };
 
 const BATCHES: &str = "batches and workflows";
@@ -73,27 +71,20 @@ impl Batches {
     }
 
     /// Copies the timers, and deletes the records from the source.
-    pub(super) async fn hand_over(mut self, mover: &Mover, source: &dyn StateStore) -> Result<()> {
-        let timers: Vec<_> = mem::take(&mut self.timers).into_values().collect();
-        for timers in timers.chunks(PAGE) {
-            mover.copy(timers.to_vec()).await?;
-        }
-        let delete = |(key, version)| RecordWrite::new(key, WriteCondition::Version(version), None);
-        let mut deletions = self.versions.into_iter().map(delete).peekable();
-        while deletions.peek().is_some() {
-            let chunk: Vec<_> = deletions.by_ref().take(PAGE).collect();
-            let outcomes = source.write(chunk.clone()).await?;
-            let deleted = chunk
-                .into_iter()
-                .zip(&outcomes)
-                .filter(|(_, outcome)| **outcome == WriteOutcome::Done);
-            let listed: Vec<_> = deleted
-                .filter_map(|(write, _)| self.lasting.take(&write.key))
-                .collect();
-            if !listed.is_empty() {
-                source.forget(listed).await?;
-            }
-            if outcomes.contains(&WriteOutcome::Conflict) {
+    pub(super) async fn hand_over(mut self, mover: &Mover, source: Store<'_>) -> Result<()> {
+        mover.copy(self.timers.into_values().collect()).await?;
+        let versions = Vec::from_iter(self.versions);
+        for chunk in versions.chunks(PAGE) {
+            let deletions = Vec::from_iter(
+                chunk
+                    .iter()
+                    .map(|(key, version)| Write::delete_if(key.clone(), *version)),
+            );
+            let done = source.write(deletions).await?;
+            let deleted = chunk.iter().zip(&done).filter(|(_, is_done)| **is_done);
+            let listed = Vec::from_iter(deleted.filter_map(|((key, _), _)| self.lasting.take(key)));
+            source.forget(&listed).await?;
+            if done.contains(&false) {
                 mover.not_carried(format!(
                     "changes of {BATCHES} during the move: stop the workers and producers of the source, and repeat it"
                 ));
@@ -169,7 +160,7 @@ impl Mover {
 
     /// Returns the positions of those jobs whose batch only the source has.
     pub(super) async fn bound_to_source(&self, bodies: Vec<&Bytes>) -> Result<BTreeSet<usize>> {
-        let store = self.source.state_store();
+        let store = self.source.optional_store();
         let Some(store) = store.filter(|_| !self.shares_state.load(Relaxed)) else {
             return Ok(BTreeSet::new());
         };
@@ -182,10 +173,8 @@ impl Mover {
                     .push(at);
             }
         }
-        if members.is_empty() {
-            return Ok(BTreeSet::new());
-        }
-        let heads = store.read(members.keys().cloned().collect()).await?;
+
+        let heads = store.read(&Vec::from_iter(members.keys().cloned())).await?;
         let found = members
             .into_values()
             .zip(heads)

@@ -1,4 +1,7 @@
 //! One pass over the jobs of a queue.
+//!
+//! A mover reads jobs without leases, since a claim reaches neither delayed nor blocked jobs. It keeps no state of its own: it
+//! deletes a job from the source after the target has stored it.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -19,7 +22,6 @@ use crate::{
     driver::{AttemptsById, Export, ExportedJob, InspectCapability, NewJob, PushOutcome},
     error::Result,
     job::QueueName,
-    state::read,
 };
 
 /// A job for the target, and its position in the page.
@@ -99,11 +101,11 @@ impl Pass<'_> {
         bound: &BTreeSet<usize>,
     ) -> Result<Vec<usize>> {
         let (source, mut cancelled) = (&self.mover.source, Vec::new());
-        let Some(store) = source.state_store() else {
+        let Some(store) = source.optional_store() else {
             return Ok(cancelled);
         };
-        let list = read::<Cancellations>(store, &cancellations_key(self.queue)).await?;
-        let list = list.map(|list| list.value).unwrap_or_default();
+        let list: Option<Cancellations> = store.get(&cancellations_key(self.queue)).await?;
+        let list = list.unwrap_or_default();
         let mut plain = Vec::new();
         for (at, ExportedJob { job, must_stay, .. }) in page.iter().enumerate() {
             let by_name = match list.by_name_in(&job.body) {
@@ -117,7 +119,7 @@ impl Pass<'_> {
             let target = &self.mover.target;
             let has_moved = !self.mover.shares_state.load(Relaxed)
                 && !bound.contains(&at)
-                && target.state_store().is_some();
+                && target.optional_store().is_some();
             if needs.unknown().is_some() || (needs.batch().is_some() && !has_moved) {
                 // A worker drops it, so that the callbacks of its batch go where workers are.
                 continue;

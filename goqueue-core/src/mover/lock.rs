@@ -10,14 +10,15 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::Mover;
 use crate::{
     config::ConfigError,
-    driver::{Record, RecordKey, RecordWrite, StateStore, WriteCondition, WriteOutcome},
+    driver::{Record, RecordKey, WriteCondition},
     error::{Error, Result},
     job::JobId,
+    store::{Store, Write},
 };
 
 /// A record that this process owns until it expires.
 struct Lock<'a> {
-    store: &'a dyn StateStore,
+    store: Store<'a>,
     key: RecordKey,
     lease: Duration,
     condition: WriteCondition,
@@ -25,7 +26,7 @@ struct Lock<'a> {
 }
 
 impl<'a> Lock<'a> {
-    fn new(store: &'a dyn StateStore, key: RecordKey, lease: Duration) -> Self {
+    fn new(store: Store<'a>, key: RecordKey, lease: Duration) -> Self {
         let (condition, until) = (WriteCondition::Absent, Instant::now());
         Self {
             store,
@@ -40,11 +41,8 @@ impl<'a> Lock<'a> {
     async fn take(&mut self) -> Result<bool> {
         let (record, until) = (Record::new("{}"), Instant::now() + self.lease);
         let version = record.version;
-        let write = RecordWrite {
-            expires_in: Some(self.lease),
-            ..RecordWrite::new(self.key.clone(), self.condition, Some(record))
-        };
-        let is_ours = self.store.write(vec![write]).await? == [WriteOutcome::Done];
+        let write = Write::raw(self.key.clone(), self.condition, Some(record));
+        let is_ours = self.store.write_one(write.expires_in(self.lease)).await?;
         if is_ours {
             (self.condition, self.until) = (WriteCondition::Version(version), until);
         }
@@ -67,24 +65,19 @@ impl<'a> Lock<'a> {
     }
 
     async fn release(self) {
-        let delete = RecordWrite::new(self.key, self.condition, None);
+        let delete = Write::raw(self.key, self.condition, None);
         // Otherwise it expires.
-        let _ = timeout_at(self.until, self.store.write(vec![delete])).await;
+        let _ = timeout_at(self.until, self.store.write_one(delete)).await;
     }
 }
 
-async fn has(store: Option<&dyn StateStore>, key: &RecordKey) -> Result<bool> {
+async fn has(store: Option<Store<'_>>, key: &RecordKey) -> Result<bool> {
     let Some(store) = store else { return Ok(false) };
-    Ok(store
-        .read(vec![key.clone()])
-        .await?
-        .pop()
-        .flatten()
-        .is_some())
+    Ok(store.read_one(key).await?.is_some())
 }
 
 /// Returns whether a record that is written to one store appears in the other.
-async fn is_same(store: &dyn StateStore, other: &dyn StateStore) -> Result<bool> {
+async fn is_same(store: Store<'_>, other: Store<'_>) -> Result<bool> {
     let key = RecordKey::new("moveprobe", JobId::new().to_string());
     let mut probe = Lock::new(store, key, Duration::from_secs(86_400));
     probe.take().await?;
@@ -100,7 +93,9 @@ fn invalid_target(problem: &str) -> Error {
 impl Mover {
     pub(super) async fn compare_backends(&self) -> Result<()> {
         self.check_distinct().await?;
-        if let (Some(store), Some(other)) = (self.source.state_store(), self.target.state_store()) {
+        if let (Some(store), Some(other)) =
+            (self.source.optional_store(), self.target.optional_store())
+        {
             self.shares_state
                 .store(is_same(store, other).await?, Relaxed);
         }
@@ -110,8 +105,8 @@ impl Mover {
     /// Checks that the target is another backend, whatever the URLs are. Otherwise a job with a unique
     /// key would be found in the target, and deleted.
     async fn check_distinct(&self) -> Result<()> {
-        let (source, target) = (self.source.driver(), self.target.driver());
-        let (Some(store), Some(other)) = (source.state(), target.state()) else {
+        let (source, target) = (&self.source, &self.target);
+        let (Some(store), Some(other)) = (source.backend_store(), target.backend_store()) else {
             if source.capabilities() == target.capabilities() {
                 return Err(invalid_target(
                     "cannot verify that source and target differ: move the jobs through another \
@@ -136,14 +131,14 @@ impl Mover {
         let key = RecordKey::new("mover", queue);
         // Two movers in opposite directions could each delete the job that the other has found.
         let unless_opposed = || async {
-            if has(self.target.driver().state(), &key).await? {
+            if has(self.target.backend_store(), &key).await? {
                 return Ok(Some("another mover takes its jobs from the target"));
             }
             work().await.map(|()| None)
         };
         let mut logged = None;
         while !self.stop.is_cancelled() {
-            let reason = match self.source.driver().state() {
+            let reason = match self.source.backend_store() {
                 Some(store) => {
                     with(Lock::new(store, key.clone(), self.lease), unless_opposed()).await?
                 }

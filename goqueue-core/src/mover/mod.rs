@@ -69,8 +69,8 @@ impl Mover {
     /// Creates a mover for all queues of `source`. The enqueue hooks of `target` do not run.
     pub fn new(source: &Queue, target: &Queue) -> Self {
         Self {
-            source: source.clone(),
-            target: target.clone(),
+            source: source.patient(),
+            target: target.patient(),
             queues: None,
             lease: Duration::from_secs(10),
             poll_interval: Duration::from_millis(100),

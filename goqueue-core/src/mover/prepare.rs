@@ -12,7 +12,7 @@ use super::{Mode, Mover};
 use crate::{
     driver::{ExportedJob, Feature, NewJob, UniqueCapability, UniqueKey},
     job::{BATCH, Envelope, GROUP, Route, TRACKED, check_key},
-    state::now,
+    system::now_millis,
 };
 
 const RECEIPT: &str = "goqueue.moved:";
@@ -61,7 +61,7 @@ impl Needs {
 /// Returns the rest of the job's `unique_for`.
 fn hold_left(job: &NewJob) -> Option<Duration> {
     let envelope = Envelope::decode(&job.body).ok()?;
-    let age = Duration::from_millis(now().saturating_sub(envelope.enqueued_at));
+    let age = Duration::from_millis(now_millis().saturating_sub(envelope.enqueued_at));
     envelope.unique_for?.checked_sub(age)
 }
 
@@ -118,7 +118,7 @@ impl Mover {
             (UniqueCapability::Window(window), Some(unique)) if unique.hold > window => {
                 unsupported("unique_for beyond its deduplication window")
             }
-            _ if self.target.state_store().is_none()
+            _ if self.target.optional_store().is_none()
                 && !Needs::of(&job.body).requires.is_empty() =>
             {
                 unsupported("tracked")

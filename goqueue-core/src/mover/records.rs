@@ -9,9 +9,10 @@ use serde_json::Value;
 
 use super::{Mover, batches::Batches};
 use crate::{
-    driver::{PageRequest, RecordKey, RecordWrite, StateStore, WriteCondition, WriteOutcome},
+    driver::{RecordKey, RecordWrite, WriteCondition},
     error::{Error, Result},
     job::{Envelope, QueueName},
+    store::{Pages, Store, Write},
 };
 
 /// The number of records per call.
@@ -80,29 +81,29 @@ fn classify(write: &RecordWrite, scope: &Scope) -> Class {
 
 impl Mover {
     pub(super) async fn carry_state(&self, scope: &Scope) -> Result<()> {
-        let Some(source) = self.source.state_store() else {
+        let Some(source) = self.source.optional_store() else {
             return Ok(());
         };
         if self.shares_state.load(Relaxed) {
             return Ok(());
         }
         let limits = self.carry_limits(scope).await?;
-        let (mut request, mut batches) = (PageRequest::first(PAGE), Batches::default());
-        loop {
+        let (mut pages, mut batches) = (Pages::of(PAGE), Batches::default());
+        while !pages.is_done() {
             if self.stop.is_cancelled() {
                 return Ok(());
             }
-            let page = match source.scan(request.clone()).await {
+            let records = match pages.next(|page| source.scan(page)).await {
                 Err(error @ Error::Unsupported { .. }) => {
                     self.not_carried(format!(
                         "pauses, holds, steps, results, batches and schedules: {error}"
                     ));
                     break;
                 }
-                page => page?,
+                records => records?.unwrap_or_default(),
             };
             let (mut copied, mut of_batches, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
-            for mut write in page.items {
+            for mut write in records {
                 match classify(&write, scope) {
                     _ if !seen.insert(write.key.clone()) => {}
                     Class::Stays => {}
@@ -116,10 +117,6 @@ impl Mover {
             }
             self.copy(copied).await?;
             batches.copy(self, scope, of_batches).await?;
-            request.after = page.next;
-            if request.after.is_none() {
-                break;
-            }
         }
         batches.hand_over(self, source).await?;
         if !self.report.lock().carried.is_empty() {
@@ -129,8 +126,8 @@ impl Mover {
     }
 
     /// Returns the store of the target. If it has none, reports that `what` stays.
-    pub(super) fn target_store(&self, what: &str) -> Option<&dyn StateStore> {
-        let store = self.target.state_store();
+    pub(super) fn target_store(&self, what: &str) -> Option<Store<'_>> {
+        let store = self.target.optional_store();
         if store.is_none() {
             self.not_carried(format!(
                 "{what}: the target has no state store; set its `state.url`"
@@ -148,29 +145,23 @@ impl Mover {
         else {
             return Ok(false);
         };
-        let outcomes = target.write(writes).await?;
-        let done = outcomes
-            .iter()
-            .filter(|one| **one == WriteOutcome::Done)
-            .count();
-        self.report.lock().records += done as u64;
-        Ok(done == outcomes.len())
+        let done = target.write(writes).await?;
+        self.report.lock().records += done.iter().filter(|is_done| **is_done).count() as u64;
+        Ok(!done.contains(&false))
     }
 
     /// Copies the outcome of a tracked job that has ended in the source during the move.
     pub(super) async fn copy_outcome(&self, body: &[u8]) -> Result<()> {
-        if let Some(source) = self.source.state_store()
+        if let Some(source) = self.source.optional_store()
             && !self.shares_state.load(Relaxed)
             && let Ok(job) = Envelope::decode(body)
             && let key = RecordKey::new("job", job.id.to_string())
             && job.tracked_for.is_some()
-            && let Some(record @ Some(_)) = source.read(vec![key.clone()]).await?.pop()
+            && let record @ Some(_) = source.read_one(&key).await?
         {
-            let write = RecordWrite {
-                expires_in: job.tracked_for,
-                ..RecordWrite::new(key, WriteCondition::Absent, record)
-            };
-            self.copy(vec![write]).await?;
+            let write = Write::raw(key, WriteCondition::Absent, record);
+            self.copy(vec![write.expires_in(job.tracked_for).into()])
+                .await?;
         }
         Ok(())
     }

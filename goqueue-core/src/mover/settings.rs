@@ -16,7 +16,7 @@ use crate::{
     error::{Error, Result},
     job::{QueueName, hash_key},
     limit::LimitInfo,
-    state::store_time,
+    store::Write,
 };
 
 /// How long the target knows that it has got a setting.
@@ -59,13 +59,7 @@ impl Mover {
             "moved",
             format!("{:032x}", hash_key(&format!("{what} {version}"))),
         );
-        if target
-            .read(vec![key.clone()])
-            .await?
-            .pop()
-            .flatten()
-            .is_some()
-        {
+        if target.read_one(&key).await?.is_some() {
             return Ok(());
         }
         match carry.await? {
@@ -76,11 +70,8 @@ impl Mover {
                 return Ok(());
             }
         }
-        let note = RecordWrite {
-            expires_in: Some(NOTED_FOR),
-            ..RecordWrite::new(key, WriteCondition::Always, Some(Record::new("{}")))
-        };
-        target.write(vec![note]).await.map(drop)
+        let note = Write::raw(key, WriteCondition::Always, Some(Record::new("{}")));
+        target.write_one(note.expires_in(NOTED_FOR)).await.map(drop)
     }
 
     /// Carries the limits that were set at run time. Returns the names of all limits of the queues that move.
@@ -204,12 +195,10 @@ impl Mover {
 
     /// Carries the hold of a limit, and the starts that count towards its rate.
     async fn carry_usage(&self, write: RecordWrite, usage: &Value) -> Result<()> {
-        let (name, now) = (
-            write.key.id.clone(),
-            store_time(self.source.state("limits")?).await?,
-        );
+        let name = write.key.id.clone();
+        let now = self.source.store("limits")?.now().await?;
         let Some(until) = usage["held_until"].as_u64().filter(|until| *until > now) else {
-            if self.target.state_store().is_some() {
+            if self.target.optional_store().is_some() {
                 self.copy(vec![write]).await?;
             }
             return Ok(());
@@ -235,12 +224,8 @@ impl Mover {
     /// Workers of the target may have declared the schedule already. Once it has run there, only its pause matters.
     async fn carry_schedule(&self, mut write: RecordWrite, state: &Value) -> Result<Carried> {
         let (name, is_paused) = (write.key.id.clone(), state["is_paused"] == true);
-        let own = self
-            .target
-            .state("schedules")?
-            .read(vec![write.key.clone()])
-            .await?;
-        if let Some(Some(own)) = own.first()
+        let store = self.target.store("schedules")?;
+        if let Some(own) = store.read_one(&write.key).await?
             && let Ok(declared) = serde_json::from_slice::<Value>(&own.value)
             && declared["schedule"] == state["schedule"]
             && declared["job"].is_null()

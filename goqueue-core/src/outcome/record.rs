@@ -1,3 +1,9 @@
+//! The record of a tracked job.
+//!
+//! A worker stores the outcome before the job leaves its queue, and looks for one before it runs a job. So a job has one
+//! outcome, whenever its worker is lost. Only a waiting job that is cancelled is removed first.
+//! `tests/runtime/outcome_model.rs` tries all orders of these steps, with a crash at any point.
+
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;

@@ -17,7 +17,6 @@ use std::sync::Arc;
 
 use crate::{
     config::Config,
-    control::Cancelling,
     driver::{Capabilities, Driver, DriverUrl, Inspect, StateStore},
     error::{Error, Result},
     job::Job,
@@ -57,7 +56,6 @@ struct Inner {
     state: Option<Arc<dyn Driver>>,
     config: Config,
     hooks: Hooks,
-    cancelling: Arc<Cancelling>,
     combiners: Arc<Combiners>,
 }
 
@@ -81,7 +79,6 @@ impl Queue {
             state,
             config: config.clone(),
             hooks: Hooks::default(),
-            cancelling: Arc::default(),
             combiners: Arc::default(),
         })))
     }
@@ -107,7 +104,6 @@ impl Queue {
             state: None,
             config: Config::default(),
             hooks: Hooks::default(),
-            cancelling: Arc::default(),
             combiners: Arc::default(),
         }))
     }
@@ -119,7 +115,6 @@ impl Queue {
         Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
-            cancelling: Arc::clone(&self.0.cancelling),
             combiners: Arc::clone(&self.0.combiners),
             config,
             hooks: self.0.hooks.clone(),
@@ -135,7 +130,6 @@ impl Queue {
         Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
-            cancelling: Arc::clone(&self.0.cancelling),
             combiners: Arc::clone(&self.0.combiners),
             config: self.0.config.clone(),
             hooks: self.0.hooks.with(hook),
@@ -209,7 +203,6 @@ impl Queue {
         Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: Some(driver),
-            cancelling: Arc::default(),
             combiners: Arc::default(),
             config: self.0.config.clone(),
             hooks: self.0.hooks.clone(),
@@ -262,10 +255,6 @@ impl Queue {
             None => Ok(()),
         };
         self.0.driver.close().await.and(state)
-    }
-
-    pub(crate) fn cancelling(&self) -> &Cancelling {
-        &self.0.cancelling
     }
 
     fn hooks(&self) -> &Hooks {

@@ -21,6 +21,15 @@ impl Queue {
             .ok_or_else(|| self.unsupported(feature))
     }
 
+    /// Returns the records of the backend itself, whatever `state.url` is. Its callers must not share calls.
+    pub(crate) fn backend_store(&self) -> Option<Store<'_>> {
+        Store::of(
+            &*self.0.driver,
+            &self.0.combiners,
+            self.0.config.enqueue_timeout,
+        )
+    }
+
     /// Returns a handle whose calls have a deadline of at least [`HANGING`], for work that no caller waits for.
     pub(crate) fn patient(&self) -> Self {
         let mut inner = (*self.0).clone();

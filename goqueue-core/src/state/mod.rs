@@ -3,10 +3,10 @@
 
 mod workers;
 
-use serde::{Serialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 
 use crate::{
-    driver::{PageRequest, Record, RecordKey, RecordWrite, StateStore, WriteOutcome},
+    driver::{PageRequest, Record, RecordKey, StateStore},
     error::Result,
     queue::Queue,
     retry::TransientBackoff,
@@ -18,7 +18,7 @@ pub use crate::{
     outcome::{Cancelled, JobDetails, JobRef, JobStatus, MAX_OUTPUT, Progress},
 };
 pub(crate) use crate::{
-    store::{Versioned, encode, newer_format, replace},
+    store::{Versioned, encode, replace},
     system::now_millis as now,
 };
 pub use workers::WorkerInfo;
@@ -48,29 +48,6 @@ pub(crate) async fn read_all(
         if after.is_none() {
             return Ok(records);
         }
-    }
-}
-
-/// Changes a record, starting over after a pause if it was changed in the meantime.
-/// `change` returns `None` to leave it.
-pub(crate) async fn update<T: Serialize + DeserializeOwned + Default>(
-    store: &dyn StateStore,
-    key: RecordKey,
-    mut change: impl FnMut(T) -> Result<Option<T>>,
-) -> Result<()> {
-    let mut backoff = TransientBackoff::new();
-    loop {
-        let found = read::<T>(store, &key).await?;
-        let (stored, before) = found.map(|found| (found.stored, found.value)).unzip();
-        let Some(after) = change(before.unwrap_or_default())? else {
-            return Ok(());
-        };
-        let (condition, record) = replace(stored.as_ref(), &after);
-        let write = RecordWrite::new(key.clone(), condition, Some(record));
-        if store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done) {
-            return Ok(());
-        }
-        after_conflict(&mut backoff).await;
     }
 }
 

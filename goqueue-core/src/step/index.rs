@@ -136,7 +136,7 @@ async fn review(queue: &Queue, store: Store<'_>) -> Result<()> {
             }
         }
         // Every worker reads the first page, and only one the others.
-        has_turn = pages.position().is_some() && (has_turn || store.take_daily_turn(KIND).await?);
+        has_turn = !pages.is_done() && (has_turn || store.take_daily_turn(KIND).await?);
         if !has_turn {
             break;
         }

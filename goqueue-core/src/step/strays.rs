@@ -38,8 +38,7 @@ pub(super) async fn search(queue: &Queue, store: Store<'_>) -> Result<()> {
                 .await?;
         }
         read += 1;
-        if read == FIRST_PAGES && pages.position().is_some() && !store.take_daily_turn(WORK).await?
-        {
+        if read == FIRST_PAGES && !pages.is_done() && !store.take_daily_turn(WORK).await? {
             return Ok(());
         }
     }

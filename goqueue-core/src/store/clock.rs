@@ -16,8 +16,8 @@ pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// One reading of the store's clock, which was taken between `asked` and `answered`. Who writes the latest time that it
-/// may be, and judges by the earliest, lets nothing expire too soon.
+/// One reading of the store's clock, which was taken between `asked` and `answered`. Workers write the latest time that it
+/// may be, and judge by the earliest, so nothing expires too soon.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reading {
     /// In milliseconds since the Unix epoch.

@@ -93,13 +93,24 @@ pub(crate) fn replace<T: Serialize + DeserializeOwned>(
     }
 }
 
+/// Returns whether a record has a field that a `T` would lose.
+pub(super) fn has_unknown_fields<T: Serialize + DeserializeOwned>(stored: &Record) -> bool {
+    let compare = || {
+        let known = encode(&serde_json::from_slice::<T>(&stored.value)?);
+        let known = fields(&known)?;
+        serde_json::Result::Ok(fields(stored)?.keys().any(|name| !known.contains_key(name)))
+    };
+    compare().unwrap_or(true)
+}
+
+fn fields(record: &Record) -> serde_json::Result<BTreeMap<String, &RawValue>> {
+    serde_json::from_slice(&record.value)
+}
+
 fn merge<T: Serialize + DeserializeOwned>(
     stored: &Record,
     new: &Record,
 ) -> serde_json::Result<Record> {
-    fn fields(record: &Record) -> serde_json::Result<BTreeMap<String, &RawValue>> {
-        serde_json::from_slice(&record.value)
-    }
     let known = encode(&serde_json::from_slice::<T>(&stored.value)?);
     let (known, mut merged) = (fields(&known)?, fields(new)?);
     for (name, as_stored) in fields(stored)? {

@@ -4,8 +4,8 @@
 //! calls, and repeats a conditional write after a conflict.
 //!
 //! The records may be in another backend than the jobs (`state.url`), so no step changes a job and a record at once. No
-//! call waits for a change: workers and callers ask again. That keeps the backends simple, and nobody can miss a
-//! notification.
+//! call waits for a change: workers and callers ask again. That keeps the backends simple, and there is no
+//! notification to miss.
 
 mod clock;
 mod combiner;

@@ -35,6 +35,10 @@ impl Pages {
         Ok(Some(page.items))
     }
 
+    pub(crate) fn is_done(&self) -> bool {
+        self.0.is_none()
+    }
+
     /// Returns the id behind which the next page begins. `None` before the first page and after the last.
     pub(crate) fn position(&self) -> Option<&str> {
         self.0.as_ref()?.after.as_deref()

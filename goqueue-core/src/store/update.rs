@@ -5,7 +5,7 @@ use std::{iter, time::Duration};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, sleep};
 
-use super::{Store, Write, decode};
+use super::{Store, Write, decode, format::has_unknown_fields};
 use crate::{
     driver::{Record, RecordKey, RecordWrite},
     error::Result,
@@ -58,6 +58,13 @@ impl<T: Serialize + DeserializeOwned> Entry<T> {
     /// Returns the write that stores `value`, unless the record has changed since it was read.
     pub(crate) fn write(&self) -> Write {
         Write::replace(self.key.clone(), self.stored.as_ref(), &self.value)
+    }
+
+    /// Returns the write that deletes the record, unless there is none or it has fields of a newer release.
+    pub(crate) fn deletion(&self) -> Option<Write> {
+        let stored = self.stored.as_ref()?;
+        (!has_unknown_fields::<T>(stored))
+            .then(|| Write::delete_if(self.key.clone(), stored.version))
     }
 }
 

@@ -54,9 +54,12 @@ impl JobContext {
             has_succeeded =
                 ledger.mark_of_job(&head, Role::Dependent(at)).await? == Mark::Succeeded;
         }
-        let output = ledger.read::<StoredValue>(ledger.output_key(at)).await?;
+        let output = ledger
+            .store()?
+            .get::<StoredValue>(&ledger.output_key(at))
+            .await?;
         match output.filter(|_| has_succeeded) {
-            Some(output) => output.value.decode(&format!("output of `{name}`")),
+            Some(output) => output.decode(&format!("output of `{name}`")),
             None => serde_json::from_str("null").map_err(|_| {
                 JobError::permanent(format!(
                     "job `{name}` has no output: it has not succeeded, or did not call `cx.output`"
