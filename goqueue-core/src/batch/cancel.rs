@@ -138,7 +138,7 @@ impl Ledger {
         match (self.head().await?, start) {
             (Some(head), _) if head.kind == kind => self.cancel().await,
             // Workers of an earlier release only understand the head.
-            (None, Some(start)) => start.unpack(self).await.map(|_| true),
+            (None, Some(start)) => start.unpack_early(self).await.map(|()| true),
             (None, None) if may_come => Ok(true),
             _ => Err(self.unknown(kind)),
         }

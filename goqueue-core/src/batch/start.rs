@@ -108,6 +108,13 @@ impl BatchStart {
         Ok(Decision::succeeded())
     }
 
+    /// Creates the batch while this job stays in its queue. The batch is then kept until the job is gone, which would
+    /// otherwise create it again.
+    pub(super) async fn unpack_early(mut self, own: &Ledger) -> Result<()> {
+        self.definition.head.has_copies = true;
+        self.unpack(own).await.map(drop)
+    }
+
     /// Creates the batch, or completes what an earlier delivery or call has begun. Returns its id.
     pub(super) async fn unpack(mut self, own: &Ledger) -> Result<BatchId> {
         let head = &mut self.definition.head;

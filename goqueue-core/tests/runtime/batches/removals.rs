@@ -106,6 +106,25 @@ async fn a_half_unpacked_batch_is_cancelled_when_its_job_is_purged() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_batch_that_was_cancelled_early_is_kept_until_its_job_has_left_the_queue() {
+    let app = App::succeeding();
+    let start = app
+        .queue
+        .batch("b")
+        .keep(SECOND)
+        .on_end(tag("end"))
+        .into_job([tag("a")])
+        .unwrap();
+    let batch = app.queue.batch_by_id(start.id());
+    app.queue.enqueue(start).delay(DAY).await.unwrap();
+    assert!(batch.cancel().await.unwrap());
+    for wait in [MINUTE, MINUTE, 10 * MINUTE, DAY] {
+        app.drain_after(wait).await;
+    }
+    assert_eq!(app.notes(), "end");
+}
+
+#[tokio::test(start_paused = true)]
 async fn cancellations_are_deleted_when_no_job_can_need_them() {
     let app = App::succeeding();
     let (store, key) = (
