@@ -47,9 +47,10 @@ impl Op {
 impl Life<'_> {
     /// Returns the holder of its unique key, if a call or a push was told of one.
     pub(super) fn duplicate(&self) -> Option<(Time, JobId)> {
+        // A job of a batch may be pushed again, once the key is free or without it.
         self.told
             .iter()
-            .chain(&self.pushes)
+            .chain(self.pushes.last())
             .find_map(|(at, told)| match told {
                 Told::Duplicate(holder) => Some((*at, *holder)),
                 _ => None,
@@ -469,7 +470,10 @@ impl Model<'_> {
                 .and_then(|(_, holder)| self.keys.get(&holder));
             life.place != Place::Node
                 && life.passes.is_empty()
-                && life.pushes.len() == 1
+                && life
+                    .pushes
+                    .iter()
+                    .all(|(_, told)| matches!(told, Told::Duplicate(_)))
                 && holder.is_some_and(|holder| *holder != key)
         };
         self.first(key).is_some_and(is_duplicate) || self.has_succeeded(key)

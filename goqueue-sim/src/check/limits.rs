@@ -22,7 +22,14 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
             });
         }
         if let Some(rate) = limit.rate {
-            check_rate(model, &limited, rate, TICK, "rate exceeded", found);
+            check_rate(
+                model,
+                &limited,
+                rate,
+                TICK + model.layer_wait(),
+                "rate exceeded",
+                found,
+            );
         }
     }
     let mut groups = BTreeMap::<_, Vec<_>>::new();
@@ -43,7 +50,14 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
             // The handler starts a few calls after the check.
             let slack = model.by_clock([TICK + model.setup.round_trip.0 * 6, model.notice()]);
             runs.retain(|run| !model.is_disturbed(run.pid, (run.start, run.start)));
-            check_rate(model, runs, rate, slack, "group rate exceeded", found);
+            check_rate(
+                model,
+                runs,
+                rate,
+                slack + model.layer_wait(),
+                "group rate exceeded",
+                found,
+            );
         }
     }
     for op in model.ops.iter().filter(|op| op.has_succeeded()) {

@@ -428,7 +428,18 @@ impl<'a> Model<'a> {
 
     /// Returns how long workers may take to notice a pause, a hold or a cancellation.
     pub(super) fn notice(&self) -> Duration {
-        Duration::from_secs(self.by_clock([2, 4])) + self.setup.round_trip.0 * 5
+        Duration::from_secs(self.by_clock([2, 4])) + self.setup.round_trip.0 * 5 + self.layer_wait()
+    }
+
+    /// Returns how long a job that has started for the worker may wait in a layer.
+    pub(super) fn layer_wait(&self) -> Duration {
+        let longest = self
+            .history
+            .can
+            .delay
+            .granularity
+            .max(Duration::from_millis(100));
+        longest * u32::from(self.setup.layers)
     }
 
     /// Returns whether jobs have moved to another backend in a period.

@@ -65,13 +65,21 @@ impl Model<'_> {
         periods
     }
 
+    /// Returns how long a pass takes a slot. Before the handler starts, the worker may make a few calls.
+    fn slot_of(&self, pass: &Pass) -> Period {
+        (
+            pass.start.saturating_sub(self.setup.round_trip.0 * 8),
+            pass.over(),
+        )
+    }
+
     fn reasons_of_queue(&self, queue: usize) -> Vec<Period> {
         let (mut periods, all) = (Vec::new(), self.runs_where(|_| true));
         for (pid, number) in &self.workers {
             let runs = all
                 .iter()
                 .filter(|run| run.pid == *pid)
-                .map(|run| (run.start, run.over()));
+                .map(|run| self.slot_of(run));
             periods.extend(crowded(runs, self.setup.worker(*number).extra_slots + 1));
         }
         let is_limited = self.setup.is_limited(queue);
@@ -109,7 +117,7 @@ impl Model<'_> {
         });
         if let Some(least) = limit.concurrency.map(|first| changes.fold(first, u32::min)) {
             periods.extend(crowded(
-                passes.clone().map(|pass| (pass.start, pass.over())),
+                passes.clone().map(|pass| self.slot_of(pass)),
                 least as usize,
             ));
         }
@@ -199,11 +207,17 @@ impl Reasons<'_> {
                 .flat_map(|other| &other.passes);
             if let Some(places) = model.setup.group_concurrency {
                 periods.extend(crowded(
-                    passes.clone().map(|pass| (pass.start, pass.over())),
+                    passes.clone().map(|pass| model.slot_of(pass)),
                     places as usize,
                 ));
             }
             if let Some(rate) = model.setup.group_rate {
+                // The jobs of a group take turns to check its rate.
+                periods.extend(
+                    passes
+                        .clone()
+                        .map(|pass| (model.slot_of(pass).0, pass.start)),
+                );
                 // A job that never reaches its handler may have used a start, and so may a worker that a fault has hit.
                 let unseen = others
                     .filter(is_of_group)

@@ -240,7 +240,11 @@ fn check_schedule(model: &Model<'_>, found: &mut Found) {
         }
     }
     for ((round, earlier), (_, later)) in rounds.iter().zip(rounds.iter().skip(1)) {
+        // Where jobs cannot be looked up, a schedule waits for a day.
+        let is_forgotten = !model.can_remove(later.0)
+            && later.0 >= Duration::from_millis(*round) + Duration::from_secs(24 * 3_600);
         if schedule.overlap == Overlap::Skip
+            && !is_forgotten
             && later.0 < earlier.1
             && model.is_calm((Duration::from_millis(*round), earlier.1))
         {

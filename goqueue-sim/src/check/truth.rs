@@ -8,7 +8,10 @@ use super::{
     Found, at,
     model::{Batch, Life, Model, Op, Pass, Place},
 };
-use crate::history::{Call, Event, Key, Line, Progress, Reply, Time};
+use crate::{
+    history::{Call, Event, Key, Line, Progress, Reply, Time},
+    program::SCHEDULED,
+};
 
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {
     for op in &model.ops {
@@ -139,6 +142,9 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
         && model
             .members(key)
             .all(|member| !model.may_be_removed(member));
+    // After a fault, the job that finishes the unpacking may be held back like any other.
+    let may_be_unpacking =
+        (batch.spec.into_job || key.label == SCHEDULED) && !model.hits.is_empty();
     let is_packed = batch.spec.into_job && model.batch_removals(key).next().is_some();
     for (time, progress) in batch
         .seen
@@ -180,6 +186,7 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
         } else if state == BatchState::Running
             && pending == 0
             && !progress.is_incomplete
+            && !may_be_unpacking
             && !model.history.is_real
         {
             ("batch hangs", "nothing is pending")
