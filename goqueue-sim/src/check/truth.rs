@@ -119,7 +119,9 @@ fn wrong_output(
         .filter(|run| run.start < now)
         .collect();
     let Some(start) = output else {
-        let is_sure = model.has_succeeded(of) && model.lives_of(of).count() == 1;
+        // A job that was skipped may run later, after a dead letter is requeued.
+        let has_run = model.may_have_succeeded(of).is_some_and(|end| end < now);
+        let is_sure = has_run && model.has_succeeded(of) && model.lives_of(of).count() == 1;
         return is_sure.then_some("it had succeeded with an output");
     };
     let Some(run) = runs
