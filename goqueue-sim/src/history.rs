@@ -190,7 +190,7 @@ pub(crate) enum Event {
     Hit {
         until: Time,
     },
-    /// All workers have run a job again, this long after a fault of the server began.
+    /// All workers have run a job again, this long after the server became slow or its replica took over.
     Resumed {
         after: Duration,
     },
@@ -282,11 +282,10 @@ impl fmt::Display for History {
                 jobs.insert(id.to_string(), *job);
             }
             let mut text = format!("{event:?}");
-            for (id, job) in jobs
-                .iter()
-                .filter(|_| !matches!(event, Event::Identified { .. }))
-            {
-                if text.contains(id) {
+            if !matches!(event, Event::Identified { .. }) {
+                let words = text.split(|letter: char| !letter.is_ascii_hexdigit() && letter != '-');
+                let known: Vec<_> = words.filter_map(|word| jobs.get_key_value(word)).collect();
+                for (id, job) in known {
                     text = text.replace(id, &format!("{job:?}"));
                 }
             }

@@ -101,8 +101,9 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
         Target::Real(driver, scenario) => {
             on.retain(|feature| ![Months, Fleet, Sqs].contains(feature));
             if scenario != Scenario::Mixed {
-                // A worker that started again would hide that the former one was stuck.
+                // A worker that started again would hide that the former one was stuck, and the run has its own pause.
                 let excluded = [
+                    Pause,
                     Restarts,
                     Kills,
                     Outages,
@@ -139,6 +140,17 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
         last_label: 0,
     };
     generator.set_up();
+    if matches!(target, Target::Real(_, Scenario::Slow | Scenario::Failover)) {
+        // Few slots, so that no worker takes all jobs.
+        generator.setup.workers = vec![
+            WorkerSpec {
+                extra_slots: 1,
+                ..WorkerSpec::default()
+            };
+            2
+        ];
+        generator.setup.limit = None;
+    }
     let mut steps = generator.steps();
     if let Target::Real(_, scenario) = target {
         generator.add_server_faults(&mut steps, scenario);
@@ -319,7 +331,11 @@ impl Generator {
             };
             let action = Action::Server {
                 fault,
-                lasts: self.span(&[200, 500, 1_500, 4_000]),
+                lasts: self.span(if scenario == Scenario::Mixed {
+                    &[200, 500, 1_500, 4_000]
+                } else {
+                    &[0]
+                }),
                 must_work: scenario != Scenario::Mixed,
             };
             let step = Step {

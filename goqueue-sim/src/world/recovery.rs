@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::{Client, OBSERVER, World};
 use crate::{
     ServerFault,
-    history::{Event, Specs, Time},
+    history::{Event, Line, Pid, Reply, Specs, Time},
     program::{Action, JobSpec, Label, Labelled, QUEUES, Route, Span},
 };
 
@@ -85,31 +86,31 @@ impl World {
         self.note(OBSERVER, Event::Hit { until: self.now() });
     }
 
-    /// Enqueues jobs for a second, and returns the workers that have started a job since then.
-    async fn working_since(self: &Arc<Self>, since: Time) -> BTreeSet<u32> {
+    /// Enqueues jobs for a second. Returns each worker with each queue from which it has started a job since then.
+    async fn working_since(self: &Arc<Self>, since: Time) -> BTreeSet<(Pid, usize)> {
         let round = self.now().as_millis() as u64;
         let burst =
             (0..8).map(|more| self.probe(PROBES..PROBES + QUEUES.len() as Label, round + more));
-        tokio::join!(
-            futures_util::future::join_all(burst),
-            sleep(Duration::from_secs(1))
-        );
+        tokio::join!(join_all(burst), sleep(Duration::from_secs(1)));
         let known = self.known.lock();
         let recent = known.lines.iter().rev().take_while(|line| line.at > since);
-        recent
-            .filter(|line| matches!(line.event, Event::Started { .. }))
-            .map(|line| line.pid)
-            .collect()
+        let started = recent.filter_map(|line| match line.event {
+            Event::Started { job, .. } => Some((line.pid, self.spec(job).queue)),
+            _ => None,
+        });
+        started.collect()
     }
 
     async fn show_work(self: &Arc<Self>) {
-        let since = self.now();
-        while self.working_since(since).await.len() < self.program.workers() {
+        let (since, setup) = (self.now(), &self.program.setup);
+        let all = (0..setup.fleet())
+            .map(|worker| setup.queues_of(worker).len())
+            .sum();
+        while self.working_since(since).await.len() < all {
             if self.now() - since > RESUMES {
-                return self.observer().report(
-                    "no recovery",
-                    format!("not all workers ran a job within {RESUMES:?}"),
-                );
+                let text =
+                    format!("not all workers ran jobs of all their queues within {RESUMES:?}");
+                return self.observer().report("no recovery", text);
             }
         }
         self.note(
@@ -121,24 +122,34 @@ impl World {
     }
 
     async fn show_pause(self: &Arc<Self>) {
-        let (since, observer) = (self.now(), self.observer());
-        for queue in 0..QUEUES.len() {
-            observer
-                .operate(Action::Pause(queue, Span(RESUMES * 2)))
-                .await;
-        }
+        let since = self.now();
+        self.insist(|queue| Action::Pause(queue, Span(RESUMES * 3)))
+            .await;
         sleep(QUIET).await;
         while !self.working_since(self.now() - QUIET).await.is_empty() {
             if self.now() - since > RESUMES {
-                observer.report(
+                self.observer().report(
                     "pause ignored",
                     format!("jobs still start {RESUMES:?} after a pause"),
                 );
                 break;
             }
         }
+        self.insist(Action::Resume).await;
+    }
+
+    /// Makes a call for each queue, and repeats it until it succeeds.
+    async fn insist(self: &Arc<Self>, action: impl Fn(usize) -> Action) {
+        let since = self.now();
         for queue in 0..QUEUES.len() {
-            observer.operate(Action::Resume(queue)).await;
+            let operator = self.process(Client::Producers, None);
+            let is_done = |line: &Line| {
+                line.pid == operator.pid && line.event == Event::Answered(Reply::Done)
+            };
+            while !self.known.lock().lines.iter().any(is_done) && self.now() - since < RESUMES {
+                operator.operate(action(queue)).await;
+                sleep(Duration::from_millis(100)).await;
+            }
         }
     }
 }
