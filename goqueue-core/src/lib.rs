@@ -34,6 +34,7 @@ mod store;
 pub mod system;
 pub mod telemetry;
 pub mod transaction;
+mod wiring;
 pub mod worker;
 pub mod workflow;
 

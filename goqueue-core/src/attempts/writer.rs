@@ -1,19 +1,22 @@
 //! Stores the errors of a worker's jobs in the background. No job waits for it.
 
-use std::{collections::BTreeMap, iter, mem, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, iter, time::Duration};
 
+use async_trait::async_trait;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio::{sync::Notify, time::Instant};
 
 use super::{Attempts, FailedAttempt, key};
 use crate::{
     driver::{Record, RecordWrite, Verdict, WriteOutcome},
     error::Result,
-    job::{Envelope, JobId},
+    job::JobId,
     queue::Queue,
     state::{Versioned, replace},
-    worker::{RunningJob, run::decision::Decision},
+    worker::{
+        Mode, Run, Shared,
+        hooks::{AtEnd, Background},
+    },
 };
 
 /// How long errors are kept after their job is due. No worker sees the end of a job that is removed from its queue.
@@ -29,20 +32,17 @@ const PERIOD: Duration = Duration::from_secs(3600);
 const CHUNK: usize = 256;
 /// How often to write a record that other workers change as well.
 const TRIES: usize = 3;
-/// How long a stopping worker waits for the store.
-const LAST_WRITES: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct AttemptWriter {
     queue: Queue,
-    stop: CancellationToken,
-    pending: Arc<Mutex<Pending>>,
+    pending: Mutex<Pending>,
+    added: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Pending {
     changes: BTreeMap<JobId, Change>,
-    has_task: bool,
     period_began: Option<Instant>,
     created: u32,
 }
@@ -65,17 +65,14 @@ struct Change {
     keep: Duration,
 }
 
-impl AttemptWriter {
-    pub(crate) fn new(queue: &Queue, stop: &CancellationToken) -> Self {
-        Self {
-            queue: queue.clone(),
-            stop: stop.clone(),
-            pending: Arc::default(),
-        }
-    }
-
-    /// Notes the end of a run. Does nothing for a job that ends with its first attempt.
-    pub(crate) fn note(&self, running: &RunningJob, decision: &Decision, tasks: &TaskTracker) {
+impl AtEnd for AttemptWriter {
+    /// Does nothing for a job that ends with its first attempt.
+    fn ended(
+        &self,
+        Run {
+            running, decision, ..
+        }: &Run,
+    ) {
         let (failed, keep) = match &decision.verdict {
             Verdict::Retry { delay, error } => (
                 Some(FailedAttempt::new(running.attempt(), error)),
@@ -87,7 +84,7 @@ impl AttemptWriter {
             _ if running.run_number() <= 1 || !decision.outcome.is_final() => return,
             Verdict::Dead { .. } => (None, self.queue.config().dead_letter.retention),
             _ => {
-                let envelope = Envelope::decode(running.body()).ok();
+                let envelope = running.envelope().ok();
                 (
                     None,
                     envelope.and_then(|job| job.tracked_for).unwrap_or_default(),
@@ -102,13 +99,14 @@ impl AttemptWriter {
         let change = pending.changes.entry(id).or_default();
         change.new.add(failed);
         change.keep = keep.min(LONGEST);
-        if !mem::replace(&mut pending.has_task, true) {
-            tasks.spawn(self.clone().run());
-        }
+        self.added.notify_one();
     }
+}
 
-    async fn run(self) {
-        let write_all = async {
+#[async_trait]
+impl Background for AttemptWriter {
+    async fn run(&self, shared: &Shared, _: Mode) {
+        loop {
             while let Some(chunk) = self.next_chunk() {
                 let write = self
                     .queue
@@ -117,25 +115,28 @@ impl AttemptWriter {
                     tracing::debug!(%error, "failed to store the errors of attempts");
                 }
             }
-        };
-        let stopped = async {
-            self.stop.cancelled().await;
-            sleep(LAST_WRITES).await;
-        };
-        tokio::select! {
-            biased;
-            () = write_all => {}
-            () = stopped => {}
+            tokio::select! {
+                biased;
+                () = self.added.notified() => {}
+                () = shared.settled() => return,
+            }
+        }
+    }
+}
+
+impl AttemptWriter {
+    pub(crate) fn new(queue: &Queue) -> Self {
+        Self {
+            queue: queue.clone(),
+            pending: Mutex::default(),
+            added: Notify::new(),
         }
     }
 
     fn next_chunk(&self) -> Option<Vec<(JobId, Change)>> {
         let mut pending = self.pending.lock();
-        let chunk: Vec<_> = iter::from_fn(|| pending.changes.pop_first())
-            .take(CHUNK)
-            .collect();
-        pending.has_task = !chunk.is_empty();
-        pending.has_task.then_some(chunk)
+        let chunk = Vec::from_iter(iter::from_fn(|| pending.changes.pop_first()).take(CHUNK));
+        (!chunk.is_empty()).then_some(chunk)
     }
 
     async fn write(&self, mut changes: Vec<(JobId, Change)>) -> Result<()> {

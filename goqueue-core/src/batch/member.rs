@@ -2,30 +2,30 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use futures_util::{StreamExt, stream};
+use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde_json::value::RawValue;
-use tokio::time::sleep;
 
 use super::{
     BatchId, BatchStart,
     add::Added,
     head::{CALLBACKS, Head},
-    ledger::{FRESH, Ledger},
+    ledger::Ledger,
     marks::Mark,
+    timers,
 };
 use crate::{
-    context::JobContext,
+    context::{Attachment, JobContext, RunningJob, StopReason},
     dead_letter::DeadReason,
+    driver::{Record, RecordKey},
     error::Result,
     job::membership::{Membership, Role},
     queue::Queue,
+    state::Versioned,
     store::Clock,
     worker::{
-        RunningJob,
-        lease::running::{RunningSet, StopReason},
-        run::decision::Decision,
-        shared::HANGING,
+        Decision, HANGING, Mode, Shared, ask_store,
+        hooks::{Admission, Background, BeforeRun, Check, Refusal, Watch},
     },
 };
 
@@ -53,18 +53,14 @@ impl Member {
         head: Arc<Head>,
         is_repeated: bool,
     ) {
-        running.join(Self {
+        running.attachments.add(Box::new(Arc::new(Self {
             ledger,
             role,
             head,
             output: Mutex::default(),
             added: Added::default(),
             is_repeated,
-        });
-    }
-
-    pub(crate) fn restart(&self) {
-        self.added.restart();
+        })));
     }
 
     pub(crate) fn keeps_output(&self) -> bool {
@@ -72,10 +68,30 @@ impl Member {
     }
 }
 
+impl Attachment for Arc<Member> {
+    fn restart(&self) {
+        self.added.restart();
+    }
+
+    fn passes_output(&self) -> bool {
+        self.keeps_output()
+    }
+
+    fn set_output(&self, output: Option<&RawValue>) {
+        *self.output.lock() = output.map(ToOwned::to_owned);
+    }
+}
+
+impl RunningJob {
+    pub(crate) fn member(&self) -> Option<&Arc<Member>> {
+        self.attachments.get()
+    }
+}
+
 /// The batches of which a worker has jobs.
 #[derive(Debug)]
 pub(crate) struct Batches {
-    pub(crate) queue: Queue,
+    queue: Queue,
     clock: Clock,
     ledgers: Mutex<BTreeMap<BatchId, Arc<Ledger>>>,
 }
@@ -97,7 +113,7 @@ impl Batches {
     }
 
     /// Admits a job if that needs no call, as with most members.
-    pub(crate) fn admit_at_once(&self, running: &RunningJob, of: &Membership) -> bool {
+    fn admit_at_once(&self, running: &RunningJob, of: &Membership) -> bool {
         let ledger = self.ledger(of.id);
         let head = ledger
             .cached_head()
@@ -106,29 +122,24 @@ impl Batches {
             .is_some()
     }
 
-    /// Returns the decision for a job that must not run.
-    pub(crate) async fn admit(
-        &self,
-        context: &JobContext,
-        of: &Membership,
-    ) -> Result<Option<Decision>> {
+    async fn admit(&self, context: &JobContext, of: &Membership) -> Result<Admission> {
         let (ledger, running) = (self.ledger(of.id), context.running());
         let head = match of.role {
-            Role::Start => return Ok(None),
+            Role::Start => return Ok(Ok(())),
             Role::Member(_) => ledger.recent_head().await?,
             Role::Dependent(_) => ledger.head().await?,
         };
         // A dead letter may outlive its batch, and then runs as an ordinary job.
-        let Some(head) = head else { return Ok(None) };
+        let Some(head) = head else { return Ok(Ok(())) };
         let mut is_repeated = running.attempt() > 1;
         if let Some(copy) = &of.copy {
             let chosen = ledger
                 .choose(&head, &[(copy.clone(), context.id())])
                 .await?[0];
             if chosen.token != copy.token {
-                return Ok(Some(Decision::discarded(
+                return Ok(Err(Refusal::Surplus(Decision::discarded(
                     "another copy of this job has started",
-                )));
+                ))));
             }
             is_repeated |= chosen.is_repeated;
         }
@@ -156,56 +167,97 @@ impl Batches {
             head,
             is_repeated || mark.has_ended(),
         );
-        Ok(decision)
+        Ok(decision.map(Refusal::Decided).map_or(Ok(()), Err))
     }
 
-    /// Runs a [`BatchStart`].
-    pub(crate) async fn start(&self, context: &JobContext) -> Result<Option<Decision>> {
-        Ok(Some(
-            match serde_json::from_str::<BatchStart>(context.payload().get()) {
-                Ok(start) => {
-                    let ledger = self.ledger(start.id());
-                    start.run(&ledger, context).await?
-                }
-                Err(error) => Decision::dead(DeadReason::Undecodable, error.to_string()),
-            },
-        ))
+    async fn start(&self, context: &JobContext) -> Result<Admission> {
+        let decision = match serde_json::from_str::<BatchStart>(context.payload().get()) {
+            Ok(start) => {
+                let ledger = self.ledger(start.id());
+                start.run(&ledger, context).await?
+            }
+            Err(error) => Decision::dead(DeadReason::Undecodable, error.to_string()),
+        };
+        Ok(Err(Refusal::Decided(decision)))
     }
+}
 
-    /// Stops the running jobs of cancelled batches, and forgets batches without jobs. Runs until aborted.
-    pub(crate) async fn watch(&self, running: &RunningSet) {
-        loop {
-            sleep(FRESH).await;
-            self.ledgers
-                .lock()
-                .retain(|_, ledger| Arc::strong_count(ledger) > 1);
-            let ledgers: Vec<_> = self.ledgers.lock().values().cloned().collect();
-            let checks: Vec<_> = ledgers
-                .iter()
-                .map(|ledger| stop_if_cancelled(ledger, running))
-                .collect();
-            stream::iter(checks).buffer_unordered(AT_ONCE).count().await;
+impl BeforeRun for Batches {
+    fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
+        let of = job.envelope().batch.as_deref()?;
+        if self.admit_at_once(job.running(), of) {
+            return None;
         }
+        Some(Box::pin(ask_store(shared, job.running(), || {
+            self.admit(job, of)
+        })))
+    }
+}
+
+/// Runs each [`BatchStart`], which needs no handler.
+pub(crate) struct Starts(pub(crate) Arc<Batches>);
+
+impl BeforeRun for Starts {
+    fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
+        job.envelope()
+            .batch
+            .as_ref()
+            .filter(|of| of.role == Role::Start)?;
+        Some(Box::pin(ask_store(shared, job.running(), || {
+            self.0.start(job)
+        })))
+    }
+}
+
+impl Watch for Batches {
+    /// Returns the heads of the batches that have jobs here, and forgets the others.
+    fn keys(&self, _: &Shared) -> Vec<RecordKey> {
+        let mut ledgers = self.ledgers.lock();
+        ledgers.retain(|_, ledger| Arc::strong_count(ledger) > 1);
+        ledgers.values().map(|ledger| ledger.head_key()).collect()
+    }
+
+    /// Stops the running jobs of cancelled batches.
+    fn update(&self, shared: &Shared, keys: &[RecordKey], records: &[Option<Record>]) {
+        for (key, record) in keys.iter().zip(records) {
+            let (Ok(id), Some(record)) = (key.id.parse(), record) else {
+                continue;
+            };
+            let head = match Versioned::<Head>::decode(key, record) {
+                Ok(found) => found.value,
+                Err(error) => {
+                    tracing::debug!(%error, batch = %id, "failed to read whether a batch is cancelled");
+                    continue;
+                }
+            };
+            self.ledger(id).remember(&head);
+            if head.cancelled_at.is_some() {
+                let is_meant =
+                    |member: &Arc<Member>| member.ledger.id == id && head.cancels(member.role);
+                for job in shared
+                    .running
+                    .matching(|job| job.member().is_some_and(is_meant))
+                {
+                    job.stop(StopReason::Cancelled);
+                }
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Background for Batches {
+    async fn run(&self, shared: &Shared, _: Mode) {
+        shared.until_settled(timers::run(&self.queue)).await;
+    }
+
+    /// The callbacks of batches whose deadline has passed are to be run as well.
+    async fn before_drain(&self, _: &Shared) -> Result<()> {
+        timers::fire_due(&self.queue).await
     }
 }
 
 /// Returns whether a member cannot have a recorded end, except from before it was requeued.
 fn is_first(running: &RunningJob, of: &Membership) -> bool {
     matches!(of.role, Role::Member(_)) && of.copy.is_none() && running.attempt() == 1
-}
-
-async fn stop_if_cancelled(ledger: &Ledger, running: &RunningSet) {
-    match ledger.head().await {
-        Ok(Some(head)) if head.cancelled_at.is_some() => {
-            let is_meant =
-                |member: &Arc<Member>| member.ledger.id == ledger.id && head.cancels(member.role);
-            for job in running.matching(|job| job.member().is_some_and(is_meant)) {
-                job.stop(StopReason::Cancelled);
-            }
-        }
-        Ok(_) => {}
-        Err(error) => {
-            tracing::debug!(%error, batch = %ledger.id, "failed to read whether a batch is cancelled");
-        }
-    }
 }

@@ -2,54 +2,57 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use tokio::{sync::mpsc, task::yield_now, time::sleep};
+use tokio::sync::mpsc;
 
 use super::{BatchId, documents::PART, ledger::Ledger, marks::Mark};
 use crate::{
+    context::RunningJob,
     error::Result,
     job::membership::Role,
     outcome::StoredValue,
     retry::TransientBackoff,
     store::Write,
     telemetry::JobOutcome,
-    worker::{
-        lease::running::RunningSet,
-        run::decision::Decision,
-        settle::{Run, Settlements},
-    },
+    worker::{Decision, Onward, Run, Shared, add_simultaneous, hooks::Recorder},
 };
 
 /// The maximum number of jobs that wait for their record, apart from those in the channel.
 const MAX_HELD: usize = 1_024;
-pub(crate) const CHANNEL: usize = 256;
-/// How long a stopping worker tries, and the maximum pause between two tries.
-const LAST_TRIES: Duration = Duration::from_secs(3);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// The maximum number of jobs to take from the channel at once.
+const CHUNK: usize = 256;
 /// For how long jobs are released whose end the store refuses.
 const REFUSED: Duration = Duration::from_secs(60);
 
 /// Returns for how long a job waits after this run, if that is planned.
 fn planned_wait(run: &Run) -> Option<Duration> {
-    match run.decision.outcome {
+    wait_of(&run.decision)
+}
+
+fn wait_of(decision: &Decision) -> Option<Duration> {
+    match decision.outcome {
         JobOutcome::Retried(wait) | JobOutcome::Snoozed(wait) => Some(wait),
         _ => None,
     }
 }
 
-/// Returns whether a run has to pass the recorder: it ends a job of a batch, or lets it wait.
-pub(crate) fn wants(run: &Run) -> bool {
-    run.running.member().is_some()
-        && (run.decision.outcome.is_final() || planned_wait(run).is_some())
+/// Records the runs that end a job of a batch, or let it wait.
+pub(crate) struct MemberEnds;
+
+#[async_trait]
+impl Recorder for MemberEnds {
+    fn wants(&self, job: &RunningJob, decision: &Decision) -> bool {
+        job.member().is_some() && (decision.outcome.is_final() || wait_of(decision).is_some())
+    }
+
+    async fn record(&self, shared: &Shared, runs: mpsc::Receiver<Run>, onward: Onward<'_>) {
+        run(shared, runs, onward).await;
+    }
 }
 
-/// Passes runs from `ended` to `settlements`, until the channel is closed. Each batch has one write in progress, and does
-/// not wait for other batches.
-pub(crate) async fn run(
-    mut ended: mpsc::Receiver<Run>,
-    running: &RunningSet,
-    settlements: &Settlements,
-) {
+/// Each batch has one write in progress, and does not wait for other batches.
+async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>) {
     let record = async |ledger: Arc<Ledger>, mut runs: Vec<Run>| {
         let mut waiting: Vec<_> = runs
             .extract_if(.., |run| planned_wait(run).is_some())
@@ -57,14 +60,14 @@ pub(crate) async fn run(
         if let Err(error) = record_waits(&ledger, &waiting).await {
             tracing::debug!(%error, batch = %ledger.id, "failed to note the waits of jobs in their batch");
         }
-        record_or_release(&ledger, &mut runs, running).await;
+        record_or_release(&ledger, &mut runs, shared).await;
         if let Err(error) = delete_payloads(&ledger, &runs).await {
             tracing::debug!(%error, batch = %ledger.id, "failed to delete the payloads of jobs that have ended");
         }
         runs.append(&mut waiting);
         let count = runs.len();
         for run in runs {
-            settlements.send(run).await;
+            onward.send(run).await;
         }
         (ledger, count)
     };
@@ -79,12 +82,8 @@ pub(crate) async fn run(
                 held -= count;
                 idle.push(ledger);
             }
-            1.. = ended.recv_many(&mut received, CHANNEL), if held < MAX_HELD => {
-                // Lets jobs that end at the same time share a call.
-                yield_now().await;
-                if !ended.is_empty() {
-                    ended.recv_many(&mut received, CHANNEL).await;
-                }
+            1.. = ended.recv_many(&mut received, CHUNK), if held < MAX_HELD => {
+                add_simultaneous(&mut ended, &mut received, CHUNK).await;
             }
             else => return,
         }
@@ -109,11 +108,11 @@ pub(crate) async fn run(
 }
 
 /// Tries for as long as the store is unreachable. If it refuses, or the worker stops, the jobs run again later.
-async fn record_or_release(ledger: &Ledger, runs: &mut [Run], running: &RunningSet) {
+async fn record_or_release(ledger: &Ledger, runs: &mut [Run], shared: &Shared) {
     let (mut backoff, mut has_failed) = (TransientBackoff::new(), false);
     while let Err(error) = record(ledger, runs, has_failed).await {
         tracing::warn!(%error, batch = %ledger.id, jobs = runs.len(), "failed to record the end of jobs in their batch");
-        let is_stopping = running.stopped_for().is_some_and(|time| time >= LAST_TRIES);
+        let is_stopping = shared.must_give_up();
         if is_stopping || !error.is_transient() {
             for run in runs {
                 run.decision =
@@ -122,7 +121,7 @@ async fn record_or_release(ledger: &Ledger, runs: &mut [Run], running: &RunningS
             return;
         }
         has_failed = true;
-        sleep(backoff.next_pause().min(LONGEST_PAUSE)).await;
+        shared.pause_recorder(&mut backoff).await;
     }
 }
 

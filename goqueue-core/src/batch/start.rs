@@ -25,7 +25,7 @@ use crate::{
         membership::{Membership, Role},
     },
     store::Write,
-    worker::run::decision::Decision,
+    worker::Decision,
 };
 
 /// Begins the ordering key of the jobs of a schedule that run one after the other.

@@ -14,16 +14,14 @@ use super::{
     jobs::Members,
 };
 use crate::{
-    control::watch::Controls,
     job::{JobError, JobErrorKind, JobResult},
-    limit::Permit,
-    worker::run::executor::panic_message,
+    worker::{Shared, panic_message},
 };
 
 /// The number of jobs from different parts that are tried alone before failures count as an outage.
 const PROBES: u32 = 3;
 
-pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, controls: &Controls) {
+pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, shared: &Shared) {
     // Twice as many failures in a row as one bad job causes are an outage.
     let (most_failures, mut failures) = (2 * (jobs.len().ilog2() + 2), 0);
     let mut parts = vec![jobs];
@@ -31,8 +29,13 @@ pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, controls: &Controls) {
         jobs.retain(|job| {
             !(job.reply.is_closed()
                 || job.cx.is_cancelled()
-                || job.cx.running().permit().is_some_and(Permit::may_be_held)
-                || controls.is_paused(&job.cx.running().lease().queue))
+                || job
+                    .cx
+                    .running()
+                    .attachments
+                    .iter()
+                    .any(|value| value.is_held())
+                || !shared.serves(&job.cx.running().lease().queue))
         });
         if jobs.is_empty() {
             continue;
@@ -114,11 +117,15 @@ fn applies_to_all(result: &JobResult, jobs: &[Waiting]) -> bool {
 /// Returns `None` if the run of a job was dropped, for example with its lease. The call must not continue with that job.
 async fn call(kind: Kind, jobs: &mut [Waiting], members: Members) -> Option<JobResult> {
     for job in &*jobs {
-        job.cx.running().restart_handler();
+        job.cx
+            .running()
+            .attachments
+            .iter()
+            .for_each(|value| value.restart());
     }
     let limit = jobs
         .iter()
-        .filter_map(|job| job.timeout)
+        .filter_map(|job| job.cx.plan().timeout)
         .min()
         .unwrap_or(Duration::MAX);
     let handler = AssertUnwindSafe((kind.handler)(members)).catch_unwind();

@@ -9,14 +9,12 @@ use tokio::{
     sync::{Semaphore, mpsc, oneshot},
     time::timeout,
 };
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{call, jobs::Members};
 use crate::{
-    context::JobContext,
-    control::watch::Controls,
+    context::{JobContext, StopReason},
     job::{JobError, JobResult, QueueName},
-    worker::lease::running::StopReason,
+    worker::{Settings, Shared},
 };
 
 /// A job type with a bulk handler.
@@ -31,7 +29,6 @@ pub(super) struct Kind {
 /// A job that waits for its result. Dropping it releases the job.
 pub(super) struct Waiting {
     pub(super) cx: JobContext,
-    pub(super) timeout: Option<Duration>,
     pub(super) reply: oneshot::Sender<JobResult>,
 }
 
@@ -43,10 +40,6 @@ pub(crate) struct Gatherer {
     collectors: Mutex<HashMap<Key, mpsc::UnboundedSender<Waiting>>>,
     /// Calls do not take the slots of jobs, since a waiting reservation holds all free ones.
     calls: Arc<Semaphore>,
-    timeout: Option<Duration>,
-    controls: Arc<Controls>,
-    tasks: TaskTracker,
-    stop: CancellationToken,
 }
 
 pub(super) fn join(cx: JobContext, mut kind: Kind) -> BoxFuture<'static, JobResult> {
@@ -58,75 +51,75 @@ pub(super) fn join(cx: JobContext, mut kind: Kind) -> BoxFuture<'static, JobResu
         // A call does not wait for jobs that cannot come.
         if cx.running().is_alone() {
             kind.most = 1;
-        } else if let Some(permit) = cx.running().permit() {
-            kind.most = kind.most.min(permit.most_within(kind.wait));
         }
-        cx.running().mark_gathered();
-        let result = cx.state::<Arc<Gatherer>>()?.add(&cx, kind);
+        for value in cx.running().attachments.iter() {
+            kind.most = kind.most.min(value.most_within(kind.wait));
+        }
+        // Each call has the timeout.
+        cx.running().take_over_timeout();
+        let result = cx.state::<Gatherer>()?.add(&cx, kind);
         result.await.unwrap_or_else(|_| {
-            cx.running().stop(StopReason::Shutdown);
+            cx.running().stop(StopReason::Uncalled);
+            // The worker ignores this answer. It is one that layers do not count as a failure.
             Err(JobError::snooze(Duration::ZERO))
         })
     })
 }
 
 impl Gatherer {
-    pub(crate) fn new(
-        concurrency: usize,
-        timeout: Option<Duration>,
-        controls: &Arc<Controls>,
-        tasks: &TaskTracker,
-        stop: &CancellationToken,
-    ) -> Arc<Self> {
-        Arc::new(Self {
+    pub(crate) fn new(settings: &Settings) -> Self {
+        Self {
             collectors: Mutex::default(),
-            calls: Arc::new(Semaphore::new(concurrency)),
-            timeout,
-            controls: Arc::clone(controls),
-            tasks: tasks.clone(),
-            stop: stop.clone(),
-        })
+            calls: Arc::new(Semaphore::new(settings.concurrency)),
+        }
     }
 
-    fn add(self: &Arc<Self>, cx: &JobContext, kind: Kind) -> oneshot::Receiver<JobResult> {
+    fn add(&self, cx: &JobContext, kind: Kind) -> oneshot::Receiver<JobResult> {
         let key = (kind.name, cx.running().lease().queue.clone(), kind.most);
         let mut collectors = self.collectors.lock();
         let collector = collectors.entry(key).or_insert_with(|| {
             let (sender, arrivals) = mpsc::unbounded_channel();
-            let collect = Arc::clone(self).collect(kind, arrivals);
-            self.tasks
-                .spawn(self.stop.clone().run_until_cancelled_owned(collect));
+            if let Some(shared) = Shared::of(cx) {
+                let collect = collect(Arc::clone(&shared), Arc::clone(&self.calls), kind, arrivals);
+                shared
+                    .tasks
+                    .spawn(shared.stop.clone().run_until_cancelled_owned(collect));
+            }
             sender
         });
         let (reply, result) = oneshot::channel();
         // Fails if the worker is stopping.
         let _ = collector.send(Waiting {
             cx: cx.clone(),
-            timeout: cx.envelope().timeout.or(self.timeout),
             reply,
         });
         result
     }
+}
 
-    async fn collect(self: Arc<Self>, kind: Kind, mut arrivals: mpsc::UnboundedReceiver<Waiting>) {
-        while let Some(first) = arrivals.recv().await {
-            let permit = Arc::clone(&self.calls).acquire_owned().await;
-            first.cx.running().free_slot();
-            let mut jobs = vec![first];
-            let fill = async {
-                while jobs.len() < kind.most
-                    && let Some(job) = arrivals.recv().await
-                {
-                    job.cx.running().free_slot();
-                    jobs.push(job);
-                }
-            };
-            let _ = timeout(kind.wait, fill).await;
-            let controls = Arc::clone(&self.controls);
-            self.tasks.spawn(async move {
-                call::run(kind, jobs, &controls).await;
-                drop(permit);
-            });
-        }
+async fn collect(
+    shared: Arc<Shared>,
+    calls: Arc<Semaphore>,
+    kind: Kind,
+    mut arrivals: mpsc::UnboundedReceiver<Waiting>,
+) {
+    while let Some(first) = arrivals.recv().await {
+        let permit = Arc::clone(&calls).acquire_owned().await;
+        first.cx.running().free_slot();
+        let mut jobs = vec![first];
+        let fill = async {
+            while jobs.len() < kind.most
+                && let Some(job) = arrivals.recv().await
+            {
+                job.cx.running().free_slot();
+                jobs.push(job);
+            }
+        };
+        let _ = timeout(kind.wait, fill).await;
+        let worker = Arc::clone(&shared);
+        shared.tasks.spawn(async move {
+            call::run(kind, jobs, &worker).await;
+            drop(permit);
+        });
     }
 }

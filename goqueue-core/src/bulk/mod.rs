@@ -1,6 +1,7 @@
 //! Handlers that get many jobs in one call.
 //!
 //! Each job is reserved, passes the middleware and is settled by itself. Only the call of the handler is shared.
+//! So leases, batches, outcomes and layers need no second path for these jobs.
 
 mod call;
 mod gather;

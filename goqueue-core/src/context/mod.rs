@@ -1,5 +1,7 @@
 //! The context of a running job.
 
+mod attachment;
+mod running;
 mod state;
 
 use std::{
@@ -7,18 +9,18 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use crate::{
     error::Result,
-    job::{Envelope, Headers, JobError, JobId},
-    outcome::{Progress, StoredValue},
+    job::{Envelope, Headers, JobId},
     queue::Queue,
-    worker::RunningJob,
+    retry::RetryPolicy,
 };
 
+pub(crate) use attachment::{Attachment, Attachments};
+pub(crate) use running::{RunningJob, Slot, StopReason, after};
 pub use state::MissingState;
 pub(crate) use state::StateMap;
 
@@ -38,24 +40,34 @@ pub struct JobContext(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    envelope: Envelope,
-    max_attempts: u32,
+    envelope: Arc<Envelope>,
+    plan: Plan,
     running: Arc<RunningJob>,
     state: Arc<StateMap>,
     queue: Queue,
 }
 
+/// The settings of a run: those of the job, or else of its type, or else of the worker.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    /// The position of the job's name among those that the worker has a handler for.
+    pub(crate) handler: Option<usize>,
+    pub(crate) max_attempts: u32,
+    pub(crate) retry: RetryPolicy,
+    pub(crate) timeout: Option<Duration>,
+}
+
 impl JobContext {
     pub(crate) fn new(
-        envelope: Envelope,
-        max_attempts: u32,
+        envelope: Arc<Envelope>,
+        plan: Plan,
         running: Arc<RunningJob>,
         state: Arc<StateMap>,
         queue: Queue,
     ) -> Self {
         Self(Arc::new(Inner {
             envelope,
-            max_attempts,
+            plan,
             running,
             state,
             queue,
@@ -66,7 +78,11 @@ impl JobContext {
         &self.0.running
     }
 
-    pub(crate) fn envelope(&self) -> &Envelope {
+    pub(crate) fn plan(&self) -> &Plan {
+        &self.0.plan
+    }
+
+    pub(crate) fn envelope(&self) -> &Arc<Envelope> {
         &self.0.envelope
     }
 
@@ -106,7 +122,7 @@ impl JobContext {
     /// Returns how many times the job may fail before it becomes a dead letter.
     #[must_use]
     pub fn max_attempts(&self) -> u32 {
-        self.0.max_attempts
+        self.0.plan.max_attempts
     }
 
     /// Returns whether the job becomes a dead letter if this run fails.
@@ -141,38 +157,6 @@ impl JobContext {
     /// retrying cannot help.
     pub fn state<T: Send + Sync + 'static>(&self) -> Result<&T, MissingState> {
         self.0.state.get()
-    }
-
-    /// Stores a value as the result of the job, up to [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) bytes as JSON. It is kept if the job is
-    /// [`tracked`](crate::queue::Enqueue::tracked) and succeeds; see [`JobRef::result`](crate::JobRef::result).
-    /// In a workflow, later jobs get it from [`output_of`](Self::output_of).
-    /// A later value replaces it.
-    ///
-    /// # Errors
-    /// A permanent error if the value cannot be serialized or is too large.
-    pub fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
-        if let Some(member) = self
-            .0
-            .running
-            .member()
-            .filter(|member| member.keeps_output())
-        {
-            *member.output.lock() = Some(StoredValue::new("output", output)?.value);
-        }
-        match self.0.running.tracked() {
-            Some(tracked) => tracked.output(output),
-            None => Ok(()),
-        }
-    }
-
-    /// Reports how far the job has come: `done` of `total` steps, and what it is doing, in up to 1,024 bytes. It
-    /// is kept if the job is [`tracked`](crate::queue::Enqueue::tracked); see
-    /// [`JobRef::status`](crate::JobRef::status). Cheap to call often: a worker stores the latest progress of
-    /// all its jobs once a second.
-    pub fn progress(&self, done: u64, total: u64, text: impl Into<String>) {
-        if let Some(tracked) = self.0.running.tracked() {
-            tracked.progress(Progress::new(done, total, text));
-        }
     }
 
     /// Waits until this run should stop because its job was cancelled, its lease was lost, or the worker's

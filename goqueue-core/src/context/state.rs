@@ -28,6 +28,11 @@ impl StateMap {
         self.0.insert(TypeId::of::<T>(), Value { value, of: None });
     }
 
+    pub(crate) fn remove<T: Send + Sync + 'static>(&mut self) -> Option<T> {
+        let known = self.0.remove(&TypeId::of::<T>())?;
+        known.value.downcast().ok().map(|value| *value)
+    }
+
     pub(crate) fn get<T: Send + Sync + 'static>(&self) -> Result<&T, MissingState> {
         self.0
             .get(&TypeId::of::<T>())

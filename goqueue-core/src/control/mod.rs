@@ -2,6 +2,7 @@
 
 mod cancel;
 mod pause;
+pub(crate) mod replaced;
 mod requeue;
 mod review;
 mod run_now;

@@ -6,19 +6,19 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep},
 };
 
-use super::watch::{INTERVAL, is_on_list};
+use super::watch::Controls;
 use crate::{
-    driver::{InspectCapability, JobInfo, JobState, Lease, PageRequest, Removal},
+    driver::{InspectCapability, JobInfo, JobState, PageRequest, Removal},
     error::Result,
     job::{Envelope, JobId, QueueName},
-    worker::shared::Shared,
+    telemetry::JobOutcome,
+    worker::{POLL_INTERVAL, Run, Shared},
 };
 
 /// The most jobs that wait for their check. Further ones are left to a pass over their queue.
@@ -38,24 +38,29 @@ const REVIEW: &str = "review waiting jobs";
 struct Waiting {
     queue: QueueName,
     id: JobId,
-    body: Bytes,
+    /// `None` if it cannot be decoded.
+    envelope: Option<Arc<Envelope>>,
 }
 
 /// The jobs that this worker has put back into their queues since the last check.
 #[derive(Debug, Default)]
-pub(crate) struct Returned {
+pub(super) struct Returned {
     jobs: Mutex<Vec<Waiting>>,
     added: Notify,
 }
 
 impl Returned {
-    pub(crate) fn add(&self, lease: &Lease, body: &Bytes) {
+    pub(super) fn add(&self, run: &Run) {
+        let (lease, outcome) = (run.running.lease(), run.decision.outcome);
+        if outcome.is_final() || outcome == JobOutcome::LeaseLost {
+            return;
+        }
         let mut jobs = self.jobs.lock();
         if jobs.len() < MAX_RETURNED {
             jobs.push(Waiting {
                 queue: lease.queue.clone(),
                 id: lease.id,
-                body: body.clone(),
+                envelope: run.running.envelope().ok(),
             });
             self.added.notify_one();
         }
@@ -63,49 +68,57 @@ impl Returned {
 }
 
 /// Runs until it is dropped.
-pub(super) async fn run(shared: &Shared) {
-    tokio::join!(check_returned(shared), pass_regularly(shared));
+pub(super) async fn run(shared: &Shared, controls: &Controls) {
+    tokio::join!(
+        check_returned(shared, controls),
+        pass_regularly(shared, controls)
+    );
 }
 
 fn can_remove(shared: &Shared) -> bool {
     shared.queue.capabilities().inspect == InspectCapability::Full
 }
 
-async fn check_returned(shared: &Shared) {
-    let (returned, mut jobs) = (&shared.controls.returned, Vec::new());
+async fn check_returned(shared: &Shared, controls: &Controls) {
+    let (returned, mut jobs) = (&controls.returned, Vec::new());
     loop {
         // Jobs stay here while the backend fails.
         if jobs.is_empty() {
             returned.added.notified().await;
             jobs = mem::take(&mut *returned.jobs.lock());
             jobs.retain(|_| can_remove(shared));
-        } else if let Err(error) = remove_ended(shared, &mut jobs).await {
+        } else if let Err(error) = remove_ended(shared, controls, &mut jobs).await {
             tracing::debug!(%error, "failed to check whether waiting jobs are cancelled");
             if !error.is_transient() {
                 jobs.pop();
             }
-            sleep(INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 /// Checks jobs that were waiting before the call, from the last one. Those that are left after an error stay in `jobs`.
-async fn remove_ended(shared: &Shared, jobs: &mut Vec<Waiting>) -> Result<()> {
+async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiting>) -> Result<()> {
     // An earlier list may lack a cancellation, or have one that a requeue has lifted.
-    while !jobs.is_empty()
-        && shared.queue.state_store().is_some()
-        && !shared.controls.next_read().await
-    {}
-    while let Some(Waiting { queue, id, body }) = jobs.last() {
-        let is_replaced = async || match Envelope::decode(body) {
-            Ok(job) => {
+    while !jobs.is_empty() && shared.queue.state_store().is_some() && !shared.next_read().await {}
+    while let Some(Waiting {
+        queue,
+        id,
+        envelope,
+    }) = jobs.last()
+    {
+        let is_replaced = async || match envelope {
+            Some(job) => {
                 shared
-                    .unless_hanging(REVIEW, shared.queue.blocks_replacement(&job))
+                    .unless_hanging(REVIEW, shared.queue.blocks_replacement(job))
                     .await
             }
-            Err(_) => Ok(false),
+            None => Ok(false),
         };
-        if (is_on_list(shared, queue, *id, body).await? || is_replaced().await?)
+        if (controls
+            .is_on_list(shared, queue, *id, envelope.as_deref())
+            .await?
+            || is_replaced().await?)
             && let Removal::Removed(_) = shared.queue.job(queue.as_str(), *id).remove(queue).await?
         {
             tracing::info!(job = %id, %queue, "removed a waiting job that was cancelled or replaced");
@@ -115,15 +128,14 @@ async fn remove_ended(shared: &Shared, jobs: &mut Vec<Waiting>) -> Result<()> {
     Ok(())
 }
 
-async fn pass_regularly(shared: &Shared) {
+async fn pass_regularly(shared: &Shared, controls: &Controls) {
     let (mut lists, mut due) = (Arc::default(), Instant::now());
     loop {
         sleep(SOONEST).await;
-        let before = mem::replace(&mut lists, shared.controls.lists());
+        let before = mem::replace(&mut lists, controls.lists());
         let is_due = Instant::now() >= due;
         if is_due {
             due = Instant::now() + LATEST;
-            shared.queue.review_steps().await;
         }
         for queue in shared.settings.queue_names() {
             if is_due
@@ -139,7 +151,7 @@ async fn pass_regularly(shared: &Shared) {
             }
             if can_remove(shared)
                 && (is_due || lists.get(&queue) != before.get(&queue))
-                && let Err(error) = pass(shared, &queue).await
+                && let Err(error) = pass(shared, controls, &queue).await
             {
                 tracing::debug!(%error, %queue, "failed to review waiting jobs");
             }
@@ -148,10 +160,10 @@ async fn pass_regularly(shared: &Shared) {
 }
 
 /// Goes through the jobs of a queue that no worker is about to get.
-async fn pass(shared: &Shared, queue: &QueueName) -> Result<()> {
-    pass_in(shared, queue, JobState::Scheduled).await?;
+async fn pass(shared: &Shared, controls: &Controls, queue: &QueueName) -> Result<()> {
+    pass_in(shared, controls, queue, JobState::Scheduled).await?;
     let stats = shared.queue.inspect()?.quick_stats(queue);
-    if shared.controls.is_paused(queue)
+    if !shared.serves(queue)
         || shared
             .unless_hanging(REVIEW, stats)
             .await?
@@ -159,12 +171,17 @@ async fn pass(shared: &Shared, queue: &QueueName) -> Result<()> {
             .oldest_ready
             > Some(STALLED)
     {
-        pass_in(shared, queue, JobState::Ready).await?;
+        pass_in(shared, controls, queue, JobState::Ready).await?;
     }
     Ok(())
 }
 
-async fn pass_in(shared: &Shared, queue: &QueueName, state: JobState) -> Result<()> {
+async fn pass_in(
+    shared: &Shared,
+    controls: &Controls,
+    queue: &QueueName,
+    state: JobState,
+) -> Result<()> {
     let mut request = PageRequest::first(PAGE);
     loop {
         let page = shared
@@ -179,31 +196,31 @@ async fn pass_in(shared: &Shared, queue: &QueueName, state: JobState) -> Result<
                 .unless_hanging(REVIEW, shared.queue.keep_errors(&failed))
                 .await?;
         }
-        let lists = shared.controls.lists();
+        let lists = controls.lists();
         let list = lists.get(queue);
         // Jobs without keys that are cancelled by name hold up no others, and may be millions.
-        let may_have_ended = |info: &JobInfo| {
-            list.is_some_and(|list| list.has_job(info.id))
-                || Envelope::decode(&info.body).is_ok_and(|job| {
+        let may_have_ended = |waiting: &Waiting| {
+            list.is_some_and(|list| list.has_job(waiting.id))
+                || waiting.envelope.as_ref().is_some_and(|job| {
                     let has_keys = job.unique_key.is_some()
                         || job.ordering_key.is_some()
                         || job.group.is_some();
                     job.is_debounced
-                        || (has_keys && list.is_some_and(|list| list.by_name(&job).is_some()))
+                        || (has_keys && list.is_some_and(|list| list.by_name(job).is_some()))
                 })
         };
         let waiting = |info: JobInfo| Waiting {
             queue: queue.clone(),
             id: info.id,
-            body: info.body,
+            envelope: Envelope::decode(&info.body).ok().map(Arc::new),
         };
         let mut jobs = page
             .items
             .into_iter()
-            .filter(may_have_ended)
             .map(waiting)
+            .filter(may_have_ended)
             .collect();
-        remove_ended(shared, &mut jobs).await?;
+        remove_ended(shared, controls, &mut jobs).await?;
         let Some(next) = page.next else { return Ok(()) };
         if request.after.replace(next).is_none() {
             // Each cancellation by name has a pass of its own.

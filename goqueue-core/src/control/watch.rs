@@ -1,3 +1,8 @@
+//! Applies pauses and cancellations in a worker.
+//!
+//! They are read with the worker's poll, and once more before a job fails or is dropped as cancelled. So a job that was
+//! cancelled a moment ago is neither retried nor dead-lettered, and one that was requeued a moment ago runs.
+
 use std::{
     collections::BTreeMap,
     sync::{
@@ -7,295 +12,210 @@ use std::{
     time::Duration,
 };
 
+use async_trait::async_trait;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tokio::{
-    sync::Notify,
-    time::{MissedTickBehavior, interval},
-};
-use tokio_util::sync::CancellationToken;
 
 use super::{
     Cancellations, cancellations_key, is_requeued, pause_key,
     review::{self, Returned},
 };
 use crate::{
-    context::JobContext,
-    driver::{QueueShare, Record, RecordKey},
+    context::{JobContext, RunningJob, StopReason},
+    driver::{Record, RecordKey},
     error::Result,
-    job::{JobId, QueueName},
-    limit::catalog_key,
+    job::{Envelope, JobId, QueueName},
     state::Versioned,
     worker::{
-        lease::running::{RunningJob, StopReason},
-        shared::Shared,
+        Decision, Mode, Run, Shared, WITHOUT_STORE,
+        hooks::{
+            Admission, AtEnd, Attention, Background, BeforeClaim, BeforeRun, Check, Refusal, Watch,
+        },
     },
 };
-
-/// How often workers read whether queues are paused and jobs cancelled. With the time of the call, changes take
-/// effect within two seconds.
-pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) type Lists = BTreeMap<QueueName, Cancellations>;
 
 /// The paused queues and the cancelled jobs of a worker's queues, as it last read them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Controls {
-    stop: CancellationToken,
     state: Mutex<State>,
-    /// Whether there is anything in `state`. Usually not, and every job asks.
+    /// Whether a queue is paused or a job cancelled. Usually not, which saves the lock.
     is_active: AtomicBool,
-    /// Whether the last read has failed.
-    has_failed: AtomicBool,
-    /// Notified by jobs that wait for the next read.
-    wanted: Notify,
-    pub(crate) returned: Returned,
+    pub(super) returned: Returned,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
-    /// The versions of the records. `None` until the first successful read: a worker does not start jobs of a queue that
-    /// may be paused.
-    versions: Option<Vec<Option<u64>>>,
+    /// The versions of the records.
+    versions: Vec<Option<u64>>,
     paused: Vec<QueueName>,
     cancelled: Arc<Lists>,
-    /// Cancelled at the end of the next read that begins.
-    next_read: CancellationToken,
-    /// Ends a waiting reservation when queues are paused or resumed. A child of `stop`.
-    change: CancellationToken,
+    /// The lists for which the running jobs were last checked.
+    applied: Arc<Lists>,
+    /// Held while any job may be paused or cancelled.
+    attention: Option<Attention>,
 }
 
-impl Controls {
-    /// Creates the controls of a worker that `stop` stops.
-    pub(crate) fn new(stop: &CancellationToken) -> Self {
-        Self {
-            stop: stop.clone(),
-            state: Mutex::new(State {
-                versions: None,
-                paused: Vec::new(),
-                cancelled: Arc::default(),
-                next_read: CancellationToken::new(),
-                change: stop.child_token(),
-            }),
-            is_active: AtomicBool::new(false),
-            has_failed: AtomicBool::new(false),
-            wanted: Notify::new(),
-            returned: Returned::default(),
-        }
+impl BeforeClaim for Controls {
+    fn serves(&self, queue: &QueueName) -> bool {
+        !(self.is_active.load(Ordering::Acquire) && self.state.lock().paused.contains(queue))
+    }
+}
+
+impl BeforeRun for Controls {
+    fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
+        let is_affected = self.is_active.load(Ordering::Acquire)
+            && (self.is_listed(job.running()) || !self.serves(&job.running().lease().queue));
+        is_affected.then(|| Box::pin(self.admit(shared, job)) as _)
+    }
+}
+
+#[async_trait]
+impl AtEnd for Controls {
+    /// The read stops the job if it is cancelled.
+    async fn failed(&self, shared: &Shared, job: &RunningJob) {
+        shared.read_again(job).await;
     }
 
-    /// Reads the state unless it is known.
-    pub(crate) async fn known(&self, shared: &Shared) -> Result<()> {
-        if self.state.lock().versions.is_some() {
-            return Ok(());
-        }
-        refresh(shared).await
+    fn settled(&self, _: &Shared, runs: &[Run]) {
+        runs.iter().for_each(|run| self.returned.add(run));
+    }
+}
+
+#[async_trait]
+impl Background for Controls {
+    async fn run(&self, shared: &Shared, _: Mode) {
+        shared.until_settled(review::run(shared, self)).await;
+    }
+}
+
+#[async_trait]
+impl Watch for Controls {
+    fn keys(&self, shared: &Shared) -> Vec<RecordKey> {
+        let keys = |(queue, _): &(QueueName, u32)| [pause_key(queue), cancellations_key(queue)];
+        shared.settings.queues.iter().flat_map(keys).collect()
     }
 
-    /// Returns a token that is cancelled when the worker stops, when queues are paused or resumed, or limits change.
-    pub(crate) fn change(&self) -> CancellationToken {
-        self.state.lock().change.clone()
-    }
-
-    /// Removes paused queues.
-    pub(crate) fn without_paused(&self, mut shares: Vec<QueueShare>) -> Vec<QueueShare> {
-        if self.is_active.load(Ordering::Acquire) {
-            let state = self.state.lock();
-            shares.retain(|share| !state.paused.contains(&share.queue));
-        }
-        shares
-    }
-
-    pub(crate) fn is_paused(&self, queue: &QueueName) -> bool {
-        self.is_active.load(Ordering::Acquire) && self.state.lock().paused.contains(queue)
-    }
-
-    /// Returns whether a job is in the list that was last read. It may have been requeued since.
-    pub(crate) fn is_listed(&self, context: &JobContext) -> bool {
-        self.is_active.load(Ordering::Acquire)
-            && self.lists().get(context.queue()).is_some_and(|list| {
-                list.has_job(context.id()) || list.by_name(context.envelope()).is_some()
-            })
-    }
-
-    /// Waits for the end of a regular read that begins after now. Returns whether it has succeeded.
-    pub(super) async fn next_read(&self) -> bool {
-        let read = self.state.lock().next_read.clone();
-        read.cancelled().await;
-        !self.has_failed.load(Ordering::Acquire)
-    }
-
-    pub(super) fn lists(&self) -> Arc<Lists> {
-        Arc::clone(&self.state.lock().cancelled)
-    }
-
-    /// Replaces the state, given the pause and the list of each queue.
-    fn set(&self, queues: Vec<QueueName>, records: &[Option<Record>]) {
-        let versions = records.iter().map(|one| Some(one.as_ref()?.version));
-        let versions = Some(versions.collect());
+    fn update(&self, shared: &Shared, _: &[RecordKey], records: &[Option<Record>]) {
+        let versions = Vec::from_iter(records.iter().map(|one| Some(one.as_ref()?.version)));
         let mut state = self.state.lock();
         if state.versions == versions {
             return;
         }
         state.versions = versions;
         let (mut paused, mut cancelled) = (Vec::new(), Lists::new());
-        for (queue, [pause, list]) in queues.into_iter().zip(records.as_chunks().0) {
+        for ((queue, _), [pause, list]) in shared.settings.queues.iter().zip(records.as_chunks().0)
+        {
             if pause.is_some() {
                 paused.push(queue.clone());
             }
-            let decode = |list| Versioned::decode_or_warn(&cancellations_key(&queue), list);
+            let decode = |list| Versioned::decode_or_warn(&cancellations_key(queue), list);
             if let Some(list) = list.as_ref().and_then(decode) {
-                cancelled.insert(queue, list.value);
+                cancelled.insert(queue.clone(), list.value);
             }
         }
         cancelled.retain(|_, list| !list.is_empty());
         let is_active = !paused.is_empty() || !cancelled.is_empty();
         self.is_active.store(is_active, Ordering::Release);
+        state.attention = is_active.then(|| Attention::new(shared));
         state.cancelled = Arc::new(cancelled);
         if state.paused != paused {
             tracing::info!(?paused, before = ?state.paused, "paused queues changed");
             state.paused = paused;
-            std::mem::replace(&mut state.change, self.stop.child_token()).cancel();
+            shared.interrupt_claim();
         }
     }
-}
 
-/// Runs until aborted, since running jobs can also be cancelled during a shutdown.
-pub(crate) async fn run(shared: Arc<Shared>) {
-    tokio::join!(poll(&shared), review::run(&shared));
-}
-
-/// Reads the state every second, and when a job asks for it.
-async fn poll(shared: &Shared) {
-    if shared.queue.state_store().is_none() {
-        // Ending this task would stop the worker.
-        return std::future::pending().await;
-    }
-    let controls = &shared.controls;
-    let mut ticks = interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // The first tick is immediate, and the fetcher reads the state before its first reservation.
-    ticks.tick().await;
-    let mut applied = Arc::default();
-    loop {
-        tokio::select! {
-            biased;
-            _ = ticks.tick() => {}
-            () = controls.wanted.notified() => {}
+    /// Stops the running jobs that are cancelled.
+    async fn follow_up(&self, shared: &Shared) -> Result<()> {
+        let lists = self.lists();
+        if Arc::ptr_eq(&lists, &self.state.lock().applied) {
+            return Ok(());
         }
-        let _done = std::mem::take(&mut controls.state.lock().next_read).drop_guard();
-        let answer = stop_cancelled(shared, &mut applied).await;
-        let had_failed = controls.has_failed.swap(answer.is_err(), Ordering::AcqRel);
-        if let (Err(error), false) = (answer, had_failed) {
-            tracing::warn!(
-                %error,
-                "failed to read which queues are paused and which jobs cancelled; continuing with the last state"
-            );
+        let mut listed = shared
+            .running
+            .matching(|job| lists.contains_key(&job.lease().queue) && job.stop_reason().is_none());
+        listed.retain(|job| self.is_listed(job));
+        if !listed.is_empty() {
+            // One of them may have been requeued and reserved while the reply was on its way.
+            shared.read_watched().await?;
         }
+        let stop = async |job: Arc<RunningJob>| {
+            if self.is_cancelled(shared, &job).await? {
+                tracing::info!(job = %job.lease().id, queue = %job.lease().queue, "cancelling running job");
+                job.stop(StopReason::Cancelled);
+            }
+            Result::<()>::Ok(())
+        };
+        let stopped = join_all(listed.into_iter().map(stop)).await;
+        stopped.into_iter().collect::<Result<()>>()?;
+        self.state.lock().applied = lists;
+        Ok(())
     }
 }
 
-/// Waits until the state was read again, which stops the job if it is cancelled. Jobs that wait at the same time share
-/// the read. Returns false if the store fails or the job is stopped.
-pub(crate) async fn read_again(shared: &Shared, job: &RunningJob) -> bool {
-    let controls = &shared.controls;
-    let works = || !controls.has_failed.load(Ordering::Acquire);
-    if shared.queue.state_store().is_none() || !works() {
-        return false;
+impl Controls {
+    pub(super) fn lists(&self) -> Arc<Lists> {
+        Arc::clone(&self.state.lock().cancelled)
     }
-    let read = controls.state.lock().next_read.clone();
-    controls.wanted.notify_one();
-    tokio::select! {
-        biased;
-        () = job.token().cancelled() => false,
-        () = read.cancelled() => works(),
-    }
-}
 
-/// Returns whether a listed job is cancelled now; `None` if that cannot be found out.
-pub(crate) async fn confirm_cancelled(shared: &Shared, job: &RunningJob) -> Option<bool> {
-    if read_again(shared, job).await {
-        return is_cancelled(shared, job).await.ok();
-    }
-    (job.stop_reason() == Some(StopReason::Cancelled)).then_some(true)
-}
-
-async fn refresh(shared: &Shared) -> Result<()> {
-    let (queues, mut records) = (shared.settings.queue_names(), Vec::new());
-    if let Some(store) = shared.queue.state_store() {
-        let keys = |queue| [pause_key(queue), cancellations_key(queue)];
-        let keys: Vec<RecordKey> = queues
-            .iter()
-            .flat_map(keys)
-            .chain([catalog_key()])
-            .collect();
-        records = shared
-            .unless_hanging("read records", store.read(keys))
-            .await?;
-        if shared.limits.update(records.pop().flatten().as_ref()) {
-            let change = &mut shared.controls.state.lock().change;
-            std::mem::replace(change, shared.stop.child_token()).cancel();
+    async fn admit(&self, shared: &Shared, context: &JobContext) -> Admission {
+        let job = context.running();
+        if self.is_listed(job) {
+            let is_cancelled = if shared.read_again(job).await {
+                self.is_cancelled(shared, job).await.ok()
+            } else {
+                (job.stop_reason() == Some(StopReason::Cancelled)).then_some(true)
+            };
+            if is_cancelled.ok_or(Refusal::Later(WITHOUT_STORE))? {
+                tracing::info!(job = %context.id(), name = context.name(), "job was cancelled; not running it");
+                return Err(Refusal::Decided(Decision::cancelled()));
+            }
         }
-    }
-    shared.controls.set(queues, &records);
-    Ok(())
-}
-
-/// Reads the state, and stops the running jobs that are cancelled. `applied` are the lists for which that was last done.
-async fn stop_cancelled(shared: &Shared, applied: &mut Arc<Lists>) -> Result<()> {
-    refresh(shared).await?;
-    let lists = shared.controls.lists();
-    if Arc::ptr_eq(&lists, applied) {
-        return Ok(());
-    }
-    let listed = shared.running.matching(|job| {
-        let list = lists.get(&job.lease().queue);
-        job.stop_reason().is_none()
-            && list.is_some_and(|list| {
-                list.has_job(job.lease().id) || list.by_name_in(job.body()).is_some()
-            })
-    });
-    if !listed.is_empty() {
-        // One of them may have been requeued and reserved while the reply was on its way.
-        refresh(shared).await?;
-    }
-    let stop = async |job: Arc<RunningJob>| {
-        if is_cancelled(shared, &job).await? {
-            tracing::info!(job = %job.lease().id, queue = %job.lease().queue, "cancelling running job");
-            job.stop(StopReason::Cancelled);
+        if !self.serves(&job.lease().queue) {
+            return Err(Refusal::Later(Duration::ZERO));
         }
-        Result::<()>::Ok(())
-    };
-    let stopped = join_all(listed.into_iter().map(stop)).await;
-    stopped.into_iter().collect::<Result<()>>()?;
-    *applied = lists;
-    Ok(())
-}
-
-/// Returns whether a job is cancelled, by a list that was read after the job was reserved.
-async fn is_cancelled(shared: &Shared, job: &RunningJob) -> Result<bool> {
-    is_on_list(shared, &job.lease().queue, job.lease().id, job.body()).await
-}
-
-/// Returns whether the list that was last read cancels a job.
-pub(super) async fn is_on_list(
-    shared: &Shared,
-    queue: &QueueName,
-    id: JobId,
-    body: &[u8],
-) -> Result<bool> {
-    let lists = shared.controls.lists();
-    let Some(list) = lists.get(queue) else {
-        return Ok(false);
-    };
-    if list.has_job(id) {
-        return Ok(true);
+        Ok(())
     }
-    match list.by_name_in(body) {
-        Some(at) if list.has_requeued => {
-            let is_requeued = is_requeued(shared.queue.store("cancel")?.patient(), id, at);
-            Ok(!shared.unless_hanging("read records", is_requeued).await?)
+
+    /// Returns whether a job is in the list that was last read. It may have been requeued since.
+    fn is_listed(&self, job: &RunningJob) -> bool {
+        self.lists().get(&job.lease().queue).is_some_and(|list| {
+            list.has_job(job.lease().id)
+                || (list.has_names()
+                    && job.envelope().is_ok_and(|job| list.by_name(&job).is_some()))
+        })
+    }
+
+    /// Returns whether a job is cancelled, by a list that was read after the job was reserved.
+    async fn is_cancelled(&self, shared: &Shared, job: &RunningJob) -> Result<bool> {
+        let (lease, envelope) = (job.lease(), job.envelope().ok());
+        self.is_on_list(shared, &lease.queue, lease.id, envelope.as_deref())
+            .await
+    }
+
+    /// Returns whether the list that was last read cancels a job. An undecodable job has no envelope.
+    pub(super) async fn is_on_list(
+        &self,
+        shared: &Shared,
+        queue: &QueueName,
+        id: JobId,
+        envelope: Option<&Envelope>,
+    ) -> Result<bool> {
+        let lists = self.lists();
+        let Some(list) = lists.get(queue) else {
+            return Ok(false);
+        };
+        if list.has_job(id) {
+            return Ok(true);
         }
-        at => Ok(at.is_some()),
+        match envelope.and_then(|job| list.by_name(job)) {
+            Some(at) if list.has_requeued => {
+                let is_requeued = is_requeued(shared.queue.store("cancel")?.patient(), id, at);
+                Ok(!shared.unless_hanging("read records", is_requeued).await?)
+            }
+            at => Ok(at.is_some()),
+        }
     }
 }

@@ -3,6 +3,8 @@
 //! A job that comes too early gets a turn, and is released until then. It keeps its place in the group, so the backlog
 //! behind it stays blocked. So only the jobs with a place wait for the rate, and no driver needs a rate limiter.
 
+pub(crate) mod admission;
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};

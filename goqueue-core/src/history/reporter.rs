@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, mem, time::Duration};
 
+use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout_at};
 
@@ -10,14 +11,18 @@ use super::{
     record::{OTHER, RunReport, Table, Totals},
 };
 use crate::{
-    context::JobContext,
     driver::{StateStore, WriteOutcome},
     error::{BoxError, Result},
     job::QueueName,
     queue::Queue,
+    registry::Registry,
     retry::TransientBackoff,
-    state::{REPORT_INTERVAL, after_conflict, now, store_time},
+    state::{REPORT_INTERVAL, after_conflict, store_time},
     telemetry::JobOutcome,
+    worker::{
+        Mode, Run, Shared, WorkerBuilder,
+        hooks::{AtEnd, Background},
+    },
 };
 
 /// The time until the first report of a worker.
@@ -25,19 +30,19 @@ const FIRST_AFTER: Duration = Duration::from_secs(5);
 /// A report that takes longer is started again.
 const HANGING: Duration = Duration::from_secs(60);
 
-/// What is known of a run before it is settled. Times are in microseconds.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Timing {
-    /// The position among the worker's job names.
-    name: Option<usize>,
-    wait: Option<u64>,
-    duration: u64,
+struct IsRecorded(bool);
+
+impl WorkerBuilder {
+    /// Sets whether the worker adds its runs to the [history](Queue::history). It does by default.
+    pub fn history(mut self, is_recorded: bool) -> Self {
+        self.options.insert(IsRecorded(is_recorded));
+        self
+    }
 }
 
 #[derive(Debug)]
 pub(crate) struct Reporter {
     queue: Queue,
-    is_enabled: bool,
     /// Sorted.
     names: Vec<&'static str>,
     counted: Mutex<BTreeMap<QueueName, BTreeMap<Option<usize>, Totals>>>,
@@ -45,65 +50,63 @@ pub(crate) struct Reporter {
     unsent: tokio::sync::Mutex<Option<RunReport>>,
 }
 
+impl AtEnd for Reporter {
+    fn settled(&self, _: &Shared, runs: &[Run]) {
+        let mut counted = self.counted.lock();
+        for run in runs {
+            let (queue, outcome) = (&run.running.lease().queue, run.decision.outcome);
+            let is_settled = !matches!(outcome, JobOutcome::Released | JobOutcome::LeaseLost);
+            let Some(timing) = run.timing.filter(|_| is_settled) else {
+                continue;
+            };
+            let names = match counted.get_mut(queue) {
+                Some(names) => names,
+                None => counted.entry(queue.clone()).or_default(),
+            };
+            let totals = names.entry(timing.handler).or_default();
+            *match outcome {
+                JobOutcome::Succeeded => &mut totals.succeeded,
+                JobOutcome::Retried(_) => &mut totals.retried,
+                JobOutcome::Dead(_) => &mut totals.dead,
+                _ => &mut totals.other,
+            } += 1;
+            // Most cancelled jobs never reach their handler.
+            if outcome != JobOutcome::Cancelled {
+                totals.duration.record(timing.duration);
+                if let Some(wait) = timing.wait {
+                    totals.wait.record(wait);
+                }
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Background for Reporter {
+    async fn run(&self, shared: &Shared, _: Mode) {
+        shared.until_settled(self.report_regularly()).await;
+        let last_report = async {
+            if let Err(error) = self.report().await {
+                tracing::info!(%error, "failed to store the history of the last runs");
+            }
+        };
+        shared.unless_aborted(last_report).await;
+    }
+}
+
 impl Reporter {
-    pub(crate) fn new(queue: &Queue, names: &[&'static str], is_enabled: bool) -> Self {
+    pub(crate) fn new(builder: &mut WorkerBuilder, registry: &Registry) -> Self {
+        let is_recorded = builder.options.remove().is_none_or(|IsRecorded(is)| is);
+        builder.settings.times_runs = is_recorded && builder.queue.state_store().is_some();
         Self {
-            queue: queue.clone(),
-            is_enabled: is_enabled && queue.state_store().is_some(),
-            names: names.to_vec(),
+            queue: builder.queue.clone(),
+            names: registry.names(),
             counted: Mutex::default(),
             unsent: tokio::sync::Mutex::default(),
         }
     }
 
-    /// Measures a run that has just ended. An undecodable job has no context.
-    pub(crate) fn measure(&self, job: Option<&JobContext>, started: Instant) -> Option<Timing> {
-        if !self.is_enabled {
-            return None;
-        }
-        let duration = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
-        // A worker does not know when a retry was due.
-        let wait = job.filter(|job| job.attempt() == 1).map(|job| {
-            let since_due = now().saturating_sub(job.envelope().first_due_at());
-            since_due.saturating_mul(1_000).saturating_sub(duration)
-        });
-        let name = job.and_then(|job| self.names.binary_search(&job.name()).ok());
-        Some(Timing {
-            name,
-            wait,
-            duration,
-        })
-    }
-
-    /// Counts a run that was settled.
-    pub(crate) fn count(&self, queue: &QueueName, timing: Option<Timing>, outcome: JobOutcome) {
-        let is_settled = !matches!(outcome, JobOutcome::Released | JobOutcome::LeaseLost);
-        let Some(timing) = timing.filter(|_| is_settled) else {
-            return;
-        };
-        let mut counted = self.counted.lock();
-        let names = match counted.get_mut(queue) {
-            Some(names) => names,
-            None => counted.entry(queue.clone()).or_default(),
-        };
-        let totals = names.entry(timing.name).or_default();
-        *match outcome {
-            JobOutcome::Succeeded => &mut totals.succeeded,
-            JobOutcome::Retried(_) => &mut totals.retried,
-            JobOutcome::Dead(_) => &mut totals.dead,
-            _ => &mut totals.other,
-        } += 1;
-        // Most cancelled jobs never reach their handler.
-        if outcome != JobOutcome::Cancelled {
-            totals.duration.record(timing.duration);
-            if let Some(wait) = timing.wait {
-                totals.wait.record(wait);
-            }
-        }
-    }
-
-    /// Reports regularly. Runs until aborted.
-    pub(crate) async fn run(&self) {
+    async fn report_regularly(&self) {
         // A fixed rate gives each minute the same number of reports.
         let mut ticks = interval_at(Instant::now() + FIRST_AFTER, REPORT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -112,13 +115,6 @@ impl Reporter {
             if let Err(error) = self.report_until(Instant::now() + HANGING).await {
                 tracing::debug!(%error, "failed to store the history; trying again later");
             }
-        }
-    }
-
-    /// Sends the last report of a worker.
-    pub(crate) async fn finish(&self, deadline: Instant) {
-        if let Err(error) = self.report_until(deadline).await {
-            tracing::info!(%error, "failed to store the history of the last runs");
         }
     }
 

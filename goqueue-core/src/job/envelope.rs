@@ -1,7 +1,7 @@
-use std::{borrow::Cow, collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 
 use super::{Group, JobId, Priority, QueueName, Route, membership::Membership};
@@ -123,8 +123,15 @@ const UNDERSTOOD: [&str; 4] = [TRACKED, BATCH, BATCH_KEY, GROUP];
 impl Envelope {
     /// Returns the first requirement that this version does not understand.
     pub(crate) fn not_understood(&self) -> Option<&str> {
-        let mut words = self.requires.iter().map(String::as_str);
-        words.find(|word| !UNDERSTOOD.contains(word))
+        not_understood(&self.requires)
+    }
+
+    /// Returns whether the job has none of the fields that ask more of a worker than to run it.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.tracked_for.is_none()
+            && self.batch.is_none()
+            && self.group.is_none()
+            && !self.is_debounced
     }
 
     /// Creates an envelope with only the required fields, enqueued now.
@@ -207,7 +214,7 @@ impl Envelope {
             Ok(envelope) => envelope,
             // Distinguishes a newer version from corrupt data.
             Err(error) => {
-                return Err(match version_in(bytes) {
+                return Err(match Remains::of(bytes).v {
                     Some(v) if v > ENVELOPE_VERSION => EnvelopeError::Version(v),
                     _ => error.into(),
                 });
@@ -232,38 +239,41 @@ pub enum EnvelopeError {
     Version(u32),
 }
 
-fn version_in(bytes: &[u8]) -> Option<u32> {
-    #[derive(Deserialize)]
-    struct Versioned {
-        v: u32,
-    }
-    serde_json::from_slice::<Versioned>(bytes)
-        .ok()
-        .map(|versioned| versioned.v)
+fn not_understood(requires: &[String]) -> Option<&str> {
+    let mut words = requires.iter().map(String::as_str);
+    words.find(|word| !UNDERSTOOD.contains(word))
 }
 
-/// Returns a requirement that this version does not understand, for bytes that it cannot decode.
-pub(crate) fn requirement_in(bytes: &[u8]) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Requiring {
-        requires: Vec<String>,
-    }
-    let Requiring { requires } = serde_json::from_slice(bytes).ok()?;
-    requires
-        .into_iter()
-        .find(|word| !UNDERSTOOD.contains(&word.as_str()))
+/// What can still be read of bytes that are not an envelope of this version.
+pub(crate) struct Remains {
+    v: Option<u32>,
+    pub(crate) name: Option<String>,
+    requires: Vec<String>,
 }
 
-/// Returns the name of the job if it can be read, for bytes that may not be an envelope.
-pub(crate) fn name_in(bytes: &[u8]) -> Option<Cow<'_, str>> {
-    #[derive(Deserialize)]
-    struct Named<'a> {
-        #[serde(borrow)]
-        name: Cow<'a, str>,
+impl Remains {
+    pub(crate) fn of(bytes: &[u8]) -> Self {
+        type Fields<'a> = BTreeMap<String, &'a RawValue>;
+        fn field<T: DeserializeOwned>(fields: &Fields<'_>, name: &str) -> Option<T> {
+            serde_json::from_str(fields.get(name)?.get()).ok()
+        }
+        let text = String::from_utf8_lossy(bytes);
+        let fields = serde_json::from_str(&text).unwrap_or_default();
+        Self {
+            v: field(&fields, "v"),
+            name: field(&fields, "name"),
+            requires: field(&fields, "requires").unwrap_or_default(),
+        }
     }
-    serde_json::from_slice::<Named<'_>>(bytes)
-        .ok()
-        .map(|named| named.name)
+
+    /// Returns what a worker needs for this job, if a newer version has written it. A newer feature may have changed the
+    /// form of a field.
+    pub(crate) fn newer_requirement(&self) -> Option<String> {
+        match self.v {
+            Some(v) if v > ENVELOPE_VERSION => Some(format!("envelope version {v}")),
+            _ => not_understood(&self.requires).map(Into::into),
+        }
+    }
 }
 
 #[cfg(test)]

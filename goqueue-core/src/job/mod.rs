@@ -18,7 +18,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{context::JobContext, schedule::Declared};
 
-pub(crate) use envelope::{BATCH, BATCH_KEY, GROUP, TRACKED, name_in, requirement_in};
+pub(crate) use envelope::{BATCH, BATCH_KEY, GROUP, Remains, TRACKED};
 pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARENT};
 pub use error::{JobError, JobErrorKind, JobResult};
 pub use group::{DEFAULT_GROUP_CONCURRENCY, Group, MAX_GROUP_CONCURRENCY};

@@ -21,9 +21,8 @@ pub use admin::{LimitHolder, LimitInfo};
 pub use definition::Limit;
 pub use rate::Rate;
 
-pub(crate) use catalog::catalog_key;
 pub(crate) use definition::check_all;
-pub(crate) use permit::{Permit, Permits};
+use permit::Permit;
 pub(crate) use worker::Limits;
 
 /// The name of this feature in errors.

@@ -4,11 +4,11 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::pool::Pool;
-use crate::job::QueueName;
+use crate::context::{Attachment, RunningJob};
 
 /// The right of one job to run under the limits of its queue. Freed on drop at the latest.
 #[derive(Debug)]
-pub(crate) struct Permit {
+pub(super) struct Permit {
     pools: Arc<[Arc<Pool>]>,
     phase: Mutex<Phase>,
 }
@@ -30,8 +30,29 @@ impl Permit {
         }
     }
 
-    /// Returns whether the handler may be called now. It may not if the permit has expired since the reservation.
-    pub(crate) fn begin(&self) -> bool {
+    pub(super) fn runs_in(&self, pool: &Pool) -> bool {
+        matches!(*self.phase.lock(), Phase::Starting | Phase::Running)
+            && self.pools.iter().any(|own| own.name == pool.name)
+    }
+
+    /// Keeps this worker from reserving jobs under a limit, if the permit is for it.
+    pub(super) fn close(&self, name: &str) -> Option<Closed<'_>> {
+        let pool = self.pools.iter().find(|pool| pool.name == name)?;
+        pool.lock().holds += 1;
+        Some(Closed(pool))
+    }
+}
+
+impl RunningJob {
+    /// Returns the permit of a job whose queue has limits.
+    pub(super) fn permit(&self) -> Option<&Permit> {
+        self.attachments.get()
+    }
+}
+
+impl Attachment for Permit {
+    /// Refuses if the permit has expired since the reservation.
+    fn begin(&self) -> bool {
         let now = Instant::now();
         let refusing = self.pools.iter().filter(|pool| !pool.lock().begin(now));
         if refusing.count() > 0 {
@@ -42,12 +63,11 @@ impl Permit {
         true
     }
 
-    pub(crate) fn may_be_held(&self) -> bool {
+    fn is_held(&self) -> bool {
         self.pools.iter().any(|pool| pool.lock().may_be_held())
     }
 
-    /// Returns the most jobs that can start within this time while none of them ends.
-    pub(crate) fn most_within(&self, time: Duration) -> usize {
+    fn most_within(&self, time: Duration) -> usize {
         let most = self.pools.iter().flat_map(|pool| {
             let limit = &pool.lock().limit;
             let rate = limit.rate.filter(|rate| rate.window() >= time);
@@ -59,7 +79,7 @@ impl Permit {
     }
 
     /// Counts the start. Called after the first poll of the handler, so that the counted time is never too early.
-    pub(crate) fn started(&self) {
+    fn started(&self) {
         let mut phase = self.phase.lock();
         if *phase == Phase::Starting {
             *phase = Phase::Running;
@@ -70,7 +90,7 @@ impl Permit {
         }
     }
 
-    pub(crate) fn end(&self) {
+    fn end(&self) {
         let phase = mem::replace(&mut *self.phase.lock(), Phase::Ended);
         if phase == Phase::Ended {
             return;
@@ -93,18 +113,6 @@ impl Permit {
             }
         }
     }
-
-    pub(super) fn runs_in(&self, pool: &Pool) -> bool {
-        matches!(*self.phase.lock(), Phase::Starting | Phase::Running)
-            && self.pools.iter().any(|own| own.name == pool.name)
-    }
-
-    /// Keeps this worker from reserving jobs under a limit, if the permit is for it.
-    pub(super) fn close(&self, name: &str) -> Option<Closed<'_>> {
-        let pool = self.pools.iter().find(|pool| pool.name == name)?;
-        pool.lock().holds += 1;
-        Some(Closed(pool))
-    }
 }
 
 /// A pool that has no room until this is dropped and the store was read again.
@@ -122,17 +130,5 @@ impl Drop for Closed<'_> {
 impl Drop for Permit {
     fn drop(&mut self) {
         self.end();
-    }
-}
-
-/// The permits of the jobs of one reservation.
-#[derive(Debug, Default)]
-pub(crate) struct Permits(pub(super) Vec<(QueueName, Vec<Permit>)>);
-
-impl Permits {
-    /// Returns the permit for a job of this queue; `None` if the queue has no limit.
-    pub(crate) fn take(&mut self, queue: &QueueName) -> Option<Permit> {
-        let mut of_queue = self.0.iter_mut().filter(|(of, _)| of == queue);
-        of_queue.find_map(|(_, permits)| permits.pop())
     }
 }

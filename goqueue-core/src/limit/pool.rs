@@ -15,12 +15,13 @@ use super::{
     usage::{self, Amount, Holder, Usage, usage_key},
 };
 use crate::{
+    context::StopReason,
     error::Result,
     job::QueueName,
     queue::Queue,
     retry::{TransientBackoff, jitter},
     store::{Attempt, Clock, millis, until_written},
-    worker::lease::running::{RunningSet, StopReason},
+    worker::RunningSet,
 };
 
 /// How often a worker asks whether a full limit has room.
@@ -149,7 +150,7 @@ impl Pool {
                         && job.permit().is_some_and(|permit| permit.runs_in(self))
                 }) {
                     tracing::warn!(limit = self.name, job = %job.lease().id, "permit expired; releasing job");
-                    job.stop(StopReason::Shutdown);
+                    job.stop(StopReason::Revoked);
                 }
             }
             sleep(self.owner.lease / 4).await;

@@ -6,20 +6,26 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use async_trait::async_trait;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
-    Limits, Permit, Permits,
+    Limits, Permit,
     allowance::LINGER,
     pool::{POLL, Pinned},
     worker::Limited,
 };
 use crate::{
+    context::Attachment,
     dispatch::Quota,
     driver::{Claim, QueueShare, ReserveRequest, Reserved},
     error::{Error, Result},
     job::QueueName,
+    worker::{
+        Shared,
+        hooks::{BeforeClaim, Grants, Rationing},
+    },
 };
 
 impl Limited {
@@ -65,13 +71,19 @@ fn count(jobs: usize) -> u32 {
     u32::try_from(jobs).unwrap_or(u32::MAX)
 }
 
-impl Limits {
-    /// Reserves jobs as the driver does, and adds a permit for each one of a limited queue. May end without a job before
-    /// the wait is over.
-    pub(crate) async fn reserve(
+impl BeforeClaim for Limits {
+    fn rationing(&self) -> Option<&dyn Rationing> {
+        (!self.queues.borrow().is_empty()).then_some(self)
+    }
+}
+
+#[async_trait]
+impl Rationing for Limits {
+    /// Grants a permit for each job of a limited queue.
+    async fn reserve(
         &self,
         mut request: ReserveRequest,
-        permits: &mut Permits,
+        permits: &mut Grants,
     ) -> Result<Vec<Reserved>> {
         let (driver, all) = (self.owner.queue.driver(), Arc::clone(&self.queues.borrow()));
         let is_asked =
@@ -115,12 +127,47 @@ impl Limits {
         }
     }
 
+    fn expect_jobs(&self) {
+        for queue in &**self.queues.borrow() {
+            queue.backlog.lock().forget();
+        }
+    }
+
+    /// An idle worker asks the backend, so that it does not wait for a permit only to find the queue empty.
+    async fn withholds_jobs(&self, shared: &Shared, is_idle: bool) -> Result<bool> {
+        let (driver, all) = (self.owner.queue.driver(), Arc::clone(&self.queues.borrow()));
+        let mut waiting = Vec::new();
+        for queue in all.iter().filter(|queue| shared.serves(&queue.name)) {
+            if let Some(error) = queue.error() {
+                return Err(error);
+            }
+            let was_empty = queue.backlog.lock().was_empty();
+            let has_jobs = match driver.inspect() {
+                _ if !is_idle => true,
+                _ if was_empty => {
+                    driver
+                        .has_skipped_jobs(std::slice::from_ref(&queue.name))
+                        .await?
+                }
+                Some(inspect) => inspect.quick_stats(&queue.name).await?.stats.ready > 0,
+                None => true,
+            };
+            waiting.extend(has_jobs.then_some(queue));
+        }
+        if !waiting.is_empty() {
+            let _ = timeout(POLL, self.any_ready(&waiting)).await;
+        }
+        Ok(!waiting.is_empty())
+    }
+}
+
+impl Limits {
     /// Gets permits, and claims from all queues once.
     async fn claim(
         &self,
         limited: &[&Limited],
         request: &mut ReserveRequest,
-        permits: &mut Permits,
+        permits: &mut Grants,
     ) -> Result<Vec<Reserved>> {
         let now = Instant::now();
         let asks = limited
@@ -146,9 +193,7 @@ impl Limits {
             if entry.is_due {
                 entry.queue.backlog.lock().wanted = entry.wanted;
             }
-            permits
-                .0
-                .push((entry.queue.name.clone(), std::mem::take(&mut entry.permits)));
+            permits.push((entry.queue.name.clone(), std::mem::take(&mut entry.permits)));
         }
         Ok(jobs)
     }
@@ -196,50 +241,6 @@ impl Limits {
             }
         }
     }
-
-    /// Returns whether a queue of the worker has a limit.
-    pub(crate) fn apply(&self) -> bool {
-        !self.queues.borrow().is_empty()
-    }
-
-    /// Makes the next reservation claim from all limited queues, also those that were just empty.
-    pub(crate) fn expect_jobs(&self) {
-        for queue in &**self.queues.borrow() {
-            queue.backlog.lock().forget();
-        }
-    }
-
-    /// After an empty reservation of a drain: if a limit may have kept jobs from it, waits a while for room and returns true.
-    /// An idle worker asks the backend, so that it does not wait for a permit only to find the queue empty.
-    pub(crate) async fn withholds_jobs(
-        &self,
-        is_idle: bool,
-        is_paused: impl Fn(&QueueName) -> bool,
-    ) -> Result<bool> {
-        let (driver, all) = (self.owner.queue.driver(), Arc::clone(&self.queues.borrow()));
-        let mut waiting = Vec::new();
-        for queue in all.iter().filter(|queue| !is_paused(&queue.name)) {
-            if let Some(error) = queue.error() {
-                return Err(error);
-            }
-            let was_empty = queue.backlog.lock().was_empty();
-            let has_jobs = match driver.inspect() {
-                _ if !is_idle => true,
-                _ if was_empty => {
-                    driver
-                        .has_skipped_jobs(std::slice::from_ref(&queue.name))
-                        .await?
-                }
-                Some(inspect) => inspect.quick_stats(&queue.name).await?.stats.ready > 0,
-                None => true,
-            };
-            waiting.extend(has_jobs.then_some(queue));
-        }
-        if !waiting.is_empty() {
-            let _ = timeout(POLL, self.any_ready(&waiting)).await;
-        }
-        Ok(!waiting.is_empty())
-    }
 }
 
 /// The limited queues during one pass over all queues.
@@ -251,7 +252,7 @@ struct Entry<'a> {
     wanted: u32,
     /// The room that is taken for the claim in progress.
     taken: u32,
-    permits: Vec<Permit>,
+    permits: Vec<Box<dyn Attachment>>,
 }
 
 impl<'a> Entry<'a> {
@@ -322,7 +323,9 @@ impl Quota for Round<'_> {
         for pool in &**pools {
             pool.lock().demand.set_backlog(queue, claim.has_more);
         }
-        entry.permits.extend((0..jobs).map(|_| Permit::new(pools)));
+        entry
+            .permits
+            .extend((0..jobs).map(|_| Box::new(Permit::new(pools)) as _));
         entry.taken -= jobs;
         entry.put_back();
         entry.queue.backlog.lock().after_claim(claim, now);

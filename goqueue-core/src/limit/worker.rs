@@ -3,9 +3,9 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::AtomicU64},
-    time::Duration,
 };
 
+use async_trait::async_trait;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tokio::{
@@ -21,12 +21,16 @@ use super::{
     pool::{Owner, Pool, REFRESH},
 };
 use crate::{
-    driver::Record, error::Result, job::QueueName, queue::Queue, store::Versioned,
-    worker::lease::running::RunningSet,
+    driver::{Record, RecordKey},
+    error::Result,
+    job::QueueName,
+    queue::Queue,
+    store::Versioned,
+    worker::{
+        Mode, RunningSet, Settings, Shared,
+        hooks::{Background, Watch},
+    },
 };
-
-/// How long a stopping worker tries to return its permits. Otherwise they expire.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A queue that has limits.
 #[derive(Debug)]
@@ -62,12 +66,7 @@ struct Known {
 impl Limits {
     /// # Errors
     /// If a limit of the configuration is invalid, or there is no store for it.
-    pub(crate) fn new(
-        queue: &Queue,
-        served: &[(QueueName, u32)],
-        strict: bool,
-        lease: Duration,
-    ) -> Result<Self> {
+    pub(crate) fn new(queue: &Queue, settings: &Settings) -> Result<Self> {
         let config = queue.config();
         check_all(&config.limits)?;
         if !config.limits.is_empty() {
@@ -77,11 +76,11 @@ impl Limits {
         let limits = Self {
             owner: Arc::new(Owner {
                 queue: queue.patient(),
-                served: served.iter().map(|(name, _)| name.clone()).collect(),
-                lease,
+                served: settings.queue_names(),
+                lease: settings.lease,
                 changed: Notify::new(),
             }),
-            weights: (!strict).then(|| served.iter().cloned().collect()),
+            weights: (!settings.strict).then(|| settings.queues.iter().cloned().collect()),
             shuffles: AtomicU64::new(0),
             queues: watch::Sender::default(),
             known: Mutex::default(),
@@ -92,7 +91,7 @@ impl Limits {
     }
 
     /// Applies the record of the catalog. Returns whether the limits of the worker's queues have changed.
-    pub(crate) fn update(&self, record: Option<&Record>) -> bool {
+    fn apply(&self, record: Option<&Record>) -> bool {
         let (mut known, version) = (self.known.lock(), record.map(|record| record.version));
         if std::mem::replace(&mut known.version, version) == version {
             return false;
@@ -148,11 +147,6 @@ impl Limits {
         true
     }
 
-    /// Runs until it is dropped.
-    pub(crate) async fn run(&self, running: &RunningSet) {
-        tokio::join!(self.run_pools(running), self.keep_declared());
-    }
-
     async fn run_pools(&self, running: &RunningSet) {
         let (mut changes, mut pools) = (self.queues.subscribe(), FuturesUnordered::new());
         loop {
@@ -204,23 +198,48 @@ impl Limits {
         }
     }
 
-    /// Returns the permits of a worker whose jobs have ended.
-    pub(crate) async fn leave(&self) {
+    /// Returns the permits of a worker whose jobs have ended. Otherwise they expire.
+    async fn leave(&self) {
         let pools = self.known.lock().pools.clone();
         let is_done = |pool: &Arc<Pool>| {
             pool.release();
             let own = pool.lock();
             own.error.is_some() || !(own.is_busy || own.request.is_some() || own.holds_any())
         };
-        let all_done = async {
-            loop {
-                let changed = self.owner.changed.notified();
-                if pools.iter().all(is_done) {
-                    return;
-                }
-                changed.await;
+        loop {
+            let changed = self.owner.changed.notified();
+            if pools.iter().all(is_done) {
+                return;
             }
+            changed.await;
+        }
+    }
+}
+
+impl Watch for Limits {
+    fn keys(&self, _: &Shared) -> Vec<RecordKey> {
+        vec![catalog_key()]
+    }
+
+    fn update(&self, shared: &Shared, _: &[RecordKey], records: &[Option<Record>]) {
+        if self.apply(records.first().and_then(Option::as_ref)) {
+            shared.interrupt_claim();
+        }
+    }
+}
+
+#[async_trait]
+impl Background for Limits {
+    async fn run(&self, shared: &Shared, _: Mode) {
+        let leave = async {
+            shared.settled().await;
+            self.leave().await;
         };
-        let _ = timeout(PATIENCE, all_done).await;
+        tokio::select! {
+            biased;
+            () = self.run_pools(&shared.running) => {}
+            () = self.keep_declared() => {}
+            () = leave => {}
+        }
     }
 }

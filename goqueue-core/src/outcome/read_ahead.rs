@@ -1,53 +1,85 @@
 //! Checks with one call that the tracked jobs of a reservation have no outcome yet.
 //!
-//! This only saves calls. A job that has a record, or that this check misses, reads its record when it is admitted.
+//! This only saves calls. A job that has a record, or that this check misses, reads its record when it is admitted. The check
+//! comes before the runners, so that jobs which do not wait never become a task.
 
 use std::{
     collections::HashSet,
-    sync::{Arc, LazyLock},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
 };
 
 use foldhash::fast::RandomState;
-use memchr::memmem::Finder;
 
 use super::outcome_key;
 use crate::{
+    context::{Attachment, JobContext},
     driver::StateStore,
-    worker::{run::Ready, shared::Shared},
+    worker::{
+        Ready, Shared,
+        hooks::{BeforeClaim, BeforeRun, Check},
+    },
 };
 
 /// The maximum number of records per call.
 const CHUNK: usize = 1_000;
+/// After this many jobs without a tracked one, the check ends until the next one runs. It decodes envelopes in the one task
+/// that fetches, which the runners would do in parallel.
+const MAX_UNTRACKED: u32 = 256;
 
-/// Passes jobs to the runners. Only tracked ones wait for the store.
-pub(crate) fn start(shared: &Arc<Shared>, mut jobs: Vec<Ready>) {
-    let mut tracked = Vec::new();
-    if jobs.len() > 1 {
-        let mut ids = HashSet::with_hasher(RandomState::default());
-        // No call may contain a key twice.
-        let is_read = |job: &mut Ready| seems_tracked(job) && ids.insert(job.running.lease().id);
-        tracked.extend(jobs.extract_if(.., is_read));
-    }
-    shared.ready.add(jobs);
-    if tracked.is_empty() {
-        return;
-    }
-    let shared = Arc::clone(shared);
-    tokio::spawn(async move {
-        if let Some(store) = shared.queue.state_store() {
-            shared
-                .stop
-                .run_until_cancelled(mark_new(store, &tracked))
-                .await;
-        }
-        shared.ready.add(tracked);
-    });
+/// Marks a job for which the store had neither outcome nor progress when it got its slot.
+#[derive(Debug)]
+pub(super) struct WithoutRecord;
+
+impl Attachment for WithoutRecord {}
+
+#[derive(Debug, Default)]
+pub(crate) struct ReadAhead {
+    /// The number of jobs that were looked at since a tracked one has run.
+    untracked: AtomicU32,
 }
 
-/// Does not decode the envelope, since that takes much longer.
-fn seems_tracked(job: &Ready) -> bool {
-    static FIELD: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"tracked_for\""));
-    FIELD.find(job.running.body()).is_some()
+impl BeforeClaim for ReadAhead {
+    fn prepare(&self, shared: &Arc<Shared>, jobs: &mut Vec<Ready>) {
+        if self.untracked.load(Relaxed) >= MAX_UNTRACKED {
+            return;
+        }
+        self.untracked.fetch_add(jobs.len() as u32, Relaxed);
+        let mut ids = HashSet::with_hasher(RandomState::default());
+        // No call may contain a key twice.
+        let is_read = |Ready { running, .. }: &mut Ready| {
+            running
+                .envelope()
+                .is_ok_and(|job| job.tracked_for.is_some())
+                && ids.insert(running.lease().id)
+        };
+        let tracked = Vec::from_iter(jobs.extract_if(.., is_read));
+        if tracked.is_empty() {
+            return;
+        }
+        self.untracked.store(0, Relaxed);
+        let shared = Arc::clone(shared);
+        tokio::spawn(async move {
+            if let Some(store) = shared.queue.state_store() {
+                shared
+                    .stop
+                    .run_until_cancelled(mark_new(store, &tracked))
+                    .await;
+            }
+            shared.start(tracked);
+        });
+    }
+}
+
+impl BeforeRun for ReadAhead {
+    fn check<'a>(&'a self, _: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
+        if job.envelope().tracked_for.is_some() {
+            self.untracked.store(0, Relaxed);
+        }
+        None
+    }
 }
 
 async fn mark_new(store: &dyn StateStore, jobs: &[Ready]) {
@@ -58,7 +90,7 @@ async fn mark_new(store: &dyn StateStore, jobs: &[Ready]) {
         };
         for (job, record) in jobs.iter().zip(records) {
             if record.is_none() {
-                job.running.mark_without_record();
+                job.running.attachments.add(Box::new(WithoutRecord));
             }
         }
     }

@@ -1,61 +1,89 @@
+//! Stores the outcomes and the progress of tracked jobs.
+//!
+//! An outcome is stored before its job leaves the queue, and a worker that gets a tracked job looks for one first. So a job does
+//! not run again if its worker is lost between the two steps. `tests/runtime/outcome_model.rs` tries all orders of them.
+
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use foldhash::fast::RandomState;
 use tokio::{
     sync::{Notify, mpsc},
-    task::yield_now,
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep_until},
 };
 
-use super::{JobRecord, Outcome, outcome_key};
+use super::{JobRecord, Outcome, Tracked, outcome_key, read_ahead::WithoutRecord};
 use crate::{
+    context::{Attachment, JobContext, RunningJob, StopReason},
     driver::{RecordWrite, Verdict, WriteOutcome},
     error::{Error, Result},
     retry::TransientBackoff,
     state::read,
     telemetry::JobOutcome,
     worker::{
-        lease::running::{RunningJob, StopReason},
-        run::decision::Decision,
-        settle::{Run, Settlements, after_outcome},
-        shared::Shared,
+        Decision, Onward, Run, Shared, add_simultaneous, ask_store,
+        hooks::{Admission, BeforeRun, Check, Recorder, Refusal},
     },
 };
 
 /// How often a worker stores new progress, with one call for all of its jobs.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a stopping worker tries to store outcomes, and the maximum pause between two tries. Together shorter than it
-/// waits for its last settlements.
-const LAST_TRIES: Duration = Duration::from_secs(3);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// The maximum number of outcomes to store with one call.
 const MAX_GROUP: usize = 256;
 
-/// How the executors reach the recorder.
-#[derive(Debug)]
-pub(crate) struct Outcomes {
-    /// The final results of tracked jobs.
-    pub(crate) settlements: Settlements,
-    /// Notified when a job reports progress and the last one was stored.
-    pub(crate) reported: Arc<Notify>,
+impl Attachment for Tracked {}
+
+impl RunningJob {
+    /// Returns what to report about the job. `None` if nothing is kept.
+    pub(crate) fn tracked(&self) -> Option<&Tracked> {
+        self.attachments.get()
+    }
 }
 
-/// Stores the outcomes of tracked jobs before they are settled, and their progress. So if this
-/// worker is lost in between, the next one finds the outcome.
-#[derive(Debug)]
-pub(crate) struct Recorder(mpsc::Receiver<Run>);
+/// Follows the tracked jobs of a worker.
+#[derive(Debug, Default)]
+pub(crate) struct Outcomes {
+    /// Notified when a job reports progress and the last one was stored.
+    reported: Arc<Notify>,
+}
 
-impl Recorder {
-    pub(crate) fn new() -> (Outcomes, Self) {
-        let (settlements, receiver) = Settlements::channel(MAX_GROUP);
-        let outcomes = Outcomes {
-            settlements,
-            reported: Arc::default(),
-        };
-        (outcomes, Self(receiver))
+impl BeforeRun for Outcomes {
+    fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
+        // If this worker is lost before it acknowledges the job, the next one has to find the outcome.
+        let keep = job.envelope().tracked_for?.max(shared.settings.lease);
+        let queue = job.running().lease().queue.clone();
+        let tracked = Tracked::new(job.name(), queue, keep, Arc::clone(&self.reported));
+        job.running().attachments.add(Box::new(tracked));
+        None
+    }
+}
+
+/// Keeps a job from running if it has an outcome. Its last worker may have been lost after storing it, or it was enqueued twice.
+pub(crate) struct StoredOutcomes;
+
+impl BeforeRun for StoredOutcomes {
+    fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
+        let running = job.running();
+        let tracked = running.tracked()?;
+        if running.attachments.get::<WithoutRecord>().is_some() {
+            return None;
+        }
+        Some(Box::pin(ask_store(shared, running, || {
+            admit(shared, running, tracked)
+        })))
+    }
+}
+
+#[async_trait]
+impl Recorder for Outcomes {
+    fn wants(&self, job: &RunningJob, decision: &Decision) -> bool {
+        decision.outcome.is_final()
+            && job
+                .tracked()
+                .is_some_and(|tracked| !tracked.keeps_outcome())
     }
 
-    pub(crate) async fn run(mut self, shared: Arc<Shared>) {
+    async fn record(&self, shared: &Shared, mut runs: mpsc::Receiver<Run>, onward: Onward<'_>) {
         let mut group = Vec::new();
         let mut progress_due = None;
         loop {
@@ -67,25 +95,21 @@ impl Recorder {
             };
             tokio::select! {
                 biased;
-                () = shared.outcomes.reported.notified(), if progress_due.is_none() => {
+                () = self.reported.notified(), if progress_due.is_none() => {
                     progress_due = Some(Instant::now() + PROGRESS_INTERVAL);
                 }
                 () = store_progress => {
                     progress_due = None;
-                    record_progress(&shared).await;
+                    record_progress(shared).await;
                 }
-                count = self.0.recv_many(&mut group, MAX_GROUP) => {
+                count = runs.recv_many(&mut group, MAX_GROUP) => {
                     if count == 0 {
                         return;
                     }
-                    // Lets jobs that end at the same time share a call.
-                    yield_now().await;
-                    if !self.0.is_empty() {
-                        self.0.recv_many(&mut group, MAX_GROUP).await;
-                    }
+                    add_simultaneous(&mut runs, &mut group, MAX_GROUP).await;
                     while !group.is_empty() {
-                        for run in record_all(&shared, take_distinct(&mut group)).await {
-                            after_outcome(&shared, &run).send(run).await;
+                        for run in record_all(shared, take_distinct(&mut group)).await {
+                            onward.send(run).await;
                         }
                     }
                 }
@@ -155,13 +179,12 @@ async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
         };
         let Some(error) = error else { continue };
         tracing::warn!(%error, jobs = group.len(), "failed to store outcomes; retrying");
-        let stopped_for = shared.running.stopped_for();
-        if stopped_for.is_some_and(|time| time >= LAST_TRIES) {
+        if shared.must_give_up() {
             let release = |one: &mut Run| one.decision.release_instead();
             group.iter_mut().for_each(release);
             break;
         }
-        sleep(backoff.next_pause().min(LONGEST_PAUSE)).await;
+        shared.pause_recorder(&mut backoff).await;
     }
     recorded.append(&mut group);
     recorded
@@ -225,26 +248,21 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
     };
     let store = shared.queue.state("tracked")?;
     let record = read::<JobRecord>(store, &outcome_key(running.lease().id)).await?;
-    if let (Some(member), Some(record)) = (running.member(), &record)
+    if let Some(record) = &record
         && record.value.outcome == Some(Outcome::Done)
-        && member.keeps_output()
     {
-        // The worker that ran the job may have been lost before it gave the output to the workflow.
-        member.output.lock().clone_from(&record.value.output);
+        // The worker that ran the job may have been lost before it passed the output on.
+        running
+            .attachments
+            .set_output(record.value.output.as_deref());
     }
     Ok(tracked.found(record))
 }
 
-/// Returns the stored outcome as a decision, for a job that is about to run. If the job was requeued after it, removes
-/// it, so that no later delivery keeps to it.
-pub(crate) async fn final_decision(
-    shared: &Shared,
-    running: &RunningJob,
-) -> Result<Option<Decision>> {
-    let (Some(tracked), Some(outcome)) =
-        (running.tracked(), recorded_outcome(shared, running).await?)
-    else {
-        return Ok(None);
+/// Ends a job that has a stored outcome. If the job was requeued after it, removes it, so that no later delivery keeps to it.
+async fn admit(shared: &Shared, running: &RunningJob, tracked: &Tracked) -> Result<Admission> {
+    let Some(outcome) = recorded_outcome(shared, running).await? else {
+        return Ok(Ok(()));
     };
     if !outcome.is_former(running.attempt()) {
         tracked.keep_outcome();
@@ -253,7 +271,7 @@ pub(crate) async fn final_decision(
             job = %running.lease().id, outcome = %decision.outcome,
             "job has already ended; not running it again"
         );
-        return Ok(Some(decision));
+        return Ok(Err(Refusal::Decided(decision)));
     }
     let removal = tracked.start_over(running.lease().id);
     let store = shared.queue.state("tracked")?;
@@ -261,7 +279,7 @@ pub(crate) async fn final_decision(
     if outcomes.first() == Some(&WriteOutcome::Done) {
         tracked.stored(&removal);
     }
-    Ok(None)
+    Ok(Ok(()))
 }
 
 fn outcome_of(decision: &Decision, attempt: u32) -> Outcome {

@@ -134,17 +134,13 @@ impl Registry {
         names
     }
 
-    /// Adds the options of its type that a job lacks, as it does if it was enqueued by name.
-    pub(crate) fn add_options(&self, job: &mut Envelope) {
+    /// Returns the options of the job's type. A job that was enqueued by name does not have them.
+    pub(crate) fn options(&self, job: &Envelope) -> JobOptions {
         let Some(registration) = self.0.get(job.name.as_str()) else {
-            return;
+            return JobOptions::default();
         };
         // If deserializing panics, it does so again in the run, which then fails.
-        let of_type =
-            catch_unwind(|| (registration.options)(job.payload.get())).unwrap_or_default();
-        job.max_attempts = job.max_attempts.or(of_type.max_attempts);
-        job.timeout = job.timeout.or(of_type.timeout);
-        job.retry = job.retry.or(of_type.retry);
+        catch_unwind(|| (registration.options)(job.payload.get())).unwrap_or_default()
     }
 
     /// Runs the handler for the job. Workers only call this for jobs that have one.

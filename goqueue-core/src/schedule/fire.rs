@@ -20,7 +20,7 @@ use crate::{
     queue::{Enqueued, Prepared, Queue, push},
     store::{Store, Versioned},
     telemetry::unix_millis,
-    worker::run::executor::panic_message,
+    worker::panic_message,
 };
 
 /// The maximum number of calls at a time that schedules cannot share: lookups of jobs, and pushes of jobs with keys.

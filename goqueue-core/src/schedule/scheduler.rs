@@ -3,21 +3,24 @@
 //! Each chunk of schedules has its own timer. So a wake-up only sends the keys of its chunk, and a worker only holds
 //! the schedules that it is about to fire, which leaves the others to other workers.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, time::Duration};
 
+use async_trait::async_trait;
 use futures_util::future::join_all;
 use tokio::{sync::Semaphore, time::sleep};
 
 use super::{
-    Declarations, Declared, HOLD, Hold,
+    Declarations, Declared, HOLD, Hold, Schedule, Slot,
     fire::{SINGLE_CALLS, fire_all},
     schedule_key,
 };
 use crate::{
-    error::Result,
+    error::{Error, Result},
+    job::Job,
     queue::Queue,
+    registry::Registry,
     retry::TransientBackoff,
-    worker::{fetch::Mode, shared::Shared},
+    worker::{Mode, Shared, WorkerBuilder, hooks::Background},
 };
 
 /// How often to ask at least, since schedules can be resumed or run by hand.
@@ -27,14 +30,88 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 const CHUNK: usize = 250;
 const CHUNKS_AT_ONCE: usize = 3;
 
-/// Runs until the worker stops. In a drain, the fetcher fires the schedules that are due, before it asks for jobs.
-pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) {
-    if shared.schedules.is_empty() || mode == Mode::Drain {
-        return shared.stop.cancelled().await;
+impl WorkerBuilder {
+    /// Enqueues a job at the times of a schedule. `make` gets the time. All workers may declare the same schedule: each
+    /// of its times has one job. The name identifies the schedule in the backend, so it must stay the same.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use goqueue_core::{Job, Queue, Schedule, Worker};
+    /// # #[derive(serde::Serialize, serde::Deserialize)]
+    /// # struct Cleanup { before: std::time::SystemTime }
+    /// # impl Job for Cleanup { const NAME: &'static str = "cleanup"; }
+    /// # fn example(queue: &Queue) {
+    /// let every_15_minutes = Schedule::every(Duration::from_secs(900));
+    /// Worker::builder(queue).schedule("cleanup", every_15_minutes, |slot| Cleanup { before: slot.time() });
+    /// # }
+    /// ```
+    pub fn schedule<J: Job>(
+        mut self,
+        name: impl Into<String>,
+        schedule: Schedule,
+        make: impl Fn(Slot) -> J + Send + Sync + 'static,
+    ) -> Self {
+        let mut scheduler: Scheduler = self.options.remove().unwrap_or_default();
+        scheduler.0.push(Declared::new(name.into(), schedule, make));
+        self.options.insert(scheduler);
+        self
     }
-    let (passes, single_calls) = (Semaphore::new(CHUNKS_AT_ONCE), Semaphore::new(SINGLE_CALLS));
-    let chunks = shared.schedules.chunks(CHUNK);
-    join_all(chunks.map(|chunk| serve(&shared, chunk, &passes, &single_calls))).await;
+}
+
+/// The schedules of a worker.
+#[derive(Default)]
+pub(crate) struct Scheduler(Vec<Declared>);
+
+impl Scheduler {
+    /// Takes the schedules of a builder and of its job types, and validates them.
+    pub(crate) fn new(builder: &mut WorkerBuilder, registry: &Registry) -> Result<Self> {
+        let Self(mut schedules) = builder.options.remove().unwrap_or_default();
+        schedules.extend(registry.schedules());
+        check_schedules(&builder.queue, &schedules)?;
+        Ok(Self(schedules))
+    }
+}
+
+#[async_trait]
+impl Background for Scheduler {
+    async fn run(&self, shared: &Shared, mode: Mode) {
+        if mode == Mode::Serve {
+            let (passes, single_calls) =
+                (Semaphore::new(CHUNKS_AT_ONCE), Semaphore::new(SINGLE_CALLS));
+            let chunks = self.0.chunks(CHUNK);
+            join_all(chunks.map(|chunk| serve(shared, chunk, &passes, &single_calls))).await;
+        }
+    }
+
+    /// Makes one pass over all schedules.
+    async fn before_drain(&self, shared: &Shared) -> Result<()> {
+        let single_calls = Semaphore::new(SINGLE_CALLS);
+        for chunk in self.0.chunks(CHUNK) {
+            pass(
+                &shared.queue,
+                chunk,
+                &mut Declarations::new(chunk),
+                &single_calls,
+            )
+            .await?;
+        }
+        Ok(())
+    }
+}
+
+fn check_schedules(queue: &Queue, schedules: &[Declared]) -> Result<()> {
+    let mut names = HashSet::new();
+    for declared in schedules {
+        declared.check(queue)?;
+        if !names.insert(&declared.name) {
+            return Err(Error::InvalidSetting {
+                setting: "schedule",
+                given: format!("`{}` twice", declared.name),
+                allowed: "each name once",
+            });
+        }
+    }
+    Ok(())
 }
 
 async fn serve(shared: &Shared, chunk: &[Declared], passes: &Semaphore, single_calls: &Semaphore) {
@@ -54,15 +131,6 @@ async fn serve(shared: &Shared, chunk: &[Declared], passes: &Semaphore, single_c
         drop(permit);
         shared.stop.run_until_cancelled(sleep(pause)).await;
     }
-}
-
-/// Makes one pass over all schedules.
-pub(crate) async fn fire_due(queue: &Queue, schedules: &[Declared]) -> Result<()> {
-    let single_calls = Semaphore::new(SINGLE_CALLS);
-    for chunk in schedules.chunks(CHUNK) {
-        pass(queue, chunk, &mut Declarations::new(chunk), &single_calls).await?;
-    }
-    Ok(())
 }
 
 /// Fires the due schedules, and stores those that are new or have changed. Returns how long to wait for the next one.

@@ -5,12 +5,13 @@ mod strays;
 
 use std::{collections::BTreeSet, time::Duration};
 
+use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::sleep;
 
 use crate::{
-    context::JobContext,
+    context::{Attachment, JobContext},
     driver::{Lease, RecordKey},
     error::Result,
     job::{JobError, JobId},
@@ -19,6 +20,10 @@ use crate::{
     retry::TransientBackoff,
     store::Write,
     telemetry::JobOutcome,
+    worker::{
+        Mode, Run, Shared,
+        hooks::{AtEnd, Background},
+    },
 };
 
 /// The maximum number of steps of a job.
@@ -31,9 +36,56 @@ const KEEP: Duration = Duration::from_secs(400 * 24 * 3600);
 /// How often to try to store a step. Giving up repeats its effect.
 const TRIES: u32 = 10;
 
+/// When a worker first reviews the steps of waiting jobs, and the time between two reviews.
+const FIRST_REVIEW: Duration = Duration::from_secs(3);
+const REVIEW_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Keeps the steps of jobs that will run again, and deletes the others.
+pub(crate) struct StepKeeper;
+
+impl AtEnd for StepKeeper {
+    fn settled(&self, shared: &Shared, runs: &[Run]) {
+        for Run {
+            running, decision, ..
+        } in runs
+        {
+            if let Some(steps) = running.attachments.get::<Steps>()
+                && let Some(update) =
+                    steps.after_run(&shared.queue, running.lease(), decision.outcome)
+            {
+                shared.tasks.spawn(update);
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Background for StepKeeper {
+    async fn run(&self, shared: &Shared, _: Mode) {
+        let review = async {
+            sleep(FIRST_REVIEW).await;
+            loop {
+                tokio::join!(shared.queue.review_steps(), sleep(REVIEW_INTERVAL));
+            }
+        };
+        shared.until_settled(review).await;
+    }
+
+    async fn after_empty_drain(&self, shared: &Shared) {
+        shared.queue.review_steps().await;
+    }
+}
+
 /// The steps of one run.
 #[derive(Debug, Default)]
-pub(crate) struct Steps(Mutex<Names>);
+struct Steps(Mutex<Names>);
+
+impl Attachment for Steps {
+    /// Allows each name once more.
+    fn restart(&self) {
+        self.0.lock().used.clear();
+    }
+}
 
 #[derive(Debug, Default)]
 struct Names {
@@ -74,13 +126,8 @@ impl Steps {
         )))
     }
 
-    /// Allows each name once more, for another call of the handler in the same run.
-    pub(crate) fn restart(&self) {
-        self.0.lock().used.clear();
-    }
-
     /// Returns the work that keeps or deletes the steps, if there are any, after the job was settled.
-    pub(crate) fn after_run(
+    fn after_run(
         &self,
         queue: &Queue,
         lease: &Lease,
@@ -148,7 +195,7 @@ impl JobContext {
         F: Future<Output = Result<T, E>>,
     {
         let (queue, name) = (self.queue_handle(), name.as_ref());
-        let steps = self.running().steps();
+        let steps = self.running().attachments.get_or_default::<Steps>();
         let mut begun = steps.begin(name)?;
         let (key, what) = (key(self.id(), name), format!("value of step `{name}`"));
         let stored = match queue.store("steps")?.get(&key).await? {

@@ -1,35 +1,24 @@
-use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tower::{Layer, Service};
 
 use super::{
-    Worker,
-    lease::running::RunningSet,
-    monitor::{health::HealthCell, stats::StatsCell},
-    run::ReadyJobs,
+    Shared, Worker,
+    hooks::Hooks,
+    run,
     settings::Settings,
-    settle::{Settlements, Settler},
-    shared::{OnComplete, Shared},
+    settle::{self, OnComplete},
 };
 use crate::{
-    attempts::AttemptWriter,
-    batch::{self, member::Batches},
-    bulk::Gatherer,
     config::{MAX_CONCURRENCY, MAX_LEASE, MAX_WEIGHT, MIN_LEASE},
     context::StateMap,
-    control::watch::Controls,
     dead_letter::{DeadLetterMode, DeadLetters},
     error::{Error, Result},
-    history::reporter::Reporter,
-    job::{DEFAULT_QUEUE, Handler, Job, JobError, QueueName, check_whole_millis},
-    limit::Limits,
+    job::{DEFAULT_QUEUE, Handler, JobError, QueueName, check_whole_millis},
     middleware::{JobRequest, JobService},
-    outcome::recorder::Recorder,
     queue::Queue,
     registry::{Registration, Registry},
     retry::RetryPolicy,
-    schedule::{Declared, Schedule, Slot},
     telemetry::JobMetrics,
 };
 
@@ -47,17 +36,17 @@ type Wrap = Box<dyn FnOnce(JobService) -> JobService + Send>;
 /// ```
 #[must_use = "call `build` to create the worker"]
 pub struct WorkerBuilder {
-    queue: Queue,
-    settings: Settings,
+    pub(crate) queue: Queue,
+    pub(crate) settings: Settings,
     named_queues: Vec<(String, u32)>,
     explicit: Vec<Registration>,
     discover: bool,
-    history: bool,
     layers: Vec<Wrap>,
-    state: StateMap,
+    pub(crate) state: StateMap,
     sink: Option<Arc<dyn DeadLetters>>,
     on_complete: Vec<OnComplete>,
-    schedules: Vec<Declared>,
+    /// What the setters of features have set, each under a type of its own.
+    pub(crate) options: StateMap,
 }
 
 impl WorkerBuilder {
@@ -81,6 +70,7 @@ impl WorkerBuilder {
             unknown_job_timeout: worker.unknown_job_timeout,
             retry: config.retry,
             dead_letter: config.dead_letter.mode,
+            times_runs: false,
         };
         Self {
             queue,
@@ -88,12 +78,11 @@ impl WorkerBuilder {
             named_queues: Vec::new(),
             explicit: Vec::new(),
             discover: true,
-            history: true,
             layers: Vec::new(),
             state: StateMap::default(),
             sink: None,
             on_complete: Vec::new(),
-            schedules: Vec::new(),
+            options: StateMap::default(),
         }
     }
 
@@ -221,31 +210,6 @@ impl WorkerBuilder {
         self
     }
 
-    /// Enqueues a job at the times of a schedule. `make` gets the time. All workers may declare the same schedule: each
-    /// of its times has one job. The name identifies the schedule in the backend, so it must stay the same.
-    ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # use goqueue_core::{Job, Queue, Schedule, Worker};
-    /// # #[derive(serde::Serialize, serde::Deserialize)]
-    /// # struct Cleanup { before: std::time::SystemTime }
-    /// # impl Job for Cleanup { const NAME: &'static str = "cleanup"; }
-    /// # fn example(queue: &Queue) {
-    /// let every_15_minutes = Schedule::every(Duration::from_secs(900));
-    /// Worker::builder(queue).schedule("cleanup", every_15_minutes, |slot| Cleanup { before: slot.time() });
-    /// # }
-    /// ```
-    pub fn schedule<J: Job>(
-        mut self,
-        name: impl Into<String>,
-        schedule: Schedule,
-        make: impl Fn(Slot) -> J + Send + Sync + 'static,
-    ) -> Self {
-        self.schedules
-            .push(Declared::new(name.into(), schedule, make));
-        self
-    }
-
     /// Registers a job type. Needed for types that are not derived, or derived with `register =
     /// false`.
     pub fn register<T: Handler>(mut self) -> Self {
@@ -260,47 +224,31 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets whether the worker adds its runs to the [history](Queue::history). It does by default.
-    pub fn history(mut self, is_recorded: bool) -> Self {
-        self.history = is_recorded;
-        self
-    }
-
-    /// Validates the settings and builds the worker.
-    ///
-    /// # Errors
-    /// [`Error::DuplicateJob`], [`Error::EmptyRegistry`], [`Error::Invalid`] for a name, and
-    /// [`Error::InvalidSetting`] for a value out of range.
-    pub fn build(self) -> Result<Worker> {
+    /// Validates the settings and completes them. Returns the job types.
+    pub(crate) fn validate(&mut self) -> Result<Registry> {
         let mut registry = if self.discover {
             Registry::discovered()?
         } else {
             Registry::default()
         };
-        for registration in self.explicit {
+        for registration in self.explicit.drain(..) {
             registry.add(registration)?;
         }
         if registry.is_empty() {
             return Err(Error::EmptyRegistry);
         }
-        let mut settings = self.settings;
-        settings.queues = queues(&self.named_queues, settings.queues, &registry)?;
-        check(&settings)?;
+        let settings = &mut self.settings;
+        settings.queues = queues(&self.named_queues, &settings.queues, &registry)?;
+        check(settings)?;
         if settings.prefetch > 0 && !self.queue.capabilities().release_without_attempt {
             return Err(self.queue.unsupported("worker.prefetch"));
         }
         hint_at_misspelt(&settings.queues, &registry.queues());
-        let mut schedules = self.schedules;
-        schedules.extend(registry.schedules());
-        check_schedules(&self.queue, &schedules)?;
-        let limits = Limits::new(
-            &self.queue,
-            &settings.queues,
-            settings.strict,
-            settings.lease,
-        )?;
+        Ok(registry)
+    }
 
-        let (job_names, registry) = (registry.names(), Arc::new(registry));
+    pub(crate) fn assemble(mut self, registry: Registry, hooks: Hooks) -> Worker {
+        let registry = Arc::new(registry);
         let handlers = JobService::handlers(Arc::clone(&registry));
         // Applied in reverse order, so that the first layer is the outermost.
         let service = self
@@ -308,60 +256,24 @@ impl WorkerBuilder {
             .into_iter()
             .rev()
             .fold(handlers, |inner, wrap| wrap(inner));
-        let (settlements, settler) =
-            Settler::new(settings.concurrency + usize::from(settings.prefetch));
-        let (outcomes, recorder) = Recorder::new();
-        let (member_ends, ended_members) = Settlements::channel(batch::recorder::CHANNEL);
-        let (abort, ended) = (CancellationToken::new(), CancellationToken::new());
-        let stop = abort.child_token();
-        let end = ended.clone().drop_guard();
-        let (controls, tasks) = (Arc::new(Controls::new(&stop)), TaskTracker::new());
-        let mut state = self.state;
-        state.insert_unlisted(Gatherer::new(
-            settings.concurrency,
-            settings.timeout,
-            &controls,
-            &tasks,
-            &stop,
-        ));
-        let shared = Shared {
-            batches: Batches::new(&self.queue),
-            member_ends,
-            history: Reporter::new(&self.queue, &job_names, self.history),
-            run: super::run::Stage::new(service, registry, job_names, state),
-            settle: super::settle::Stage::new(self.sink, AttemptWriter::new(&self.queue, &stop)),
-            queue: self.queue,
-            on_complete: self.on_complete,
-            schedules,
-            running: RunningSet::new(settings.lease),
-            ready: ReadyJobs::default(),
-            tasks,
-            settlements,
-            outcomes,
-            controls,
-            limits,
-            stats: StatsCell::new(),
-            health: HealthCell::new(),
-            place: Default::default(),
-            reached: Arc::default(),
-            stop,
-            abort,
-            ended,
-            settings,
-        };
-        Ok(Worker {
-            shared: Arc::new(shared),
-            settler,
-            recorder,
-            ended_members,
-            end,
-        })
+        let (settle, receivers) =
+            settle::Stage::new(&self.settings, &hooks, self.sink, self.on_complete);
+        let shared = Arc::new_cyclic(|worker| {
+            self.state.insert_unlisted(worker.clone());
+            let run = run::Stage::new(service, registry, self.state);
+            Shared::new(self.queue, self.settings, hooks, run, settle)
+        });
+        Worker {
+            end: shared.ended.clone().drop_guard(),
+            shared,
+            receivers,
+        }
     }
 }
 
 fn queues(
     named: &[(String, u32)],
-    configured: Vec<(QueueName, u32)>,
+    configured: &[(QueueName, u32)],
     registry: &Registry,
 ) -> Result<Vec<(QueueName, u32)>> {
     let mut queues: Vec<(QueueName, u32)> = Vec::new();
@@ -387,7 +299,7 @@ fn queues(
         return Ok(queues);
     }
     if !configured.is_empty() {
-        return Ok(configured);
+        return Ok(configured.to_vec());
     }
     let mut names = registry.queues();
     if !names.contains(&DEFAULT_QUEUE) {
@@ -414,21 +326,6 @@ fn hint_at_misspelt(served: &[(QueueName, u32)], of_types: &[&'static str]) {
         ?of_types,
         "no job type uses any of the served queues: only jobs enqueued with `.queue(..)` will run"
     );
-}
-
-fn check_schedules(queue: &Queue, schedules: &[Declared]) -> Result<()> {
-    let mut names = HashSet::new();
-    for declared in schedules {
-        declared.check(queue)?;
-        if !names.insert(&declared.name) {
-            return Err(Error::InvalidSetting {
-                setting: "schedule",
-                given: format!("`{}` twice", declared.name),
-                allowed: "each name once",
-            });
-        }
-    }
-    Ok(())
 }
 
 fn check(settings: &Settings) -> Result<()> {

@@ -2,17 +2,24 @@
 //!
 //! A job passes three stages. `fetch` reserves a job for each free slot, `run` admits it and calls its
 //! handler, and `settle` sends the verdicts to the backend in batches. Beside them, `lease` extends the leases
-//! of running jobs, `upkeep` runs the maintenance of the driver, and `monitor` reports on the worker.
+//! of running jobs, `upkeep` runs the maintenance of the driver, `poll` reads shared state, and `monitor` reports on the
+//! worker. The worker names no feature: they reach it through `hooks`.
+//!
+//! A worker runs in its own task, which [`Worker::run_until`] only controls. So if that future is dropped, the worker still
+//! shuts down in order: it waits for the reservation in progress and releases its jobs. That counts as no attempt, since a
+//! deploy is not a failure of the job.
 
 mod builder;
-pub(crate) mod fetch;
+mod fetch;
 mod handle;
-pub(crate) mod lease;
+pub(crate) mod hooks;
+mod lease;
 mod monitor;
-pub(crate) mod run;
+mod poll;
+mod run;
 mod settings;
-pub(crate) mod settle;
-pub(crate) mod shared;
+mod settle;
+mod shared;
 mod signal;
 mod upkeep;
 
@@ -20,7 +27,6 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use tokio::{
     runtime::Handle,
-    sync::mpsc,
     task::JoinError,
     time::{Instant, sleep, timeout, timeout_at},
 };
@@ -30,13 +36,10 @@ use tokio_util::{
 };
 use tracing::Instrument;
 
-use crate::{
-    batch, control, error::Result, outcome::recorder::Recorder, queue::Queue, schedule::scheduler,
-};
+use crate::{context::after, error::Result, queue::Queue};
 
 pub use builder::WorkerBuilder;
 pub use handle::WorkerHandle;
-pub(crate) use lease::running::RunningJob;
 pub use monitor::{
     health::{Health, HealthStatus},
     latency::Latency,
@@ -45,11 +48,21 @@ pub use monitor::{
 };
 pub use signal::shutdown_signal;
 
-use fetch::Mode;
-use lease::running::from_now;
-use monitor::presence;
-use settle::{Run, Settler};
-use shared::Shared;
+pub(crate) use self::{
+    fetch::Mode,
+    lease::running::RunningSet,
+    monitor::presence::Presence,
+    poll::POLL_INTERVAL,
+    run::{
+        Ready,
+        admission::{WITHOUT_STORE, ask_store, check_in_turn},
+        decision::Decision,
+        handler::panic_message,
+    },
+    settings::Settings,
+    settle::{Onward, Run, add_simultaneous},
+    shared::{HANGING, Shared},
+};
 
 /// How long a cancelled handler may continue before its future is dropped.
 pub const CANCEL_GRACE: Duration = Duration::from_millis(500);
@@ -81,9 +94,7 @@ const ABORT_GRACE: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub struct Worker {
     shared: Arc<Shared>,
-    settler: Settler,
-    recorder: Recorder,
-    ended_members: mpsc::Receiver<Run>,
+    receivers: settle::Receivers,
     /// Signals that all tasks of the worker have ended.
     end: DropGuard,
 }
@@ -174,40 +185,42 @@ impl Worker {
     async fn live(self, mode: Mode) -> Result<Report> {
         let Self {
             shared,
-            settler,
-            recorder,
-            ended_members,
+            receivers,
             end: _end,
         } = self;
         shared.announce();
-        // Fetcher, upkeep and scheduler end when the worker stops, recorder and settler when their channels are closed.
-        let (callers, recorders, writers, others) = (
-            TaskTracker::new(),
-            TaskTracker::new(),
-            TaskTracker::new(),
-            TaskTracker::new(),
-        );
+        // Callers end when the worker stops, the settling stage when its channels are closed.
+        let [callers, settling, background, others] = [(); 4].map(|()| TaskTracker::new());
         let own = || Arc::clone(&shared);
         let fetcher = part(&shared, &callers, fetch::run(own(), mode));
         let mut parts = vec![
             part(&shared, &callers, upkeep::run(own())),
-            part(&shared, &callers, scheduler::run(own(), mode)),
-            part(&shared, &recorders, record(own(), recorder, ended_members)),
-            part(&shared, &writers, settler.run(own())),
+            part(
+                &shared,
+                &settling,
+                settle::record(own(), receivers.recorders),
+            ),
+            part(&shared, &settling, receivers.settler.run(own())),
             part(&shared, &others, lease::run(own())),
-            part(&shared, &others, keep_permits(own())),
-            part(&shared, &others, control::watch::run(own())),
-            part(&shared, &others, watch_batches(own())),
+            part(&shared, &others, poll::run(own())),
         ];
-        let presence = part(&shared, &others, presence::run(own()));
-        let history = part(&shared, &others, report_history(own()));
+        for hook in shared.hooks.background.iter().cloned() {
+            let worker = own();
+            let task = async move {
+                hook.run(&worker, mode).await;
+                // Ending earlier would stop the worker.
+                worker.stop.cancelled().await;
+            };
+            parts.push(part(&shared, &background, task));
+        }
         let runner = |_| part(&shared, &others, run::run(own()));
         parts.extend((0..Handle::current().metrics().num_workers()).map(runner));
 
         shared.stop.cancelled().await;
         let polls_end = from_now(fetch::longest_wait(&shared) + BACKEND_GRACE);
-        let deadline = wind_down(&shared, &callers, &recorders, &writers).await;
-        history.abort();
+        let deadline = wind_down(&shared, &callers, &settling).await;
+        shared.settled.cancel();
+        background.close();
         let end_long_poll = async {
             if let Some(long_poll) = shared.driver().long_poll() {
                 tokio::select! {
@@ -217,18 +230,7 @@ impl Worker {
                 }
             }
         };
-        let last_report = async {
-            tokio::select! {
-                biased;
-                () = shared.aborted() => {}
-                () = shared.history.finish(deadline) => {}
-            }
-        };
-        presence.abort();
-        // One deadline for all that features still have to store. What they leave behind expires.
-        let leave =
-            async { tokio::join!(shared.limits.leave(), last_report, presence::leave(&shared)) };
-        let _ = tokio::join!(timeout_at(deadline, leave), end_long_poll);
+        let _ = tokio::join!(timeout_at(deadline, background.wait()), end_long_poll);
         // A stopped worker is not loaded.
         shared.stats.load.now(false);
         let report = shared.report();
@@ -259,31 +261,9 @@ impl Worker {
     }
 }
 
-/// Runs the recorders of outcomes and of batches. The first passes jobs to the second, so they end in this order.
-async fn record(shared: Arc<Shared>, outcomes: Recorder, members: mpsc::Receiver<Run>) {
-    let outcomes = async {
-        outcomes.run(Arc::clone(&shared)).await;
-        shared.member_ends.close();
-    };
-    tokio::join!(
-        outcomes,
-        batch::recorder::run(members, &shared.running, &shared.settlements)
-    );
-}
-
-async fn keep_permits(shared: Arc<Shared>) {
-    shared.limits.run(&shared.running).await;
-}
-
-async fn watch_batches(shared: Arc<Shared>) {
-    tokio::join!(
-        shared.batches.watch(&shared.running),
-        batch::timers::run(&shared.batches.queue)
-    );
-}
-
-async fn report_history(shared: Arc<Shared>) {
-    shared.history.run().await;
+/// Returns the time this long from now.
+fn from_now(duration: Duration) -> Instant {
+    after(Instant::now(), duration)
 }
 
 /// Resumes the panic of a task. Otherwise it was cancelled because the runtime is shutting down.
@@ -308,13 +288,8 @@ fn part<T: Send + 'static>(
 
 /// Waits for running jobs, cancels those that do not end in time, and settles all of them. The
 /// grace periods limit the duration, whatever handlers and backend do. Returns when the last one ends.
-async fn wind_down(
-    shared: &Shared,
-    callers: &TaskTracker,
-    recorders: &TaskTracker,
-    writers: &TaskTracker,
-) -> Instant {
-    for tracker in [callers, recorders, writers, &shared.tasks] {
+async fn wind_down(shared: &Shared, callers: &TaskTracker, settling: &TaskTracker) -> Instant {
+    for tracker in [callers, settling, &shared.tasks] {
         tracker.close();
     }
     let grace_ends = from_now(shared.settings.shutdown_grace);
@@ -333,11 +308,9 @@ async fn wind_down(
         // Needed after any grace period, to release the jobs of the last reservation.
         callers.wait().await;
         shared.tasks.wait().await;
-        shared.outcomes.settlements.close();
-        recorders.wait().await;
-        shared.settlements.close();
-        writers.wait().await;
-        // The last settlements may have started to delete steps.
+        shared.settle.close();
+        settling.wait().await;
+        // Features may have started work for the last jobs that were settled.
         shared.tasks.wait().await;
     };
     // Twice the grace period: a handler may use all of it, and its verdict must still be sent.

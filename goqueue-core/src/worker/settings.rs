@@ -22,6 +22,8 @@ pub(crate) struct Settings {
     pub(crate) unknown_job_timeout: Duration,
     pub(crate) retry: RetryPolicy,
     pub(crate) dead_letter: DeadLetterMode,
+    /// Whether a feature needs the timing of each run.
+    pub(crate) times_runs: bool,
 }
 
 impl Settings {

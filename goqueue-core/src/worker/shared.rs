@@ -1,73 +1,134 @@
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt, mem,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use parking_lot::Mutex;
-use tokio::{sync::Notify, time::timeout};
+use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    Report,
-    lease::running::RunningSet,
-    monitor::{health::HealthCell, presence::Place, stats::StatsCell},
-    run::{self, ReadyJobs},
+    Report, RunningSet,
+    hooks::Hooks,
+    monitor::{health::HealthCell, stats::StatsCell},
+    poll::Poll,
+    run,
     settings::Settings,
-    settle::{self, Settlements},
+    settle,
     signal::second_signal,
 };
 use crate::{
-    batch::member::Batches,
-    control::watch::Controls,
+    context::{JobContext, RunningJob},
     driver::Driver,
     error::{Error, Result},
-    history::reporter::Reporter,
-    limit::Limits,
-    outcome::recorder::Outcomes,
+    job::QueueName,
     queue::Queue,
-    schedule::Declared,
-    telemetry::JobMetrics,
 };
 
 /// The time after which a call to the state store counts as hanging, unless `enqueue_timeout` is longer.
 pub(crate) const HANGING: Duration = Duration::from_secs(10);
 
-/// A callback for the metrics of settled runs.
-pub(crate) type OnComplete = Box<dyn Fn(&JobMetrics) + Send + Sync>;
-
-/// The state shared by the tasks of a worker. What only one stage needs is private to that stage.
+/// What all stages of a worker need, and all that its features see of it. It has no field of any feature.
 pub(crate) struct Shared {
     pub(crate) queue: Queue,
     pub(crate) settings: Settings,
-    pub(super) run: run::Stage,
-    pub(super) settle: settle::Stage,
-    pub(super) on_complete: Vec<OnComplete>,
-    pub(crate) schedules: Vec<Declared>,
-    pub(crate) ready: ReadyJobs,
     pub(crate) running: RunningSet,
-    pub(super) tasks: TaskTracker,
-    pub(super) settlements: Settlements,
-    pub(crate) outcomes: Outcomes,
-    pub(super) batches: Batches,
-    /// The final results of the jobs of batches and workflows.
-    pub(super) member_ends: Settlements,
-    pub(crate) controls: Arc<Controls>,
-    pub(crate) limits: Limits,
-    pub(super) stats: StatsCell,
-    pub(super) health: HealthCell,
-    pub(super) history: Reporter,
-    /// Where the worker is listed.
-    pub(super) place: Mutex<Option<Place>>,
-    /// Notifies the settler when reserving works again after a failure.
-    pub(super) reached: Arc<Notify>,
+    /// Work for single jobs, which a stopping worker waits for.
+    pub(crate) tasks: TaskTracker,
     /// Stops reserving jobs. A child of `abort`, so that aborting also stops.
     pub(crate) stop: CancellationToken,
+    pub(super) hooks: Hooks,
+    pub(super) run: run::Stage,
+    pub(super) settle: settle::Stage,
+    pub(super) poll: Poll,
+    pub(super) stats: StatsCell,
+    pub(super) health: HealthCell,
+    /// How many features want to see plain jobs.
+    pub(super) attention: Arc<AtomicUsize>,
+    /// Ends the reservation in progress. A child of `stop`.
+    claim: Mutex<CancellationToken>,
     /// Drops all handlers and releases their jobs.
     pub(super) abort: CancellationToken,
+    /// Cancelled when a stopping worker has settled its last job.
+    pub(super) settled: CancellationToken,
     /// Cancelled when all tasks of the worker have ended.
     pub(super) ended: CancellationToken,
 }
 
 impl Shared {
+    pub(super) fn new(
+        queue: Queue,
+        settings: Settings,
+        hooks: Hooks,
+        run: run::Stage,
+        settle: settle::Stage,
+    ) -> Self {
+        let abort = CancellationToken::new();
+        let stop = abort.child_token();
+        Self {
+            queue,
+            running: RunningSet::new(settings.lease),
+            settings,
+            tasks: TaskTracker::new(),
+            hooks,
+            run,
+            settle,
+            poll: Poll::default(),
+            stats: StatsCell::new(),
+            health: HealthCell::new(),
+            attention: Arc::default(),
+            claim: Mutex::new(stop.child_token()),
+            stop,
+            abort,
+            settled: CancellationToken::new(),
+            ended: CancellationToken::new(),
+        }
+    }
+
+    /// Returns the worker that runs a job, unless it is gone.
+    pub(crate) fn of(job: &JobContext) -> Option<Arc<Self>> {
+        job.state::<Weak<Self>>().ok()?.upgrade()
+    }
+
     pub(crate) fn driver(&self) -> &dyn Driver {
         &**self.queue.driver()
+    }
+
+    /// Returns whether jobs of a queue may start now.
+    pub(crate) fn serves(&self, queue: &QueueName) -> bool {
+        self.hooks
+            .before_claim
+            .iter()
+            .all(|hook| hook.serves(queue))
+    }
+
+    /// Ends a waiting reservation, because the next one would ask for other jobs.
+    pub(crate) fn interrupt_claim(&self) {
+        mem::replace(&mut *self.claim.lock(), self.stop.child_token()).cancel();
+    }
+
+    /// Returns a token that is cancelled when the worker stops, or by the next `interrupt_claim`.
+    pub(super) fn claim_token(&self) -> CancellationToken {
+        self.claim.lock().clone()
+    }
+
+    /// Returns whether a feature holds something for a job, or wants to see all jobs.
+    pub(super) fn is_attended(&self, job: &RunningJob) -> bool {
+        !job.attachments.is_empty() || self.attention.load(Ordering::Acquire) > 0
+    }
+
+    /// Waits until a stopping worker has settled its last job.
+    pub(crate) async fn settled(&self) {
+        self.settled.cancelled().await;
+    }
+
+    /// Does some work until then.
+    pub(crate) async fn until_settled(&self, work: impl Future) {
+        self.settled.run_until_cancelled(work).await;
     }
 
     /// Awaits a call that is repeated regularly. It may take much longer than its interval, or it would never succeed on
@@ -87,8 +148,17 @@ impl Shared {
         }))
     }
 
+    /// Makes a last write that an aborted worker leaves out.
+    pub(crate) async fn unless_aborted(&self, write: impl Future) {
+        tokio::select! {
+            biased;
+            () = self.aborted() => {}
+            _ = write => {}
+        }
+    }
+
     /// Waits until the worker is aborted. A second signal aborts only while the worker is stopping.
-    pub(crate) async fn aborted(&self) {
+    pub(super) async fn aborted(&self) {
         let second = async {
             self.stop.cancelled().await;
             second_signal().await;
@@ -101,7 +171,7 @@ impl Shared {
     }
 
     /// Logs the settings of the worker, so that a missing job type is visible.
-    pub(crate) fn announce(&self) {
+    pub(super) fn announce(&self) {
         let queues: Vec<_> = self
             .settings
             .queues
@@ -122,7 +192,7 @@ impl Shared {
         }
     }
 
-    pub(crate) fn report(&self) -> Report {
+    pub(super) fn report(&self) -> Report {
         let abandoned = self.running.len() as u64;
         let stats = self.stats.read(abandoned);
         Report {

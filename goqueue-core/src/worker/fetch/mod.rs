@@ -1,7 +1,9 @@
 //! The first stage: reserves a job for each free slot.
+//!
+//! Only errors that no retry can fix stop a worker: its configuration, the schema, a closed driver.
 
 mod prefetch;
-pub(super) mod slots;
+mod slots;
 mod weights;
 
 use std::{sync::Arc, time::Duration};
@@ -17,18 +19,14 @@ use self::{
     weights::Weights,
 };
 use super::{
-    run::{Ready, decision::Decision, suspects::is_suspect},
-    settle::Run,
-    shared::Shared,
+    Decision, Ready, Run, Shared,
+    hooks::{Grants, Rationing},
+    run::suspects::is_suspect,
 };
 use crate::{
-    batch::timers,
     driver::{ReserveRequest, Reserved},
     error::{Error, Result},
-    limit::Permits,
-    outcome::read_ahead,
     retry::TransientBackoff,
-    schedule::scheduler,
 };
 
 /// The maximum wait of one reservation, in total and as a fraction of the lease. It determines how
@@ -55,13 +53,10 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
         let dispatcher = shared.driver().dispatcher();
         dispatcher.strict_priorities(shared.settings.queue_names())
     });
-    if mode == Mode::Drain && !shared.schedules.is_empty() {
-        // The jobs of schedules that are due now are to be run as well.
-        scheduler::fire_due(&shared.queue, &shared.schedules).await?;
-    }
     if mode == Mode::Drain {
-        // The callbacks of batches whose deadline has passed are to be run as well.
-        timers::fire_due(&shared.batches.queue).await?;
+        for hook in &shared.hooks.background {
+            hook.before_drain(&shared).await?;
+        }
     }
     let mut weights = Weights::new(&shared.settings.queues, shared.settings.strict);
     let mut backoff = TransientBackoff::new();
@@ -95,8 +90,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
         // Suspects come in a row, and all but the first of a reservation are released.
         let most = if had_suspect {
             1
-        } else if shared.limits.apply() {
-            // Prefetched jobs would hold permits that other workers could use.
+        } else if rationing(&shared).is_some() {
             slots.len()
         } else {
             slots.len() + prefetch.extra()
@@ -108,10 +102,10 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
             ..ReserveRequest::new(shares, most, shared.settings.lease)
         };
         let asked = Instant::now();
-        let mut permits = Permits::default();
+        let mut grants = Grants::new();
         let reserved = match mode {
-            Mode::Drain if was_idle => reserve_last(&shared, request, &mut permits).await,
-            _ => reserve(&shared, request, &mut permits).await,
+            Mode::Drain if was_idle => reserve_last(&shared, request, &mut grants).await,
+            _ => reserve(&shared, request, &mut grants).await,
         };
         match reserved {
             Ok(jobs) => {
@@ -122,13 +116,13 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                 // Only after a failed reservation: if reserving works and settling does not, the
                 // settler must keep its backoff.
                 if std::mem::take(&mut has_failed) {
-                    shared.reached.notify_waiters();
+                    shared.settle.reached.notify_waiters();
                 }
                 let is_empty = jobs.is_empty();
                 if !is_empty {
                     (had_jobs, last_job) = (true, Instant::now());
                 }
-                had_suspect = start_all(&shared, jobs, slots, &mut prefetch, permits, asked).await;
+                had_suspect = start_all(&shared, jobs, slots, &mut prefetch, grants, asked).await;
                 start_prefetched(&shared, &all_slots, &mut prefetch).await;
                 if had_suspect {
                     shared
@@ -141,10 +135,9 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                     yield_now().await;
                 }
                 if is_empty && mode == Mode::Drain && !may_have_more(&shared, was_idle).await? {
-                    if !had_jobs {
-                        // A program that only drains may never run long enough for the regular review.
-                        let review = shared.queue.review_steps();
-                        shared.stop.run_until_cancelled(review).await;
+                    for hook in shared.hooks.background.iter().filter(|_| !had_jobs) {
+                        let work = hook.after_empty_drain(&shared);
+                        shared.stop.run_until_cancelled(work).await;
                     }
                     return Ok(());
                 }
@@ -170,9 +163,13 @@ pub(super) fn longest_wait(shared: &Shared) -> Duration {
 
 /// In a drain, waits until there may be jobs again. Returns false if there are none left or the worker stops.
 async fn may_have_more(shared: &Shared, was_idle: bool) -> Result<bool> {
-    let is_paused = |queue: &_| shared.controls.is_paused(queue);
     let has_more = async {
-        let withheld = shared.limits.withholds_jobs(was_idle, is_paused);
+        let withheld = async {
+            match rationing(shared) {
+                Some(rationing) => rationing.withholds_jobs(shared, was_idle).await,
+                None => Ok(false),
+            }
+        };
         if was_idle {
             return withheld.await;
         }
@@ -191,14 +188,14 @@ async fn may_have_more(shared: &Shared, was_idle: bool) -> Result<bool> {
 async fn reserve_last(
     shared: &Shared,
     request: ReserveRequest,
-    permits: &mut Permits,
+    grants: &mut Grants,
 ) -> Result<Vec<Reserved>> {
     let mut is_maintained = false;
     loop {
-        // A pause of any queue cuts a reservation short.
-        let change = shared.controls.change();
-        shared.limits.expect_jobs();
-        let jobs = reserve(shared, request.clone(), permits).await?;
+        // A reservation that is interrupted may have missed jobs.
+        let change = shared.claim_token();
+        rationing(shared).inspect(|rationing| rationing.expect_jobs());
+        let jobs = reserve(shared, request.clone(), grants).await?;
         if !jobs.is_empty()
             || shared.stop.is_cancelled()
             || (is_maintained && !change.is_cancelled())
@@ -214,21 +211,34 @@ async fn reserve_last(
     }
 }
 
-/// Reserves jobs of the queues that are not paused, within their limits.
+fn rationing(shared: &Shared) -> Option<&dyn Rationing> {
+    shared
+        .hooks
+        .before_claim
+        .iter()
+        .find_map(|hook| hook.rationing())
+}
+
+/// Reserves jobs of the queues that are served now.
 async fn reserve(
     shared: &Shared,
     mut request: ReserveRequest,
-    permits: &mut Permits,
+    grants: &mut Grants,
 ) -> Result<Vec<Reserved>> {
-    shared.controls.known(shared).await?;
-    request.cancel = shared.controls.change();
-    request.queues = shared.controls.without_paused(request.queues);
+    if !shared.has_read_watched() {
+        shared.read_watched().await?;
+    }
+    request.cancel = shared.claim_token();
+    request.queues.retain(|share| shared.serves(&share.queue));
     if request.queues.is_empty() {
         // Ends early when a queue is resumed.
         let _ = timeout(request.wait, request.cancel.cancelled()).await;
         return Ok(Vec::new());
     }
-    shared.limits.reserve(request, permits).await
+    match rationing(shared) {
+        Some(rationing) => rationing.reserve(request, grants).await,
+        None => shared.queue.driver().reserve(request).await,
+    }
 }
 
 /// Records the load of the worker from a reservation.
@@ -258,7 +268,7 @@ async fn start_all(
     jobs: Vec<Reserved>,
     mut slots: FreeSlots,
     prefetch: &mut Prefetch,
-    mut permits: Permits,
+    mut grants: Grants,
     asked: Instant,
 ) -> bool {
     let is_late = asked.elapsed() >= shared.settings.lease;
@@ -266,8 +276,9 @@ async fn start_all(
     // All jobs are added before the first one runs.
     let add = |reserved| {
         let job = shared.running.add(reserved, asked);
-        if let Some(permit) = permits.take(&job.lease().queue) {
-            job.set_permit(permit);
+        let mut of_queue = grants.iter_mut().filter(|(of, _)| *of == job.lease().queue);
+        if let Some(grant) = of_queue.find_map(|(_, grants)| grants.pop()) {
+            job.attachments.add(grant);
         }
         job
     };
@@ -300,11 +311,10 @@ async fn start_all(
             // Also if the driver returned more jobs than requested.
             Decision::released()
         };
-        let run = Run::new(running, decision, None);
-        shared.settlements.send(run).await;
+        shared.settle.send(Run::new(running, decision)).await;
     }
     prefetch.started(asked, ready.len());
-    read_ahead::start(shared, ready);
+    prepare_and_start(shared, ready);
     suspect.is_some()
 }
 
@@ -318,13 +328,24 @@ async fn start_prefetched(shared: &Arc<Shared>, slots: &Slots, prefetch: &mut Pr
         slot,
         task: shared.tasks.token(),
     };
-    let start = |jobs: Vec<_>| read_ahead::start(shared, jobs.into_iter().map(ready).collect());
+    let start = |jobs: Vec<_>| prepare_and_start(shared, jobs.into_iter().map(ready).collect());
     shared
         .stop
         .run_until_cancelled(prefetch.feed(slots, start))
         .await;
     for running in prefetch.take_rest() {
-        let run = Run::new(running, Decision::released(), None);
-        shared.settlements.send(run).await;
+        shared
+            .settle
+            .send(Run::new(running, Decision::released()))
+            .await;
     }
+}
+
+fn prepare_and_start(shared: &Arc<Shared>, mut jobs: Vec<Ready>) {
+    if jobs.len() > 1 {
+        for hook in &shared.hooks.before_claim {
+            hook.prepare(shared, &mut jobs);
+        }
+    }
+    shared.start(jobs);
 }

@@ -1,4 +1,6 @@
 //! Reserves more jobs than there are free slots, which makes calls larger and fewer.
+//!
+//! The surplus waits here, and is admitted like any other job once it has a slot. So no feature knows of prefetching.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -7,8 +9,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::slots::{Slot, Slots};
-use crate::worker::RunningJob;
+use super::slots::Slots;
+use crate::context::{RunningJob, Slot};
 
 /// A worker prefetches the jobs that it expects to start within this time.
 const AHEAD: Duration = Duration::from_millis(100);

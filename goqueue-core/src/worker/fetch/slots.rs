@@ -5,6 +5,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use crate::context::Slot;
+
 /// The free slots of a worker. Each running job takes one.
 #[derive(Clone, Debug)]
 pub(crate) struct Slots(Arc<Semaphore>);
@@ -15,10 +17,6 @@ pub(crate) struct FreeSlots {
     slots: Arc<Semaphore>,
     count: usize,
 }
-
-/// The slot of a running job, freed on drop.
-#[derive(Debug)]
-pub(crate) struct Slot(Arc<Semaphore>);
 
 impl Slots {
     pub(crate) fn new(concurrency: usize) -> Self {
@@ -80,12 +78,6 @@ impl FreeSlots {
 impl Drop for FreeSlots {
     fn drop(&mut self) {
         self.slots.add_permits(self.count);
-    }
-}
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        self.0.add_permits(1);
     }
 }
 

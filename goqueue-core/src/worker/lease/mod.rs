@@ -1,4 +1,7 @@
 //! Keeps the leases of jobs through all three stages.
+//!
+//! Leases are extended on the runtime of the handlers, because the connections of the drivers live there. A job that succeeds
+//! too late to be acknowledged is remembered: if this worker gets it again, it acknowledges the job without running it.
 
 pub(crate) mod running;
 
@@ -11,9 +14,11 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use self::running::{RunningJob, StopReason};
 use super::{pass_panic_on, shared::Shared};
-use crate::driver::{Lease, LeaseOutcome};
+use crate::{
+    context::{RunningJob, StopReason},
+    driver::{Lease, LeaseOutcome},
+};
 
 /// The maximum number of leases per call and of concurrent calls. Calls must complete long before
 /// the leases expire, however many jobs are running.

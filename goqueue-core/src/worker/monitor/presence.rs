@@ -1,56 +1,63 @@
-use std::{future::pending, sync::Arc, time::Duration};
+use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use async_trait::async_trait;
+use tokio::time::{Instant, sleep};
 
 use crate::{
     driver::{RecordWrite, StateStore, WriteCondition, WriteOutcome},
     error::Result,
     state::{REPORT_INTERVAL, WorkerInfo, encode, reports, store_time, worker_key},
-    worker::shared::Shared,
+    worker::{Mode, Shared, hooks::Background},
 };
 
 /// Workers that end sooner do not report themselves.
 const FIRST_AFTER: Duration = Duration::from_secs(5);
-/// A worker does not wait longer than this to remove its last report.
-const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The record of a worker. Its key is a number that no other running worker has, so there are never more records than
 /// workers at the same time, however many have run and been killed.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+struct Place {
     number: String,
     version: u64,
 }
 
-/// Reports the worker, so that [`Queue::workers`](crate::Queue::workers) lists it. Runs until aborted.
-pub(crate) async fn run(shared: Arc<Shared>) {
-    let Some(store) = shared.queue.state_store() else {
-        // Ending this task would stop the worker.
-        return pending().await;
-    };
-    let (began, id) = (Instant::now(), crate::system::random_uuid().to_string());
-    sleep(FIRST_AFTER).await;
-    loop {
-        if let Err(error) = report(&shared, store, &id, began).await {
-            tracing::debug!(%error, "failed to report the worker");
+/// Reports the worker, so that [`Queue::workers`](crate::Queue::workers) lists it.
+pub(crate) struct Presence;
+
+#[async_trait]
+impl Background for Presence {
+    async fn run(&self, shared: &Shared, _: Mode) {
+        let Some(store) = shared.queue.state_store() else {
+            return;
+        };
+        let (began, id) = (Instant::now(), crate::system::random_uuid().to_string());
+        let mut place = None;
+        let reports = async {
+            sleep(FIRST_AFTER).await;
+            loop {
+                if let Err(error) = report(shared, store, &mut place, &id, began).await {
+                    tracing::debug!(%error, "failed to report the worker");
+                }
+                sleep(REPORT_INTERVAL).await;
+            }
+        };
+        shared.until_settled(reports).await;
+        // If this fails, the worker is listed for another minute.
+        if let Some(Place { number, version }) = place {
+            let remove =
+                RecordWrite::new(worker_key(&number), WriteCondition::Version(version), None);
+            shared.unless_aborted(store.write(vec![remove])).await;
         }
-        sleep(REPORT_INTERVAL).await;
     }
 }
 
-/// Removes the report of a worker that has ended. If this fails, the worker is listed for another minute.
-pub(crate) async fn leave(shared: &Shared) {
-    let place = shared.place.lock().take();
-    if let (Some(place), Some(store)) = (place, shared.queue.state_store())
-        && !shared.abort.is_cancelled()
-    {
-        let condition = WriteCondition::Version(place.version);
-        let remove = RecordWrite::new(worker_key(&place.number), condition, None);
-        let _ = timeout(PATIENCE, store.write(vec![remove])).await;
-    }
-}
-
-async fn report(shared: &Shared, store: &dyn StateStore, id: &str, began: Instant) -> Result<()> {
+async fn report(
+    shared: &Shared,
+    store: &dyn StateStore,
+    place: &mut Option<Place>,
+    id: &str,
+    began: Instant,
+) -> Result<()> {
     let stats = shared.stats.read(shared.running.len() as u64);
     let now = store_time(store).await?;
     let age = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -67,10 +74,9 @@ async fn report(shared: &Shared, store: &dyn StateStore, id: &str, began: Instan
         started_at: now.saturating_sub(age),
         reported_at: now,
     };
-    let place = shared.place.lock().clone();
-    if let Some(Place { number, version }) = place
+    if let Some(Place { number, version }) = place.clone()
         && write(
-            shared,
+            place,
             store,
             &info,
             number,
@@ -92,7 +98,7 @@ async fn report(shared: &Shared, store: &dyn StateStore, id: &str, began: Instan
             }
             Some(_) => continue,
         };
-        if write(shared, store, &info, number, condition).await? {
+        if write(place, store, &info, number, condition).await? {
             break;
         }
     }
@@ -101,7 +107,7 @@ async fn report(shared: &Shared, store: &dyn StateStore, id: &str, began: Instan
 
 /// Returns whether the place could be taken.
 async fn write(
-    shared: &Shared,
+    place: &mut Option<Place>,
     store: &dyn StateStore,
     info: &WorkerInfo,
     number: String,
@@ -112,7 +118,7 @@ async fn write(
     let write = RecordWrite::new(worker_key(&number), condition, Some(record));
     let is_done = store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done);
     if is_done {
-        *shared.place.lock() = Some(Place { number, version });
+        *place = Some(Place { number, version });
     }
     Ok(is_done)
 }

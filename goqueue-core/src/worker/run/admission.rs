@@ -1,17 +1,23 @@
-use std::time::Duration;
+//! Decides whether this worker runs a job now.
+//!
+//! A job without a handler is released before any layer sees it, for as long as it has already waited. That needs nothing
+//! stored: the age of the job and the worker's memory of its name are enough.
+
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::sleep;
 
 use super::{decision::Decision, unknown::pause};
 use crate::{
-    context::JobContext,
-    control::watch::confirm_cancelled,
+    context::{JobContext, RunningJob},
     dead_letter::DeadReason,
     error::{Error, Result},
-    job::membership::Role,
-    outcome::recorder::final_decision,
+    job::{EnvelopeError, Remains},
     retry::TransientBackoff,
-    worker::{lease::running::RunningJob, shared::Shared},
+    worker::{
+        Shared,
+        hooks::{Admission, BeforeRun, Check, Refusal},
+    },
 };
 
 /// How many deliveries beyond `max_attempts` a job may have if the backend counts released jobs as
@@ -19,94 +25,69 @@ use crate::{
 /// ones together.
 const GIVEN_BACK: u32 = 20;
 
-/// How often to try to read the outcome of a tracked job before its slot is left to jobs that need no store.
+/// How often to try to read the state of a job before its slot is left to jobs that need no store.
 const MAX_FAILURES: u32 = 3;
-pub(super) const WITHOUT_STORE: Duration = Duration::from_secs(5);
+/// For how long a job is released that cannot start without the store.
+pub(crate) const WITHOUT_STORE: Duration = Duration::from_secs(5);
 
-/// Whether this worker runs a job now.
-pub(super) enum Admission {
-    Run,
-    /// The job is released for this long.
-    Later(Duration),
-    /// Likewise, but it keeps its place in its group, since the next job would have to wait too.
-    InTurn(Duration),
-    Never(Decision),
-}
-
-pub(super) async fn admit(
-    shared: &Shared,
-    running: &RunningJob,
-    context: &JobContext,
-) -> Admission {
-    if let Some(word) = context.envelope().not_understood() {
-        return Admission::Later(leave_to_newer(shared, running, word));
+pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
+    let (running, job) = (context.running(), context.envelope());
+    if let Some(word) = job.not_understood() {
+        return Err(leave_to_newer(shared, running, word));
     }
-    let batch = context.envelope().batch.as_deref();
-    let by_batch = match batch {
-        Some(of) if !shared.batches.admit_at_once(running, of) => {
-            Box::pin(ask_store(shared, running, || {
-                shared.batches.admit(context, of)
-            }))
-            .await
-        }
-        _ => Admission::Run,
-    };
-    let is_refused = !matches!(by_batch, Admission::Run);
-    if is_refused && running.member().is_none() {
-        // A surplus copy must not store an outcome for the one that runs.
-        return by_batch;
+    let is_plain = job.is_plain() && !shared.is_attended(running);
+    if !is_plain {
+        ask(&shared.hooks.before_any_run, shared, context).await?;
     }
-    // First, so that the outcome of a job that does not run is stored as well.
-    if let Some(keep) = context.envelope().tracked_for {
-        // If this worker is lost before it acknowledges the job, the next one has to find the outcome.
-        let keep = keep.max(shared.settings.lease);
-        running.track(context.name(), keep, &shared.outcomes.reported);
+    if context.plan().handler.is_none() {
+        return Err(without_handler(shared, running, context));
     }
-    if is_refused {
-        return by_batch;
+    if !is_plain {
+        ask(&shared.hooks.before_own_run, shared, context).await?;
     }
-    if shared.controls.is_listed(context) {
-        // Boxed, so that the futures of all other jobs stay small.
-        let Some(is_cancelled) = Box::pin(confirm_cancelled(shared, running)).await else {
-            return Admission::Later(WITHOUT_STORE);
-        };
-        if is_cancelled {
-            tracing::info!(job = %context.id(), name = context.name(), "job was cancelled; not running it");
-            return Admission::Never(Decision::cancelled());
-        }
-    }
-    if shared.controls.is_paused(&running.lease().queue) {
-        return Admission::Later(Duration::ZERO);
-    }
-    if batch.is_some_and(|of| of.role == Role::Start) {
-        return Box::pin(ask_store(shared, running, || shared.batches.start(context))).await;
-    }
-    if !shared.run.has_handler(context.name()) {
-        return without_handler(shared, running, context);
-    }
-    if super::options::need_check(context)
-        && let Some(refusal) = Box::pin(super::options::check(&shared.queue, context)).await
-    {
-        return refusal;
-    }
-    if let Some(error) = lost_too_often(shared, running, context) {
-        return Admission::Never(Decision::dead(DeadReason::WorkerLost, error));
-    }
-    match running.tracked() {
-        None => Admission::Run,
-        Some(_) if running.is_without_record() => Admission::Run,
-        // Its last worker may have been lost after storing the outcome, or it was enqueued twice.
-        Some(_) => {
-            Box::pin(ask_store(shared, running, || {
-                final_decision(shared, running)
-            }))
-            .await
-        }
+    match lost_too_often(shared, running, context) {
+        Some(error) => Err(Refusal::Decided(Decision::dead(
+            DeadReason::WorkerLost,
+            error,
+        ))),
+        None => Ok(()),
     }
 }
 
-/// Admits a job unless `decide`, which needs the state store, ends it.
-async fn ask_store<F: Future<Output = Result<Option<Decision>>>>(
+async fn ask(hooks: &[Arc<dyn BeforeRun>], shared: &Shared, context: &JobContext) -> Admission {
+    for hook in hooks {
+        if let Some(check) = hook.check(shared, context) {
+            check.await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns what becomes of a job whose envelope cannot be decoded.
+pub(super) fn undecodable(shared: &Shared, running: &RunningJob, error: &EnvelopeError) -> Refusal {
+    match Remains::of(running.body()).newer_requirement() {
+        Some(requires) => leave_to_newer(shared, running, &requires),
+        None => Refusal::Decided(Decision::dead(DeadReason::Undecodable, error.to_string())),
+    }
+}
+
+/// Makes a check once. If it fails, the job waits without losing its turn.
+pub(crate) fn check_in_turn<'a>(
+    shared: &'a Shared,
+    context: &'a JobContext,
+    check: impl Future<Output = Result<Admission>> + Send + 'a,
+) -> Check<'a> {
+    Box::pin(async move {
+        let answer = shared.queue.within_deadline("check a job", check).await;
+        answer.unwrap_or_else(|error| {
+            tracing::warn!(%error, job = %context.id(), "failed to check whether a job may start; postponing it");
+            Err(Refusal::InTurn(WITHOUT_STORE))
+        })
+    })
+}
+
+/// Makes a check that needs the state store, and repeats it after transient errors.
+pub(crate) async fn ask_store<F: Future<Output = Result<Admission>>>(
     shared: &Shared,
     running: &RunningJob,
     decide: impl Fn() -> F,
@@ -115,28 +96,27 @@ async fn ask_store<F: Future<Output = Result<Option<Decision>>>>(
     let mut failures = 0;
     loop {
         let error = match decide().await {
-            Ok(None) => return Admission::Run,
-            Ok(Some(decision)) => return Admission::Never(decision),
+            Ok(admission) => return admission,
             Err(error) => error,
         };
         if !error.is_transient() {
-            return without_store(shared, running, &error);
+            return Err(without_store(shared, running, &error));
         }
         tracing::warn!(%error, job = %id, "failed to read the state of a job; retrying");
         failures += 1;
         if failures >= MAX_FAILURES && !spends_attempt(shared) {
-            return Admission::Later(WITHOUT_STORE);
+            return Err(Refusal::Later(WITHOUT_STORE));
         }
         tokio::select! {
             biased;
             () = sleep(backoff.next_pause()) => {}
-            () = running.token().cancelled() => return Admission::Later(Duration::ZERO),
+            () = running.token().cancelled() => return Err(Refusal::Later(Duration::ZERO)),
         }
     }
 }
 
 /// Leaves a job to workers that can store its outcome.
-fn without_store(shared: &Shared, running: &RunningJob, error: &Error) -> Admission {
+fn without_store(shared: &Shared, running: &RunningJob, error: &Error) -> Refusal {
     let seen = shared
         .run
         .unknown
@@ -147,11 +127,11 @@ fn without_store(shared: &Shared, running: &RunningJob, error: &Error) -> Admiss
             "this worker cannot store outcomes, leaving tracked jobs and batches to others"
         );
     }
-    Admission::Later(pause_of(shared, running, seen.waited))
+    Refusal::Later(pause_of(shared, running, seen.waited))
 }
 
-/// Leaves a job to workers of a newer version, however long that takes. Returns for how long to release it.
-pub(super) fn leave_to_newer(shared: &Shared, running: &RunningJob, requires: &str) -> Duration {
+/// Leaves a job to workers of a newer version, however long that takes.
+fn leave_to_newer(shared: &Shared, running: &RunningJob, requires: &str) -> Refusal {
     // No job name contains a space.
     let seen = shared.run.unknown.see(
         &format!("requires {requires}"),
@@ -164,7 +144,7 @@ pub(super) fn leave_to_newer(shared: &Shared, running: &RunningJob, requires: &s
             "job was enqueued by a newer version of goqueue, leaving it for a worker that understands it"
         );
     }
-    pause_of(shared, running, seen.waited)
+    Refusal::Later(pause_of(shared, running, seen.waited))
 }
 
 /// Returns for how long to release a job that this worker has seen waiting for this long.
@@ -183,7 +163,7 @@ fn spends_attempt(shared: &Shared) -> bool {
     !shared.queue.capabilities().release_without_attempt
 }
 
-fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) -> Admission {
+fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) -> Refusal {
     let name = context.name();
     let age = crate::system::now().duration_since(context.enqueued_at());
     let age = age.unwrap_or_default();
@@ -199,7 +179,7 @@ fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) 
              the job within {} (`worker.unknown_job_timeout`)",
             humantime::format_duration(patience)
         );
-        return Admission::Never(Decision::dead(DeadReason::UnknownJob, error));
+        return Refusal::Decided(Decision::dead(DeadReason::UnknownJob, error));
     }
     if seen.is_news {
         tracing::warn!(
@@ -210,9 +190,9 @@ fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) 
     let delay = pause_of(shared, running, seen.waited);
     if seen.waited.is_zero() {
         // Workers that restart would otherwise use up the job's deliveries.
-        return Admission::Later(delay);
+        return Refusal::Later(delay);
     }
-    Admission::Later(delay.min(pause(patience - seen.waited, true)))
+    Refusal::Later(delay.min(pause(patience - seen.waited, true)))
 }
 
 /// Returns an error if the job may have killed too many workers to run it again, on a backend that

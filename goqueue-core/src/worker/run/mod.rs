@@ -4,10 +4,10 @@
 //! polls it once. Jobs that finish without waiting never become a task; all others continue in a
 //! task of their own.
 
-mod admission;
-pub(crate) mod decision;
-pub(crate) mod executor;
-mod options;
+pub(super) mod admission;
+pub(super) mod decision;
+mod executor;
+pub(super) mod handler;
 pub(super) mod suspects;
 mod unknown;
 
@@ -24,8 +24,12 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, task::yield_now};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::{fetch::slots::Slot, lease::running::RunningJob, shared::Shared};
-use crate::{context::StateMap, middleware::JobService, registry::Registry};
+use super::Shared;
+use crate::{
+    context::{RunningJob, Slot, StateMap},
+    middleware::JobService,
+    registry::Registry,
+};
 
 /// The maximum number of jobs that a runner starts before other tasks have a turn.
 const MAX_STARTED: usize = 64;
@@ -38,30 +42,26 @@ pub(super) struct Stage {
     job_names: Vec<&'static str>,
     state: Arc<StateMap>,
     unknown: unknown::Unknown,
+    /// The jobs that no runner has started yet.
+    ready: Mutex<VecDeque<Ready>>,
+    added: Notify,
 }
 
 impl Stage {
-    pub(super) fn new(
-        service: JobService,
-        registry: Arc<Registry>,
-        job_names: Vec<&'static str>,
-        state: StateMap,
-    ) -> Self {
+    pub(super) fn new(service: JobService, registry: Arc<Registry>, state: StateMap) -> Self {
         Self {
             service,
+            job_names: registry.names(),
             registry,
-            job_names,
             state: Arc::new(state),
             unknown: unknown::Unknown::default(),
+            ready: Mutex::default(),
+            added: Notify::new(),
         }
     }
 
     pub(super) fn job_names(&self) -> &[&'static str] {
         &self.job_names
-    }
-
-    fn has_handler(&self, name: &str) -> bool {
-        self.job_names.binary_search(&name).is_ok()
     }
 }
 
@@ -69,28 +69,18 @@ impl Stage {
 #[derive(Debug)]
 pub(crate) struct Ready {
     pub(crate) running: Arc<RunningJob>,
-    pub(crate) slot: Slot,
+    pub(super) slot: Slot,
     /// Lets a stopping worker wait for the job.
-    pub(crate) task: TaskTrackerToken,
+    pub(super) task: TaskTrackerToken,
 }
 
-/// The jobs that no runner has started yet.
-#[derive(Debug, Default)]
-pub(crate) struct ReadyJobs {
-    jobs: Mutex<VecDeque<Ready>>,
-    added: Notify,
-}
-
-impl ReadyJobs {
-    pub(crate) fn add(&self, jobs: Vec<Ready>) {
+impl Shared {
+    /// Passes jobs to the runners.
+    pub(crate) fn start(&self, jobs: Vec<Ready>) {
         if !jobs.is_empty() {
-            self.jobs.lock().extend(jobs);
-            self.added.notify_waiters();
+            self.run.ready.lock().extend(jobs);
+            self.run.added.notify_waiters();
         }
-    }
-
-    fn next(&self) -> Option<Ready> {
-        self.jobs.lock().pop_front()
     }
 }
 
@@ -102,8 +92,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut started: usize = 0;
     loop {
         // Created before the check, so that no job is missed.
-        let added = shared.ready.added.notified();
-        let Some(job) = shared.ready.next() else {
+        let added = shared.run.added.notified();
+        let Some(job) = shared.run.ready.lock().pop_front() else {
             added.await;
             continue;
         };

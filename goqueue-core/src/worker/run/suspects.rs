@@ -19,15 +19,13 @@ use tokio::{
     time::timeout,
 };
 
-use super::decision::Decision;
+use super::{admission::WITHOUT_STORE, decision::Decision};
 use crate::{
+    context::{RunningJob, StopReason},
     dead_letter::DeadReason,
     driver::{Record, RecordKey, RecordWrite, WriteCondition},
     error::Result,
-    worker::{
-        lease::running::{RunningJob, StopReason},
-        shared::Shared,
-    },
+    worker::{Shared, hooks::Refusal},
 };
 
 /// How long a suspect below the limit waits for other jobs, which may take hours. It then runs beside them.
@@ -40,12 +38,22 @@ pub(crate) fn is_suspect(shared: &Shared, job: &RunningJob) -> bool {
     job.lost() > 0 && job.lost() >= shared.settings.max_lost_workers - 1
 }
 
-/// Dead-letters a suspect, or awaits `run` when no other job is running. Returns `None` if the job was
-/// stopped or paused while it waited.
-///
-/// # Errors
-/// If the state store fails. The job has then not started.
-pub(crate) async fn run_alone(
+/// Dead-letters a suspect, or awaits `run` when no other job is running.
+pub(super) async fn run_alone(
+    shared: &Shared,
+    job: &RunningJob,
+    run: impl Future<Output = Decision>,
+) -> Result<Decision, Refusal> {
+    let decision = isolate(shared, job, run).await.map_err(|error| {
+        tracing::warn!(%error, job = %job.lease().id, "failed to isolate job");
+        Refusal::Later(WITHOUT_STORE)
+    })?;
+    decision.ok_or(Refusal::Later(Duration::ZERO))
+}
+
+/// Returns `None` if the job was stopped while it waited, or its queue is no longer served. After an error of the state
+/// store, the job has not started.
+async fn isolate(
     shared: &Shared,
     job: &RunningJob,
     run: impl Future<Output = Decision>,
@@ -74,7 +82,7 @@ pub(crate) async fn run_alone(
         () = job.token().cancelled() => return Ok(None),
         lock = timeout(patience, alone) => lock,
     };
-    if shared.controls.is_paused(&job.lease().queue) {
+    if !shared.serves(&job.lease().queue) {
         return Ok(None);
     }
     if lock.is_err() {

@@ -4,11 +4,12 @@ use futures_util::FutureExt;
 use tokio::time::sleep;
 
 use crate::{
+    context::RunningJob,
     dead_letter::{DeadLetter, DeadLetterMode, DeadLetters, DeadReason},
-    job::name_in,
+    job::Remains,
     retry::TransientBackoff,
     telemetry::unix_millis,
-    worker::{lease::running::RunningJob, shared::Shared},
+    worker::Shared,
 };
 
 /// The result of dead-lettering a job.
@@ -30,7 +31,10 @@ pub(crate) async fn dead_letter(
     error: &str,
 ) -> DeadLettered {
     let lease = running.lease();
-    let name = name_in(running.body());
+    let name = match running.envelope() {
+        Ok(job) => Some(job.name.clone()),
+        Err(_) => Remains::of(running.body()).name,
+    };
     if shared.settings.dead_letter == DeadLetterMode::Discard {
         tracing::warn!(
             job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error,
@@ -46,7 +50,7 @@ pub(crate) async fn dead_letter(
     };
     let letter = DeadLetter {
         id: lease.id,
-        name: name.map(Into::into),
+        name,
         queue: lease.queue.clone(),
         reason,
         error: error.into(),

@@ -1,36 +1,40 @@
 //! The third stage: sends the results of runs to the backend.
+//!
+//! Results are sent in groups without a timer: the next call begins when the last one is done, so a single job is settled at
+//! once. A call that fails is repeated while the leases are valid. A group that the backend refuses is split until the invalid
+//! settlement is alone.
 
 mod dead_letter;
+mod result;
+mod route;
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
+    slice,
     sync::Arc,
 };
 
-use parking_lot::Mutex;
 use tokio::{
-    sync::{
-        Notify,
-        futures::OwnedNotified,
-        mpsc::{self, error::TrySendError},
-    },
-    task::{JoinSet, yield_now},
+    sync::{Notify, futures::OwnedNotified, mpsc},
+    task::JoinSet,
     time::{Instant, sleep, sleep_until},
 };
 
-use self::dead_letter::{DeadLettered, dead_letter};
-use super::{
-    fetch::GATHER, lease::running::RunningJob, pass_panic_on, run::decision::Decision,
-    shared::Shared,
+use self::route::Channel;
+pub(crate) use self::{
+    result::Run,
+    route::{Onward, add_simultaneous},
 };
+pub(super) use self::{
+    result::measure,
+    route::{record, submit},
+};
+use super::{Settings, Shared, fetch::GATHER, hooks::Hooks, pass_panic_on};
 use crate::{
-    attempts::AttemptWriter,
     dead_letter::DeadLetters,
-    driver::{LeaseOutcome, Settlement, Verdict},
+    driver::LeaseOutcome,
     error::{Error, Result},
-    history::reporter::Timing,
-    outcome::Tracked,
     retry::TransientBackoff,
     telemetry::{JobMetrics, JobOutcome},
 };
@@ -45,137 +49,70 @@ const MAX_FAILURES: u32 = 3;
 /// waits.
 const MAX_REFUSED: usize = 1_000;
 
+/// The number of results that may wait for a recorder before their jobs keep their slots.
+const MAX_UNRECORDED: usize = 256;
+
+/// A callback for the metrics of settled runs.
+pub(super) type OnComplete = Box<dyn Fn(&JobMetrics) + Send + Sync>;
+
 /// What only this stage uses.
 pub(super) struct Stage {
     sink: Option<Arc<dyn DeadLetters>>,
-    attempts: AttemptWriter,
+    on_complete: Vec<OnComplete>,
+    /// One for each recorder.
+    recorders: Vec<Channel>,
+    settler: Channel,
+    /// Notified when reserving works again after a failure.
+    pub(super) reached: Arc<Notify>,
+}
+
+/// The other ends of the channels of this stage.
+#[derive(Debug)]
+pub(super) struct Receivers {
+    pub(super) recorders: Vec<mpsc::Receiver<Run>>,
+    pub(super) settler: Settler,
 }
 
 impl Stage {
-    pub(super) fn new(sink: Option<Arc<dyn DeadLetters>>, attempts: AttemptWriter) -> Self {
-        Self { sink, attempts }
-    }
-}
-
-/// A job with its decision, on its way to the backend.
-#[derive(Debug)]
-pub(crate) struct Run {
-    pub(crate) running: Arc<RunningJob>,
-    pub(crate) decision: Decision,
-    /// The metrics to report once the job is settled. `None` if there are no callbacks. Boxed, since a run is
-    /// moved many times.
-    pub(crate) metrics: Option<Box<JobMetrics>>,
-    /// For the history. `None` if the job was not started, or none is recorded.
-    timing: Option<Timing>,
-    /// How many calls with this settlement failed. Each may have taken effect nevertheless.
-    failures: u32,
-    /// Whether the job keeps its place in its group while it is released with a delay.
-    keeps_place: bool,
-}
-
-impl Run {
-    pub(crate) fn new(
-        running: Arc<RunningJob>,
-        decision: Decision,
-        metrics: Option<JobMetrics>,
-    ) -> Self {
-        Self {
-            running,
-            decision,
-            metrics: metrics.map(Box::new),
-            timing: None,
-            failures: 0,
-            keeps_place: false,
-        }
-    }
-
-    pub(crate) fn timed(self, timing: Option<Timing>) -> Self {
-        Self { timing, ..self }
-    }
-
-    pub(crate) fn keeping_place(mut self) -> Self {
-        self.keeps_place = true;
-        self
-    }
-
-    fn settlement(&self) -> Settlement {
-        let lease = self.running.lease().clone();
-        Settlement {
-            lease: if self.keeps_place {
-                lease
-            } else {
-                lease.without_place()
-            },
-            verdict: self.decision.verdict.clone(),
-        }
-    }
-}
-
-/// Passes a run to the features that record its end, and then to the settler.
-pub(super) async fn submit(shared: &Shared, mut run: Run) {
-    if run.decision.outcome == JobOutcome::LeaseLost {
-        return finish(shared, run);
-    }
-    if let Verdict::Dead { reason, error } = &run.decision.verdict {
-        // A sink may be slow, and other jobs wait for this one.
-        shared.running.mark_ended(&run.running);
-        match Box::pin(dead_letter(shared, &run.running, *reason, error)).await {
-            DeadLettered::ByDriver => {}
-            DeadLettered::Done => run.decision.verdict = Verdict::Ack,
-            DeadLettered::Interrupted => run.decision = Decision::released(),
-        }
-    }
-    shared
-        .settle
-        .attempts
-        .note(&run.running, &run.decision, &shared.tasks);
-    let is_new = |tracked: &Tracked| !tracked.keeps_outcome();
-    if run.decision.outcome.is_final() && run.running.tracked().is_some_and(is_new) {
-        // The store may be unreachable for long, and other jobs wait for this one.
-        shared.running.mark_ended(&run.running);
-        shared.outcomes.settlements.send(run).await;
-    } else {
-        after_outcome(shared, &run).send(run).await;
-    }
-}
-
-/// Returns where a run goes once its outcome is stored, or if it has none to store.
-pub(crate) fn after_outcome<'a>(shared: &'a Shared, run: &Run) -> &'a Settlements {
-    if crate::batch::recorder::wants(run) {
-        shared.running.mark_ended(&run.running);
-        return &shared.member_ends;
-    }
-    &shared.settlements
-}
-
-/// The channel from the executors to the settler, or to the recorder before it.
-#[derive(Debug)]
-pub(crate) struct Settlements(Mutex<Option<mpsc::Sender<Run>>>);
-
-impl Settlements {
-    pub(crate) fn channel(capacity: usize) -> (Self, mpsc::Receiver<Run>) {
-        let (sender, receiver) = mpsc::channel(capacity);
-        (Self(Mutex::new(Some(sender))), receiver)
-    }
-
-    /// Sends a result. Waits while the receiver is far behind, which keeps the slot of the job
-    /// taken.
-    pub(crate) async fn send(&self, run: Run) {
-        let full = match &*self.0.lock() {
-            Some(sender) => match sender.try_send(run) {
-                Err(TrySendError::Full(run)) => (sender.clone(), run),
-                // The receiver only ends early if the worker is aborted. Then the lease expires.
-                Ok(()) | Err(TrySendError::Closed(_)) => return,
-            },
-            None => return,
+    pub(super) fn new(
+        settings: &Settings,
+        hooks: &Hooks,
+        sink: Option<Arc<dyn DeadLetters>>,
+        on_complete: Vec<OnComplete>,
+    ) -> (Self, Receivers) {
+        let held = settings.concurrency + usize::from(settings.prefetch);
+        let (settler, settled) = Channel::new(held.clamp(64, 4096));
+        let channels = hooks.recorders.iter().map(|_| Channel::new(MAX_UNRECORDED));
+        let (recorders, recorded) = channels.unzip();
+        let stage = Self {
+            sink,
+            on_complete,
+            recorders,
+            settler,
+            reached: Arc::default(),
         };
-        let (sender, run) = full;
-        let _ = sender.send(run).await;
+        (
+            stage,
+            Receivers {
+                recorders: recorded,
+                settler: Settler(settled),
+            },
+        )
     }
 
-    /// Closes the channel. The receiver ends after the remaining results.
-    pub(crate) fn close(&self) {
-        self.0.lock().take();
+    /// Passes a run directly to the settler.
+    pub(super) fn send(&self, run: Run) -> impl Future<Output = ()> {
+        self.settler.send(run)
+    }
+
+    /// Ends the stage after the results that it has.
+    pub(super) fn close(&self) {
+        self.channel(0).close();
+    }
+
+    /// Returns the channel of a recorder, or that of the settler after the last one.
+    fn channel(&self, at: usize) -> &Channel {
+        self.recorders.get(at).unwrap_or(&self.settler)
     }
 }
 
@@ -185,22 +122,13 @@ impl Settlements {
 pub(crate) struct Settler(mpsc::Receiver<Run>);
 
 impl Settler {
-    pub(crate) fn new(concurrency: usize) -> (Settlements, Self) {
-        let (settlements, receiver) = Settlements::channel(concurrency.clamp(64, 4096));
-        (settlements, Self(receiver))
-    }
-
     pub(crate) async fn run(mut self, shared: Arc<Shared>) {
         let mut group = Vec::new();
         // Dropped with this task, which aborts the retries.
         let mut refused = JoinSet::new();
         let full_call = shared.queue.capabilities().batch.full_call;
         while self.0.recv_many(&mut group, MAX_GROUP).await > 0 {
-            // Lets jobs that end at the same time settle in one call.
-            yield_now().await;
-            if !self.0.is_empty() {
-                self.0.recv_many(&mut group, MAX_GROUP).await;
-            }
+            add_simultaneous(&mut self.0, &mut group, MAX_GROUP).await;
             if full_call > 1 {
                 self.gather(&shared, &mut group, full_call).await;
             }
@@ -211,9 +139,7 @@ impl Settler {
             ended.unwrap_or_else(pass_panic_on);
         }
     }
-}
 
-impl Settler {
     /// If calls are billed, waits briefly for more running jobs to end, to fill whole calls. Does
     /// not wait if no other jobs are running or the worker is stopping.
     async fn gather(&mut self, shared: &Shared, group: &mut Vec<Run>, full_call: usize) {
@@ -301,9 +227,12 @@ async fn settle_group(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
         let error = match shared.driver().settle(settlements).await {
             Ok(outcomes) => {
                 shared.stats.settle.note(asked.elapsed());
-                for (run, outcome) in group.drain(..).zip(outcomes) {
-                    confirm(shared, run, outcome);
+                for (run, outcome) in group.iter_mut().zip(&outcomes) {
+                    confirm(shared, run, *outcome);
                 }
+                group.truncate(outcomes.len());
+                finish(shared, group);
+                group.clear();
                 return Ok(());
             }
             Err(error) => error,
@@ -339,8 +268,8 @@ impl Pauses {
     fn new(shared: &Shared) -> Self {
         Self {
             backoff: TransientBackoff::new(),
-            source: Arc::clone(&shared.reached),
-            reached: Box::pin(Arc::clone(&shared.reached).notified_owned()),
+            source: Arc::clone(&shared.settle.reached),
+            reached: Box::pin(Arc::clone(&shared.settle.reached).notified_owned()),
         }
     }
 
@@ -356,7 +285,7 @@ impl Pauses {
     }
 }
 
-fn confirm(shared: &Shared, mut run: Run, outcome: LeaseOutcome) {
+fn confirm(shared: &Shared, run: &mut Run, outcome: LeaseOutcome) {
     // An earlier try of the same call may have taken effect although its response was lost. Then
     // this worker has ended the lease itself.
     let by_ourselves = run.failures > 0 && Instant::now() < run.running.expires_at();
@@ -371,7 +300,6 @@ fn confirm(shared: &Shared, mut run: Run, outcome: LeaseOutcome) {
         }
         run.decision.outcome = JobOutcome::LeaseLost;
     }
-    finish(shared, run);
 }
 
 /// Gives up on settlements that the backend refuses. The jobs run again when their leases expire.
@@ -383,31 +311,26 @@ fn give_up(shared: &Shared, group: Vec<Run>, error: &Error) {
             "failed to settle job; it runs again when its lease expires"
         );
         run.decision.outcome = JobOutcome::LeaseLost;
-        finish(shared, run);
+        finish(shared, slice::from_mut(&mut run));
     }
 }
 
-/// Counts and reports a finished run.
-fn finish(shared: &Shared, run: Run) {
-    let outcome = run.decision.outcome;
-    shared.stats.count(outcome);
-    let queue = &run.running.lease().queue;
-    shared.history.count(queue, run.timing, outcome);
-    if let Some(mut metrics) = run.metrics {
-        metrics.outcome = outcome;
-        for on_complete in &shared.on_complete {
-            if catch_unwind(AssertUnwindSafe(|| on_complete(&metrics))).is_err() {
-                tracing::error!(job = %metrics.id, "`on_job_complete` callback panicked");
+/// Counts and reports finished runs.
+fn finish(shared: &Shared, runs: &mut [Run]) {
+    for hook in &shared.hooks.at_end {
+        hook.settled(shared, runs);
+    }
+    for run in runs {
+        shared.stats.count(run.decision.outcome);
+        if let Some(metrics) = &mut run.metrics {
+            metrics.outcome = run.decision.outcome;
+            for on_complete in &shared.settle.on_complete {
+                if catch_unwind(AssertUnwindSafe(|| on_complete(metrics))).is_err() {
+                    tracing::error!(job = %metrics.id, "`on_job_complete` callback panicked");
+                }
             }
         }
+        // Last, so that a drained worker has reported everything.
+        shared.running.remove(&run.running);
     }
-    let (steps, lease) = (run.running.steps(), run.running.lease());
-    if let Some(update) = steps.after_run(&shared.queue, lease, outcome) {
-        shared.tasks.spawn(update);
-    }
-    if !outcome.is_final() && outcome != JobOutcome::LeaseLost {
-        shared.controls.returned.add(lease, run.running.body());
-    }
-    // Last, so that a drained worker has reported everything.
-    shared.running.remove(&run.running);
 }

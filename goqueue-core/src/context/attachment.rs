@@ -1,0 +1,95 @@
+//! The values that features hold for a job. They are dropped with it, and a job that uses no feature has none.
+
+use std::{any::Any, fmt, iter, sync::OnceLock, time::Duration};
+
+use serde_json::value::RawValue;
+
+/// A value that a feature holds for one delivery of a job. Through these methods it follows the run, so that neither the
+/// worker nor other features have to know its type.
+pub(crate) trait Attachment: Any + fmt::Debug + Send + Sync {
+    /// Called just before the handler. If it returns false, the job is released instead.
+    fn begin(&self) -> bool {
+        true
+    }
+
+    /// Called after the first poll of a handler that has to wait.
+    fn started(&self) {}
+
+    /// Called when the handler has ended, or will not be called. May be called twice.
+    fn end(&self) {}
+
+    /// Called before each call of a handler that can be called several times in one run.
+    fn restart(&self) {}
+
+    /// Returns whether a call of the handler that was put off must no longer begin.
+    fn is_held(&self) -> bool {
+        false
+    }
+
+    /// Returns the most jobs like this one that can start within this time while none of them ends.
+    fn most_within(&self, _time: Duration) -> usize {
+        usize::MAX
+    }
+
+    /// Returns whether this value passes the output of the job on to other jobs.
+    fn passes_output(&self) -> bool {
+        false
+    }
+
+    /// Takes the output to pass on.
+    fn set_output(&self, _output: Option<&RawValue>) {}
+}
+
+/// A list that only grows, so that its values can be borrowed without a lock.
+#[derive(Debug, Default)]
+pub(crate) struct Attachments(OnceLock<Box<Node>>);
+
+#[derive(Debug)]
+struct Node {
+    value: Box<dyn Attachment>,
+    rest: Attachments,
+}
+
+impl Node {
+    fn new(value: Box<dyn Attachment>) -> Box<Self> {
+        let rest = Attachments::default();
+        Box::new(Self { value, rest })
+    }
+}
+
+impl Attachments {
+    pub(crate) fn add(&self, value: Box<dyn Attachment>) {
+        let (mut list, mut node) = (self, Node::new(value));
+        while let Err(refused) = list.0.set(node) {
+            (list, node) = (&list.0.wait().rest, refused);
+        }
+    }
+
+    pub(crate) fn get<T: Attachment>(&self) -> Option<&T> {
+        self.iter().find_map(downcast)
+    }
+
+    /// Concurrent callers get the same value.
+    pub(crate) fn get_or_default<T: Attachment + Default>(&self) -> &T {
+        let node = self.0.get_or_init(|| Node::new(Box::<T>::default()));
+        downcast(&*node.value).unwrap_or_else(|| node.rest.get_or_default())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.get().is_none()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &dyn Attachment> {
+        iter::successors(self.0.get(), |node| node.rest.0.get()).map(|node| &*node.value)
+    }
+
+    /// Gives the output of the job to the values that pass it on.
+    pub(crate) fn set_output(&self, output: Option<&RawValue>) {
+        let takers = self.iter().filter(|value| value.passes_output());
+        takers.for_each(|value| value.set_output(output));
+    }
+}
+
+fn downcast<T: Attachment>(value: &dyn Attachment) -> Option<&T> {
+    (value as &dyn Any).downcast_ref()
+}

@@ -1,0 +1,213 @@
+//! A job from its reservation until it is settled.
+
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::{sync::Semaphore, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+use super::{Attachments, ExtendError, LeaseLost};
+use crate::{
+    driver::{Driver, Lease, LeaseOutcome, Reserved},
+    job::{Envelope, EnvelopeError},
+};
+
+/// A job that this worker has reserved: its lease, when that expires, and how to stop the job.
+#[derive(Debug)]
+pub(crate) struct RunningJob {
+    /// The key among the running jobs of its worker.
+    pub(crate) key: u64,
+    reserved: Reserved,
+    /// Decoded by the first one who asks.
+    envelope: Mutex<Option<Arc<Envelope>>>,
+    pub(crate) attachments: Attachments,
+    /// By the clock of this process, counted from the start of the driver call, so that the lease
+    /// of the backend never ends earlier.
+    expires_at: Mutex<Instant>,
+    stopped: Mutex<Option<StopReason>>,
+    /// Created when something waits for it: most jobs end before.
+    token: OnceLock<CancellationToken>,
+    /// Whether the backend refuses to settle the job.
+    pub(crate) is_refused: AtomicBool,
+    /// Whether the job only waits for a sink or the state store.
+    pub(crate) has_ended: AtomicBool,
+    slot: Mutex<Option<Slot>>,
+    /// Whether it is left to the handler to apply the timeout.
+    has_own_timeout: AtomicBool,
+    /// Whether the worker starts no other job until this one has ended.
+    pub(crate) is_alone: AtomicBool,
+}
+
+/// The reason why a running job was stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StopReason {
+    LeaseLost,
+    Cancelled,
+    Shutdown,
+    /// The job has lost something that it needs to run, such as a permit. It is released, unless it still finishes.
+    Revoked,
+    /// The job has passed the middleware, but its handler will not be called. It is released.
+    Uncalled,
+}
+
+impl RunningJob {
+    pub(crate) fn new(key: u64, reserved: Reserved, expires_at: Instant) -> Self {
+        Self {
+            key,
+            reserved,
+            expires_at: Mutex::new(expires_at),
+            stopped: Mutex::new(None),
+            token: OnceLock::new(),
+            is_refused: AtomicBool::new(false),
+            has_ended: AtomicBool::new(false),
+            envelope: Mutex::new(None),
+            attachments: Attachments::default(),
+            slot: Mutex::new(None),
+            has_own_timeout: AtomicBool::new(false),
+            is_alone: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn lease(&self) -> &Lease {
+        &self.reserved.lease
+    }
+
+    pub(crate) fn attempt(&self) -> u32 {
+        self.reserved.attempt
+    }
+
+    /// Returns the stored bytes.
+    pub(crate) fn body(&self) -> &Bytes {
+        &self.reserved.body
+    }
+
+    /// Returns the envelope. All who need it during this delivery share one decoding.
+    pub(crate) fn envelope(&self) -> Result<Arc<Envelope>, EnvelopeError> {
+        let mut known = self.envelope.lock();
+        Ok(Arc::clone(match &mut *known {
+            Some(envelope) => envelope,
+            none => none.insert(Arc::new(Envelope::decode(self.body())?)),
+        }))
+    }
+
+    /// Frees the envelope of a job that has ended. This is much cheaper on the thread that has allocated it than on the
+    /// one that settles the job.
+    pub(crate) fn drop_envelope(&self) {
+        self.envelope.lock().take();
+    }
+
+    pub(crate) fn occupy(&self, slot: Slot) {
+        *self.slot.lock() = Some(slot);
+    }
+
+    pub(crate) fn free_slot(&self) {
+        self.slot.lock().take();
+    }
+
+    /// Leaves it to the handler to apply the timeout.
+    pub(crate) fn take_over_timeout(&self) {
+        self.has_own_timeout.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn has_own_timeout(&self) -> bool {
+        self.has_own_timeout.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_alone(&self) -> bool {
+        self.is_alone.load(Ordering::Acquire)
+    }
+
+    /// Returns how many workers were lost with this job before.
+    pub(crate) fn lost(&self) -> u32 {
+        self.reserved.lost
+    }
+
+    /// Returns the number of this run, as limited by `max_attempts`. Runs whose worker was lost are
+    /// not counted.
+    pub(crate) fn run_number(&self) -> u32 {
+        self.attempt().saturating_sub(self.lost()).max(1)
+    }
+
+    /// Returns the token that is cancelled when the job is stopped.
+    pub(crate) fn token(&self) -> &CancellationToken {
+        // Locked, so that no concurrent `stop` is missed.
+        let stopped = self.stopped.lock();
+        let token = self.token.get_or_init(CancellationToken::new);
+        if stopped.is_some() {
+            token.cancel();
+        }
+        token
+    }
+
+    pub(crate) fn expires_at(&self) -> Instant {
+        *self.expires_at.lock()
+    }
+
+    pub(crate) fn extended_to(&self, until: Instant) {
+        *self.expires_at.lock() = until;
+    }
+
+    /// Cancels the handler. The first reason is kept, with two exceptions: a job without a lease can no longer be
+    /// settled, and one whose handler is not called cannot finish.
+    pub(crate) fn stop(&self, reason: StopReason) {
+        use StopReason::{LeaseLost, Revoked, Shutdown, Uncalled};
+        let mut stopped = self.stopped.lock();
+        if let (None, _) | (_, LeaseLost) | (Some(Shutdown | Revoked), Uncalled) =
+            (*stopped, reason)
+        {
+            *stopped = Some(reason);
+        }
+        drop(stopped);
+        if let Some(token) = self.token.get() {
+            token.cancel();
+        }
+    }
+
+    pub(crate) fn stop_reason(&self) -> Option<StopReason> {
+        *self.stopped.lock()
+    }
+
+    pub(crate) async fn extend(
+        &self,
+        driver: &dyn Driver,
+        by: Duration,
+    ) -> Result<(), ExtendError> {
+        // A shorter lease could end before the worker renews it.
+        let by = by.max(self.expires_at().saturating_duration_since(Instant::now()));
+        let until = after(Instant::now(), by);
+        let outcomes = driver.extend(vec![self.lease().clone()], by).await?;
+        match outcomes.first() {
+            Some(LeaseOutcome::Done) => {
+                self.extended_to(until);
+                Ok(())
+            }
+            _ => {
+                self.stop(StopReason::LeaseLost);
+                Err(LeaseLost.into())
+            }
+        }
+    }
+}
+
+/// Adds a duration to a time. On overflow, adds one year.
+pub(crate) fn after(time: Instant, duration: Duration) -> Instant {
+    const A_YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+    time.checked_add(duration).unwrap_or(time + A_YEAR)
+}
+
+/// The slot of a running job, freed on drop.
+#[derive(Debug)]
+pub(crate) struct Slot(pub(crate) Arc<Semaphore>);
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.0.add_permits(1);
+    }
+}

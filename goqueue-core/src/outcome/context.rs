@@ -1,0 +1,36 @@
+//! What a handler reports about its job.
+
+use serde::Serialize;
+
+use super::{Progress, StoredValue};
+use crate::{context::JobContext, job::JobError};
+
+impl JobContext {
+    /// Stores a value as the result of the job, up to [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) bytes as JSON. It is kept if the job is
+    /// [`tracked`](crate::queue::Enqueue::tracked) and succeeds; see [`JobRef::result`](crate::JobRef::result).
+    /// In a workflow, later jobs get it from [`output_of`](Self::output_of).
+    /// A later value replaces it.
+    ///
+    /// # Errors
+    /// A permanent error if the value cannot be serialized or is too large.
+    pub fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
+        let attachments = &self.running().attachments;
+        if attachments.iter().any(|value| value.passes_output()) {
+            attachments.set_output(Some(&StoredValue::new("output", output)?.value));
+        }
+        match self.running().tracked() {
+            Some(tracked) => tracked.output(output),
+            None => Ok(()),
+        }
+    }
+
+    /// Reports how far the job has come: `done` of `total` steps, and what it is doing, in up to 1,024 bytes. It
+    /// is kept if the job is [`tracked`](crate::queue::Enqueue::tracked); see
+    /// [`JobRef::status`](crate::JobRef::status). Cheap to call often: a worker stores the latest progress of
+    /// all its jobs once a second.
+    pub fn progress(&self, done: u64, total: u64, text: impl Into<String>) {
+        if let Some(tracked) = self.running().tracked() {
+            tracked.progress(Progress::new(done, total, text));
+        }
+    }
+}

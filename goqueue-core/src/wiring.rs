@@ -1,0 +1,87 @@
+//! Connects the features to the worker. This is the only file that names all of them.
+//!
+//! To add a feature, implement the [hooks](crate::worker::hooks) that it needs in its folder, and list it here.
+
+use std::sync::Arc;
+
+use crate::{
+    attempts::AttemptWriter,
+    batch::{
+        member::{Batches, Starts},
+        recorder::MemberEnds,
+    },
+    bulk::Gatherer,
+    control::{replaced::Replaced, watch::Controls},
+    error::Result,
+    group_rate::admission::GroupRates,
+    history::reporter::Reporter,
+    limit::Limits,
+    outcome::{
+        read_ahead::ReadAhead,
+        recorder::{Outcomes, StoredOutcomes},
+    },
+    schedule::scheduler::Scheduler,
+    step::StepKeeper,
+    worker::{Presence, Worker, WorkerBuilder, hooks::Hooks},
+};
+
+impl WorkerBuilder {
+    /// Validates the settings and builds the worker.
+    ///
+    /// # Errors
+    /// [`Error::DuplicateJob`](crate::Error::DuplicateJob), [`Error::EmptyRegistry`](crate::Error::EmptyRegistry),
+    /// [`Error::Invalid`](crate::Error::Invalid) for a name, and [`Error::InvalidSetting`](crate::Error::InvalidSetting)
+    /// for a value out of range.
+    pub fn build(mut self) -> Result<Worker> {
+        let registry = self.validate()?;
+        let scheduler = Arc::new(Scheduler::new(&mut self, &registry)?);
+        let limits = Arc::new(Limits::new(&self.queue, &self.settings)?);
+        let history = Arc::new(Reporter::new(&mut self, &registry));
+        let batches = Arc::new(Batches::new(&self.queue));
+        let attempts = Arc::new(AttemptWriter::new(&self.queue));
+        let controls = Arc::new(Controls::default());
+        let outcomes = Arc::new(Outcomes::default());
+        let read_ahead = Arc::new(ReadAhead::default());
+        let (replaced, steps) = (Arc::new(Replaced), Arc::new(StepKeeper));
+        self.state.insert_unlisted(Gatherer::new(&self.settings));
+
+        let hooks = Hooks {
+            before_claim: vec![controls.clone(), limits.clone(), read_ahead.clone()],
+            // Tracking is first, so that the outcome of a job that does not run is stored as well. Likewise a member joins
+            // its batch before it can turn out to be cancelled.
+            before_any_run: vec![
+                outcomes.clone(),
+                read_ahead,
+                batches.clone(),
+                controls.clone(),
+                Arc::new(Starts(batches.clone())),
+            ],
+            before_own_run: vec![
+                replaced.clone(),
+                Arc::new(GroupRates),
+                Arc::new(StoredOutcomes),
+            ],
+            at_end: vec![
+                controls.clone(),
+                replaced,
+                attempts.clone(),
+                history.clone(),
+                steps.clone(),
+            ],
+            // A job keeps to an outcome that another worker has stored, so its batch has to record that one.
+            recorders: vec![outcomes, Arc::new(MemberEnds)],
+            watches: vec![limits.clone(), controls.clone(), batches.clone()],
+            background: vec![
+                scheduler,
+                limits,
+                controls,
+                steps,
+                batches,
+                attempts,
+                Arc::new(Presence),
+                history,
+            ],
+        };
+        Ok(self.assemble(registry, hooks))
+    }
+}

@@ -1,0 +1,180 @@
+//! Where features meet the worker. `wiring.rs` lists who uses each hook, and in which order.
+//!
+//! | hook | called |
+//! | --- | --- |
+//! | [`BeforeClaim`] | for each reservation |
+//! | [`BeforeRun`] | for each job that is not plain, before its handler |
+//! | [`AtEnd`] | when a job has failed or ended, and after jobs were settled |
+//! | [`Recorder`] | for the results that have to be stored before their jobs are settled |
+//! | [`Watch`] | with the records that the worker reads every second |
+//! | [`Background`] | once, as a task |
+//!
+//! A feature keeps what it holds for a job as an [`Attachment`]. A job is *plain* if it has none and its envelope asks for no
+//! feature. If it then succeeds at once, no hook is called for it alone. A feature that has to see plain jobs for a while holds
+//! an [`Attention`].
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+use tokio::sync::mpsc;
+
+use super::{Decision, Mode, Ready, Run, Shared, settle::Onward};
+use crate::{
+    context::{Attachment, JobContext, RunningJob},
+    driver::{Record, RecordKey, ReserveRequest, Reserved},
+    error::Result,
+    job::QueueName,
+};
+
+/// The features of a worker. Each list is called in its order.
+pub(crate) struct Hooks {
+    pub(crate) before_claim: Vec<Arc<dyn BeforeClaim>>,
+    /// Asked before the worker looks for a handler.
+    pub(crate) before_any_run: Vec<Arc<dyn BeforeRun>>,
+    /// Asked if the worker has a handler for the job.
+    pub(crate) before_own_run: Vec<Arc<dyn BeforeRun>>,
+    pub(crate) at_end: Vec<Arc<dyn AtEnd>>,
+    pub(crate) recorders: Vec<Arc<dyn Recorder>>,
+    pub(crate) watches: Vec<Arc<dyn Watch>>,
+    pub(crate) background: Vec<Arc<dyn Background>>,
+}
+
+/// Has a say in which jobs are reserved.
+pub(crate) trait BeforeClaim: Send + Sync {
+    /// Returns whether jobs of a queue may start now. After a change, call [`Shared::interrupt_claim`].
+    fn serves(&self, _queue: &QueueName) -> bool {
+        true
+    }
+
+    /// Returns who makes the next reservation in place of the driver.
+    fn rationing(&self) -> Option<&dyn Rationing> {
+        None
+    }
+
+    /// Sees the jobs that are about to start together. It may take some, to prepare them with one call, and then passes them
+    /// to [`Shared::start`].
+    fn prepare(&self, _shared: &Arc<Shared>, _jobs: &mut Vec<Ready>) {}
+}
+
+/// What each reserved job of a queue gets attached.
+pub(crate) type Grants = Vec<(QueueName, Vec<Box<dyn Attachment>>)>;
+
+/// Reserves only as many jobs as may run. The worker then prefetches none, since other workers could use their grants.
+#[async_trait]
+pub(crate) trait Rationing: Send + Sync {
+    /// Reserves jobs as the driver does. May end without a job before the wait is over.
+    async fn reserve(&self, request: ReserveRequest, grants: &mut Grants) -> Result<Vec<Reserved>>;
+
+    /// Makes the next reservation claim from all queues, also those that were just empty.
+    fn expect_jobs(&self);
+
+    /// After an empty reservation of a drain: if jobs may have been kept from it, waits a while for room and returns true.
+    async fn withholds_jobs(&self, shared: &Shared, is_idle: bool) -> Result<bool>;
+}
+
+/// Why a job does not run now.
+pub(crate) enum Refusal {
+    /// The job is released for this long.
+    Later(Duration),
+    /// Likewise, but it keeps its place in its group, since the next job would have to wait too.
+    InTurn(Duration),
+    /// The job ends, or waits, as if its handler had decided so.
+    Decided(Decision),
+    /// Likewise, but no recorder learns of it: this is a surplus copy of a job that does run.
+    Surplus(Decision),
+}
+
+/// The answer to whether a job may run.
+pub(crate) type Admission = Result<(), Refusal>;
+
+/// A check that has to wait for the backend.
+pub(crate) type Check<'a> = BoxFuture<'a, Admission>;
+
+/// Decides whether a job runs, and attaches what the feature holds for it.
+pub(crate) trait BeforeRun: Send + Sync {
+    /// Returns `None` if the job may go on at once, which needs no allocation.
+    fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>>;
+}
+
+/// Follows a job from the end of its handler until it is settled.
+#[async_trait]
+pub(crate) trait AtEnd: Send + Sync {
+    /// Called when a handler has returned an error, before the decision. It may still stop the job.
+    async fn failed(&self, _shared: &Shared, _job: &RunningJob) {}
+
+    /// Called with the decision to run a job again later, which it may change.
+    async fn revise(&self, _shared: &Shared, _job: &JobContext, _decision: &mut Decision) {}
+
+    /// Called when the decision stands, before recorders and settler. Not called for jobs that were only released.
+    fn ended(&self, _run: &Run) {}
+
+    /// Called with the runs that were settled together, plain ones included, and with those that lost their lease.
+    fn settled(&self, _shared: &Shared, _runs: &[Run]) {}
+}
+
+/// Stores results before their jobs are settled. If the worker is lost in between, the next one finds them.
+#[async_trait]
+pub(crate) trait Recorder: Send + Sync {
+    /// Returns whether this result has to be stored.
+    fn wants(&self, job: &RunningJob, decision: &Decision) -> bool;
+
+    /// Stores the results from `runs` and passes them on, until the channel is closed. After an error it tries again,
+    /// until [`Shared::must_give_up`].
+    async fn record(&self, shared: &Shared, runs: mpsc::Receiver<Run>, onward: Onward<'_>);
+}
+
+/// Follows records of the state store. One call reads those of all features.
+#[async_trait]
+pub(crate) trait Watch: Send + Sync {
+    /// Returns the records to read now.
+    fn keys(&self, shared: &Shared) -> Vec<RecordKey>;
+
+    /// Takes the records with these keys.
+    fn update(&self, shared: &Shared, keys: &[RecordKey], records: &[Option<Record>]);
+
+    /// Called after a regular read, for work that needs further calls. The read counts as done only afterwards.
+    async fn follow_up(&self, _shared: &Shared) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// Work beside the jobs.
+#[async_trait]
+pub(crate) trait Background: Send + Sync {
+    /// Runs as a task from the start of the worker. It returns at the latest when [`Shared::settled`] does, or after the
+    /// last writes that follow. One deadline of the stopping worker ends all that take longer, so what they leave behind has to
+    /// expire.
+    async fn run(&self, shared: &Shared, mode: Mode);
+
+    /// Called before a drain asks for jobs, to enqueue those that are due.
+    async fn before_drain(&self, _shared: &Shared) -> Result<()> {
+        Ok(())
+    }
+
+    /// Called when a drain has found no job at all. A program that only drains never runs long enough for rare work.
+    async fn after_empty_drain(&self, _shared: &Shared) {}
+}
+
+/// While one exists, the worker treats no job as plain.
+#[derive(Debug)]
+pub(crate) struct Attention(Arc<AtomicUsize>);
+
+impl Attention {
+    pub(crate) fn new(shared: &Shared) -> Self {
+        shared.attention.fetch_add(1, Ordering::AcqRel);
+        Self(Arc::clone(&shared.attention))
+    }
+}
+
+impl Drop for Attention {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::AcqRel);
+    }
+}

@@ -1,0 +1,123 @@
+//! The one poll of a worker: a call each second reads the records that its features watch.
+//!
+//! No call waits for a change. So a state store needs no notifications, and none can be missed.
+
+use std::{
+    mem,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use tokio::{
+    sync::Notify,
+    time::{MissedTickBehavior, interval},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::Shared;
+use crate::{context::RunningJob, error::Result};
+
+/// The time between two reads. With the time of the call, changes take effect within two seconds.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct Poll {
+    has_read: AtomicBool,
+    /// Whether the last regular read has failed.
+    has_failed: AtomicBool,
+    /// Notified by jobs that wait for the next read.
+    wanted: Notify,
+    /// Cancelled at the end of the next read that begins.
+    next_read: Mutex<CancellationToken>,
+}
+
+/// Reads every second, and when a job asks for it. Runs until aborted, since running jobs can also be cancelled during a
+/// shutdown.
+pub(super) async fn run(shared: Arc<Shared>) {
+    if shared.queue.state_store().is_none() {
+        // Ending this task would stop the worker.
+        return std::future::pending().await;
+    }
+    let poll = &shared.poll;
+    let mut ticks = interval(POLL_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // The first tick is immediate, and the fetcher reads before its first reservation.
+    ticks.tick().await;
+    loop {
+        tokio::select! {
+            biased;
+            _ = ticks.tick() => {}
+            () = poll.wanted.notified() => {}
+        }
+        let _done = mem::take(&mut *poll.next_read.lock()).drop_guard();
+        let answer = read_and_follow_up(&shared).await;
+        let had_failed = poll.has_failed.swap(answer.is_err(), Ordering::AcqRel);
+        if let (Err(error), false) = (answer, had_failed) {
+            tracing::warn!(
+                %error,
+                "failed to read which queues are paused and which jobs cancelled; continuing with the last state"
+            );
+        }
+    }
+}
+
+async fn read_and_follow_up(shared: &Shared) -> Result<()> {
+    shared.read_watched().await?;
+    for watch in &shared.hooks.watches {
+        watch.follow_up(shared).await?;
+    }
+    Ok(())
+}
+
+impl Shared {
+    /// Reads the watched records with a call of its own.
+    pub(crate) async fn read_watched(&self) -> Result<()> {
+        if let Some(store) = self.queue.state_store() {
+            let watches = &self.hooks.watches;
+            let keys = Vec::from_iter(watches.iter().map(|watch| watch.keys(self)));
+            let read = self.unless_hanging("read records", store.read(keys.concat()));
+            let mut records = read.await?.into_iter();
+            for (watch, keys) in watches.iter().zip(keys) {
+                watch.update(
+                    self,
+                    &keys,
+                    &Vec::from_iter(records.by_ref().take(keys.len())),
+                );
+            }
+        }
+        self.poll.has_read.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// Returns whether a read has succeeded. Until then the worker reserves no job, since its queue may be paused.
+    pub(super) fn has_read_watched(&self) -> bool {
+        self.poll.has_read.load(Ordering::Acquire)
+    }
+
+    /// Waits for the end of a regular read that begins after now. Returns whether it has succeeded.
+    pub(crate) async fn next_read(&self) -> bool {
+        let read = self.poll.next_read.lock().clone();
+        read.cancelled().await;
+        !self.poll.has_failed.load(Ordering::Acquire)
+    }
+
+    /// Has the next read begin at once, and waits for it. Jobs that wait at the same time share it. Returns false if the store
+    /// fails or the job is stopped.
+    pub(crate) async fn read_again(&self, job: &RunningJob) -> bool {
+        let works = || !self.poll.has_failed.load(Ordering::Acquire);
+        if self.queue.state_store().is_none() || !works() {
+            return false;
+        }
+        let read = self.poll.next_read.lock().clone();
+        self.poll.wanted.notify_one();
+        tokio::select! {
+            biased;
+            () = job.token().cancelled() => false,
+            () = read.cancelled() => works(),
+        }
+    }
+}

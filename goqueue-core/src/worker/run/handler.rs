@@ -1,0 +1,158 @@
+//! Calls the handler of a job, and turns its answer into a decision.
+//!
+//! A handler that is stopped has [`CANCEL_GRACE`] before its future is dropped. An ordinary error in this time is not a
+//! failure, since it most likely only reports the stop.
+
+use std::{any::Any, panic::AssertUnwindSafe, pin::pin};
+
+use futures_util::FutureExt;
+use tokio::time::{sleep, timeout};
+use tower::Service;
+
+use super::decision::{Decision, decide};
+use crate::{
+    context::{JobContext, RunningJob, StopReason},
+    job::{JobError, JobErrorKind, JobResult},
+    middleware::JobRequest,
+    telemetry::JobOutcome,
+    worker::{CANCEL_GRACE, Shared},
+};
+
+pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
+    let running = context.running();
+    if !running.attachments.iter().all(|value| value.begin()) {
+        return Decision::released();
+    }
+    let answer = call(shared, context).await;
+    running.attachments.iter().for_each(|value| value.end());
+    let Some(answer) = answer else {
+        return stopped(running, None);
+    };
+    if answer.is_err() {
+        for hook in &shared.hooks.at_end {
+            hook.failed(shared, running).await;
+        }
+    }
+    let mut decision = judge(shared, context, answer);
+    if let JobOutcome::Retried(_) | JobOutcome::Snoozed(_) = decision.outcome {
+        for hook in &shared.hooks.at_end {
+            hook.revise(shared, context, &mut decision).await;
+        }
+    }
+    decision
+}
+
+/// Returns the decision for a handler that has answered, perhaps after it was stopped.
+fn judge(shared: &Shared, context: &JobContext, answer: JobResult) -> Decision {
+    let (running, plan) = (context.running(), context.plan());
+    let is_void = match running.stop_reason() {
+        None => false,
+        Some(StopReason::Cancelled | StopReason::Uncalled) => answer.is_err(),
+        Some(StopReason::Shutdown | StopReason::Revoked) => is_failure(&answer),
+        Some(StopReason::LeaseLost) => {
+            // A job whose end has to be recorded runs again, since that has not happened.
+            let mut recorders = shared.hooks.recorders.iter();
+            if answer.is_ok() && !recorders.any(|hook| hook.wants(running, &Decision::succeeded()))
+            {
+                shared.running.succeeded_late(running.lease().id);
+            }
+            true
+        }
+    };
+    if is_void {
+        return stopped(running, answer.err());
+    }
+    log_error(context, &answer);
+    decide(
+        &answer,
+        context.id(),
+        running.run_number(),
+        plan.max_attempts,
+        &plan.retry,
+    )
+}
+
+/// Calls the middleware stack with the timeout, and catches panics. Returns `None` if the handler did not
+/// stop in time, or the worker was aborted.
+async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
+    let (running, limit) = (context.running(), context.plan().timeout);
+    let mut service = shared.run.service.clone();
+    let request = JobRequest::new(context.clone());
+    // Inside the block, to catch handlers that panic before their first await as well.
+    let handler = async move { service.call(request).await };
+    let mut guarded = pin!(AssertUnwindSafe(handler).catch_unwind());
+    let limited = async move {
+        match limit {
+            None => answer_of(guarded.await),
+            Some(limit) => match timeout(limit, &mut guarded).await {
+                Ok(ended) => answer_of(ended),
+                Err(_) if running.has_own_timeout() => answer_of(guarded.await),
+                Err(_) => Err(JobError::from(format!("timed out after {limit:?}"))),
+            },
+        }
+    };
+    let overdue = async {
+        running.attachments.iter().for_each(|value| value.started());
+        running.token().cancelled().await;
+        sleep(CANCEL_GRACE).await;
+    };
+    tokio::select! {
+        biased;
+        answer = limited => Some(answer),
+        () = overdue => None,
+        () = shared.abort.cancelled() => None,
+    }
+}
+
+fn answer_of(ended: Result<Result<(), crate::error::BoxError>, Box<dyn Any + Send>>) -> JobResult {
+    match ended {
+        Ok(answer) => answer.map_err(JobError::from),
+        Err(panic) => Err(JobError::from(format!(
+            "panicked: {}",
+            panic_message(&*panic)
+        ))),
+    }
+}
+
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    if let Some(text) = panic.downcast_ref::<&'static str>() {
+        text
+    } else if let Some(text) = panic.downcast_ref::<String>() {
+        text
+    } else {
+        "(the panic carried no text)"
+    }
+}
+
+/// Returns whether the job failed and would be retried.
+fn is_failure(answer: &JobResult) -> bool {
+    answer
+        .as_ref()
+        .is_err_and(|error| matches!(error.kind(), JobErrorKind::Retry | JobErrorKind::RetryIn(_)))
+}
+
+/// Returns the decision for a job that was stopped before it finished.
+fn stopped(running: &RunningJob, error: Option<JobError>) -> Decision {
+    let mut decision = match running.stop_reason() {
+        Some(StopReason::Cancelled) => Decision::cancelled(),
+        _ => Decision::released(),
+    };
+    decision.error = error.map(|error| error.message().into());
+    if running.stop_reason() == Some(StopReason::LeaseLost) {
+        decision.outcome = JobOutcome::LeaseLost;
+    }
+    decision
+}
+
+/// Logs results other than success.
+fn log_error(context: &JobContext, answer: &JobResult) {
+    let Err(error) = answer else { return };
+    let (job, name, attempt) = (context.id(), context.name(), context.attempt());
+    match error.kind() {
+        JobErrorKind::Discard => {
+            tracing::info!(%job, name, attempt, reason = %error, "job discarded by its handler");
+        }
+        JobErrorKind::Snooze(delay) => tracing::debug!(%job, name, ?delay, "job snoozed"),
+        _ => tracing::debug!(%job, name, attempt, %error, "job failed"),
+    }
+}
