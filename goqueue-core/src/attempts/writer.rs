@@ -8,11 +8,11 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::{Attempts, FailedAttempt, key};
 use crate::{
-    driver::{Record, RecordWrite, Verdict, WriteOutcome},
+    driver::{Record, Verdict},
     error::Result,
     job::JobId,
     queue::Queue,
-    state::{Versioned, replace},
+    store::{Versioned, Write},
     worker::{
         Mode, Run, Shared,
         hooks::{AtEnd, Background},
@@ -30,8 +30,6 @@ const MAX_NEW: u32 = 1_000;
 const PERIOD: Duration = Duration::from_secs(3600);
 /// The number of jobs per call.
 const CHUNK: usize = 256;
-/// How often to write a record that other workers change as well.
-const TRIES: usize = 3;
 
 #[derive(Debug)]
 pub(crate) struct AttemptWriter {
@@ -140,31 +138,14 @@ impl AttemptWriter {
     }
 
     async fn write(&self, mut changes: Vec<(JobId, Change)>) -> Result<()> {
-        let store = self.queue.state("errors of attempts")?;
-        for _ in 0..TRIES {
-            let records = store
-                .read(changes.iter().map(|(id, _)| key(*id)).collect())
-                .await?;
-            let (writes, tried): (Vec<_>, Vec<_>) = iter::zip(changes, records)
-                .filter_map(|((id, change), stored)| {
-                    let write = change.write(id, stored.as_ref())?;
-                    let fits = stored.is_some() || self.pending.lock().may_create();
-                    fits.then_some((write, (id, change)))
-                })
-                .unzip();
-            if writes.is_empty() {
-                break;
-            }
-            changes = iter::zip(tried, store.write(writes).await?)
-                .filter_map(|(change, outcome)| {
-                    (outcome == WriteOutcome::Conflict).then_some(change)
-                })
-                .collect();
-            if changes.is_empty() {
-                break;
-            }
-        }
-        Ok(())
+        let write = |(id, change): &(JobId, Change), stored: Option<&Record>| {
+            let write = change.write(*id, stored);
+            Ok(write.filter(|_| stored.is_some() || self.pending.lock().may_create()))
+        };
+        let store = self.queue.store("errors of attempts")?;
+        store
+            .update_all(&mut changes, |(id, _)| key(*id), write)
+            .await
     }
 }
 
@@ -181,7 +162,7 @@ impl Queue {
 
 impl Change {
     /// Returns `None` if there is nothing to write, or the stored record cannot be read.
-    fn write(&self, id: JobId, stored: Option<&Record>) -> Option<RecordWrite> {
+    fn write(&self, id: JobId, stored: Option<&Record>) -> Option<Write> {
         let (key, is_kept) = (key(id), !self.keep.is_zero());
         let mut all = match stored {
             Some(record) => Versioned::decode(&key, record).ok()?.value,
@@ -189,10 +170,10 @@ impl Change {
             None => return None,
         };
         all.add(self.new.errors.iter().cloned());
-        let (condition, record) = replace(stored, &all);
-        Some(RecordWrite {
-            expires_in: is_kept.then_some(self.keep),
-            ..RecordWrite::new(key, condition, is_kept.then_some(record))
+        Some(if is_kept {
+            Write::replace(key, stored, &all).expires_in(self.keep)
+        } else {
+            Write::delete_if(key, stored?.version)
         })
     }
 }

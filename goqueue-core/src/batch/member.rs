@@ -21,10 +21,9 @@ use crate::{
     error::Result,
     job::membership::{Membership, Role},
     queue::Queue,
-    state::Versioned,
-    store::Clock,
+    store::{Clock, Versioned},
     worker::{
-        Decision, HANGING, Mode, Shared, ask_store,
+        Decision, Mode, Shared, ask_store,
         hooks::{Admission, Background, BeforeRun, Check, Refusal, Watch},
     },
 };
@@ -98,10 +97,8 @@ pub(crate) struct Batches {
 
 impl Batches {
     pub(crate) fn new(queue: &Queue) -> Self {
-        let mut config = queue.config().clone();
-        config.enqueue_timeout = config.enqueue_timeout.max(HANGING);
         Self {
-            queue: queue.with_config(config),
+            queue: queue.patient(),
             clock: Clock::default(),
             ledgers: Mutex::default(),
         }

@@ -110,7 +110,8 @@ async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiti
         let is_replaced = async || match envelope {
             Some(job) => {
                 shared
-                    .unless_hanging(REVIEW, shared.queue.blocks_replacement(job))
+                    .patient
+                    .within_deadline(REVIEW, shared.queue.blocks_replacement(job))
                     .await
             }
             None => Ok(false),
@@ -141,7 +142,8 @@ async fn pass_regularly(shared: &Shared, controls: &Controls) {
             if is_due
                 && shared.queue.state_store().is_some()
                 && let Err(error) = shared
-                    .unless_hanging(
+                    .patient
+                    .within_deadline(
                         REVIEW,
                         super::cancel::tidy_cancellations(&shared.queue, &queue),
                     )
@@ -165,7 +167,8 @@ async fn pass(shared: &Shared, controls: &Controls, queue: &QueueName) -> Result
     let stats = shared.queue.inspect()?.quick_stats(queue);
     if !shared.serves(queue)
         || shared
-            .unless_hanging(REVIEW, stats)
+            .patient
+            .within_deadline(REVIEW, stats)
             .await?
             .stats
             .oldest_ready
@@ -188,12 +191,13 @@ async fn pass_in(
             .queue
             .inspect()?
             .quick_peek(queue, state, request.clone());
-        let page = shared.unless_hanging(REVIEW, page).await?;
+        let page = shared.patient.within_deadline(REVIEW, page).await?;
         if state == JobState::Ready {
             let failed = page.items.iter().filter(|job| job.attempts > 0);
             let failed = Vec::from_iter(failed.map(|job| job.id));
             shared
-                .unless_hanging(REVIEW, shared.queue.keep_errors(&failed))
+                .patient
+                .within_deadline(REVIEW, shared.queue.keep_errors(&failed))
                 .await?;
         }
         let lists = controls.lists();
@@ -225,7 +229,7 @@ async fn pass_in(
         if request.after.replace(next).is_none() {
             // Each cancellation by name has a pass of its own.
             let named = list.and_then(|list| list.last_name_at()).unwrap_or(0);
-            let store = shared.queue.store("cancel")?.patient();
+            let store = shared.patient.store("cancel")?;
             if !store
                 .take_daily_turn(&format!("{queue} {state} {named}"))
                 .await?

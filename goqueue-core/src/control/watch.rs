@@ -25,7 +25,7 @@ use crate::{
     driver::{Record, RecordKey},
     error::Result,
     job::{Envelope, JobId, QueueName},
-    state::Versioned,
+    store::Versioned,
     worker::{
         Decision, Mode, Run, Shared, WITHOUT_STORE,
         hooks::{
@@ -212,8 +212,7 @@ impl Controls {
         }
         match envelope.and_then(|job| list.by_name(job)) {
             Some(at) if list.has_requeued => {
-                let is_requeued = is_requeued(shared.queue.store("cancel")?.patient(), id, at);
-                Ok(!shared.unless_hanging("read records", is_requeued).await?)
+                Ok(!is_requeued(shared.patient.store("cancel")?, id, at).await?)
             }
             at => Ok(at.is_some()),
         }

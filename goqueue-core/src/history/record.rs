@@ -101,8 +101,6 @@ pub(super) struct RunReport {
     /// By the clock of the store.
     pub(super) at: u64,
     pub(super) queues: Table,
-    /// The periods whose records may still lack it.
-    pub(super) periods: Vec<Period>,
 }
 
 impl RunReport {
@@ -142,7 +140,6 @@ mod tests {
         let mut report = RunReport {
             id: 1,
             at: 0,
-            periods: Vec::new(),
             queues: Table::default(),
         };
         for succeeded in 1..=400 {

@@ -4,31 +4,30 @@ use std::{collections::BTreeMap, mem, time::Duration};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::{
     Period,
     record::{OTHER, RunReport, Table, Totals},
 };
 use crate::{
-    driver::{StateStore, WriteOutcome},
-    error::{BoxError, Result},
+    error::Result,
     job::QueueName,
     queue::Queue,
     registry::Registry,
-    retry::TransientBackoff,
-    state::{REPORT_INTERVAL, after_conflict, store_time},
+    store::Store,
     telemetry::JobOutcome,
     worker::{
-        Mode, Run, Shared, WorkerBuilder,
+        Mode, REPORT_INTERVAL, Run, Shared, WorkerBuilder,
         hooks::{AtEnd, Background},
     },
 };
 
 /// The time until the first report of a worker.
 const FIRST_AFTER: Duration = Duration::from_secs(5);
-/// A report that takes longer is started again.
-const HANGING: Duration = Duration::from_secs(60);
+
+/// A report, and the periods whose records may still lack it.
+type Unsent = (RunReport, Vec<Period>);
 
 struct IsRecorded(bool);
 
@@ -47,7 +46,7 @@ pub(crate) struct Reporter {
     names: Vec<&'static str>,
     counted: Mutex<BTreeMap<QueueName, BTreeMap<Option<usize>, Totals>>>,
     /// Stays here until it is stored, so that sending may fail or be dropped at any point.
-    unsent: tokio::sync::Mutex<Option<RunReport>>,
+    unsent: tokio::sync::Mutex<Option<Unsent>>,
 }
 
 impl AtEnd for Reporter {
@@ -99,7 +98,7 @@ impl Reporter {
         let is_recorded = builder.options.remove().is_none_or(|IsRecorded(is)| is);
         builder.settings.times_runs = is_recorded && builder.queue.state_store().is_some();
         Self {
-            queue: builder.queue.clone(),
+            queue: builder.queue.patient(),
             names: registry.names(),
             counted: Mutex::default(),
             unsent: tokio::sync::Mutex::default(),
@@ -112,19 +111,15 @@ impl Reporter {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             ticks.tick().await;
-            if let Err(error) = self.report_until(Instant::now() + HANGING).await {
+            if let Err(error) = self.report().await {
                 tracing::debug!(%error, "failed to store the history; trying again later");
             }
         }
     }
 
-    async fn report_until(&self, deadline: Instant) -> Result<(), BoxError> {
-        Ok(timeout_at(deadline, self.report()).await??)
-    }
-
     /// Stores all that was counted. Makes no call if nothing has run.
     async fn report(&self) -> Result<()> {
-        let Some(store) = self.queue.state_store() else {
+        let Some(store) = self.queue.optional_store() else {
             return Ok(());
         };
         let mut unsent = self.unsent.lock().await;
@@ -133,8 +128,8 @@ impl Reporter {
             *unsent = None;
         }
         if !self.counted.lock().is_empty() {
-            let at = store_time(store).await?;
-            send(store, unsent.insert(self.take(at))).await?;
+            let at = store.now().await?;
+            send(store, unsent.insert((self.take(at), Period::ALL.to_vec()))).await?;
             *unsent = None;
         }
         Ok(())
@@ -150,34 +145,18 @@ impl Reporter {
             }
         }
         let id = crate::system::random_uuid().as_fields().0;
-        RunReport {
-            id,
-            at,
-            queues,
-            periods: Period::ALL.to_vec(),
-        }
+        RunReport { id, at, queues }
     }
 }
 
 /// Adds a report to the records of its remaining periods.
-async fn send(store: &dyn StateStore, report: &mut RunReport) -> Result<()> {
-    let mut backoff = TransientBackoff::new();
-    loop {
-        let keys = report.periods.iter().map(|period| period.key(report.at));
-        let stored = store.read(keys.collect()).await?;
-        let writes = report.periods.iter().zip(stored);
-        let (periods, writes): (Vec<_>, Vec<_>) = writes
-            .filter_map(|(period, stored)| Some((*period, report.write(*period, stored.as_ref())?)))
-            .unzip();
-        if writes.is_empty() {
-            return Ok(());
-        }
-        let outcomes = periods.into_iter().zip(store.write(writes).await?);
-        let conflicts = outcomes.filter(|(_, outcome)| *outcome == WriteOutcome::Conflict);
-        report.periods = conflicts.map(|(period, _)| period).collect();
-        if report.periods.is_empty() {
-            return Ok(());
-        }
-        after_conflict(&mut backoff).await;
-    }
+async fn send(store: Store<'_>, (report, periods): &mut Unsent) -> Result<()> {
+    let report = &*report;
+    store
+        .update_all(
+            periods,
+            |period| period.key(report.at),
+            |period, stored| Ok(report.write(*period, stored)),
+        )
+        .await
 }

@@ -16,15 +16,13 @@ use foldhash::fast::RandomState;
 use super::outcome_key;
 use crate::{
     context::{Attachment, JobContext},
-    driver::StateStore,
+    store::Store,
     worker::{
         Ready, Shared,
         hooks::{BeforeClaim, BeforeRun, Check},
     },
 };
 
-/// The maximum number of records per call.
-const CHUNK: usize = 1_000;
 /// After this many jobs without a tracked one, the check ends until the next one runs. It decodes envelopes in the one task
 /// that fetches, which the runners would do in parallel.
 const MAX_UNTRACKED: u32 = 256;
@@ -62,7 +60,7 @@ impl BeforeClaim for ReadAhead {
         self.untracked.store(0, Relaxed);
         let shared = Arc::clone(shared);
         tokio::spawn(async move {
-            if let Some(store) = shared.queue.state_store() {
+            if let Some(store) = shared.patient.optional_store() {
                 shared
                     .stop
                     .run_until_cancelled(mark_new(store, &tracked))
@@ -82,16 +80,11 @@ impl BeforeRun for ReadAhead {
     }
 }
 
-async fn mark_new(store: &dyn StateStore, jobs: &[Ready]) {
-    for jobs in jobs.chunks(CHUNK) {
-        let keys = jobs.iter().map(|job| outcome_key(job.running.lease().id));
-        let Ok(records) = store.read(keys.collect()).await else {
-            return;
-        };
-        for (job, record) in jobs.iter().zip(records) {
-            if record.is_none() {
-                job.running.attachments.add(Box::new(WithoutRecord));
-            }
+async fn mark_new(store: Store<'_>, jobs: &[Ready]) {
+    let keys = Vec::from_iter(jobs.iter().map(|job| outcome_key(job.running.lease().id)));
+    for (job, record) in jobs.iter().zip(store.read(&keys).await.unwrap_or_default()) {
+        if record.is_none() {
+            job.running.attachments.add(Box::new(WithoutRecord));
         }
     }
 }

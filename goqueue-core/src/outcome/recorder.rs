@@ -15,10 +15,10 @@ use tokio::{
 use super::{JobRecord, Outcome, Tracked, outcome_key, read_ahead::WithoutRecord};
 use crate::{
     context::{Attachment, JobContext, RunningJob, StopReason},
-    driver::{RecordWrite, Verdict, WriteOutcome},
+    driver::{RecordWrite, Verdict},
     error::{Error, Result},
     retry::TransientBackoff,
-    state::read,
+    store::Versioned,
     telemetry::JobOutcome,
     worker::{
         Decision, Onward, Run, Shared, add_simultaneous, ask_store,
@@ -129,7 +129,7 @@ fn take_distinct(group: &mut Vec<Run>) -> Vec<Run> {
 
 /// Stores new progress. If that fails, the next progress replaces it.
 async fn record_progress(shared: &Shared) {
-    let Some(store) = shared.queue.state_store() else {
+    let Some(store) = shared.patient.optional_store() else {
         return;
     };
     let jobs = shared.running.matching(|job| job.tracked().is_some());
@@ -146,14 +146,14 @@ async fn record_progress(shared: &Shared) {
         let outcomes = store.write(writes.clone()).await?;
         for ((job, write), outcome) in jobs.iter().zip(&writes).zip(outcomes) {
             match (outcome, job.tracked()) {
-                (WriteOutcome::Done, Some(tracked)) => tracked.stored(write),
+                (true, Some(tracked)) => tracked.stored(write),
                 // An earlier write took effect although it seemed to fail, or another worker has the job.
                 _ => drop(recorded_outcome(shared, job).await?),
             }
         }
         Ok::<_, Error>(())
     };
-    if let Err(error) = shared.unless_hanging("store progress", write).await {
+    if let Err(error) = store.within("store progress", write).await {
         tracing::debug!(%error, "failed to store progress");
     }
 }
@@ -165,7 +165,7 @@ async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
     // Repeated as they are after an error, since the first try may have taken effect.
     let mut writes: Vec<_> = group.iter().filter_map(write_of).collect();
     while !writes.is_empty() {
-        let outcomes = match shared.queue.state("tracked") {
+        let outcomes = match shared.patient.store("tracked") {
             Ok(store) => store.write(writes.clone()).await,
             Err(error) => Err(error),
         };
@@ -195,12 +195,12 @@ async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
 async fn keep_to_stored(
     shared: &Shared,
     group: &mut Vec<Run>,
-    outcomes: Vec<WriteOutcome>,
+    outcomes: Vec<bool>,
     recorded: &mut Vec<Run>,
 ) -> Result<()> {
     let mut done = Ok(());
-    for (mut run, outcome) in std::mem::take(group).into_iter().zip(outcomes) {
-        if outcome == WriteOutcome::Conflict {
+    for (mut run, is_stored) in std::mem::take(group).into_iter().zip(outcomes) {
+        if !is_stored {
             match recorded_outcome(shared, &run.running).await {
                 Ok(Some(outcome)) if !is_superseded(&outcome, &run.running) => {
                     run.decision = decision_of(outcome);
@@ -246,8 +246,12 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
     let Some(tracked) = running.tracked() else {
         return Ok(None);
     };
-    let store = shared.queue.state("tracked")?;
-    let record = read::<JobRecord>(store, &outcome_key(running.lease().id)).await?;
+    let store = shared.patient.store("tracked")?;
+    let key = outcome_key(running.lease().id);
+    let record = store.read_one(&key).await?;
+    let record = record
+        .map(|record| Versioned::<JobRecord>::decode(&key, &record))
+        .transpose()?;
     if let Some(record) = &record
         && record.value.outcome == Some(Outcome::Done)
     {
@@ -274,9 +278,8 @@ async fn admit(shared: &Shared, running: &RunningJob, tracked: &Tracked) -> Resu
         return Ok(Err(Refusal::Decided(decision)));
     }
     let removal = tracked.start_over(running.lease().id);
-    let store = shared.queue.state("tracked")?;
-    let outcomes = store.write(vec![removal.clone()]).await?;
-    if outcomes.first() == Some(&WriteOutcome::Done) {
+    let store = shared.patient.store("tracked")?;
+    if store.write_one(removal.clone()).await? {
         tracked.stored(&removal);
     }
     Ok(Ok(()))

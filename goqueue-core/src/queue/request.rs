@@ -223,7 +223,7 @@ fn check_options(queue: &Queue, options: &JobOptions, delay: Duration) -> Result
     check_whole_millis("unique_for", options.unique_for)?;
     check_whole_millis("tracked", options.tracked_for)?;
     if options.tracked_for.is_some() {
-        queue.state("tracked")?;
+        queue.store("tracked")?;
     }
     match can.delay.max {
         Some(limit) if delay > limit => Err(Error::DelayTooLong {

@@ -20,7 +20,7 @@ impl Queue {
         }
         if group.rate.is_some() {
             need(Feature::GroupLimits, "group_rate")?;
-            self.state("group_rate")?;
+            self.store("group_rate")?;
         }
         need(Feature::Groups, "group")
     }

@@ -14,7 +14,7 @@ mod fetch;
 mod handle;
 pub(crate) mod hooks;
 mod lease;
-mod monitor;
+pub(crate) mod monitor;
 mod poll;
 mod run;
 mod settings;
@@ -51,7 +51,7 @@ pub use signal::shutdown_signal;
 pub(crate) use self::{
     fetch::Mode,
     lease::running::RunningSet,
-    monitor::presence::Presence,
+    monitor::{info::REPORT_INTERVAL, presence::Presence},
     poll::POLL_INTERVAL,
     run::{
         Ready,
@@ -61,7 +61,7 @@ pub(crate) use self::{
     },
     settings::Settings,
     settle::{Onward, Run, add_simultaneous},
-    shared::{HANGING, Shared},
+    shared::Shared,
 };
 
 /// How long a cancelled handler may continue before its future is dropped.

@@ -76,11 +76,10 @@ async fn read_and_follow_up(shared: &Shared) -> Result<()> {
 impl Shared {
     /// Reads the watched records with a call of its own.
     pub(crate) async fn read_watched(&self) -> Result<()> {
-        if let Some(store) = self.queue.state_store() {
+        if let Some(store) = self.patient.optional_store() {
             let watches = &self.hooks.watches;
             let keys = Vec::from_iter(watches.iter().map(|watch| watch.keys(self)));
-            let read = self.unless_hanging("read records", store.read(keys.concat()));
-            let mut records = read.await?.into_iter();
+            let mut records = store.read(&keys.concat()).await?.into_iter();
             for (watch, keys) in watches.iter().zip(keys) {
                 watch.update(
                     self,

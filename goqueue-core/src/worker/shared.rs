@@ -4,11 +4,9 @@ use std::{
         Arc, Weak,
         atomic::{AtomicUsize, Ordering},
     },
-    time::Duration,
 };
 
 use parking_lot::Mutex;
-use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
@@ -24,17 +22,15 @@ use super::{
 use crate::{
     context::{JobContext, RunningJob},
     driver::Driver,
-    error::{Error, Result},
     job::QueueName,
     queue::Queue,
 };
 
-/// The time after which a call to the state store counts as hanging, unless `enqueue_timeout` is longer.
-pub(crate) const HANGING: Duration = Duration::from_secs(10);
-
 /// What all stages of a worker need, and all that its features see of it. It has no field of any feature.
 pub(crate) struct Shared {
     pub(crate) queue: Queue,
+    /// The same with a longer deadline, for the calls that the worker makes by itself.
+    pub(crate) patient: Queue,
     pub(crate) settings: Settings,
     pub(crate) running: RunningSet,
     /// Work for single jobs, which a stopping worker waits for.
@@ -70,6 +66,7 @@ impl Shared {
         let abort = CancellationToken::new();
         let stop = abort.child_token();
         Self {
+            patient: queue.patient(),
             queue,
             running: RunningSet::new(settings.lease),
             settings,
@@ -129,23 +126,6 @@ impl Shared {
     /// Does some work until then.
     pub(crate) async fn until_settled(&self, work: impl Future) {
         self.settled.run_until_cancelled(work).await;
-    }
-
-    /// Awaits a call that is repeated regularly. It may take much longer than its interval, or it would never succeed on
-    /// a slow backend.
-    pub(crate) async fn unless_hanging<T>(
-        &self,
-        operation: &'static str,
-        call: impl Future<Output = Result<T>>,
-    ) -> Result<T> {
-        let after = self.queue.config().enqueue_timeout.max(HANGING);
-        let backend = self.queue.state_lender().unwrap_or(self.driver());
-        let driver = backend.capabilities().driver;
-        timeout(after, call).await.unwrap_or(Err(Error::Timeout {
-            driver,
-            operation,
-            after,
-        }))
     }
 
     /// Makes a last write that an aborted worker leaves out.

@@ -1,6 +1,7 @@
 //! What a worker reports about itself.
 
 pub(super) mod health;
+pub(crate) mod info;
 pub(super) mod latency;
 mod load;
 pub(super) mod presence;

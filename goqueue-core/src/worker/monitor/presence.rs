@@ -3,10 +3,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep};
 
+use super::info::{REPORT_INTERVAL, WORKER, WorkerInfo};
 use crate::{
-    driver::{RecordWrite, StateStore, WriteCondition, WriteOutcome},
+    driver::{RecordKey, WriteCondition},
     error::Result,
-    state::{REPORT_INTERVAL, WorkerInfo, encode, reports, store_time, worker_key},
+    store::{Store, Write, encode},
     worker::{Mode, Shared, hooks::Background},
 };
 
@@ -27,7 +28,7 @@ pub(crate) struct Presence;
 #[async_trait]
 impl Background for Presence {
     async fn run(&self, shared: &Shared, _: Mode) {
-        let Some(store) = shared.queue.state_store() else {
+        let Some(store) = shared.patient.optional_store() else {
             return;
         };
         let (began, id) = (Instant::now(), crate::system::random_uuid().to_string());
@@ -44,22 +45,21 @@ impl Background for Presence {
         shared.until_settled(reports).await;
         // If this fails, the worker is listed for another minute.
         if let Some(Place { number, version }) = place {
-            let remove =
-                RecordWrite::new(worker_key(&number), WriteCondition::Version(version), None);
-            shared.unless_aborted(store.write(vec![remove])).await;
+            let remove = Write::delete_if(RecordKey::new(WORKER, number), version);
+            shared.unless_aborted(store.write_one(remove)).await;
         }
     }
 }
 
 async fn report(
     shared: &Shared,
-    store: &dyn StateStore,
+    store: Store<'_>,
     place: &mut Option<Place>,
     id: &str,
     began: Instant,
 ) -> Result<()> {
     let stats = shared.stats.read(shared.running.len() as u64);
-    let now = store_time(store).await?;
+    let now = store.now().await?;
     let age = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let info = WorkerInfo {
         id: id.into(),
@@ -88,7 +88,7 @@ async fn report(
     }
     // The first report, or the place has changed: another worker took it while this one was away, or the reply to the
     // last write was lost.
-    let reports = reports(store).await?;
+    let reports = store.list_all::<WorkerInfo>(WORKER).await?;
     for number in 1_u32.. {
         let number = number.to_string();
         let condition = match reports.iter().find(|(taken, _)| *taken == number) {
@@ -108,15 +108,15 @@ async fn report(
 /// Returns whether the place could be taken.
 async fn write(
     place: &mut Option<Place>,
-    store: &dyn StateStore,
+    store: Store<'_>,
     info: &WorkerInfo,
     number: String,
     condition: WriteCondition,
 ) -> Result<bool> {
     let record = encode(info);
     let version = record.version;
-    let write = RecordWrite::new(worker_key(&number), condition, Some(record));
-    let is_done = store.write(vec![write]).await?.first() == Some(&WriteOutcome::Done);
+    let write = Write::raw(RecordKey::new(WORKER, &number), condition, Some(record));
+    let is_done = store.write_one(write.listed()).await?;
     if is_done {
         *place = Some(Place { number, version });
     }

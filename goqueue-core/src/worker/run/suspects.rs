@@ -23,8 +23,9 @@ use super::{admission::WITHOUT_STORE, decision::Decision};
 use crate::{
     context::{RunningJob, StopReason},
     dead_letter::DeadReason,
-    driver::{Record, RecordKey, RecordWrite, WriteCondition},
+    driver::{Record, RecordKey, WriteCondition},
     error::Result,
+    store::Write,
     worker::{Shared, hooks::Refusal},
 };
 
@@ -104,29 +105,21 @@ async fn isolate(
 /// Returns whether a worker was lost while it ran only this job. Without a state store the count decides,
 /// and so it does with a limit of 1, which allows no second run.
 async fn was_lost_alone(shared: &Shared, job: &RunningJob) -> Result<bool> {
-    match shared.queue.state_store() {
+    match shared.queue.optional_store() {
         Some(store) if shared.settings.max_lost_workers > 1 => {
-            let read = store.read(vec![key(job)]);
-            let records = shared.queue.within_deadline("read state", read).await?;
-            Ok(records.iter().any(Option::is_some))
+            Ok(store.read_one(&key(job)).await?.is_some())
         }
         _ => Ok(true),
     }
 }
 
 async fn mark(shared: &Shared, job: &RunningJob, record: Option<Record>) -> Result<()> {
-    let Some(store) = shared.queue.state_store() else {
+    let Some(store) = shared.queue.optional_store() else {
         return Ok(());
     };
-    let write = store.write(vec![RecordWrite {
-        expires_in: record.as_ref().map(|_| KEPT),
-        ..RecordWrite::new(key(job), WriteCondition::Always, record)
-    }]);
-    shared
-        .queue
-        .within_deadline("write state", write)
-        .await
-        .map(drop)
+    let expiry = record.as_ref().map(|_| KEPT);
+    let write = Write::raw(key(job), WriteCondition::Always, record);
+    store.write_one(write.expires_in(expiry)).await.map(drop)
 }
 
 async fn unmark(shared: &Shared, job: &RunningJob) {

@@ -2,30 +2,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Versioned, read_all};
-use crate::{
-    driver::{RecordKey, StateStore},
-    error::Result,
-    job::QueueName,
-    queue::Queue,
-    telemetry::unix_millis,
-};
+use crate::{error::Result, job::QueueName, queue::Queue};
 
 /// Workers report themselves at this interval.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(15);
 /// A worker that has not reported itself for this time counts as lost, in milliseconds: four intervals.
 const LOST_AFTER: u64 = 60_000;
 
-pub(crate) fn worker_key(id: &str) -> RecordKey {
-    RecordKey::new("worker", id)
-}
-
-/// Returns the time of the store, in milliseconds since the Unix epoch. Workers on machines with different clocks
-/// report themselves by it.
-pub(crate) async fn store_time(store: &dyn StateStore) -> Result<u64> {
-    let due = store.due(vec![worker_key("now")], Duration::ZERO);
-    Ok(unix_millis(due.await?.now))
-}
+/// The kind of the records.
+pub(super) const WORKER: &str = "worker";
 
 /// A worker, as it last reported itself. Times are in milliseconds since the Unix epoch, by the clock of the backend.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -56,22 +41,9 @@ pub struct WorkerInfo {
 }
 
 impl WorkerInfo {
-    pub(crate) fn is_lost(&self, now: u64) -> bool {
+    pub(super) fn is_lost(&self, now: u64) -> bool {
         self.reported_at.saturating_add(LOST_AFTER) < now
     }
-}
-
-/// Reads the reports of all workers with their keys, including lost ones. Leaves out those of versions that report
-/// something else.
-pub(crate) async fn reports(
-    store: &dyn StateStore,
-) -> Result<Vec<(String, Versioned<WorkerInfo>)>> {
-    let records = read_all(store, "worker").await?;
-    let reports = records.into_iter().filter_map(|(id, record)| {
-        let report = Versioned::decode_or_warn(&worker_key(&id), &record)?;
-        Some((id, report))
-    });
-    Ok(reports.collect())
 }
 
 impl Queue {
@@ -84,7 +56,7 @@ impl Queue {
     pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
         let store = self.store("listing workers")?;
         let (reports, now) = (
-            store.list_all::<WorkerInfo>("worker").await?,
+            store.list_all::<WorkerInfo>(WORKER).await?,
             store.now().await?,
         );
         let mut workers: Vec<_> = reports
