@@ -125,7 +125,7 @@ async fn call(kind: Kind, jobs: &mut [Waiting], members: Members) -> Option<JobR
     }
     let limit = jobs
         .iter()
-        .filter_map(|job| job.cx.plan().timeout)
+        .filter_map(|job| job.cx.timeout())
         .min()
         .unwrap_or(Duration::MAX);
     let handler = AssertUnwindSafe((kind.handler)(members)).catch_unwind();

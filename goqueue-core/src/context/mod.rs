@@ -131,6 +131,12 @@ impl JobContext {
         self.0.running.run_number() >= self.max_attempts()
     }
 
+    /// Returns the timeout of this run: that of the job or its type, or else the worker's. `None` if there is none.
+    #[must_use]
+    pub fn timeout(&self) -> Option<Duration> {
+        self.0.plan.timeout
+    }
+
     /// Returns the headers that were enqueued with the payload.
     #[must_use]
     pub fn headers(&self) -> &Headers {

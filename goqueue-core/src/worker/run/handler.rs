@@ -75,7 +75,7 @@ fn judge(shared: &Shared, context: &JobContext, answer: JobResult) -> Decision {
 /// Calls the middleware stack with the timeout, and catches panics. Returns `None` if the handler did not
 /// stop in time, or the worker was aborted.
 async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
-    let (running, limit) = (context.running(), context.plan().timeout);
+    let (running, limit) = (context.running(), context.timeout());
     let mut service = shared.run.service.clone();
     let request = JobRequest::new(context.clone());
     // Inside the block, to catch handlers that panic before their first await as well.
