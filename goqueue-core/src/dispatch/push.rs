@@ -63,14 +63,12 @@ impl Pushes {
         };
         // Callers that gave up already count their push as failed.
         state.pending.retain(|pending| !pending.caller.is_closed());
-        let (mut bytes, mut count) = (0, 0);
-        for pending in state.pending.iter().take(limits.jobs) {
-            bytes += pending.job.body.len();
-            if count > 0 && bytes > limits.bytes {
-                break;
-            }
-            count += 1;
-        }
+        let mut fits = limits.fitting();
+        let count = state
+            .pending
+            .iter()
+            .take_while(|one| fits(one.job.body.len()))
+            .count();
         let rest = state.pending.split_off(count);
         mem::replace(&mut state.pending, rest)
     }

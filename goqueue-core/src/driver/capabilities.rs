@@ -104,6 +104,18 @@ pub struct BatchLimits {
     pub single_pushes: usize,
 }
 
+impl BatchLimits {
+    /// Returns a test for the jobs of one push, in order: given the size of the next body, it says whether that job still
+    /// fits. The first one always does, and none after one that did not.
+    pub(crate) fn fitting(self) -> impl FnMut(usize) -> bool {
+        let (mut jobs, mut bytes) = (0, 0);
+        move |size| {
+            (jobs, bytes) = (jobs + 1, bytes + size);
+            jobs == 1 || (jobs <= self.jobs && bytes <= self.bytes)
+        }
+    }
+}
+
 /// Support for unique keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UniqueCapability {

@@ -178,15 +178,10 @@ impl Pass<'_> {
     /// Takes the jobs of the next push. A job that a crash could repeat is the last one of its ordering
     /// key, so that it has left the source before the next one can run.
     fn next_chunk(&self, pending: &mut Vec<Pending>) -> Vec<Pending> {
-        let limits = self.mover.target.capabilities().batch;
-        let (mut chunk, mut bytes, mut ended) = (Vec::new(), 0, HashSet::new());
+        let mut fits = self.mover.target.capabilities().batch.fitting();
+        let (mut chunk, mut ended) = (Vec::new(), HashSet::new());
         for (at, job) in mem::take(pending) {
-            if has_key(&job, &ended) {
-                pending.push((at, job));
-                continue;
-            }
-            bytes += job.body.len();
-            if !chunk.is_empty() && (chunk.len() >= limits.jobs || bytes > limits.bytes) {
+            if has_key(&job, &ended) || !fits(job.body.len()) {
                 pending.push((at, job));
                 continue;
             }

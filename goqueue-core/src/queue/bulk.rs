@@ -205,11 +205,9 @@ fn cut(
     left_over: &mut Option<Ready>,
     mut next: impl FnMut() -> Option<Ready>,
 ) -> Option<Chunk> {
-    let (mut chunk, mut bytes) = (Chunk::default(), 0);
+    let (mut chunk, mut fits) = (Chunk::default(), limits.fitting());
     while let Some((place, job)) = left_over.take().or_else(&mut next) {
-        bytes += job.body.len();
-        let fits = chunk.jobs.len() < limits.jobs && bytes <= limits.bytes;
-        if !fits && !chunk.jobs.is_empty() {
+        if !fits(job.body.len()) {
             *left_over = Some((place, job));
             break;
         }

@@ -105,12 +105,11 @@ impl Queue {
         }
         let (limits, mut results) = (self.capabilities().batch, Vec::with_capacity(jobs.len()));
         while !jobs.is_empty() {
-            let mut bytes = 0;
-            let fitting = jobs.iter().take(limits.jobs).take_while(|one| {
-                bytes += one.job.body.len();
-                bytes <= limits.bytes
-            });
-            let count = fitting.count().max(1);
+            let mut fits = limits.fitting();
+            let count = jobs
+                .iter()
+                .take_while(|one| fits(one.job.body.len()))
+                .count();
             let (sent, chunk): (Vec<_>, Vec<_>) = jobs
                 .drain(..count)
                 .map(|one| ((one.job.id, one.noted), one.job))

@@ -117,12 +117,9 @@ pub(crate) async fn store(
     let (driver, limits) = (queue.driver(), queue.capabilities().batch);
     let mut results = Vec::with_capacity(jobs.len());
     while !jobs.is_empty() {
-        let mut bytes = 0;
-        let fitting = jobs.iter().take(limits.jobs).take_while(|job| {
-            bytes += job.body.len();
-            bytes <= limits.bytes
-        });
-        let (chunk, rest) = jobs.split_at(fitting.count().max(1));
+        let mut fits = limits.fitting();
+        let (chunk, rest) =
+            jobs.split_at(jobs.iter().take_while(|job| fits(job.body.len())).count());
         let mut outcomes = driver.push_in(&mut connection, chunk).await?.into_iter();
         for job in chunk {
             let outcome = outcomes.next().ok_or_else(|| driver.unanswered())?;
