@@ -12,6 +12,7 @@ use super::{
     BatchId, BatchStart, BatchState,
     cleanup::{KEEP_CANCELLED, KEEP_PENDING},
     definition::{Listed, StoredJob},
+    graph::MAX_JOBS,
     graph::NodeState,
     head::{CALLBACKS, CANCEL_WAIT, Head, Kind},
     ledger::Ledger,
@@ -24,7 +25,6 @@ use crate::{
     job::{Envelope, JobId, QueueName, membership::Role},
     queue::Queue,
     store::{Versioned, Write},
-    workflow::MAX_JOBS,
 };
 
 /// How many workflows of an earlier release are searched for a job: those that were begun last before its id was made.

@@ -12,6 +12,9 @@ use super::{
 };
 use crate::job::{JobId, QueueName};
 
+/// The maximum number of jobs of a workflow. Batches into which they fan out do not count.
+pub const MAX_JOBS: usize = 10_000;
+
 /// The state of one job of a workflow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

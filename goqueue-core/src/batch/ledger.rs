@@ -15,8 +15,8 @@ use crate::{
     driver::RecordKey,
     error::{Error, Result},
     queue::Queue,
-    retry::hash,
     store::{Clock, Combiner, Entry, Reading, Store},
+    system::hash,
 };
 
 /// How long a head that was read counts as current. A cancellation takes this long to be noticed.

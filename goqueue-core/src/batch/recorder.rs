@@ -10,8 +10,7 @@ use super::{BatchId, documents::PART, ledger::Ledger, marks::Mark};
 use crate::{
     context::RunningJob,
     error::Result,
-    job::membership::Role,
-    outcome::StoredValue,
+    job::{StoredValue, membership::Role},
     retry::TransientBackoff,
     store::Write,
     telemetry::JobOutcome,

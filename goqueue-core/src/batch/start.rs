@@ -17,7 +17,7 @@ use super::{
     marks::Mark,
 };
 use crate::{
-    context::JobContext,
+    context::{Attachment, JobContext},
     driver::RecordKey,
     error::Result,
     job::{
@@ -27,6 +27,12 @@ use crate::{
     store::Write,
     worker::Decision,
 };
+
+/// The batch that a job has created, for its outcome.
+#[derive(Debug)]
+pub(crate) struct Unpacked(pub(crate) BatchId);
+
+impl Attachment for Unpacked {}
 
 /// Begins the ordering key of the jobs of a schedule that run one after the other.
 pub(crate) const IN_TURN: &str = "schedule ";
@@ -102,9 +108,7 @@ impl BatchStart {
             let write = Write::set(turn, &Turn { id }).expires_in(keep);
             ledger.store()?.write_one(write).await?;
         }
-        if let Some(tracked) = context.running().tracked() {
-            tracked.started_batch(id);
-        }
+        context.running().attachments.add(Box::new(Unpacked(id)));
         Ok(Decision::succeeded())
     }
 

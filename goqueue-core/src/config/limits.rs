@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::{ConfigError, bare};
-use crate::limit::{Limit, Rate, check_all};
+use super::{
+    ConfigError, bare,
+    limit::{Limit, check_all},
+    rate::Rate,
+};
 
 #[derive(Deserialize)]
 #[serde(

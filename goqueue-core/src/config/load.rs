@@ -23,7 +23,7 @@ use super::{
     settings::{Sources, leaves},
     unexpanded,
 };
-use crate::{driver, error::Result};
+use crate::{driver::tables as driver_tables, error::Result};
 
 const PREFIX: &str = "GOQUEUE_";
 /// Variables that are not settings: those of the tests and of the dashboard.
@@ -226,12 +226,12 @@ fn finish(
 
 /// Returns the keys of all tables.
 fn tables() -> impl Iterator<Item = &'static str> {
-    TABLES.into_iter().chain(driver::tables())
+    TABLES.into_iter().chain(driver_tables())
 }
 
 /// Moves the tables of the drivers out of `value`. Each driver deserializes its own when it connects.
 fn take_driver_tables(value: &mut Value, origin: Origin<'_>) -> Result<DriverTables, ConfigError> {
-    let (mut taken, drivers) = (BTreeMap::new(), driver::tables());
+    let (mut taken, drivers) = (BTreeMap::new(), driver_tables());
     let Some(settings) = value.as_object_mut() else {
         return Ok(DriverTables(taken));
     };

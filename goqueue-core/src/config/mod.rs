@@ -1,11 +1,10 @@
 //! Configuration from a TOML file and `GOQUEUE_*` variables.
 
-mod duration;
-mod error;
+pub(crate) mod limit;
 mod limits;
 mod load;
+pub(crate) mod rate;
 mod raw;
-mod secrets;
 mod settings;
 mod text;
 
@@ -17,17 +16,17 @@ use serde_json::Value;
 use crate::{
     dead_letter::DeadLetterMode,
     driver::DriverUrl,
-    error::{Error, Result},
-    job::QueueName,
-    limit::Limit,
+    error::{Error, Result, secrets},
+    job::{QueueName, duration},
     retry::RetryPolicy,
 };
 
+pub use crate::error::config::ConfigError;
 pub use duration::{
     deserialize as deserialize_duration, option as deserialize_duration_opt,
     parse as parse_duration, warning as duration_warning,
 };
-pub use error::ConfigError;
+use limit::Limit;
 pub use secrets::redact;
 pub use settings::Setting;
 pub(crate) use text::bare;

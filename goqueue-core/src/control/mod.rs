@@ -1,11 +1,11 @@
-//! Pausing queues, and cancelling jobs or running them now. The public types are exported by [`state`](crate::state).
+//! Pausing queues, cancelling and replacing jobs, and requeueing dead letters. The public types are exported by [`state`](crate::state).
 
 mod cancel;
+mod inspect;
 mod pause;
 pub(crate) mod replaced;
 mod requeue;
 mod review;
-mod run_now;
 pub(crate) mod watch;
 
 pub use cancel::MAX_CANCELLED;

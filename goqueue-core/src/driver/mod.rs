@@ -110,7 +110,7 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
         } else {
             "enqueue_in"
         };
-        Err(crate::Error::Unsupported { driver, capability })
+        Err(crate::error::Error::Unsupported { driver, capability })
     }
 
     /// Takes ready jobs of each queue, up to its limit, under a lease, and increments their

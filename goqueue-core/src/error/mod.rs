@@ -1,13 +1,16 @@
 //! The error type of goqueue.
 
+pub(crate) mod bulk;
+pub(crate) mod config;
+pub(crate) mod secrets;
+
 use std::{fmt, sync::Arc, time::Duration};
 
+use self::{bulk::BulkError, config::ConfigError};
 use crate::{
     batch::{BatchId, BatchStatus},
-    config::ConfigError,
     job::JobId,
-    queue::BulkError,
-    state::JobStatus,
+    outcome::JobStatus,
 };
 
 /// Any boxed error, as used by tower and many other libraries.

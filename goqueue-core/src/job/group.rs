@@ -5,10 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{JobOptions, check_key};
-use crate::{
-    config::parse_duration,
-    error::{Error, Result},
-};
+use crate::error::{Error, Result};
 
 /// The concurrency of a group that sets none.
 pub const DEFAULT_GROUP_CONCURRENCY: u32 = 100;
@@ -72,7 +69,7 @@ pub(crate) fn parse_group_rate(text: &str) -> Result<(u32, Duration)> {
         } else {
             ""
         };
-        let time = parse_duration(&format!("{one}{time}"))?;
+        let time = super::duration::parse(&format!("{one}{time}"))?;
         Some((starts.trim().parse().ok()?, time))
     });
     let times = Duration::from_millis(1)..=Duration::from_secs(7 * 86_400);

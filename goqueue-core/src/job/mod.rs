@@ -1,5 +1,7 @@
 //! Jobs, their stored form, and the results of handlers.
 
+pub(crate) mod duration;
+pub(crate) mod enqueued;
 mod envelope;
 mod error;
 mod group;
@@ -11,6 +13,7 @@ mod options;
 mod priority;
 mod route;
 mod unique;
+pub(crate) mod value;
 
 use std::future::Future;
 
@@ -18,6 +21,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{context::JobContext, schedule::Declared};
 
+pub(crate) use enqueued::Enqueued;
 pub(crate) use envelope::{BATCH, BATCH_KEY, GROUP, Remains, TRACKED};
 pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARENT};
 pub use error::{JobError, JobErrorKind, JobResult};
@@ -33,6 +37,7 @@ pub use priority::Priority;
 pub use route::{GroupId, GroupRoute, Route};
 pub use unique::key_of_type;
 pub(crate) use unique::note_shared_key;
+pub(crate) use value::StoredValue;
 
 /// A job type: a payload that serializes to JSON, with a stable name.
 ///

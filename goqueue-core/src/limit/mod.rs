@@ -8,20 +8,17 @@ mod admin;
 mod allowance;
 mod backlog;
 mod catalog;
-mod definition;
 mod permit;
 mod pool;
-mod rate;
 mod reserve;
 mod share;
 mod usage;
 mod worker;
 
+pub use crate::config::{limit::Limit, rate::Rate};
 pub use admin::{LimitHolder, LimitInfo};
-pub use definition::Limit;
-pub use rate::Rate;
 
-pub(crate) use definition::check_all;
+use crate::config::{limit::check_all, rate};
 use permit::Permit;
 pub(crate) use worker::Limits;
 

@@ -2,8 +2,11 @@
 
 use serde::Serialize;
 
-use super::{Progress, StoredValue};
-use crate::{context::JobContext, job::JobError};
+use super::Progress;
+use crate::{
+    context::JobContext,
+    job::{JobError, StoredValue},
+};
 
 impl JobContext {
     /// Stores a value as the result of the job, up to [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) bytes as JSON. It is kept if the job is

@@ -6,11 +6,10 @@ mod job_ref;
 pub(crate) mod read_ahead;
 mod record;
 pub(crate) mod recorder;
-mod value;
+mod run_now;
 
 pub use details::JobDetails;
 pub use job_ref::{Cancelled, JobRef, JobStatus};
+pub use record::Progress;
 pub(crate) use record::Tracked;
 use record::{JobRecord, Outcome, outcome_key};
-pub use record::{MAX_OUTPUT, Progress};
-pub(crate) use value::StoredValue;

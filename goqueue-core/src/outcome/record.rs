@@ -11,16 +11,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::sync::Notify;
 
-use super::StoredValue;
 use crate::{
     dead_letter::DeadReason,
     driver::{Record, RecordKey, RecordWrite},
-    job::{JobError, JobId, QueueName, membership::BatchId},
+    job::{JobError, JobId, QueueName, StoredValue, membership::BatchId},
     store::{Versioned, Write},
 };
-
-/// The maximum size of an output as JSON, in bytes: 48 KiB.
-pub const MAX_OUTPUT: usize = 48 * 1024;
 
 /// The maximum length of the text of a [`Progress`] in bytes.
 const MAX_TEXT: usize = 1024;

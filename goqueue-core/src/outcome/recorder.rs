@@ -14,6 +14,7 @@ use tokio::{
 
 use super::{JobRecord, Outcome, Tracked, outcome_key, read_ahead::WithoutRecord};
 use crate::{
+    batch::start::Unpacked,
     context::{Attachment, JobContext, RunningJob, StopReason},
     driver::{RecordWrite, Verdict},
     error::{Error, Result},
@@ -35,7 +36,7 @@ impl Attachment for Tracked {}
 
 impl RunningJob {
     /// Returns what to report about the job. `None` if nothing is kept.
-    pub(crate) fn tracked(&self) -> Option<&Tracked> {
+    pub(super) fn tracked(&self) -> Option<&Tracked> {
         self.attachments.get()
     }
 }
@@ -230,6 +231,9 @@ async fn keep_to_stored(
 fn write_of(run: &Run) -> Option<RecordWrite> {
     let running = &run.running;
     let outcome = outcome_of(&run.decision, running.attempt());
+    if let Some(Unpacked(batch)) = running.attachments.get() {
+        running.tracked()?.started_batch(*batch);
+    }
     Some(running.tracked()?.end(running.lease().id, outcome))
 }
 

@@ -12,34 +12,9 @@ use super::{
 use crate::{
     driver::{NewJob, PushOutcome},
     error::Result,
-    job::{DEFAULT_QUEUE, Job, JobId, JobOptions, key_of_type},
+    job::{DEFAULT_QUEUE, Enqueued, Job, JobId, JobOptions, key_of_type},
     retry::RetryPolicy,
 };
-
-/// The result of enqueuing a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Enqueued {
-    /// The job was stored under this id.
-    Stored(JobId),
-    /// The job was not stored, since the job with this id holds its unique key.
-    Duplicate(JobId),
-}
-
-impl Enqueued {
-    /// Returns the id of the stored or the existing job.
-    #[must_use]
-    pub fn id(&self) -> JobId {
-        match *self {
-            Enqueued::Stored(id) | Enqueued::Duplicate(id) => id,
-        }
-    }
-
-    /// Returns whether the job was a duplicate and was not stored.
-    #[must_use]
-    pub fn is_duplicate(&self) -> bool {
-        matches!(self, Enqueued::Duplicate(_))
-    }
-}
 
 /// A builder for enqueuing a job. Awaiting it stores the job.
 ///
@@ -131,7 +106,7 @@ macro_rules! setters {
             }
 
             /// Sets the priority within the queue.
-            pub fn priority(mut self, priority: $crate::Priority) -> Self {
+            pub fn priority(mut self, priority: $crate::job::Priority) -> Self {
                 self.over.options.priority = Some(priority);
                 self
             }
@@ -233,7 +208,7 @@ macro_rules! enqueue_in_setters {
         }
 
         /// Sets the priority within the queue.
-        pub fn priority(self, priority: $crate::Priority) -> Self {
+        pub fn priority(self, priority: $crate::job::Priority) -> Self {
             self.map(|enqueue| enqueue.priority(priority))
         }
 
@@ -269,7 +244,7 @@ macro_rules! enqueue_in_setters {
         }
 
         /// Sets the retry policy.
-        pub fn retry(self, policy: $crate::RetryPolicy) -> Self {
+        pub fn retry(self, policy: $crate::retry::RetryPolicy) -> Self {
             self.map(|enqueue| enqueue.retry(policy))
         }
     };

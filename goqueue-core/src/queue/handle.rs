@@ -10,7 +10,7 @@ use super::{Inner, Queue};
 
 /// The methods of a [`Queue`] for transactions. Call them on the queue.
 #[derive(Clone, Debug)]
-pub struct Transactional(pub(super) Arc<Inner>);
+pub struct Transactional(pub(crate) Arc<Inner>);
 
 impl Transactional {
     pub(crate) fn to_queue(&self) -> Queue {
@@ -19,7 +19,7 @@ impl Transactional {
 }
 
 impl Queue {
-    pub(super) fn of(inner: Arc<Inner>) -> Self {
+    pub(crate) fn of(inner: Arc<Inner>) -> Self {
         Self {
             handle: Transactional(inner),
         }

@@ -17,7 +17,7 @@ use crate::{
         Envelope, Job,
         membership::{BatchId, Membership},
     },
-    retry::hash,
+    system::hash,
 };
 
 /// A job for a batch or workflow: any [`Job`], or one with options, as [`Queue::enqueue`] returns it before it is awaited.

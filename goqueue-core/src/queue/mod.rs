@@ -5,7 +5,6 @@ mod enqueue;
 pub(crate) mod handle;
 mod health;
 mod hook;
-mod inspect;
 mod members;
 mod payload;
 mod replace;
@@ -17,15 +16,16 @@ use std::sync::Arc;
 
 use crate::{
     config::Config,
-    driver::{Capabilities, Driver, DriverUrl, Inspect, StateStore},
+    driver::{Capabilities, Driver, DriverUrl, StateStore},
     error::{Error, Result},
     job::Job,
     store::{Combiners, within},
 };
 
-pub use bulk::{BulkError, EnqueueAll};
+pub use crate::{error::bulk::BulkError, job::enqueued::Enqueued};
+pub use bulk::EnqueueAll;
+pub use enqueue::Enqueue;
 pub(crate) use enqueue::setters;
-pub use enqueue::{Enqueue, Enqueued};
 pub use health::QueueHealth;
 pub use hook::{EnqueueHook, EnqueuedJob, HookFn, IncomingJob, hook_fn};
 pub use members::IntoEnqueue;
@@ -50,8 +50,8 @@ pub struct Queue {
 }
 
 #[derive(Clone, Debug)]
-struct Inner {
-    driver: Arc<dyn Driver>,
+pub(crate) struct Inner {
+    pub(crate) driver: Arc<dyn Driver>,
     /// The backend with the state store, if it is another one.
     state: Option<Arc<dyn Driver>>,
     config: Config,
@@ -213,16 +213,6 @@ impl Queue {
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.0.config
-    }
-
-    /// Returns the administrative calls. Unlike those of the driver itself, they lift the cancellations of dead letters
-    /// that they requeue.
-    ///
-    /// # Errors
-    /// [`Error::Unsupported`] if the backend has none.
-    pub fn inspect(&self) -> Result<&dyn Inspect> {
-        self.0.of_driver()?;
-        Ok(&*self.0)
     }
 
     /// Checks that the backend is reachable, with the enqueue timeout.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     error::{Error, Result},
     job::JobId,
+    system::hash,
 };
 
 pub(crate) use jitter::jitter;
@@ -169,18 +170,6 @@ fn unit_interval(job: JobId, attempt: u32) -> f64 {
 pub(crate) fn fraction(hash: u64) -> f64 {
     // A double holds exactly 53 bits.
     (hash >> 11) as f64 / (1u64 << 53) as f64
-}
-
-/// Hashes words with the finalizer of SplitMix64 (Steele, Lea and Flood, "Fast splittable pseudorandom
-/// number generators", 2014). The result is the same in every version.
-pub(crate) fn hash(words: impl IntoIterator<Item = u64>) -> u64 {
-    const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
-    words.into_iter().fold(0, |hash, word| {
-        let mut x = (hash ^ word).wrapping_add(GOLDEN_GAMMA);
-        x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        x ^ (x >> 31)
-    })
 }
 
 #[cfg(test)]

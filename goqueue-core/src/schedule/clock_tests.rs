@@ -9,7 +9,7 @@ use jiff::{
 };
 
 use super::{CatchUp, Schedule};
-use crate::retry::hash;
+use crate::system::hash;
 
 const QUARTER: i64 = 900;
 /// The seconds that are checked on each side of a change.

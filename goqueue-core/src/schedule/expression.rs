@@ -83,7 +83,7 @@ pub(super) fn zone(system: &TimeZoneDatabase, name: &str) -> Option<TimeZone> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Schedule;
+    use crate::schedule::Schedule;
 
     #[test]
     fn other_spellings_have_the_same_times() {

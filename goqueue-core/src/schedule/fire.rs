@@ -19,7 +19,7 @@ use crate::{
     outcome::JobStatus,
     queue::{Enqueued, Prepared, Queue, push},
     store::{Store, Versioned},
-    telemetry::unix_millis,
+    system::unix_millis,
     worker::panic_message,
 };
 

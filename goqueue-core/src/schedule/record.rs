@@ -6,8 +6,9 @@ use super::{CatchUp, Due, Schedule, Slot, timetable::Timetable};
 use crate::{
     driver::{self, RecordKey},
     job::{JobId, QueueName, membership::BatchId},
-    retry::{fraction, hash, whole_millis},
+    retry::{fraction, whole_millis},
     store::Write,
+    system::hash,
 };
 
 /// How long a worker that fires a schedule has for it, before another one may try.

@@ -4,6 +4,7 @@
 pub use crate::{
     attempts::FailedAttempt,
     control::{MAX_CANCELLED, Pause, PauseInfo},
-    outcome::{Cancelled, JobDetails, JobRef, JobStatus, MAX_OUTPUT, Progress},
+    job::value::MAX_OUTPUT,
+    outcome::{Cancelled, JobDetails, JobRef, JobStatus, Progress},
     worker::monitor::info::WorkerInfo,
 };

@@ -12,7 +12,7 @@ use super::{Pages, READ, Reading, Store, Versioned, Write};
 use crate::{
     driver::{Record, RecordKey, WriteCondition},
     error::Result,
-    telemetry::unix_millis,
+    system::unix_millis,
 };
 
 const DAY: Duration = Duration::from_secs(24 * 3600);

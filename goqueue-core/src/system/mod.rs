@@ -5,7 +5,7 @@
 #[cfg(feature = "simulation")]
 mod simulated;
 
-use std::time::SystemTime;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use uuid::Uuid;
 
@@ -24,7 +24,7 @@ pub fn now() -> SystemTime {
 
 /// Returns the time of the wall clock, in milliseconds since the Unix epoch.
 pub(crate) fn now_millis() -> u64 {
-    crate::telemetry::unix_millis(now())
+    unix_millis(now())
 }
 
 /// Returns a UUID of version 7 that sorts after all earlier ones of this process.
@@ -43,4 +43,24 @@ pub(crate) fn random_uuid() -> Uuid {
         return id;
     }
     Uuid::new_v4()
+}
+
+/// Returns milliseconds since the Unix epoch; zero for earlier times.
+pub(crate) fn unix_millis(time: SystemTime) -> u64 {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    // In 64 bits for speed, since it runs for every job.
+    let whole = since.as_secs().saturating_mul(1_000);
+    whole.saturating_add(since.subsec_millis().into())
+}
+
+/// Hashes words with the finalizer of SplitMix64 (Steele, Lea and Flood, "Fast splittable pseudorandom
+/// number generators", 2014). The result is the same in every version.
+pub(crate) fn hash(words: impl IntoIterator<Item = u64>) -> u64 {
+    const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
+    words.into_iter().fold(0, |hash, word| {
+        let mut x = (hash ^ word).wrapping_add(GOLDEN_GAMMA);
+        x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        x ^ (x >> 31)
+    })
 }

@@ -8,7 +8,7 @@ use std::{
 use tokio::time::Instant;
 use uuid::{Builder, Uuid};
 
-use crate::retry::hash;
+use super::hash;
 
 struct Simulated {
     seed: u64,

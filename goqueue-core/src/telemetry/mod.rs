@@ -2,8 +2,6 @@
 
 mod job_metrics;
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 pub use job_metrics::{JobMetrics, JobOutcome};
 
 /// Names of tracing spans.
@@ -165,12 +163,4 @@ pub mod log_target {
     pub const PARTITION_LEASE_STORE: &str = "goqueue::log::partition_lease_store";
     pub const SUBSCRIBER_HEARTBEAT_STORE: &str = "goqueue::log::subscriber_heartbeat_store";
     pub const TRANSACTIONS: &str = "goqueue::log::transactions";
-}
-
-/// Returns milliseconds since the Unix epoch; zero for earlier times.
-pub(crate) fn unix_millis(time: SystemTime) -> u64 {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    // In 64 bits for speed, since it runs for every job.
-    let whole = since.as_secs().saturating_mul(1_000);
-    whole.saturating_add(since.subsec_millis().into())
 }

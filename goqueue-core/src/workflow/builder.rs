@@ -9,7 +9,7 @@ use crate::{
     batch::{
         BatchId, BatchStart,
         definition::{Definition, Options, StoredJob, option_setters},
-        graph::{Graph, Node},
+        graph::{Graph, MAX_JOBS, Node},
         head::{CALLBACKS, Kind},
         ledger::Ledger,
     },
@@ -18,9 +18,6 @@ use crate::{
     queue::{Due, Enqueue, IntoEnqueue, Overrides, Queue, setters},
     retry::RetryPolicy,
 };
-
-/// The maximum number of jobs of a workflow. Batches into which they fan out do not count.
-pub const MAX_JOBS: usize = 10_000;
 
 /// A builder for a workflow, from [`Queue::workflow`].
 #[must_use = "call `enqueue` to create the workflow"]

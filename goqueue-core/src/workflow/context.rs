@@ -12,8 +12,7 @@ use crate::{
         marks::Mark,
     },
     context::JobContext,
-    job::{JobError, membership::Role},
-    outcome::StoredValue,
+    job::{JobError, StoredValue, membership::Role},
 };
 
 impl JobContext {

@@ -1,10 +1,7 @@
 //! Limits in files and variables.
 
 use super::tests::{from_environment, message, variables};
-use crate::{
-    Config,
-    limit::{Limit, Rate},
-};
+use crate::config::{Config, limit::Limit, rate::Rate};
 
 #[test]
 fn a_limit_is_the_same_in_a_file_and_in_variables() {

@@ -3,10 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use super::tests::{from_environment, message, variables};
-use crate::{
-    Config,
-    config::{duration_warning, parse_duration},
-};
+use crate::config::{Config, duration_warning, parse_duration};
 
 #[test]
 fn a_variable_means_the_same_in_each_spelling() {

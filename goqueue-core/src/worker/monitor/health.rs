@@ -52,14 +52,14 @@ impl HealthCell {
         }
     }
 
-    pub(crate) fn bad(&self, error: &crate::Error) {
+    pub(crate) fn bad(&self, error: &crate::error::Error) {
         if self.change(HealthStatus::Unhealthy, Some(error)) != HealthStatus::Unhealthy {
             tracing::warn!(%error, "backend is unreachable; retrying with backoff");
         }
     }
 
     /// Sets the status and returns the previous one.
-    fn change(&self, to: HealthStatus, error: Option<&crate::Error>) -> HealthStatus {
+    fn change(&self, to: HealthStatus, error: Option<&crate::error::Error>) -> HealthStatus {
         let mut state = self.lock();
         if let Some(error) = error {
             state.last_error = Some(error.to_string());

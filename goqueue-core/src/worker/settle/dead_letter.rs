@@ -8,7 +8,7 @@ use crate::{
     dead_letter::{DeadLetter, DeadLetterMode, DeadLetters, DeadReason},
     job::Remains,
     retry::TransientBackoff,
-    telemetry::unix_millis,
+    system::unix_millis,
     worker::Shared,
 };
 

@@ -7,7 +7,8 @@ use tokio::time::Instant;
 use crate::{
     context::{JobContext, RunningJob},
     driver::Settlement,
-    telemetry::{JobMetrics, unix_millis},
+    system::unix_millis,
+    telemetry::JobMetrics,
     worker::{Decision, Shared},
 };
 

@@ -2,8 +2,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::Rate;
-use crate::{config::ConfigError, job::QueueName};
+use super::rate::Rate;
+use crate::{error::config::ConfigError, job::QueueName};
 
 /// A limit on the jobs of some queues, counted together over all workers. It needs a concurrency, a rate, or both.
 ///
@@ -54,12 +54,12 @@ impl Limit {
         self
     }
 
-    pub(super) fn covers(&self, queue: &QueueName) -> bool {
+    pub(crate) fn covers(&self, queue: &QueueName) -> bool {
         self.queues.iter().any(|name| name == queue.as_str())
     }
 
     /// Checks this limit by itself, and against those of `others` with another name.
-    pub(super) fn check(
+    pub(crate) fn check(
         &self,
         name: &str,
         others: &BTreeMap<String, Self>,

@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// The longest window of a rate, and the longest hold.
-pub(super) const LONGEST: Duration = Duration::from_secs(366 * 24 * 3600);
+pub(crate) const LONGEST: Duration = Duration::from_secs(366 * 24 * 3600);
 
 const FORM: &str =
     r#"at least 1 start per window of 1ms to 366 days, such as "10/s", "90/10s" or "1000/1h""#;

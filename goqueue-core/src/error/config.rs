@@ -5,9 +5,9 @@ use super::secrets::redact;
 /// An invalid setting: its key, where it was set, and the problem.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ConfigError {
-    pub(super) key: String,
-    pub(super) origin: Option<String>,
-    pub(super) problem: String,
+    pub(crate) key: String,
+    pub(crate) origin: Option<String>,
+    pub(crate) problem: String,
 }
 
 impl ConfigError {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 /// Returns whether messages must not quote the value of this key. A URL may contain a password.
-pub(super) fn is_secret(key: &str) -> bool {
+pub(crate) fn is_secret(key: &str) -> bool {
     let last = key.rsplit('.').next().unwrap_or(key);
     [
         "driver",

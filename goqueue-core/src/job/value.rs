@@ -1,8 +1,10 @@
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 
-use super::MAX_OUTPUT;
-use crate::job::{JobError, to_json};
+use super::{JobError, to_json};
+
+/// The maximum size of an output as JSON, in bytes: 48 KiB.
+pub const MAX_OUTPUT: usize = 48 * 1024;
 
 /// A value of a handler: an output, or the result of a step. `what` names it in errors, which are permanent.
 #[derive(Serialize, Deserialize)]

@@ -4,24 +4,36 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use super::{Inner, Queue};
+use super::requeue;
 use crate::{
     batch::{purge::purge, removal},
-    control::requeue,
     driver::{
         DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, QuickStats,
         Removal, Selection,
     },
     error::{Error, Result},
     job::{JobId, QueueName},
+    queue::{Inner, Queue},
 };
+
+impl Queue {
+    /// Returns the administrative calls. Unlike those of the driver itself, they lift the cancellations of dead letters
+    /// that they requeue.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] if the backend has none.
+    pub fn inspect(&self) -> Result<&dyn Inspect> {
+        self.0.of_driver()?;
+        Ok(&*self.0)
+    }
+}
 
 impl Inner {
     fn to_queue(&self) -> Queue {
         Queue::of(Arc::new(self.clone()))
     }
 
-    pub(super) fn of_driver(&self) -> Result<&dyn Inspect> {
+    fn of_driver(&self) -> Result<&dyn Inspect> {
         self.driver.inspect().ok_or_else(|| Error::Unsupported {
             driver: self.driver.capabilities().driver,
             capability: "inspection",
