@@ -11,7 +11,7 @@ const SOON: Duration = Duration::from_millis(100);
 
 /// Limits how many jobs of a key run at once: one per customer, or three per printer. A job that is
 /// expected to start within 100 ms, or within the shortest delay that the backend supports, waits in the
-/// worker. The others are snoozed, so they occupy no worker slot and use no attempt.
+/// worker, for at most a tenth of its timeout. The others are snoozed, so they occupy no worker slot and use no attempt.
 ///
 /// By default the key is the job name. Only the jobs of this worker are counted; a
 /// [`Limit`](goqueue_core::limit::Limit) counts those of all. To run the jobs of a key one at a time and in order
@@ -65,8 +65,10 @@ impl ConcurrencyLimitLayer {
 
     pub(super) fn patience(&self, request: &JobRequest) -> Patience {
         let backend = request.context().queue_handle().capabilities();
+        // The wait counts towards the timeout of the job.
+        let timeout = request.context().timeout().unwrap_or(Duration::MAX);
         Patience {
-            here: backend.delay.granularity.max(SOON),
+            here: backend.delay.granularity.max(SOON).min(timeout / 10),
             away: self.snooze,
         }
     }

@@ -77,6 +77,17 @@ async fn a_rate_limit_passes_the_answer_on() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_wait_for_a_slot_does_not_use_up_a_short_timeout() {
+    let queue = memory();
+    queue.enqueue(Act::Sleep(10)).await.unwrap();
+    let short = queue.enqueue(Act::Succeed).max_attempts(1);
+    short.timeout(Duration::from_millis(50)).await.unwrap();
+    let layer = ConcurrencyLimitLayer::new(1).snooze_for(SECOND);
+    let seen = serve(&queue, 100, |worker| worker.layer(layer)).await;
+    assert_eq!((seen.count("succeeded"), seen.count("dead")), (2, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_more_jobs_of_a_key_run_at_once() {
     let queue = memory();
     for customer in [Some("a"), Some("b"), None] {
