@@ -12,13 +12,14 @@ use super::{
     BatchEnd, BatchState,
     definition::StoredJob,
     head::{CALLBACKS, Head, Kind},
-    ledger::{CHUNK, Ledger, random},
+    ledger::{CHUNK, Ledger},
     marks::Mark,
 };
 use crate::{
     error::Result,
     job::membership::Role,
     store::{Entry, Write},
+    system::random_number,
 };
 
 /// Changes a head, and returns whether to repair. Called again after a conflict.
@@ -134,7 +135,7 @@ impl Ledger {
     }
 
     async fn change_and_push(&self, change: Change<'_>) -> Result<Option<Head>> {
-        let token = random();
+        let token = random_number();
         let (mut head, mut released) = self.decide(token, change).await?;
         while !released.is_empty() {
             let marks = match self.push_dependents(&released).await {
@@ -155,7 +156,7 @@ impl Ledger {
                 head.senders.retain(|sender| *sender != token);
                 false
             };
-            (head, released) = self.decide(random(), &pushed).await?;
+            (head, released) = self.decide(random_number(), &pushed).await?;
         }
         Ok(head)
     }

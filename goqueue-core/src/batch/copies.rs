@@ -102,12 +102,12 @@ impl Ledger {
     /// Deletes the choices. Returns false if some are left.
     pub(super) async fn delete_copies(&self, head: &Head) -> Result<bool> {
         let (store, prefix) = (self.store()?, self.copy_key("").id);
-        let (mut pages, mut lists) = (Pages::after(prefix.clone(), CHUNK), 0);
+        let mut pages = Pages::after(prefix.clone(), CHUNK);
         while head.added > 0 && pages.position().is_some_and(|id| id.starts_with(&prefix)) {
-            if lists == MAX_LISTS {
+            if pages.read == MAX_LISTS {
                 return Ok(false);
             }
-            lists += 1;
+
             let listed = pages.next(|page| store.list(COPY, page)).await?;
             let mut keys: Vec<_> = listed.into_iter().flatten().map(|(key, _)| key).collect();
             keys.retain(|key| key.id.starts_with(&prefix));

@@ -10,7 +10,7 @@ use super::{
     graph::Graph,
     head::{CALLBACKS, Head, Kind},
     keys,
-    ledger::{Ledger, MAX_RANDOM},
+    ledger::Ledger,
 };
 use crate::{
     error::{Error, Result},
@@ -19,6 +19,7 @@ use crate::{
         membership::{JobCopy, Membership, Role},
     },
     queue::{Enqueue, Queue},
+    system::MAX_RANDOM,
     telemetry::span,
 };
 

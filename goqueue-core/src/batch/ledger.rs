@@ -31,7 +31,7 @@ pub(crate) struct Ledger {
     pub(crate) id: BatchId,
     clock: Clock,
     recent: Mutex<Option<(Instant, Option<Arc<Head>>)>>,
-    reading: tokio::sync::Mutex<()>,
+    reading: Combiner<(), Option<Arc<Head>>>,
     graph: OnceCell<Graph>,
     pub(super) numbering: Combiner<u64, u64>,
     pub(super) enlisting: Combiner<Vec<u64>, ()>,
@@ -48,7 +48,7 @@ impl Ledger {
             id,
             clock: clock.clone(),
             recent: Mutex::default(),
-            reading: tokio::sync::Mutex::default(),
+            reading: Combiner::default(),
             graph: OnceCell::new(),
             numbering: Combiner::default(),
             enlisting: Combiner::default(),
@@ -129,13 +129,14 @@ impl Ledger {
 
     /// Reads the head unless that was done just now. Concurrent callers share the read.
     pub(super) async fn recent_head(&self) -> Result<Option<Arc<Head>>> {
-        let read = async {
-            let _reading = self.reading.lock().await;
-            match self.cached_head() {
-                Some(head) => Ok(Some(head)),
-                None => self.head().await,
-            }
+        let serve = |callers: Vec<()>| async move {
+            let head = match self.cached_head() {
+                Some(head) => Some(head),
+                None => self.head().await?,
+            };
+            Ok(vec![head; callers.len()])
         };
+        let read = self.reading.submit((), serve);
         self.store()?.within("read state", read).await
     }
 
@@ -179,11 +180,4 @@ impl Ledger {
         };
         self.graph.get_or_try_init(read).await
     }
-}
-
-/// The largest random number. Readers of JSON keep it exact.
-pub(super) const MAX_RANDOM: u64 = (1 << 53) - 1;
-
-pub(super) fn random() -> u64 {
-    crate::system::random_uuid().as_u64_pair().1 & MAX_RANDOM
 }

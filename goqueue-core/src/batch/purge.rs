@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::removal::{Announced, has_batches};
 use crate::{
     driver::{
-        ExportedJob, Inspect, InspectCapability, JobState, QueueShare, Removal, ReserveRequest,
-        Settlement, Transfer, Verdict,
+        ExportedJob, Inspect, JobState, QueueShare, Removal, ReserveRequest, Settlement, Transfer,
+        Verdict,
     },
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
@@ -36,7 +36,7 @@ pub(crate) async fn purge(queue: &Queue, inspect: &dyn Inspect, name: &QueueName
         return inspect.purge(name).await;
     };
     let (started, stats) = (now_millis(), inspect.quick_stats(name).await?.stats);
-    let can_list = queue.capabilities().inspect == InspectCapability::Full;
+    let can_list = queue.can_look_up();
     let can_read_all = can_list || stats.scheduled == 0;
     if (stats.ready + stats.scheduled > FEW || !can_read_all) && !has_batches(store).await? {
         return inspect.purge(name).await;

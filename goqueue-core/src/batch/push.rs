@@ -12,7 +12,7 @@ use super::{
     BatchId,
     definition::StoredJob,
     head::{Head, Kind},
-    ledger::{Ledger, random},
+    ledger::Ledger,
     marks::Mark,
 };
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, membership::Role},
     queue::{Enqueued, Prepared},
-    system::now_millis,
+    system::{now_millis, random_number},
 };
 
 /// How long to wait for the key of a running job of a cancelled batch, and the pause between two tries.
@@ -205,7 +205,7 @@ impl Ledger {
         for mut job in jobs {
             let of = job.envelope.batch.as_mut();
             if let Some(copy) = of.and_then(|of| of.copy.as_mut()) {
-                copy.token = random();
+                copy.token = random_number();
             }
             let role = job.envelope.batch.as_ref().map(|of| of.role);
             let is_dependent = matches!(role, Some(Role::Dependent(_)));

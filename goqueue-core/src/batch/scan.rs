@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::{BatchId, head::Head, ledger::Ledger};
 use crate::{
-    driver::{InspectCapability, JobInfo, JobState},
+    driver::{JobInfo, JobState},
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
     store::Pages,
@@ -37,13 +37,9 @@ impl Found<'_> {
 }
 
 impl Ledger {
-    pub(super) fn can_look_up(&self) -> bool {
-        self.queue.capabilities().inspect == InspectCapability::Full
-    }
-
     /// Returns the waiting or running job with this id, if the backend can tell.
     pub(super) async fn look_up(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
-        if !self.can_look_up() {
+        if !self.queue.can_look_up() {
             return Ok(None);
         }
         self.queue.job(queue.as_str(), id).info().await
@@ -58,7 +54,7 @@ impl Ledger {
         limit: Duration,
         mut visit: impl FnMut(Found<'_>) + Send,
     ) -> Result<bool> {
-        if !self.can_look_up() {
+        if !self.queue.can_look_up() {
             return Ok(false);
         }
         let (inspect, began) = (self.queue.inspect()?, Instant::now());

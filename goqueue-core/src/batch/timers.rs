@@ -12,7 +12,7 @@ use super::{
     BatchId, BatchState,
     create::{TAKE_OVER, TOO_LATE},
     head::{CANCEL_WAIT, Head, Kind},
-    ledger::{Ledger, random},
+    ledger::Ledger,
     marks::Mark,
     member::AT_ONCE,
     removal::Removing,
@@ -23,6 +23,7 @@ use crate::{
     error::Result,
     queue::Queue,
     store::{Clock, Pages, Write},
+    system::random_number,
 };
 
 pub(super) const TIMER: &str = "batchtimer";
@@ -121,7 +122,7 @@ impl Ledger {
         owns: Option<Owned>,
         removing: Option<Removing>,
     ) -> Result<(RecordKey, Write)> {
-        let key = RecordKey::new(TIMER, format!("{time:015}-{:x}", random()));
+        let key = RecordKey::new(TIMER, format!("{time:015}-{:x}", random_number()));
         let (batch, wait) = (self.id, time.saturating_sub(self.now().await?));
         let write = Write::insert(
             key.clone(),

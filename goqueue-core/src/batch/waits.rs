@@ -17,16 +17,13 @@ use crate::{
     driver::JobInfo,
     error::Result,
     job::{Envelope, QueueName, membership::Role},
+    retry::whole_millis,
 };
 
 /// A wait is not noted if it ends at most this much later than the last one, or a sixteenth of the deadline. In milliseconds.
 const SLACK: u64 = 60_000;
 /// A worker that only passes a job on releases it for less than this.
 const PASSED_ON: Duration = Duration::from_secs(3600);
-
-fn millis(time: Duration) -> u64 {
-    time.as_millis().try_into().unwrap_or(u64::MAX)
-}
 
 /// Returns whether a job is not due yet because of a delay, a retry or a long snooze.
 fn is_planned(info: &JobInfo, job: &Envelope) -> bool {
@@ -48,7 +45,7 @@ fn due_at(head: &Head, progress: u64, now: u64, info: &JobInfo, job: &Envelope) 
             progress.saturating_add(delay).min(now)
         }
         _ if info.due_in.is_zero() => 0,
-        _ if is_unnoted || is_planned(info, job) => now.saturating_add(millis(info.due_in)),
+        _ if is_unnoted || is_planned(info, job) => now.saturating_add(whole_millis(info.due_in)),
         _ => 0,
     }
 }
@@ -59,11 +56,11 @@ impl Ledger {
         let Some(head) = self.recent_head().await? else {
             return Ok(());
         };
-        let until = self.now().await?.saturating_add(millis(wait));
+        let until = self.now().await?.saturating_add(whole_millis(wait));
         let plan = |head: &mut Head| {
             change(head);
             let slack = (head.patience() / 16).min(SLACK);
-            if millis(wait) > slack && until > head.waits_until.saturating_add(slack) {
+            if whole_millis(wait) > slack && until > head.waits_until.saturating_add(slack) {
                 head.wait_until(until);
             }
         };
@@ -116,7 +113,7 @@ impl Ledger {
             queues.extend(head.queues.iter().flatten().cloned());
         }
         for (queue, delay) in unseen {
-            if !self.can_look_up() && head.queues.is_none() && delay > 0 {
+            if !self.queue.can_look_up() && head.queues.is_none() && delay > 0 {
                 until = until.max(progress.saturating_add(delay));
             }
             queues.insert(queue);
@@ -128,7 +125,7 @@ impl Ledger {
                 if key.is_some_and(|key| ordering.contains(&(job.queue.clone(), key)))
                     && is_planned(job.info, job.envelope)
                 {
-                    until = until.max(now.saturating_add(millis(job.info.due_in)));
+                    until = until.max(now.saturating_add(whole_millis(job.info.due_in)));
                 }
             })
             .await?;

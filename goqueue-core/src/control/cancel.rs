@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::{
-    driver::{InspectCapability, RecordKey, Removal},
+    driver::{RecordKey, Removal},
     error::{Error, Result},
     job::{Envelope, JobId, QueueName, check_job_name},
     queue::Queue,
@@ -140,8 +140,8 @@ async fn add(queue: &Queue, name: &QueueName, id: JobId) -> Result<(bool, Vec<Jo
         store.edit(key.clone(), move |list: &mut Cancellations| {
             let fit: Vec<_> = ids.iter().map(|id| list.add_job(*id)).collect();
             let added = fit.iter().filter(|fits| **fits).count();
-            let to_check = match queue.capabilities().inspect {
-                InspectCapability::Full => list.oldest(FRESH, CHECKED * added.max(1)),
+            let to_check = match queue.can_look_up() {
+                true => list.oldest(FRESH, CHECKED * added.max(1)),
                 _ if list.jobs.len() >= MAX_CANCELLED => list.oldest(FORGET_ID, MAX_CANCELLED / 10),
                 _ => list.oldest(FORGET_NAME, MAX_CANCELLED),
             };
@@ -164,7 +164,7 @@ async fn forget_ended(queue: &Queue, name: &QueueName, jobs: Vec<JobId>) -> Resu
             break;
         }
         // A job is back in its queue if it had failed just then.
-        if queue.capabilities().inspect != InspectCapability::Full
+        if !queue.can_look_up()
             || queue.job(name.as_str(), id).remove(name).await? != Removal::Running
         {
             ended.push(id);
@@ -190,7 +190,7 @@ pub(super) async fn tidy_cancellations(queue: &Queue, name: &QueueName) -> Resul
     let Some(list) = store.get::<Cancellations>(&key).await? else {
         return Ok(());
     };
-    let can_look_up = queue.capabilities().inspect == InspectCapability::Full;
+    let can_look_up = queue.can_look_up();
     let age = if can_look_up { FRESH } else { FORGET_NAME };
     forget_ended(queue, name, list.oldest(age, MAX_CANCELLED)).await?;
     let tidy = |mut list: Entry<Cancellations>| async move {

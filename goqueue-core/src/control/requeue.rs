@@ -16,7 +16,7 @@ use crate::{
         ledger::Ledger,
         removal::{has_batches, member_in},
     },
-    driver::{DeadLetterInfo, Inspect, InspectCapability, RecordKey, Selection},
+    driver::{DeadLetterInfo, Inspect, RecordKey, Selection},
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::Queue,
@@ -50,11 +50,15 @@ pub(crate) async fn requeue(
     mut which: Selection,
 ) -> Result<u64> {
     if let Some(store) = queue.optional_store() {
-        let can_look_up = queue.capabilities().inspect == InspectCapability::Full;
+        let letters = DeadLetters {
+            inspect,
+            name,
+            can_look_up: queue.can_look_up(),
+        };
         if has_batches(store).await? {
-            which = without_cancelled_batches(queue, inspect, can_look_up, name, which).await?;
+            which = without_cancelled_batches(queue, &letters, which).await?;
         }
-        lift_cancellations(store, inspect, can_look_up, name, &which).await?;
+        lift_cancellations(store, &letters, &which).await?;
     }
     inspect.requeue_dead(name, which).await
 }
@@ -62,14 +66,12 @@ pub(crate) async fn requeue(
 /// Leaves out the jobs of cancelled batches. It is an error if no other one is selected.
 async fn without_cancelled_batches(
     queue: &Queue,
-    inspect: &dyn Inspect,
-    can_look_up: bool,
-    name: &QueueName,
+    dead: &DeadLetters<'_>,
     which: Selection,
 ) -> Result<Selection> {
     let (mut letters, mut heads) = (Vec::new(), BTreeMap::new());
     let note = |letter: DeadLetterInfo| letters.push((letter.id, member_in(&letter.body)));
-    each_selected(inspect, can_look_up, name, &which, note).await?;
+    dead.visit(&which, note).await?;
     let (mut allowed, mut refused) = (Vec::new(), Vec::new());
     for (id, member) in letters {
         if let Some((batch, role)) = member {
@@ -90,22 +92,19 @@ async fn without_cancelled_batches(
         None => Ok(which),
         Some(id) if allowed.is_empty() => Err(Error::CancelledBatch(*id)),
         Some(_) => {
-            tracing::warn!(queue = %name, jobs = refused.len(), "not retrying dead letters of a cancelled batch or workflow");
+            tracing::warn!(queue = %dead.name, jobs = refused.len(), "not retrying dead letters of a cancelled batch or workflow");
             Ok(Selection::Ids(allowed))
         }
     }
 }
 
-/// Lifts the cancellations of dead letters, before they are requeued. Without `can_look_up`, each call of `inspect` goes
-/// through all dead letters.
+/// Lifts the cancellations of dead letters, before they are requeued.
 async fn lift_cancellations(
     store: Store<'_>,
-    inspect: &dyn Inspect,
-    can_look_up: bool,
-    queue: &QueueName,
+    dead: &DeadLetters<'_>,
     which: &Selection,
 ) -> Result<()> {
-    let key = cancellations_key(queue);
+    let key = cancellations_key(dead.name);
     let Some(stored) = store.read_one(&key).await? else {
         return Ok(());
     };
@@ -128,7 +127,7 @@ async fn lift_cancellations(
     if let Selection::Ids(selected) = &mut which {
         selected.retain(|id| list.has_names() || list.has_job(*id));
     }
-    each_selected(inspect, can_look_up, queue, &which, lift).await?;
+    dead.visit(&which, lift).await?;
     if ids.is_empty() && writes.is_empty() {
         return Ok(());
     }
@@ -141,42 +140,37 @@ async fn lift_cancellations(
     store.edit(key, change).await
 }
 
-async fn each_selected(
-    inspect: &dyn Inspect,
+/// The dead letters of one queue.
+struct DeadLetters<'a> {
+    inspect: &'a dyn Inspect,
+    name: &'a QueueName,
+    /// Otherwise each call goes through all of them.
     can_look_up: bool,
-    queue: &QueueName,
-    which: &Selection,
-    mut visit: impl FnMut(DeadLetterInfo),
-) -> Result<()> {
-    let Selection::Ids(selected) = which else {
-        return each_dead_letter(inspect, can_look_up, queue, visit).await;
-    };
-    let selected: BTreeSet<_> = selected.iter().copied().collect();
-    if can_look_up || selected.len() < 2 {
-        for id in selected {
-            if let Some(letter) = inspect.dead_letter(queue, id).await? {
-                visit(letter);
-            }
-        }
-        return Ok(());
-    }
-    let visit_selected = |letter: DeadLetterInfo| {
-        if selected.contains(&letter.id) {
-            visit(letter);
-        }
-    };
-    each_dead_letter(inspect, can_look_up, queue, visit_selected).await
 }
 
-async fn each_dead_letter(
-    inspect: &dyn Inspect,
-    can_look_up: bool,
-    queue: &QueueName,
-    mut visit: impl FnMut(DeadLetterInfo),
-) -> Result<()> {
-    let mut pages = Pages::of(if can_look_up { CHUNK } else { 100_000 });
-    while let Some(letters) = pages.next(|page| inspect.dead_letters(queue, page)).await? {
-        letters.into_iter().for_each(&mut visit);
+impl DeadLetters<'_> {
+    async fn visit(&self, which: &Selection, mut visit: impl FnMut(DeadLetterInfo)) -> Result<()> {
+        let selected = match which {
+            Selection::Ids(ids) => Some(BTreeSet::from_iter(ids.iter().copied())),
+            _ => None,
+        };
+        if let Some(ids) = selected
+            .as_ref()
+            .filter(|ids| self.can_look_up || ids.len() < 2)
+        {
+            for id in ids {
+                if let Some(letter) = self.inspect.dead_letter(self.name, *id).await? {
+                    visit(letter);
+                }
+            }
+            return Ok(());
+        }
+        let mut pages = Pages::of(if self.can_look_up { CHUNK } else { 100_000 });
+        let list = |page| self.inspect.dead_letters(self.name, page);
+        while let Some(mut letters) = pages.next(list).await? {
+            letters.retain(|letter| selected.as_ref().is_none_or(|ids| ids.contains(&letter.id)));
+            letters.into_iter().for_each(&mut visit);
+        }
+        Ok(())
     }
-    Ok(())
 }

@@ -14,9 +14,10 @@ use tokio::{
 
 use super::watch::Controls;
 use crate::{
-    driver::{InspectCapability, JobInfo, JobState, PageRequest, Removal},
+    driver::{JobInfo, JobState, Removal},
     error::Result,
     job::{Envelope, JobId, QueueName},
+    store::Pages,
     telemetry::JobOutcome,
     worker::{POLL_INTERVAL, Run, Shared},
 };
@@ -75,10 +76,6 @@ pub(super) async fn run(shared: &Shared, controls: &Controls) {
     );
 }
 
-fn can_remove(shared: &Shared) -> bool {
-    shared.queue.capabilities().inspect == InspectCapability::Full
-}
-
 async fn check_returned(shared: &Shared, controls: &Controls) {
     let (returned, mut jobs) = (&controls.returned, Vec::new());
     loop {
@@ -86,7 +83,7 @@ async fn check_returned(shared: &Shared, controls: &Controls) {
         if jobs.is_empty() {
             returned.added.notified().await;
             jobs = mem::take(&mut *returned.jobs.lock());
-            jobs.retain(|_| can_remove(shared));
+            jobs.retain(|_| shared.queue.can_look_up());
         } else if let Err(error) = remove_ended(shared, controls, &mut jobs).await {
             tracing::debug!(%error, "failed to check whether waiting jobs are cancelled");
             if !error.is_transient() {
@@ -151,7 +148,7 @@ async fn pass_regularly(shared: &Shared, controls: &Controls) {
             {
                 tracing::debug!(%error, %queue, "failed to remove former cancellations");
             }
-            if can_remove(shared)
+            if shared.queue.can_look_up()
                 && (is_due || lists.get(&queue) != before.get(&queue))
                 && let Err(error) = pass(shared, controls, &queue).await
             {
@@ -185,20 +182,17 @@ async fn pass_in(
     queue: &QueueName,
     state: JobState,
 ) -> Result<()> {
-    let mut request = PageRequest::first(PAGE);
-    loop {
-        let page = shared
-            .queue
-            .inspect()?
-            .quick_peek(queue, state, request.clone());
-        let page = shared.patient.within_deadline(REVIEW, page).await?;
+    let (mut pages, inspect) = (Pages::of(PAGE), shared.queue.inspect()?);
+    let peek = |page| {
+        shared
+            .patient
+            .within_deadline(REVIEW, inspect.quick_peek(queue, state, page))
+    };
+    while let Some(page) = pages.next(peek).await? {
         if state == JobState::Ready {
-            let failed = page.items.iter().filter(|job| job.attempts > 0);
+            let failed = page.iter().filter(|job| job.attempts > 0);
             let failed = Vec::from_iter(failed.map(|job| job.id));
-            shared
-                .patient
-                .within_deadline(REVIEW, shared.queue.keep_errors(&failed))
-                .await?;
+            shared.queue.keep_errors(&failed).await?;
         }
         let lists = controls.lists();
         let list = lists.get(queue);
@@ -219,24 +213,24 @@ async fn pass_in(
             envelope: Envelope::decode(&info.body).ok().map(Arc::new),
         };
         let mut jobs = page
-            .items
             .into_iter()
             .map(waiting)
             .filter(may_have_ended)
             .collect();
         remove_ended(shared, controls, &mut jobs).await?;
-        let Some(next) = page.next else { return Ok(()) };
-        if request.after.replace(next).is_none() {
-            // Each cancellation by name has a pass of its own.
-            let named = list.and_then(|list| list.last_name_at()).unwrap_or(0);
-            let store = shared.patient.store("cancel")?;
-            if !store
-                .take_daily_turn(&format!("{queue} {state} {named}"))
+        // Each cancellation by name has a pass of its own.
+        let named = list.and_then(|list| list.last_name_at()).unwrap_or(0);
+        let work = format!("{queue} {state} {named}");
+        if pages.is_done()
+            || !shared
+                .patient
+                .store("cancel")?
+                .may_go_on(&mut pages, 1, &work)
                 .await?
-            {
-                return Ok(());
-            }
+        {
+            break;
         }
         sleep(PAGE_PAUSE).await;
     }
+    Ok(())
 }

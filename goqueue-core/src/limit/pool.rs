@@ -77,7 +77,7 @@ impl Pool {
             name: name.into(),
             owner: Arc::clone(owner),
             identity: Holder {
-                id: random(),
+                id: crate::system::random_number(),
                 host: host[..host.floor_char_boundary(64)].into(),
                 process: std::process::id(),
                 ..Holder::default()
@@ -321,9 +321,4 @@ impl Drop for Pinned<'_> {
             self.0.wanted.notify_one();
         }
     }
-}
-
-/// Returns 53 random bits, which any reader of JSON keeps exactly.
-fn random() -> u64 {
-    crate::system::random_uuid().as_u64_pair().1 % (1 << 53)
 }

@@ -16,7 +16,7 @@ use super::{
     records::{PAGE, Scope},
 };
 use crate::{
-    driver::{Export, InspectCapability, RecordKey, RecordWrite, WriteCondition},
+    driver::{Export, RecordKey, RecordWrite, WriteCondition},
     error::Result,
     store::{Store, Write},
 };
@@ -118,7 +118,7 @@ impl Mover {
                 )));
             }
             // Elsewhere, reading a job costs it an attempt.
-            if self.source.capabilities().inspect == InspectCapability::Full
+            if self.source.can_look_up()
                 && let Some(mut export) = self.transfer()?.export(queue).await?
             {
                 let reason = self.member_that_stays(&mut *export).await;

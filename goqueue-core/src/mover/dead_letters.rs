@@ -5,7 +5,7 @@ use futures_util::{StreamExt, stream};
 use super::{Mover, Reasons, batches::BATCH_STAYS};
 use crate::{
     dead_letter::DeadLetter,
-    driver::{DeadLetterInfo, InspectCapability, PageRequest, Selection},
+    driver::{DeadLetterInfo, PageRequest, Selection},
     error::{BoxError, Error, Result},
     job::QueueName,
 };
@@ -18,7 +18,7 @@ impl Mover {
     pub(super) async fn move_dead_letters(&self, queue: &QueueName) -> Result<Reasons> {
         let inspect = self.source.inspect()?;
         // Otherwise each listing reads as many as it can, from the start.
-        let can_page = self.source.capabilities().inspect == InspectCapability::Full;
+        let can_page = self.source.can_look_up();
         let limit = if can_page { 100 } else { 10_000 };
         let (mut left, mut after) = (Reasons::default(), None);
         while !self.stop.is_cancelled() {

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     batch::removal,
     control::{Cancellations, cancellations_key, is_requeued},
-    driver::{AttemptsById, Export, ExportedJob, InspectCapability, NewJob, PushOutcome},
+    driver::{AttemptsById, Export, ExportedJob, NewJob, PushOutcome},
     error::Result,
     job::QueueName,
 };
@@ -126,9 +126,7 @@ impl Pass<'_> {
             }
             removal::removed(target, &job.body).await?;
             cancelled.push(at);
-            if source.capabilities().inspect == InspectCapability::Full
-                && !needs.requires.is_empty()
-            {
+            if source.can_look_up() && !needs.requires.is_empty() {
                 // This also updates its records.
                 source.job(self.queue.as_str(), job.id).cancel().await?;
                 self.mover.copy_outcome(&job.body).await?;

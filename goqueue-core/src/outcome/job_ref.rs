@@ -8,7 +8,7 @@ use crate::{
     batch::{BatchId, cancel::WorkflowJob},
     control::cancel_running,
     dead_letter::DeadReason,
-    driver::{Inspect, InspectCapability, JobInfo, JobState, Removal},
+    driver::{Inspect, JobInfo, JobState, Removal},
     error::{Error, Result},
     job::{Envelope, JobId, QueueName},
     queue::Queue,
@@ -126,7 +126,7 @@ impl JobRef {
     /// An invalid queue name, [`Error::Unsupported`] if the backend cannot look up jobs, or its error.
     pub async fn info(&self) -> Result<Option<JobInfo>> {
         let name = QueueName::new(&self.name)?;
-        if self.queue.capabilities().inspect != InspectCapability::Full {
+        if !self.queue.can_look_up() {
             return Err(self.queue.unsupported("looking up a job"));
         }
         let job = self.queue.inspect()?.job(&name, self.id);
@@ -140,7 +140,7 @@ impl JobRef {
     /// the backend.
     pub async fn cancel(&self) -> Result<Cancelled> {
         let name = QueueName::new(&self.name)?;
-        let can_remove = self.queue.capabilities().inspect == InspectCapability::Full;
+        let can_remove = self.queue.can_look_up();
         let mut removal = Removal::Missing;
         if can_remove {
             removal = self.remove(&name).await?;
@@ -230,7 +230,7 @@ impl JobRef {
         if in_workflow.is_some_and(|job| job.is_waiting) {
             return Ok(JobStatus::Waiting);
         }
-        if self.queue.capabilities().inspect != InspectCapability::Full {
+        if !self.queue.can_look_up() {
             return Ok(self.outcome().await?.unwrap_or(JobStatus::Unknown));
         }
         // A dead letter may have been requeued.

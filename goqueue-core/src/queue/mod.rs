@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use crate::{
     config::Config,
-    driver::{Capabilities, Driver, DriverUrl, StateStore},
+    driver::{Capabilities, Driver, DriverUrl, InspectCapability, StateStore},
     error::{Error, Result},
     job::Job,
     store::{Combiners, within},
@@ -249,6 +249,11 @@ impl Queue {
 
     fn hooks(&self) -> &Hooks {
         &self.0.hooks
+    }
+
+    /// Returns whether the backend can find and list jobs without reserving them.
+    pub(crate) fn can_look_up(&self) -> bool {
+        self.capabilities().inspect == InspectCapability::Full
     }
 
     pub(crate) fn unsupported(&self, capability: &'static str) -> Error {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{KEEP, key, strays};
 use crate::{
-    driver::{InspectCapability, Record, RecordKey},
+    driver::{Record, RecordKey},
     error::Result,
     job::{JobId, QueueName},
     queue::Queue,
@@ -127,7 +127,7 @@ impl Queue {
 }
 
 async fn review(queue: &Queue, store: Store<'_>) -> Result<()> {
-    let (mut pages, mut has_turn) = (Pages::of(PAGE), false);
+    let mut pages = Pages::of(PAGE);
     while let Some(due) = store.next_due(KIND, &mut pages, HOLD).await? {
         for (key, index) in due.timers {
             if let Ok(job) = key.id.parse() {
@@ -135,9 +135,7 @@ async fn review(queue: &Queue, store: Store<'_>) -> Result<()> {
                 queue.within_deadline("review steps", check).await?;
             }
         }
-        // Every worker reads the first page, and only one the others.
-        has_turn = !pages.is_done() && (has_turn || store.take_daily_turn(KIND).await?);
-        if !has_turn {
+        if !store.may_go_on(&mut pages, 1, KIND).await? {
             break;
         }
     }
@@ -155,7 +153,7 @@ async fn check(
         stored,
         value: mut index,
     } = found;
-    let exists = if queue.capabilities().inspect == InspectCapability::Full {
+    let exists = if queue.can_look_up() {
         exists(queue, &index.queue, job).await?
     } else {
         // SQS keeps a job that is due for 14 days, and a dead letter for as long.

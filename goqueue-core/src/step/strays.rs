@@ -7,7 +7,7 @@ use std::{
 
 use super::{KEEP, index};
 use crate::{
-    driver::{InspectCapability, RecordWrite},
+    driver::RecordWrite,
     error::Result,
     job::{JobId, QueueName},
     queue::Queue,
@@ -23,7 +23,7 @@ const FIRST_PAGES: usize = 2;
 const WORK: &str = "stray steps";
 
 pub(super) async fn search(queue: &Queue, store: Store<'_>) -> Result<()> {
-    let (mut pages, mut read) = (Pages::of(PAGE), 0);
+    let mut pages = Pages::of(PAGE);
     while let Some(records) = pages.next(|page| store.scan(page)).await? {
         let mut strays = BTreeMap::<_, BTreeSet<_>>::new();
         for (job, name, left) in records.iter().filter_map(stray) {
@@ -37,12 +37,11 @@ pub(super) async fn search(queue: &Queue, store: Store<'_>) -> Result<()> {
                 .within_deadline(WORK, adopt(queue, store, job, names, expires_soon))
                 .await?;
         }
-        read += 1;
-        if read == FIRST_PAGES && !pages.is_done() && !store.take_daily_turn(WORK).await? {
+        if !store.may_go_on(&mut pages, FIRST_PAGES, WORK).await? {
             return Ok(());
         }
     }
-    if read > FIRST_PAGES {
+    if pages.read > FIRST_PAGES {
         store.end_turn(WORK, INTERVAL).await?;
     }
     Ok(())
@@ -66,7 +65,7 @@ async fn adopt(
     names: BTreeSet<String>,
     expires_soon: bool,
 ) -> Result<()> {
-    if queue.capabilities().inspect != InspectCapability::Full {
+    if !queue.can_look_up() {
         // Neither the queue nor the due time of the job can be found out.
         return index::keep(store, job, QueueName::new("default")?, names, KEEP - MONTH).await;
     }

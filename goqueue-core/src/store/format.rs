@@ -79,7 +79,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Record {
 
 /// Encodes the value that replaces a stored record, and returns it with the condition of its write. Fields that have
 /// not changed stay as they are, with all that this program does not know.
-pub(crate) fn replace<T: Serialize + DeserializeOwned>(
+pub(super) fn replace<T: Serialize + DeserializeOwned>(
     stored: Option<&Record>,
     value: &T,
 ) -> (WriteCondition, Record) {

@@ -27,7 +27,7 @@ use crate::{
 
 pub(crate) use clock::{Clock, Reading, millis};
 pub(crate) use combiner::{Combiner, Combiners};
-pub(crate) use format::{Versioned, encode, newer_format, replace};
+pub(crate) use format::{Versioned, encode, newer_format};
 pub(crate) use pages::Pages;
 pub(crate) use update::{Attempt, Entry, until_written};
 pub(crate) use write::Write;

@@ -5,20 +5,34 @@ use crate::{
     error::Result,
 };
 
-/// The request for the next page; `None` after the last one.
-#[derive(Debug)]
-pub(crate) struct Pages(Option<PageRequest>);
+/// A position in such a list.
+#[derive(Debug, Default)]
+pub(crate) struct Pages {
+    /// `None` after the last page.
+    next: Option<PageRequest>,
+    /// The number of pages so far.
+    pub(crate) read: usize,
+    pub(super) has_turn: bool,
+}
 
 impl Pages {
     /// Starts at the first page, with this many items on each.
     pub(crate) fn of(limit: usize) -> Self {
-        Self(Some(PageRequest::first(limit)))
+        let next = Some(PageRequest::first(limit));
+        Self {
+            next,
+            ..Self::default()
+        }
     }
 
     /// Starts behind the item with this id.
     pub(crate) fn after(id: String, limit: usize) -> Self {
         let after = Some(id);
-        Self(Some(PageRequest { limit, after }))
+        let next = Some(PageRequest { limit, after });
+        Self {
+            next,
+            ..Self::default()
+        }
     }
 
     /// Returns the items that `read` gets for the next page, or `None` if there is no further page.
@@ -26,21 +40,22 @@ impl Pages {
         &mut self,
         read: impl FnOnce(PageRequest) -> F,
     ) -> Result<Option<Vec<T>>> {
-        let Some(request) = self.0.clone() else {
+        let Some(request) = self.next.clone() else {
             return Ok(None);
         };
         let limit = request.limit;
         let page = read(request).await?;
-        self.0 = page.next.and_then(|id| Self::after(id, limit).0);
+        self.next = page.next.and_then(|id| Self::after(id, limit).next);
+        self.read += 1;
         Ok(Some(page.items))
     }
 
     pub(crate) fn is_done(&self) -> bool {
-        self.0.is_none()
+        self.next.is_none()
     }
 
     /// Returns the id behind which the next page begins. `None` before the first page and after the last.
     pub(crate) fn position(&self) -> Option<&str> {
-        self.0.as_ref()?.after.as_deref()
+        self.next.as_ref()?.after.as_deref()
     }
 }

@@ -71,11 +71,21 @@ impl Store<'_> {
         Ok(None)
     }
 
-    /// Returns true to one caller a day, for work that is too large for every worker to do.
-    pub(crate) async fn take_daily_turn(self, work: &str) -> Result<bool> {
+    /// Returns whether the caller may read the next page of a list that is too long for every worker to read. All may read the
+    /// `first` pages, and one caller a day has the turn for the others.
+    pub(crate) async fn may_go_on(
+        self,
+        pages: &mut Pages,
+        first: usize,
+        work: &str,
+    ) -> Result<bool> {
+        if pages.read < first || pages.is_done() || pages.has_turn {
+            return Ok(true);
+        }
         let record = Some(Record::new("{}"));
         let turn = Write::raw(turn_key(work), WriteCondition::Absent, record);
-        self.write_one(turn.expires_in(DAY)).await
+        pages.has_turn = self.write_one(turn.expires_in(DAY)).await?;
+        Ok(pages.has_turn)
     }
 
     /// Gives no caller a turn for this long, after the work of one was completed.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{encode, replace};
+use super::format::{encode, replace};
 use crate::driver::{Record, RecordKey, RecordWrite, WriteCondition};
 
 /// Backends list exactly those records that have no expiry. So one that is neither listed nor expires gets this expiry.
@@ -100,5 +100,21 @@ impl From<Write> for RecordWrite {
             write.expires_in.get_or_insert(UNTIL_DELETED);
         }
         write
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_listed_record_is_stored_without_an_expiry() {
+        let (key, hour) = (RecordKey::new("test", "a"), Duration::from_secs(3600));
+        let write = Write::raw(key.clone(), WriteCondition::Always, Some(Record::new("{}")));
+        let expiry = |write: Write| RecordWrite::from(write).expires_in;
+        assert_eq!(expiry(write.clone().listed()), None);
+        assert_eq!(expiry(write.clone().expires_in(hour)), Some(hour));
+        assert_eq!(expiry(write), Some(hour * 24 * 3650));
+        assert_eq!(expiry(Write::delete(key)), None);
     }
 }

@@ -36,6 +36,14 @@ pub(crate) fn ordered_uuid() -> Uuid {
     Uuid::now_v7()
 }
 
+/// The largest result of [`random_number`]. Readers of JSON keep numbers up to it exact.
+pub(crate) const MAX_RANDOM: u64 = (1 << 53) - 1;
+
+/// Returns a random number for a record.
+pub(crate) fn random_number() -> u64 {
+    random_uuid().as_u64_pair().1 & MAX_RANDOM
+}
+
 /// Returns a UUID of version 4.
 pub(crate) fn random_uuid() -> Uuid {
     #[cfg(feature = "simulation")]
