@@ -83,7 +83,7 @@ impl Stage {
         match fault {
             // A server that keeps its data in memory is frozen instead.
             ServerFault::Kill if self.backend.outlives_kill() && is_on => {
-                self.backend.server().kill()
+                self.backend.server().kill();
             }
             ServerFault::Kill if self.backend.outlives_kill() => self.backend.resume().await,
             ServerFault::Kill | ServerFault::Freeze if is_on => self.backend.server().freeze(),

@@ -83,7 +83,7 @@ fn main() -> ExitCode {
         while cli.time.is_none_or(|time| began.elapsed() < time) {
             match taken.fetch_add(1, Ordering::Relaxed) {
                 number if number < seeds => {
-                    run(&cli, first.wrapping_add(number), seeds == 1, &totals)
+                    run(&cli, first.wrapping_add(number), seeds == 1, &totals);
                 }
                 _ => return,
             }

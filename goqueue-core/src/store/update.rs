@@ -1,4 +1,4 @@
-//! Read, change, write on the condition that nobody else has written, and otherwise start over.
+//! Read, change, write on the condition that no other caller has written, and otherwise start over.
 
 use std::{iter, time::Duration};
 

@@ -204,8 +204,8 @@ impl Worker {
             part(&shared, &others, lease::run(own())),
             part(&shared, &others, poll::run(own())),
         ];
-        for hook in shared.hooks.background.iter().cloned() {
-            let worker = own();
+        for hook in &shared.hooks.background {
+            let (hook, worker) = (Arc::clone(hook), own());
             let task = async move {
                 hook.run(&worker, mode).await;
                 // Ending earlier would stop the worker.

@@ -94,7 +94,8 @@ async fn an_outage_takes_few_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn many_bad_jobs_are_no_outage() {
-    let cases: [(fn(usize) -> bool, u32, u64); 4] = [
+    type IsBad = fn(usize) -> bool;
+    let cases: [(IsBad, u32, u64); 4] = [
         (|at| at < 40, 2, 60),
         (|at| at % 2 == 0, 2, 50),
         (|at| at == 99, 2, 99),

@@ -1,4 +1,5 @@
 //! Checks that each folder of this crate imports only from those below it.
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -231,17 +231,16 @@ fn check_answer(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
             .batch
             .is_some_and(|batch| model.batches[&batch].spec.has_key);
     let is_only_call = life.offered.0 == life.offered.1 && !is_kept;
+    // A driver may repeat a push whose reply was lost, and find the job itself.
+    let is_own_duplicate = |told: &Told| matches!(told, Told::Duplicate(holder) if model.keys.get(holder) == Some(&key));
     match told {
         Some((_, told @ (Told::RolledBack | Told::Refused(_) | Told::Duplicate(_))))
-            if has_run && is_only_call =>
+            if has_run && is_only_call && !is_own_duplicate(told) =>
         {
-            // A driver may repeat a push whose reply was lost, and find the job itself.
-            if !matches!(told, Told::Duplicate(holder) if model.keys.get(holder) == Some(&key)) {
-                found.add(
-                    "unaccepted job runs",
-                    format!("{key:?} ran, although its caller was told {told:?}"),
-                );
-            }
+            found.add(
+                "unaccepted job runs",
+                format!("{key:?} ran, although its caller was told {told:?}"),
+            );
         }
         // One job may make a whole call fail.
         Some((_, Told::Refused(error)))

@@ -38,7 +38,7 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
             groups
                 .entry((life.spec.queue, *group))
                 .or_default()
-                .extend(life.runs())
+                .extend(life.runs());
         });
     }
     for runs in groups.values_mut() {

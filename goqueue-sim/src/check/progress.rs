@@ -51,7 +51,7 @@ impl Model<'_> {
                 Event::Jumped { to } => periods.push((line.at, to)),
                 Event::WorkerStopping => drop(stopping.insert(self.workers[&line.pid], line.at)),
                 Event::WorkerStarted { number } => {
-                    periods.extend(stopping.remove(&number).map(|from| (from, line.at)))
+                    periods.extend(stopping.remove(&number).map(|from| (from, line.at)));
                 }
                 _ => {}
             }

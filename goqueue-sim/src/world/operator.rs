@@ -142,7 +142,7 @@ impl Process {
             }
             Action::RetryDead(number) => {
                 self.retry_dead(QueueName::new(QUEUES[number]).ok()?)
-                    .await?
+                    .await?;
             }
             Action::SetConcurrency(jobs) => {
                 let limit = world

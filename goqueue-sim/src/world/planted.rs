@@ -37,7 +37,7 @@ impl Planted {
         match (self, &mut job.unique) {
             (Self::IgnoreDelays, _) => job.delay = Duration::ZERO,
             (Self::LengthenDelays, _) if !job.delay.is_zero() => {
-                job.delay += Duration::from_secs(60)
+                job.delay += Duration::from_secs(60);
             }
             (Self::IgnoreOrder, _) => job.ordering_key = None,
             (Self::IgnoreUnique, unique) => *unique = None,

@@ -200,10 +200,10 @@ impl Process {
             for (at, job) in keys.into_iter().enumerate() {
                 match &answers {
                     Ok(_) if route.rolls_back => {
-                        _ = self.note(Event::Told {
+                        self.note(Event::Told {
                             job,
                             told: Told::RolledBack,
-                        })
+                        });
                     }
                     answers => self.tell(job, answers.as_ref().map(|all| all[at])),
                 }
@@ -214,7 +214,7 @@ impl Process {
             for (at, job) in keys.into_iter().enumerate() {
                 match &answers {
                     Err(Error::PartialBatch(some)) => {
-                        self.tell(job, some.outcomes()[at].as_ref().copied())
+                        self.tell(job, some.outcomes()[at].as_ref().copied());
                     }
                     answers => self.tell(job, answers.as_ref().map(|all| all[at])),
                 }

@@ -82,7 +82,7 @@ async fn an_output_is_that_of_the_run_that_counted() {
                 let app = cx.state::<App>()?;
                 match (&*name, app.count(&name)) {
                     ("last", _) => {
-                        app.note(&format!("{:?}", cx.output_of::<Option<u8>>("a").await?))
+                        app.note(&format!("{:?}", cx.output_of::<Option<u8>>("a").await?));
                     }
                     (_, 1) => cx.output(&1)?,
                     ("other", _) => cx.output(&2)?,
