@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::removal::{Announced, has_batches};
 use crate::{
     driver::{
-        ExportedJob, Inspect, JobState, QueueShare, Removal, ReserveRequest, Settlement, Transfer,
-        Verdict,
+        ExportedJob, Inspect, JobInfo, JobState, QueueShare, Removal, ReserveRequest, Settlement,
+        Transfer, Verdict,
     },
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
@@ -28,6 +28,8 @@ struct Purge<'a> {
     inspect: &'a dyn Inspect,
     name: &'a QueueName,
     started: u64,
+    /// When the first page was done.
+    recorded: Option<u64>,
     purged: u64,
 }
 
@@ -46,6 +48,7 @@ pub(crate) async fn purge(queue: &Queue, inspect: &dyn Inspect, name: &QueueName
         inspect,
         name,
         started,
+        recorded: None,
         purged: 0,
     };
     match queue.driver().transfer() {
@@ -55,7 +58,11 @@ pub(crate) async fn purge(queue: &Queue, inspect: &dyn Inspect, name: &QueueName
             );
         }
         _ if !can_list => purge.by_reserving(stats.ready).await?,
-        Some(transfer) => while purge.pass(transfer).await? {},
+        Some(transfer) => {
+            while purge.pass(transfer).await? {}
+            // A pass may end early when a worker takes one of its jobs.
+            while purge.one_by_one().await? {}
+        }
         None => purge.by_listing().await?,
     }
     Ok(purge.purged)
@@ -78,7 +85,7 @@ impl Purge<'_> {
             .batch
             .as_ref()
             .is_some_and(|of| matches!(of.role, Role::Dependent(_)));
-        is_dependent && job.enqueued_at >= self.started
+        is_dependent && self.recorded.is_some_and(|at| job.enqueued_at >= at)
     }
 
     /// Removes the jobs that one pass finds. Returns whether it may have missed some. Ends although producers continue.
@@ -124,10 +131,40 @@ impl Purge<'_> {
             };
             has_older |= removed > 0 && jobs.iter().any(|(_, job)| is_older(job));
             self.purged += removed as u64;
+            self.recorded.get_or_insert_with(now_millis);
             announced.record(removed == jobs.len()).await?;
         }
         export.end().await;
         Ok(has_older)
+    }
+
+    /// Removes the waiting jobs that a listing finds, with a call for each. Returns whether it has removed any.
+    async fn one_by_one(&mut self) -> Result<bool> {
+        let before = self.purged;
+        for state in [JobState::Scheduled, JobState::Ready] {
+            let mut pages = Pages::of(CHUNK);
+            while let Some(listed) = pages
+                .next(|page| self.inspect.peek(self.name, state, page))
+                .await?
+            {
+                let decode = |job: &JobInfo| (job.id, Envelope::decode(&job.body).ok());
+                let mut jobs = Vec::from_iter(listed.iter().map(decode));
+                let is_new =
+                    |job: &Envelope| job.enqueued_at > self.started || self.is_released(job);
+                jobs.retain(|(_, job)| !job.as_ref().is_some_and(is_new));
+                let announced = self.announce(jobs.iter().flat_map(|(_, job)| job)).await?;
+                for (id, _) in &jobs {
+                    self.purged += u64::from(self.remove(*id).await?);
+                }
+                self.recorded.get_or_insert_with(now_millis);
+                announced.record(false).await?;
+                // Ends although producers continue.
+                if state == JobState::Ready && jobs.is_empty() {
+                    break;
+                }
+            }
+        }
+        Ok(self.purged > before)
     }
 
     async fn remove(&self, id: JobId) -> Result<bool> {

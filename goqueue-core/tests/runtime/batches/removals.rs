@@ -78,6 +78,34 @@ async fn a_batch_ends_if_the_caller_that_removes_a_member_is_killed_at_any_point
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_purge_beside_a_busy_worker_leaves_no_delayed_job() {
+    let app = App::new(|_, _| async {
+        sleep(CALL).await;
+        Ok(())
+    });
+    // Between two pages of the purge, the worker takes jobs that were listed for the next one.
+    let batch = app
+        .queue
+        .batch("b")
+        .enqueue_all((0..1_500).map(|_| tag("a")))
+        .await
+        .unwrap();
+    app.queue.enqueue(tag("late")).delay(DAY).await.unwrap();
+    let worker = app.worker(&app.queue).concurrency(100).build().unwrap();
+    worker
+        .run_until(async { _ = purge(&slow(&app).0).await.unwrap() })
+        .await
+        .unwrap();
+    app.drain_after(2 * DAY).await;
+    let (_, [succeeded, _, cancelled, pending]) = counts(batch.status().await);
+    assert_eq!(
+        (succeeded + cancelled, pending, app.count("late")),
+        (1_500, 0, 0)
+    );
+    assert!(succeeded > 0 && cancelled > 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_half_unpacked_batch_is_cancelled_when_its_job_is_purged() {
     let app = App::succeeding();
     let start = app
