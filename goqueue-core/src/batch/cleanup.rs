@@ -45,6 +45,11 @@ impl Ledger {
         // A dead letter that was retried may be waiting.
         let is_healing = head.state == BatchState::Failed && counts.dead > 0;
         let end = if is_healing { after_waits } else { progress }.saturating_add(head.keep);
+        if let Some(queues) = head.queues.as_ref().filter(|_| is_healing && now >= end)
+            && self.is_any_paused(queues).await?
+        {
+            return Ok(Some(soon));
+        }
         // Without the head, a surplus copy would run. Each one that a member has added leaves a number unused.
         let may_have_copies =
             head.has_copies || (head.added > 0 && counts.total() < head.initial + head.added);

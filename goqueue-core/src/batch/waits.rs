@@ -123,7 +123,7 @@ impl Ledger {
             self.scan_queues(Some(head), &LIVE[..1], LONG_SCAN / 2, |job| {
                 let key = job.envelope.ordering_key.clone();
                 if key.is_some_and(|key| ordering.contains(&(job.queue.clone(), key)))
-                    && is_planned(job.info, job.envelope)
+                    && job.role_in(self.id).is_none()
                 {
                     until = until.max(now.saturating_add(whole_millis(job.info.due_in)));
                 }
@@ -145,7 +145,7 @@ impl Ledger {
         Ok(until)
     }
 
-    async fn is_any_paused(&self, queues: &BTreeSet<QueueName>) -> Result<bool> {
+    pub(super) async fn is_any_paused(&self, queues: &BTreeSet<QueueName>) -> Result<bool> {
         for queue in queues {
             if self.queue.paused(queue.as_str()).await?.is_some() {
                 return Ok(true);

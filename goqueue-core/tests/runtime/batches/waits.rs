@@ -185,3 +185,40 @@ async fn a_job_that_is_blocked_by_a_delayed_one_waits_as_planned() {
     pass_days(&app, 41).await;
     assert_eq!(app.notes(), "first member end");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_waits_for_a_snooze_of_its_key_that_ends_just_after_the_deadline() {
+    let app = App::new(|name, cx| async move {
+        match name == "first" && cx.state::<App>()?.count("first") == 1 {
+            true => Err(goqueue_core::JobError::snooze(14 * DAY + 10 * MINUTE)),
+            false => Ok(()),
+        }
+    });
+    let job = |name| app.queue.enqueue(tag(name)).ordering_key("k");
+    job("first").await.unwrap();
+    let batch = app.queue.batch("b").on_end(tag("end"));
+    batch.enqueue_all([job("member")]).await.unwrap();
+    for wait in [SECOND, 14 * DAY, 20 * MINUTE] {
+        app.drain_after(wait).await;
+    }
+    assert_eq!(app.notes(), "first first member end");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retried_dead_letter_still_counts_after_a_long_pause() {
+    let app = App::new(|name, cx| async move {
+        match name == "a" && cx.state::<App>()?.count("a") == 1 {
+            true => Err(goqueue_core::JobError::permanent("bad")),
+            false => Ok(()),
+        }
+    });
+    let batch = app.queue.batch("b").on_success(tag("done"));
+    batch.enqueue_all([tag("a")]).await.unwrap();
+    app.drain().await;
+    app.queue.pause("default").await.unwrap();
+    app.retry_dead().await;
+    pass_days(&app, 20).await;
+    app.queue.resume("default").await.unwrap();
+    app.drain().await;
+    assert_eq!(app.notes(), "a a done");
+}
