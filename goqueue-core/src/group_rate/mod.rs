@@ -83,7 +83,9 @@ impl Starts {
         });
         let free = full.map_or(now, |(until, _)| *until);
         let is_next = has_waited && free <= now + spacing + slice;
-        let turn = if is_next || used + (self.waiting.len() as u64) < most {
+        // The waiting jobs are late, or gone. One that is late has lost its turn, and would only get another one.
+        let is_unused = used * 2 < most;
+        let turn = if is_next || is_unused || used + (self.waiting.len() as u64) < most {
             free
         } else {
             free.max((self.last_turn() + spacing).min(now + period.max(LONGEST_TURN)))
@@ -120,6 +122,20 @@ mod tests {
         let turn = record.ask(100, now, 12, HOUR);
         assert_eq!(turn, now + HOUR + 1_000);
         assert_eq!(record.ask(100, turn, 12, HOUR), turn);
+    }
+
+    #[test]
+    fn jobs_that_come_too_late_for_their_turns_still_start() {
+        const SECOND: u64 = 1_000_000;
+        let mut record = Starts::default();
+        for job in 0..100 {
+            record.ask(job, 9 * SECOND, 4, SECOND);
+        }
+        let late = 20 * SECOND;
+        assert_eq!(
+            [4, 5].map(|job| record.ask(job, late, 4, SECOND)),
+            [late; 2]
+        );
     }
 
     #[test]
