@@ -369,7 +369,8 @@ impl Allowance {
             };
             starts = needed
                 .max(starting + stock.min(free.starts / 4))
-                .min(starting.saturating_add(self.most_in_advance()))
+                // Those that a claim in progress has taken count too, or each exchange during a claim would add more.
+                .min(starting.max(self.most_in_advance()))
                 .min(free.starts);
             permits = permits.min(running.saturating_add(starts.saturating_sub(starting)));
         }

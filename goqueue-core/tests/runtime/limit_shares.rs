@@ -130,3 +130,20 @@ async fn a_limit_does_not_delay_a_shutdown_when_the_backend_freezes() {
         .await
         .unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_polls_an_empty_queue_holds_one_start_of_a_slow_rate() {
+    let rig = limited(&["a"], "12/1h").await;
+    for op in [Op::Claim, Op::State, Op::StateWrite] {
+        rig.faults.slow(op, Duration::from_millis(10));
+    }
+    add(&rig, "a", 1, 0).await;
+    rig.start(|w| w.queue("a", 1).concurrency(32));
+    let observer = rig.queue.clone();
+    for _ in 0..200 {
+        sleep(Duration::from_millis(3)).await;
+        let starts = observer.limits().await.unwrap()[0].starts;
+        assert!(starts <= 2, "{starts}");
+    }
+    assert_eq!(rig.runs("a"), 1);
+}
