@@ -50,6 +50,8 @@ pub struct Program {
     pub(crate) seed: u64,
     pub(crate) setup: Setup,
     pub(crate) steps: Vec<Step>,
+    #[serde(skip)]
+    pub(crate) jobs: usize,
     /// The features that it uses.
     #[serde(skip)]
     pub features: BTreeSet<Feature>,
@@ -359,6 +361,12 @@ impl Program {
     #[must_use]
     pub fn seed(&self) -> u64 {
         self.seed
+    }
+
+    /// Returns the number of jobs and batches that the generator has made.
+    #[must_use]
+    pub fn jobs(&self) -> usize {
+        self.jobs
     }
 
     /// Returns the number of workers.

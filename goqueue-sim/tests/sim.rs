@@ -8,11 +8,11 @@ const PARTS: usize = 4;
 
 /// Returns few programs in which all pairs of features meet: each has the most pairs that have not met before.
 fn fixed_set() -> Vec<Program> {
-    let mut left: Vec<_> = (1..=1_500)
+    let mut left: Vec<_> = (1..=3_000)
         .map(|seed| generate(seed, Target::Virtual, &[]))
         .collect();
-    // A hundred workers take too long without optimisation.
-    left.retain(|program| program.workers() <= 12);
+    // Large programs take too long without optimisation.
+    left.retain(|program| program.workers() <= 8 && program.jobs() <= 60);
     let (mut chosen, mut pairs) = (Vec::new(), Pairs::default());
     while let Some(best) = left
         .iter()
@@ -108,9 +108,9 @@ fn first_failure(fault: Planted) -> (Program, &'static str, Options) {
             planted: Some(fault),
         },
     );
-    let mut programs = (1..=60)
+    let mut programs = (1..=600)
         .map(|seed| generate(seed, Target::Virtual, with))
-        .filter(|one| one.workers() < 4);
+        .filter(|one| one.workers() == 1 && one.jobs() <= 12);
     let fails = |program: &Program| {
         simulate(program, options)
             .violations

@@ -84,6 +84,10 @@ impl Model<'_> {
             (_, Some(batch)) if !life.is_requeued => batch,
             _ => return life.told.as_ref().is_some_and(is_stored),
         };
+        // Whether it was right to expire is another rule.
+        if self.has_expired(batch) && life.place != Place::Member && life.place != Place::OnEnd {
+            return false;
+        }
         let jobs = &self.batches[&batch].spec.jobs;
         match life.place {
             Place::Node => {
@@ -118,7 +122,12 @@ impl Model<'_> {
         let holder = self
             .life_at(holder, time)
             .filter(|holder| holder.key != life.key)?;
-        if holder.spec.unique_for.is_some() {
+        // A requeued job takes over the hold that another one has left.
+        let inherits = holder.is_requeued
+            && self
+                .rivals(holder)
+                .any(|other| other.spec.unique_for.is_some());
+        if holder.spec.unique_for.is_some() || inherits {
             return None;
         }
         let asked = if life.place == Place::Alone {
@@ -176,6 +185,10 @@ impl Model<'_> {
 
 fn check_end(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
     let is_last = |run: &Pass| match (&run.ending, run.outcome()) {
+        // Also if it was released, since its end may have been recorded although the call has failed.
+        (Some(Ending::Succeeded), _) if model.is_disturbed(run.pid, (run.start, run.over())) => {
+            true
+        }
         (_, Some(outcome)) if outcome != JobOutcome::LeaseLost => {
             outcome.is_final() && outcome != JobOutcome::Cancelled
         }

@@ -13,16 +13,20 @@ const CALLS_PER_WAKE: f64 = 6.0;
 const CALLS_PER_SECOND: f64 = 30.0;
 /// The most writes that meet a conflict, for each job and each worker.
 const CONFLICTS_PER_JOB: f64 = 10.0;
-/// The most warnings for each job in a run without faults.
+/// The most warnings in a run without faults: for each job, worker, and jump of the clock, which lets leases expire.
 const WARNINGS_PER_JOB: usize = 3;
 /// The most calls of a bulk handler that may fail in a row, without a new delivery.
 const FAILED_BULK_CALLS: usize = 64;
 
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {
     let (mut jumped, mut warnings, mut failed) = (Duration::ZERO, Vec::new(), BTreeMap::new());
+    let mut jumps = 0;
     for line in &model.history.lines {
         match &line.event {
-            Event::Jumped { to } => jumped += to.saturating_sub(line.at),
+            Event::Jumped { to } => {
+                jumped += to.saturating_sub(line.at);
+                jumps += 1;
+            }
             Event::Logged(text) => warnings.push(text),
             Event::Started { .. } | Event::BulkCall { has_failed: false } => {
                 failed.remove(&line.pid);
@@ -73,7 +77,7 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
         .any(|life| life.spec.kind == crate::program::Kind::Unknown);
     if model.hits.is_empty()
         && !has_unknown
-        && warnings.len() > WARNINGS_PER_JOB * (jobs + model.workers.len())
+        && warnings.len() > WARNINGS_PER_JOB * (jobs + model.workers.len() + jumps)
     {
         let last = warnings.last().map_or("", |text| text);
         found.add(

@@ -272,7 +272,11 @@ impl Model<'_> {
         let is_pushed_again =
             life.outbox || life.place == Place::Scheduled || self.has_moved(period);
         let first = self.first(life.key).unwrap_or(life);
-        (is_pushed_again || first.outbox || !self.history.can.stale_settle)
+        // A job that comes again after its batch was deleted runs as an ordinary one, or creates the batch again.
+        let is_forgotten = life
+            .batch
+            .is_some_and(|batch| self.batches[&batch].spec.keep.is_some());
+        (is_pushed_again || is_forgotten || first.outbox || !self.history.can.stale_settle)
             && !self.is_calm((first.offered.0, period.1))
     }
 

@@ -276,6 +276,11 @@ impl Reasons<'_> {
         let is_first = model.first_push(batch) == Some(*pushed);
         // `on_end` reports at the deadline that a batch was never completed.
         let is_report = life.place == Place::OnEnd && model.accepted(batch).is_none();
+        // So it does for a member that is blocked on a backend that cannot show that.
+        let is_blocked =
+            |member: &Life<'_>| member.spec.order.is_some() && !model.can_remove(life.offered.0);
+        let is_report =
+            is_report || (life.place == Place::OnEnd && model.members(batch).any(is_blocked));
         if is_report || matches!(life.place, Place::Added(_)) {
             return;
         }
@@ -287,7 +292,8 @@ impl Reasons<'_> {
         let is_packed =
             model.batches[&batch].spec.into_job || batch.label == crate::program::SCHEDULED;
         let of_start = || {
-            if is_packed && is_first {
+            // After a fault, a job that is delivered again finishes the work.
+            if (is_packed && is_first) || !model.is_calm((ready, ready)) {
                 self.of_queue.concat()
             } else {
                 Vec::new()

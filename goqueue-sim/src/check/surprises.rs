@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use goqueue::{BatchState, JobErrorKind, JobOutcome};
+use goqueue::{JobErrorKind, JobOutcome};
 
 use super::{
     Found, at,
@@ -10,7 +10,7 @@ use super::{
     model::{Life, Model, Pass, Place},
 };
 use crate::{
-    history::{Ending, Event, Key, Time, Told},
+    history::{Call, Ending, Event, Key, Time, Told},
     program::{Overlap, SCHEDULED},
 };
 
@@ -20,6 +20,7 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
         check_times(model, life, found);
         check_dependencies(model, life, found);
     }
+    check_refused_cancels(model, found);
     check_steps(model, found);
     check_schedule(model, found);
 }
@@ -91,9 +92,9 @@ fn check_times(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
             );
             found.add("starts after cancel", text);
         }
-        if expires
-            .is_some_and(|expires| run.start > expires + model.by_clock([TICK, model.notice()]))
-        {
+        if expires.is_some_and(|expires| {
+            run.start > expires + model.by_clock([TICK + model.layer_wait(), model.notice()])
+        }) {
             found.add(
                 "starts after expiry",
                 format!("{key:?} started at {}", at(run.start)),
@@ -154,17 +155,13 @@ fn check_dependencies(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
         }
     }
     // Jobs that were skipped run after a dead letter is requeued, and an expired batch does not wait.
-    let has_expired = model.batches[&batch]
-        .seen
-        .iter()
-        .any(|(_, seen)| seen.is_some_and(|one| one.state == BatchState::Expired));
-    if has_expired || model.members(batch).any(|member| member.is_requeued) {
+    if model.has_expired(batch) || model.members(batch).any(|member| member.is_requeued) {
         return;
     }
     for other in ended
         .into_iter()
         .filter_map(|key| model.first(key))
-        .filter(|other| !model.may_be_removed(other))
+        .filter(|other| !model.may_be_removed(other) && !model.may_have_copies(other))
     {
         let is_late =
             |late: &&Pass| late.start > run.start && !model.is_disturbed(late.pid, late.period());
@@ -177,6 +174,31 @@ fn check_dependencies(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
                 at(late.start)
             );
             found.add("starts before dependency", text);
+        }
+    }
+}
+
+/// Checks that no member starts after `cancel` has said that there is nothing to cancel.
+fn check_refused_cancels(model: &Model<'_>, found: &mut Found) {
+    for op in model.ops.iter().filter(|op| !op.may_have_effect()) {
+        let Call::CancelBatch(batch) = op.call else {
+            continue;
+        };
+        // With a key or a schedule, the id that the operator knows may belong to a call that was not needed.
+        let is_only_id = !model.batches[&batch].spec.has_key && batch.label != SCHEDULED;
+        let is_settled = model.is_calm((Time::ZERO, model.end))
+            && model.members(batch).all(|one| !one.is_requeued);
+        let is_late = |run: &&Pass| run.start > op.to + model.notice() && is_only_id && is_settled;
+        let members = model
+            .members(batch)
+            .filter(|member| !model.may_be_removed(member));
+        if let Some(run) = members.flat_map(Life::runs).find(is_late) {
+            let text = format!(
+                "a job of {batch:?} started at {}, although `cancel` had found nothing at {}",
+                at(run.start),
+                at(op.to)
+            );
+            found.add("starts after cancel", text);
         }
     }
 }
@@ -204,7 +226,21 @@ fn check_steps(model: &Model<'_>, found: &mut Found) {
                     && !model.is_calm((before, line.at));
                 let is_stale = model.is_disturbed(line.pid, (before, before))
                     && line.at < before + crate::world::RECOVERY;
-                if !may_have_ended && !is_removed && !is_stale && !model.may_have_copies(life) {
+                // SQS would not have kept a job that has been due for two weeks.
+                let due = life
+                    .passes
+                    .iter()
+                    .filter(|pass| pass.end < line.at)
+                    .map(|pass| life.due_after(pass))
+                    .max();
+                let is_overdue = !model.can_remove(due.unwrap_or(before))
+                    && line.at > due.unwrap_or(before) + Duration::from_secs(14 * 24 * 3_600);
+                if !may_have_ended
+                    && !is_overdue
+                    && !is_removed
+                    && !is_stale
+                    && !model.may_have_copies(life)
+                {
                     let text = format!(
                         "step {step} of {:?} returned at {} and ran again at {}",
                         life.key,

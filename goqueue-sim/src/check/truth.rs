@@ -66,6 +66,13 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
     }
 }
 
+impl Model<'_> {
+    pub(super) fn has_expired(&self, batch: Key) -> bool {
+        let mut seen = self.batches[&batch].seen.iter().flat_map(|(_, seen)| seen);
+        seen.any(|progress| progress.state == BatchState::Expired)
+    }
+}
+
 fn wrong_status(model: &Model<'_>, key: Key, op: &Op, status: &JobStatus) -> Option<&'static str> {
     let life = model.lives_of(key).rfind(|life| life.offered.0 < op.to)?;
     let is_requeueing = life.is_requeued && life.stored_by().is_none_or(|at| at > op.from);
@@ -140,7 +147,11 @@ fn wrong_output(
 }
 
 fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found) {
+    // Where jobs cannot be looked up, a batch cannot know that one is blocked by another's delay.
+    let may_be_blocked = !model.can_remove(batch.offered)
+        && model.members(key).any(|member| member.spec.order.is_some());
     let is_untouched = model.accepted(key).is_some()
+        && model.batch_removals(key).next().is_none()
         && model
             .members(key)
             .all(|member| !model.may_be_removed(member));
@@ -178,7 +189,7 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
             && !members().filter(is_own).all(|one| has_run(&one))
         {
             ("wrong batch state", "not all jobs had succeeded")
-        } else if state == BatchState::Expired && is_untouched {
+        } else if state == BatchState::Expired && is_untouched && !may_be_blocked {
             ("batch expires", "its jobs only waited as planned")
         } else if state == BatchState::Cancelled
             && model.accepted(key).is_some()

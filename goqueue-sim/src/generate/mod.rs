@@ -159,6 +159,7 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
         seed,
         setup: generator.setup,
         steps,
+        jobs: generator.last_label as usize,
         features: generator.used,
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use goqueue::{
-    QueueName,
+    JobOutcome, QueueName,
     driver::{JobState, PageRequest},
 };
 use tokio::time::{advance, sleep};
@@ -14,8 +14,8 @@ use tokio::time::{advance, sleep};
 use super::{OBSERVER, Site, World, fleet::SCHEDULE};
 use crate::{
     check,
-    history::{Call, Event, Time},
-    program::QUEUES,
+    history::{Call, Event, Line, Time},
+    program::{Overlap, QUEUES, ScheduleSpec},
 };
 
 /// How long a job may wait without a reason, on virtual and on real time.
@@ -28,8 +28,8 @@ const DAY: Duration = Duration::from_secs(24 * 3_600);
 const JUMPS: (Duration, Duration) = (Duration::from_secs(900), DAY.saturating_mul(10));
 /// The jumps after the last job, which pass all retention times.
 const RETENTION: [u32; 7] = [1, 14, 15, 31, 100, 400, 400];
-/// How many jumps without a run the last jobs may take, and how long on real time.
-const LAST_JOBS: (u32, Duration) = (60, Duration::from_secs(150));
+/// How many jumps without a report the last jobs may take, and how long on real time.
+const LAST_JOBS: (u32, Duration) = (400, Duration::from_secs(150));
 /// The most times of a schedule that a run waits for.
 const MOST_SLOTS: u32 = 30;
 
@@ -40,7 +40,11 @@ pub(super) fn busy_after(at: Time, event: &Event) -> Time {
     match event {
         Event::Hit { until } => *until + RECOVERY + noticed,
         Event::Jumped { to } => *to + noticed,
-        Event::BatchSeen { .. }
+        Event::Settled {
+            outcome: JobOutcome::Released,
+            ..
+        }
+        | Event::BatchSeen { .. }
         | Event::LetterSeen(_)
         | Event::PayloadSeen(_)
         | Event::Logged(_) => Time::ZERO,
@@ -120,11 +124,20 @@ impl World {
             by = by.min(schedule.every.0);
         }
         let (now, mut waits) = (self.now(), Vec::new());
+        let rate = self.program.setup.limit().and_then(|limit| limit.rate);
+        let mut rate_is_free = None;
         for line in &self.known.lock().lines {
-            if let Event::Asked(Call::Pause(_, time) | Call::HoldLimit(time)) = line.event {
-                waits.push((line.at + time).saturating_sub(now));
+            match (&line.event, rate) {
+                (Event::Asked(Call::Pause(_, time) | Call::HoldLimit(time)), _) => {
+                    waits.push((line.at + *time).saturating_sub(now));
+                }
+                (Event::Settled { .. }, Some(rate)) => {
+                    rate_is_free = Some(line.at + rate.window.0 * 2)
+                }
+                _ => {}
             }
         }
+        waits.extend(rate_is_free.map(|time| time.saturating_sub(now)));
         for site in self.sites.values().filter_map(|driver| driver.inspect()) {
             for name in QUEUES.iter().flat_map(QueueName::new) {
                 let page = site
@@ -136,6 +149,11 @@ impl World {
                         .map(|job| job.due_in),
                 );
             }
+        }
+        // The batch of such a schedule asks every two seconds whether it is its turn.
+        let takes_turns = |one: &ScheduleSpec| one.overlap == Overlap::Queue && one.batch.is_some();
+        if self.program.setup.schedule().is_some_and(takes_turns) {
+            waits.retain(|wait| *wait > Duration::from_secs(2));
         }
         // Ends a little earlier, so that the timers which the jump has passed fire before the wait is over.
         let early = |wait: Duration| {
@@ -244,16 +262,22 @@ impl World {
         self.audit().await;
     }
 
+    /// Returns how many deliveries workers have reported.
+    fn reported(&self) -> usize {
+        let is_report = |line: &&Line| matches!(line.event, Event::Settled { outcome, .. } if outcome != JobOutcome::Released);
+        self.known.lock().lines.iter().filter(is_report).count()
+    }
+
     async fn run_empty(self: &Arc<Self>) {
         let (began, mut longest, mut idle_jumps) = (self.now(), JUMPS.0, 0);
         loop {
-            let starts = self.known.lock().turns.values().sum::<usize>();
+            let reported = self.reported();
             if self.host.is_real() {
                 sleep(Duration::from_secs(1)).await;
             } else if !self.until_quiet(Time::MAX).await {
                 return;
             }
-            if self.known.lock().turns.values().sum::<usize>() > starts {
+            if self.reported() > reported {
                 (longest, idle_jumps) = (JUMPS.0, 0);
             }
             let jobs = self.all_live_jobs().await;

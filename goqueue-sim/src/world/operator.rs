@@ -41,9 +41,7 @@ impl Process {
             ..self.clone()
         };
         asker
-            .ask(Call::HoldLimit(time), async {
-                call.await.or(Err(Error::NoRuntime)).map(done)
-            })
+            .ask(Call::HoldLimit(time), async { call.await.map(done) })
             .await;
     }
 
