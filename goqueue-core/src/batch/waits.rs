@@ -50,6 +50,15 @@ fn due_at(head: &Head, progress: u64, now: u64, info: &JobInfo, job: &Envelope) 
     }
 }
 
+/// Returns when a job that blocks others is due. If it is due already, only the end of its first delay is known.
+fn blocks_until(now: u64, info: &JobInfo, job: &Envelope) -> u64 {
+    match job.delayed_for {
+        _ if !info.due_in.is_zero() => now.saturating_add(whole_millis(info.due_in)),
+        Some(delay) => job.enqueued_at.saturating_add(delay).min(now),
+        None => 0,
+    }
+}
+
 impl Ledger {
     /// Notes that a job waits for this long, and applies `change` as well. Mostly needs no call.
     pub(super) async fn plan(&self, wait: Duration, change: impl Fn(&mut Head)) -> Result<()> {
@@ -120,12 +129,12 @@ impl Ledger {
         }
         if !ordering.is_empty() {
             // A job also waits for as long as an earlier one with its ordering key does.
-            self.scan_queues(Some(head), &LIVE[..1], LONG_SCAN / 2, |job| {
+            self.scan_queues(Some(head), &LIVE, LONG_SCAN / 2, |job| {
                 let key = job.envelope.ordering_key.clone();
                 if key.is_some_and(|key| ordering.contains(&(job.queue.clone(), key)))
                     && job.role_in(self.id).is_none()
                 {
-                    until = until.max(now.saturating_add(whole_millis(job.info.due_in)));
+                    until = until.max(blocks_until(now, job.info, job.envelope));
                 }
             })
             .await?;

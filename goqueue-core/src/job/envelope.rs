@@ -47,7 +47,7 @@ pub struct Envelope {
     pub headers: Headers,
     /// When it was enqueued, by the producer's clock, in milliseconds since the Unix epoch.
     pub enqueued_at: u64,
-    /// The delay that it was enqueued with, in milliseconds. Only statistics use it.
+    /// The delay that it was enqueued with, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) delayed_for: Option<u64>,
     /// The maximum number of attempts, including the first run.

@@ -205,6 +205,24 @@ async fn a_member_waits_for_a_snooze_of_its_key_that_ends_just_after_the_deadlin
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_waits_for_a_job_of_its_key_that_becomes_due_at_the_deadline() {
+    let app = App::new(|name, _| async move {
+        if name == "first" {
+            tokio::time::sleep(20 * SECOND).await;
+        }
+        Ok(())
+    });
+    let job = |name| app.queue.enqueue(tag(name)).ordering_key("k");
+    job("first").delay(14 * DAY).await.unwrap();
+    let batch = app.queue.batch("b").on_end(tag("end"));
+    batch.enqueue_all([job("member")]).await.unwrap();
+    for wait in [SECOND, 14 * DAY + MINUTE] {
+        app.drain_after(wait).await;
+    }
+    assert_eq!(app.notes(), "first member end");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_retried_dead_letter_still_counts_after_a_long_pause() {
     let app = App::new(|name, cx| async move {
         match name == "a" && cx.state::<App>()?.count("a") == 1 {
