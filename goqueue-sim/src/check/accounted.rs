@@ -8,7 +8,7 @@ use super::{
     model::{Life, Model, Pass, Place},
 };
 use crate::{
-    history::{Ending, Key, Reply, Time, Told},
+    history::{Call, Ending, Key, Reply, Time, Told},
     program::{BatchSpec, JobSpec, Kind},
     world::SCRIPTED,
 };
@@ -305,10 +305,18 @@ fn check_attempts(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
         )
     };
     let is_calm = model.is_calm((life.offered.0, life.until.min(model.end)));
+    let cancels_its_batch =
+        |call: &Call| matches!(call, Call::CancelBatch(batch) if life.batch == Some(*batch));
     let has_reason = match reason {
         // The letter of an earlier life, whose requeueing has failed.
         _ if life.is_requeued && !matches!(life.told, Some((_, Told::Stored))) => true,
         DeadReason::UnknownJob => life.spec.kind == Kind::Unknown,
+        // A requeued letter of a cancelled batch becomes a letter again.
+        DeadReason::Permanent
+            if life.is_requeued && model.ops.iter().any(|op| cancels_its_batch(&op.call)) =>
+        {
+            true
+        }
         DeadReason::Permanent => life
             .runs()
             .any(|run| matches!(run.ending, Some(Ending::Failed(JobErrorKind::Permanent, _)))),

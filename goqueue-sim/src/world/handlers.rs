@@ -80,17 +80,6 @@ impl World {
     pub(super) fn spec(&self, job: Key) -> &JobSpec {
         &self.specs.jobs[&job.label]
     }
-
-    /// Returns how many runs of a job have started.
-    pub(super) fn turns_of(&self, id: JobId) -> usize {
-        let known = self.known.lock();
-        known
-            .keys
-            .get(&id)
-            .and_then(|key| known.turns.get(key))
-            .copied()
-            .unwrap_or(0)
-    }
 }
 
 /// Records the end of a run, also if it is dropped.

@@ -183,9 +183,10 @@ impl Driver for Line {
         let world = &self.process.world;
         for Settlement { lease, verdict } in &mut settlements {
             self.imitates.inspect(|one| one.change_verdict(verdict));
-            world
-                .planted
-                .inspect(|fault| fault.change_verdict(verdict, world.turns_of(lease.id) == 1));
+            if let Some(fault) = world.planted {
+                let is_first = world.known.lock().settled.insert(lease.id);
+                fault.change_verdict(verdict, is_first);
+            }
         }
         self.process
             .call(false, self.inner.settle(settlements))

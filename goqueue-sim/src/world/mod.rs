@@ -14,7 +14,7 @@ mod producer;
 mod recovery;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
@@ -107,6 +107,8 @@ struct Known {
     turns: BTreeMap<Key, usize>,
     /// The runs in progress, with their start and their number.
     running: BTreeMap<(Pid, JobId), (Time, usize)>,
+    /// The jobs that were settled at least once. Only kept while a fault is planted.
+    settled: BTreeSet<JobId>,
     seen: audit::Seen,
 }
 

@@ -12,7 +12,7 @@ pub enum Planted {
     ForgetRetries,
     /// Release jobs that should be acked
     ForgetAcks,
-    /// Do not count deliveries
+    /// Count only every second delivery
     ForgetAttempts,
     /// Do not store the last error of dead letters
     ForgetErrors,
@@ -48,11 +48,11 @@ impl Planted {
 
     pub(super) fn change_delivery(self, job: &mut Reserved) {
         if self == Self::ForgetAttempts {
-            job.attempt = 1;
+            job.attempt = job.attempt.div_ceil(2);
         }
     }
 
-    /// `is_first` says whether it is the first delivery of the job.
+    /// `is_first` says whether it is the first verdict on the job.
     pub(super) fn change_verdict(self, verdict: &mut Verdict, is_first: bool) {
         match (self, &mut *verdict) {
             (Self::ForgetRetries, Verdict::Retry { .. }) => *verdict = Verdict::Ack,
