@@ -132,7 +132,7 @@ impl World {
                     waits.push((line.at + *time).saturating_sub(now));
                 }
                 (Event::Settled { .. }, Some(rate)) => {
-                    rate_is_free = Some(line.at + rate.window.0 * 2)
+                    rate_is_free = Some(line.at + rate.window.0 * 2);
                 }
                 _ => {}
             }
