@@ -23,6 +23,8 @@ use crate::{
 
 /// The lease of workers and movers, on virtual and on real time.
 pub(crate) const LEASE: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(4)];
+/// The lease on a slow backend. A worker gives back the jobs of a reservation that has taken longer than the lease.
+const SLOW_LEASE: Duration = Duration::from_secs(20);
 /// The grace period of a shutdown.
 pub(crate) const GRACE: Duration = Duration::from_secs(1);
 /// The pause before a process is started again.
@@ -125,6 +127,19 @@ impl World {
     }
 
     fn lease(&self) -> Duration {
+        use crate::program::{Action, ServerFault::SlowForAll};
+        let is_slow = |action: &Action| {
+            matches!(
+                action,
+                Action::Server {
+                    fault: SlowForAll,
+                    ..
+                }
+            )
+        };
+        if self.program.steps.iter().any(|step| is_slow(&step.action)) {
+            return SLOW_LEASE;
+        }
         LEASE[usize::from(self.host.is_real())]
     }
 
