@@ -157,7 +157,7 @@ impl Ledger {
         self.update_head(change).await
     }
 
-    /// Like [`change_head`](Self::change_head), for a change that is no progress.
+    /// Like [`change_head`](Self::change_head), for a change that does not count as progress.
     pub(super) async fn update_head(&self, change: impl Fn(&mut Head)) -> Result<Head> {
         let change = &change;
         let update = |mut head: Entry<Head>| async move {

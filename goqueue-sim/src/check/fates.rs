@@ -466,7 +466,7 @@ impl Model<'_> {
         !self.is_calm((life.offered.0, run.over())) && self.may_be_removed(life)
     }
 
-    /// Returns whether a member has certainly succeeded, or is no member since it was a duplicate.
+    /// Returns whether a member has certainly succeeded, or was left out as a duplicate.
     pub(super) fn counts_as_done(&self, key: Key) -> bool {
         let is_duplicate = |life: &Life<'_>| {
             let holder = life
