@@ -96,13 +96,17 @@ pub(crate) fn ran() {
     }
 }
 
-/// Describes how this program was built. The defaults are those of the manifests.
+/// Describes how this program was built. The manifests keep Cargo's defaults.
 pub(crate) fn profile() -> String {
     if cfg!(debug_assertions) {
         return "debug build".into();
     }
-    let lto = option_env!("CARGO_PROFILE_RELEASE_LTO").unwrap_or("thin");
-    let units = option_env!("CARGO_PROFILE_RELEASE_CODEGEN_UNITS").unwrap_or("1");
+    let lto = option_env!("CARGO_PROFILE_RELEASE_LTO");
+    let units = option_env!("CARGO_PROFILE_RELEASE_CODEGEN_UNITS");
+    if lto.is_none() && units.is_none() {
+        return "release build".into();
+    }
+    let (lto, units) = (lto.unwrap_or("false"), units.unwrap_or("16"));
     format!("release build with `lto = \"{lto}\"` and `codegen-units = {units}`")
 }
 
