@@ -130,6 +130,11 @@ pub use goqueue_memory::testing;
 #[doc(inline)]
 pub use goqueue_web as web;
 
+/// Forwarding, the HTTP API and the probes.
+#[cfg(feature = "serve")]
+#[doc(inline)]
+pub use goqueue_serve as serve;
+
 /// The MySQL and MariaDB driver.
 #[cfg(feature = "mysql")]
 #[doc(inline)]

@@ -26,6 +26,10 @@ const RULES: &[Rule] = &[
     ("goqueue-middleware", &["goqueue-core", "goqueue-log"]),
     ("goqueue-web", &["goqueue-core"]),
     (
+        "goqueue-serve",
+        &["goqueue-core", "goqueue-middleware", "goqueue-web"],
+    ),
+    (
         "goqueue-conformance",
         &["goqueue-core", "goqueue-log", "goqueue-memory"],
     ),
@@ -43,6 +47,7 @@ const RULES: &[Rule] = &[
             "goqueue-sqlite",
             "goqueue-sqs",
             "goqueue-web",
+            "goqueue-serve",
         ],
     ),
     ("goqueue-cli", &["goqueue"]),
@@ -62,7 +67,7 @@ const RULES: &[Rule] = &[
     ("xtask", &[]),
 ];
 
-/// The crates that must be optional dependencies, except in the conformance suite.
+/// The crates that must be optional dependencies, except in the conformance suite and in the crate that serves the dashboard.
 const OPTIONAL: &[&str] = &[
     "goqueue-memory",
     "goqueue-redis",
@@ -71,6 +76,7 @@ const OPTIONAL: &[&str] = &[
     "goqueue-sqlite",
     "goqueue-sqs",
     "goqueue-web",
+    "goqueue-serve",
 ];
 
 /// A dependency between two crates of the workspace. Dev-dependencies are ignored.
@@ -111,7 +117,10 @@ fn faults(crates: &[String], arrows: &[Arrow]) -> Vec<String> {
     let wrong = arrows.iter().filter_map(|Arrow { from, to, optional }| {
         if !rule(from)?.contains(&to.as_str()) {
             Some(format!("{from} -> {to} is not allowed"))
-        } else if OPTIONAL.contains(&to.as_str()) && !optional && from != "goqueue-conformance" {
+        } else if OPTIONAL.contains(&to.as_str())
+            && !optional
+            && !["goqueue-conformance", "goqueue-serve"].contains(&from.as_str())
+        {
             Some(format!("{from} -> {to} is not optional"))
         } else {
             None

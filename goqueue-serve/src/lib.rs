@@ -1,0 +1,1 @@
+//! goqueue over HTTP: handlers in any language, an API, probes and metrics.
