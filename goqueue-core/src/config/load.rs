@@ -41,6 +41,8 @@ const TABLES: [&str; 6] = [
     "state",
     "limits",
 ];
+/// The tables of `goqueue serve`. Other programs accept them unread, so that all can share one file.
+const SERVICE_TABLES: [&str; 2] = ["serve", "forward"];
 /// The maximum nesting of a variable. No setting is nested as deeply, and the `config` crate
 /// recurses once per level.
 const DEEPEST: usize = 16;
@@ -247,18 +249,23 @@ fn finish(
 
 /// Returns the keys of all tables.
 fn tables() -> impl Iterator<Item = &'static str> {
-    TABLES.into_iter().chain(driver_tables())
+    TABLES.into_iter().chain(foreign_tables())
 }
 
-/// Moves the tables of the drivers out of `value`. Each driver deserializes its own when it connects.
+/// Returns the keys of the tables that other crates read.
+fn foreign_tables() -> impl Iterator<Item = &'static str> {
+    SERVICE_TABLES.into_iter().chain(driver_tables())
+}
+
+/// Moves the tables of other crates out of `value`. A driver deserializes its own when it connects.
 fn take_driver_tables(value: &mut Value, origin: Origin<'_>) -> Result<DriverTables, ConfigError> {
-    let (mut taken, drivers) = (BTreeMap::new(), driver_tables());
+    let mut taken = BTreeMap::new();
     let Some(settings) = value.as_object_mut() else {
         return Ok(DriverTables(taken));
     };
-    for driver in &drivers {
-        if let Some(table) = settings.remove(*driver) {
-            taken.insert((*driver).into(), table);
+    for name in foreign_tables() {
+        if let Some(table) = settings.remove(name) {
+            taken.insert(name.into(), table);
         }
     }
     let is_unknown =

@@ -267,7 +267,7 @@ impl Config {
         error
     }
 
-    /// Deserializes the table of driver `name`, or returns the default if there is none.
+    /// Deserializes the table of driver `name`, or the table `serve` or `forward`. Returns the default if there is none.
     ///
     /// # Errors
     /// As for [`load`](Config::load). Values of keys that may be secrets are not quoted.
