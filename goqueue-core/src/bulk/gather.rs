@@ -6,7 +6,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Semaphore, mpsc, oneshot},
+    sync::{mpsc, oneshot},
     time::timeout,
 };
 
@@ -14,7 +14,7 @@ use super::{call, jobs::Members};
 use crate::{
     context::{JobContext, StopReason},
     job::{JobError, JobResult, QueueName},
-    worker::{Settings, Shared},
+    worker::{Settings, Shared, Slots},
 };
 
 /// A job type with a bulk handler.
@@ -39,7 +39,7 @@ type Key = (&'static str, QueueName, usize);
 pub(crate) struct Gatherer {
     collectors: Mutex<HashMap<Key, mpsc::UnboundedSender<Waiting>>>,
     /// Calls do not take the slots of jobs, since a waiting reservation holds all free ones.
-    calls: Arc<Semaphore>,
+    calls: Slots,
 }
 
 pub(super) fn join(cx: JobContext, mut kind: Kind) -> BoxFuture<'static, JobResult> {
@@ -70,7 +70,7 @@ impl Gatherer {
     pub(crate) fn new(settings: &Settings) -> Self {
         Self {
             collectors: Mutex::default(),
-            calls: Arc::new(Semaphore::new(settings.concurrency)),
+            calls: Slots::new(settings.concurrency),
         }
     }
 
@@ -80,7 +80,7 @@ impl Gatherer {
         let collector = collectors.entry(key).or_insert_with(|| {
             let (sender, arrivals) = mpsc::unbounded_channel();
             if let Some(shared) = Shared::of(cx) {
-                let collect = collect(Arc::clone(&shared), Arc::clone(&self.calls), kind, arrivals);
+                let collect = collect(Arc::clone(&shared), self.calls.clone(), kind, arrivals);
                 shared
                     .tasks
                     .spawn(shared.stop.clone().run_until_cancelled_owned(collect));
@@ -99,12 +99,17 @@ impl Gatherer {
 
 async fn collect(
     shared: Arc<Shared>,
-    calls: Arc<Semaphore>,
+    calls: Slots,
     kind: Kind,
     mut arrivals: mpsc::UnboundedReceiver<Waiting>,
 ) {
     while let Some(first) = arrivals.recv().await {
-        let permit = Arc::clone(&calls).acquire_owned().await;
+        let permit = loop {
+            calls.resize(shared.slots.size());
+            if let Some(slot) = calls.take_free().await.fill_one() {
+                break slot;
+            }
+        };
         first.cx.running().free_slot();
         let mut jobs = vec![first];
         let fill = async {

@@ -43,7 +43,7 @@ impl WorkerBuilder {
 pub(crate) struct Reporter {
     queue: Queue,
     /// Sorted.
-    names: Vec<&'static str>,
+    names: Vec<String>,
     counted: Mutex<BTreeMap<QueueName, BTreeMap<Option<usize>, Totals>>>,
     /// Stays here until it is stored, so that sending may fail or be dropped at any point.
     unsent: tokio::sync::Mutex<Option<Unsent>>,
@@ -140,7 +140,7 @@ impl Reporter {
         let mut queues = Table::default();
         for (queue, names) in counted {
             for (name, totals) in names {
-                let name = name.map_or(OTHER, |name| self.names[name]);
+                let name = name.map_or(OTHER, |name| self.names[name].as_str());
                 queues.add(queue.as_str(), name, &totals);
             }
         }

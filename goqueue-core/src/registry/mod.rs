@@ -1,7 +1,15 @@
 //! The job types of a worker.
 
+mod raw;
+
 use std::{
-    any::TypeId, collections::HashMap, fmt, future::poll_fn, panic::catch_unwind, pin::pin,
+    any::TypeId,
+    collections::HashMap,
+    fmt,
+    future::poll_fn,
+    panic::catch_unwind,
+    pin::{Pin, pin},
+    sync::Arc,
     task::Poll,
 };
 
@@ -12,9 +20,12 @@ use futures_util::future::BoxFuture;
 use crate::{
     context::JobContext,
     error::{BoxError, Error, Result},
-    job::{Envelope, Handler, JobError, JobOptions, check_job_name, note_shared_key},
+    job::{Envelope, Handler, JobError, JobOptions, JobResult, check_job_name, note_shared_key},
     schedule::Declared,
 };
+
+pub(crate) use raw::Pattern;
+pub use raw::RawHandler;
 
 type Answer = BoxFuture<'static, Result<(), BoxError>>;
 
@@ -67,18 +78,7 @@ inventory::collect!(Registration);
 fn decode_and_run<T: Handler>(cx: JobContext) -> Answer {
     Box::pin(async move {
         let answer = match serde_json::from_str::<T>(cx.payload().get()) {
-            Ok(job) => {
-                let mut handler = pin!(job.handle(cx.clone()));
-                // Here, so that layers see a suspended handler as one that has snoozed.
-                poll_fn(|task| match handler.as_mut().poll(task) {
-                    Poll::Pending => {
-                        let suspension = cx.running().poll_suspension(task.waker());
-                        suspension.map(|time| Err(JobError::snooze(time)))
-                    }
-                    answer => answer,
-                })
-                .await
-            }
+            Ok(job) => until_suspended(&cx, pin!(job.handle(cx.clone()))).await,
             Err(error) => {
                 let error = format!("failed to deserialize payload as `{}`: {error}", T::NAME);
                 Err(JobError::undecodable(error))
@@ -88,9 +88,26 @@ fn decode_and_run<T: Handler>(cx: JobContext) -> Answer {
     })
 }
 
-/// The job types of one worker, by name.
+/// Inside the layers, so that they see a suspended handler as one that has snoozed.
+fn until_suspended(
+    cx: &JobContext,
+    mut handler: Pin<&mut impl Future<Output = JobResult>>,
+) -> impl Future<Output = JobResult> {
+    poll_fn(move |task| match handler.as_mut().poll(task) {
+        Poll::Pending => {
+            let suspension = cx.running().poll_suspension(task.waker());
+            suspension.map(|time| Err(JobError::snooze(time)))
+        }
+        answer => answer,
+    })
+}
+
+/// The job types of one worker by name, and its handlers for other names.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Registry(HashMap<&'static str, Registration, FixedState>);
+pub(crate) struct Registry(
+    HashMap<&'static str, Registration, FixedState>,
+    Vec<Pattern>,
+);
 
 impl Registry {
     /// Collects all derived job types that are linked into the program.
@@ -122,8 +139,29 @@ impl Registry {
         Ok(())
     }
 
+    /// Adds a raw handler, after the job types.
+    pub(crate) fn add_pattern(&mut self, new: Pattern) -> Result<()> {
+        new.check()?;
+        if self.names().contains(&new.text) {
+            return Err(new.invalid("one that no other handler of the worker has"));
+        }
+        self.1.push(new);
+        Ok(())
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.is_empty() && !self.has_patterns()
+    }
+
+    pub(crate) fn has_patterns(&self) -> bool {
+        !self.1.is_empty()
+    }
+
+    /// Returns the pattern that matches a name most closely.
+    pub(crate) fn pattern_of(&self, name: &str) -> Option<&Pattern> {
+        let all = self.1.iter();
+        let matching = all.filter_map(|one| Some((one.closeness(name)?, one)));
+        Some(matching.max_by_key(|(closeness, _)| *closeness)?.1)
     }
 
     /// Returns the schedules of the job types.
@@ -141,9 +179,10 @@ impl Registry {
         queues
     }
 
-    /// Returns the names of all job types, sorted.
-    pub(crate) fn names(&self) -> Vec<&'static str> {
-        let mut names: Vec<_> = self.0.keys().copied().collect();
+    /// Returns the names of all job types and the patterns, sorted.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let mut names: Vec<_> = self.0.keys().map(|name| (*name).to_owned()).collect();
+        names.extend(self.1.iter().map(|pattern| pattern.text.clone()));
         names.sort_unstable();
         names
     }
@@ -161,10 +200,17 @@ impl Registry {
     pub(crate) fn run(&self, cx: JobContext) -> Answer {
         match self.0.get(cx.name()) {
             Some(registration) => (registration.run)(cx),
-            None => {
-                let error = format!("no handler for job `{}`", cx.name());
-                Box::pin(std::future::ready(Err(error.into())))
-            }
+            None => self.run_raw(cx),
         }
+    }
+
+    fn run_raw(&self, cx: JobContext) -> Answer {
+        let pattern = self.pattern_of(cx.name());
+        let handler = pattern.map(|pattern| Arc::clone(&pattern.handler));
+        Box::pin(async move {
+            let handler = handler.ok_or_else(|| format!("no handler for job `{}`", cx.name()))?;
+            let answer = until_suspended(&cx, pin!(handler.handle(cx.clone()))).await;
+            answer.map_err(JobError::into_boxed)
+        })
     }
 }

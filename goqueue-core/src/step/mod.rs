@@ -183,6 +183,19 @@ impl JobContext {
         }
         .decode(&what)
     }
+
+    /// Returns whether the job has stored the [step](Self::step) with this name. Jobs that ask at the same time share a call.
+    ///
+    /// # Errors
+    /// The error of the state store.
+    pub async fn has_step(&self, name: impl AsRef<str>) -> Result<bool> {
+        if !run::is_name(name.as_ref()) {
+            return Ok(false);
+        }
+        let key = key(self.id(), name.as_ref());
+        let store = self.queue_handle().store("steps")?;
+        Ok(store.read_shared(&key).await?.is_some())
+    }
 }
 
 /// Stores a value and returns it, or the one that another delivery has stored first.

@@ -17,7 +17,7 @@ use crate::{
     job::{DEFAULT_QUEUE, Handler, JobError, QueueName, check_whole_millis},
     middleware::{JobRequest, JobService},
     queue::Queue,
-    registry::{Registration, Registry},
+    registry::{Pattern, RawHandler, Registration, Registry},
     retry::RetryPolicy,
     telemetry::JobMetrics,
 };
@@ -40,6 +40,7 @@ pub struct WorkerBuilder {
     pub(crate) settings: Settings,
     named_queues: Vec<(String, u32)>,
     explicit: Vec<Registration>,
+    patterns: Vec<Pattern>,
     discover: bool,
     layers: Vec<Wrap>,
     pub(crate) state: StateMap,
@@ -77,6 +78,7 @@ impl WorkerBuilder {
             settings,
             named_queues: Vec::new(),
             explicit: Vec::new(),
+            patterns: Vec::new(),
             discover: true,
             layers: Vec::new(),
             state: StateMap::default(),
@@ -217,6 +219,15 @@ impl WorkerBuilder {
         self
     }
 
+    /// Adds a handler for the jobs whose name matches `pattern`: a whole name, or its start and `*`, such as `ocr.*`.
+    /// A job type comes before all patterns, and a longer pattern before a shorter one. The [history](Queue::history)
+    /// counts these jobs under their pattern.
+    pub fn register_raw(mut self, pattern: impl Into<String>, handler: impl RawHandler) -> Self {
+        let (text, handler) = (pattern.into(), Arc::new(handler));
+        self.patterns.push(Pattern { text, handler });
+        self
+    }
+
     /// Handles only the types passed to [`register`](WorkerBuilder::register), not the derived
     /// ones.
     pub fn only_registered(mut self) -> Self {
@@ -233,6 +244,9 @@ impl WorkerBuilder {
         };
         for registration in self.explicit.drain(..) {
             registry.add(registration)?;
+        }
+        for pattern in self.patterns.drain(..) {
+            registry.add_pattern(pattern)?;
         }
         if registry.is_empty() {
             return Err(Error::EmptyRegistry);
@@ -251,7 +265,9 @@ impl WorkerBuilder {
         if settings.prefetch > 0 && !self.queue.capabilities().release_without_attempt {
             return Err(self.queue.unsupported("worker.prefetch"));
         }
-        hint_at_misspelt(&settings.queues, &registry.queues());
+        if !registry.has_patterns() {
+            hint_at_misspelt(&settings.queues, &registry.queues());
+        }
         Ok(registry)
     }
 
@@ -336,14 +352,19 @@ fn hint_at_misspelt(served: &[(QueueName, u32)], of_types: &[&'static str]) {
     );
 }
 
-fn check(settings: &Settings) -> Result<()> {
-    if !(1..=MAX_CONCURRENCY).contains(&settings.concurrency) {
+pub(super) fn check_concurrency(jobs: usize) -> Result<()> {
+    if !(1..=MAX_CONCURRENCY).contains(&jobs) {
         return Err(Error::InvalidSetting {
             setting: "concurrency",
-            given: settings.concurrency.to_string(),
+            given: jobs.to_string(),
             allowed: "1 to 100000",
         });
     }
+    Ok(())
+}
+
+fn check(settings: &Settings) -> Result<()> {
+    check_concurrency(settings.concurrency)?;
     if !(MIN_LEASE..=MAX_LEASE).contains(&settings.lease) {
         return Err(Error::InvalidSetting {
             setting: "lease",

@@ -1,6 +1,12 @@
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use super::{Health, Report, WorkerStats, shared::Shared};
+use super::{
+    Health, HealthStatus, Report, WorkerStats, builder::check_concurrency, shared::Shared,
+};
+use crate::error::Result;
+
+/// The shortest delay of its own timers from which on a worker counts as stalled.
+const STALL: Duration = Duration::from_secs(10);
 
 /// A handle to control and monitor a running worker. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -53,5 +59,47 @@ impl WorkerHandle {
     #[must_use]
     pub fn health(&self) -> Health {
         self.0.health.read()
+    }
+
+    /// Returns whether the worker has reached its backend, is not [unhealthy](HealthStatus::Unhealthy), and has not begun
+    /// to shut down. Makes no call.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        let has_backend = match self.health().status {
+            // The first reservation may wait for a job.
+            HealthStatus::Starting => self.0.has_read_watched(),
+            status => status == HealthStatus::Healthy,
+        };
+        has_backend && !self.0.stop.is_cancelled()
+    }
+
+    /// Returns false if the worker has ended, or if its own timers are late by more than a lease and ten seconds, since its
+    /// runtime is blocked. Long jobs and a backend that is down do not count. Makes no call.
+    #[must_use]
+    pub fn is_live(&self) -> bool {
+        let late = self.0.next_beat.lock().map(|due| due.elapsed());
+        let is_stalled = late.is_some_and(|late| late > self.0.settings.lease + STALL);
+        !is_stalled && !self.0.ended.is_cancelled()
+    }
+
+    /// Returns the maximum number of jobs that run at once.
+    #[must_use]
+    pub fn concurrency(&self) -> usize {
+        self.0.slots.size()
+    }
+
+    /// Changes the maximum number of jobs that run at once. Running jobs continue: after a decrease, the next job starts
+    /// when fewer than `jobs` are running.
+    ///
+    /// # Errors
+    /// [`Error::InvalidSetting`](crate::Error::InvalidSetting) unless `jobs` is 1 to 100,000.
+    pub fn set_concurrency(&self, jobs: usize) -> Result<()> {
+        check_concurrency(jobs)?;
+        if jobs != self.concurrency() {
+            self.0.slots.resize(jobs);
+            // A waiting reservation has asked for the former number.
+            self.0.interrupt_claim();
+        }
+        Ok(())
     }
 }

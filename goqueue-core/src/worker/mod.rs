@@ -53,7 +53,7 @@ pub use signal::shutdown_signal;
 
 pub(crate) use self::{
     alarm::TIMER_INTERVAL,
-    fetch::Mode,
+    fetch::{Mode, slots::Slots},
     lease::running::RunningSet,
     monitor::{info::REPORT_INTERVAL, presence::Presence},
     poll::POLL_INTERVAL,

@@ -9,6 +9,7 @@ use crate::{
 /// The validated settings of a worker.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
+    /// The number of slots at the start.
     pub(crate) concurrency: usize,
     pub(crate) prefetch: u16,
     /// The queues with their weights, in order of preference.

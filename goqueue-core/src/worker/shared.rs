@@ -7,10 +7,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    Report, RunningSet,
+    Report, RunningSet, Slots,
     dormancy::Dormancy,
     hooks::Hooks,
     monitor::{health::HealthCell, stats::StatsCell},
@@ -35,6 +36,7 @@ pub(crate) struct Shared {
     pub(crate) patient: Queue,
     pub(crate) settings: Settings,
     pub(crate) running: RunningSet,
+    pub(crate) slots: Slots,
     /// Work for single jobs, which a stopping worker waits for.
     pub(crate) tasks: TaskTracker,
     /// Stops reserving jobs. A child of `abort`, so that aborting also stops.
@@ -47,6 +49,8 @@ pub(crate) struct Shared {
     pub(super) dormancy: Dormancy,
     pub(super) stats: StatsCell,
     pub(crate) health: HealthCell,
+    /// When the watch of the leases has to wake next. `None` until the worker runs.
+    pub(super) next_beat: Mutex<Option<Instant>>,
     /// How many features want to see plain jobs.
     pub(super) attention: Arc<AtomicUsize>,
     /// Ends the reservation in progress. A child of `stop`.
@@ -73,6 +77,7 @@ impl Shared {
             patient: queue.patient(),
             queue,
             running: RunningSet::new(settings.lease),
+            slots: Slots::new(settings.concurrency),
             settings,
             tasks: TaskTracker::new(),
             hooks,
@@ -83,6 +88,7 @@ impl Shared {
             dormancy: Dormancy::new(),
             stats: StatsCell::new(),
             health: HealthCell::new(),
+            next_beat: Mutex::default(),
             attention: Arc::default(),
             claim: Mutex::new(stop.child_token()),
             stop,
@@ -168,7 +174,7 @@ impl Shared {
             driver = self.queue.capabilities().driver,
             jobs = ?self.run.job_names(),
             ?queues,
-            concurrency = self.settings.concurrency,
+            concurrency = self.slots.size(),
             "worker started"
         );
         if !self.queue.capabilities().durable {

@@ -3,7 +3,7 @@
 //! Only errors that no retry can fix stop a worker: its configuration, the schema, a closed driver.
 
 mod prefetch;
-mod slots;
+pub(super) mod slots;
 mod weights;
 
 use std::{sync::Arc, time::Duration};
@@ -62,8 +62,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
     let mut weights = Weights::new(&shared.settings.queues, shared.settings.strict);
     let mut backoff = TransientBackoff::new();
     let full_call = shared.queue.capabilities().batch.full_call;
-    let enough = full_call.min(shared.settings.concurrency);
-    let all_slots = Slots::new(shared.settings.concurrency);
+    let all_slots = &shared.slots;
     let mut prefetch = Prefetch::new(shared.settings.prefetch.into());
     let mut has_backlog = false;
     let mut has_failed = false;
@@ -77,7 +76,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
             slots = all_slots.take_free() => slots,
         };
         if has_backlog && full_call > 1 {
-            slots.gather(enough, GATHER).await;
+            slots.gather(full_call.min(all_slots.size()), GATHER).await;
         }
         shared.stats.load.now(false);
         // Read before the reservation: a job that ends during it may have enqueued another one.
@@ -124,7 +123,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                     (had_jobs, last_job) = (true, Instant::now());
                 }
                 had_suspect = start_all(&shared, jobs, slots, &mut prefetch, grants, asked).await;
-                start_prefetched(&shared, &all_slots, &mut prefetch).await;
+                start_prefetched(&shared, all_slots, &mut prefetch).await;
                 if had_suspect {
                     shared
                         .stop

@@ -1,4 +1,10 @@
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
@@ -9,29 +15,69 @@ use crate::context::Slot;
 
 /// The free slots of a worker. Each running job takes one.
 #[derive(Clone, Debug)]
-pub(crate) struct Slots(Arc<Semaphore>);
+pub(crate) struct Slots(Arc<Semaphore>, Arc<Size>);
+
+#[derive(Debug)]
+struct Size {
+    wanted: AtomicUsize,
+    /// How many slots there are beyond the wanted number. They are removed once they are free.
+    surplus: AtomicUsize,
+}
+
+impl Size {
+    /// Lowers the surplus by up to `most`, and returns by how much.
+    fn take_surplus(&self, most: usize) -> usize {
+        let lower = |surplus: usize| (surplus > 0).then(|| surplus.saturating_sub(most));
+        let before = self.surplus.fetch_update(Relaxed, Relaxed, lower);
+        before.map_or(0, |surplus| surplus.min(most))
+    }
+}
 
 /// Slots taken for a reservation. Unused ones are freed on drop.
 #[derive(Debug)]
 pub(crate) struct FreeSlots {
     slots: Arc<Semaphore>,
+    size: Arc<Size>,
     count: usize,
 }
 
 impl Slots {
     pub(crate) fn new(concurrency: usize) -> Self {
-        Self(Arc::new(Semaphore::new(concurrency)))
+        let size = Size {
+            wanted: AtomicUsize::new(concurrency),
+            surplus: AtomicUsize::new(0),
+        };
+        Self(Arc::new(Semaphore::new(concurrency)), Arc::new(size))
+    }
+
+    /// Returns the number of slots, free or not.
+    pub(crate) fn size(&self) -> usize {
+        self.1.wanted.load(Relaxed)
+    }
+
+    /// Changes the number of slots. Running jobs keep theirs.
+    pub(crate) fn resize(&self, wanted: usize) {
+        let before = self.1.wanted.swap(wanted, Relaxed);
+        if let Some(more) = wanted.checked_sub(before) {
+            self.0.add_permits(more - self.1.take_surplus(more));
+        } else {
+            self.1.surplus.fetch_add(before - wanted, Relaxed);
+        }
     }
 
     /// Waits for a free slot, and takes all free ones.
     pub(crate) async fn take_free(&self) -> FreeSlots {
-        // The semaphore is never closed, so acquiring cannot fail.
-        let count = usize::from(self.0.acquire().await.map(SemaphorePermit::forget).is_ok());
         let mut free = FreeSlots {
             slots: Arc::clone(&self.0),
-            count,
+            size: Arc::clone(&self.1),
+            count: 0,
         };
-        free.take_more();
+        while free.count == 0 {
+            // The semaphore is never closed, so acquiring cannot fail.
+            free.count = usize::from(self.0.acquire().await.map(SemaphorePermit::forget).is_ok());
+            free.take_more();
+            free.count -= free.size.take_surplus(free.count);
+        }
         free
     }
 }
@@ -70,6 +116,7 @@ impl FreeSlots {
 
     /// Returns the slot for one job, or `None` if all are used.
     pub(crate) fn fill_one(&mut self) -> Option<Slot> {
+        self.count -= self.size.take_surplus(self.count);
         self.count = self.count.checked_sub(1)?;
         Some(Slot(Arc::clone(&self.slots)))
     }

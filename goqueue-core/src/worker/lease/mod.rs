@@ -69,6 +69,7 @@ async fn watch(shared: &Shared) {
             .running
             .first_end()
             .map_or(later, |end| end.min(later));
+        *shared.next_beat.lock() = Some(ends);
         sleep_until(ends).await;
         let now = Instant::now();
         for job in shared.running.matching(|job| job.expires_at() <= now) {

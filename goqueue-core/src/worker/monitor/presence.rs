@@ -76,7 +76,7 @@ async fn report(
         host: gethostname::gethostname().to_string_lossy().into_owned(),
         process: std::process::id(),
         queues: shared.settings.queue_names(),
-        concurrency: shared.settings.concurrency as u64,
+        concurrency: shared.slots.size() as u64,
         running: stats.in_flight,
         saturation: stats.saturation,
         finished: stats.finished(),

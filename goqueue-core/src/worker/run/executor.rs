@@ -101,7 +101,7 @@ fn plan(
         job.max_attempts.or(of_type.max_attempts),
     );
     let plan = Plan {
-        handler: stage.job_names.binary_search(&job.name.as_str()).ok(),
+        handler: stage.handler_of(&job.name),
         max_attempts,
         retry,
         timeout: job.timeout.or(of_type.timeout).or(settings.timeout),

@@ -39,7 +39,7 @@ pub(super) struct Stage {
     service: JobService,
     registry: Arc<Registry>,
     /// Sorted.
-    job_names: Vec<&'static str>,
+    job_names: Vec<String>,
     state: Arc<StateMap>,
     unknown: unknown::Unknown,
     /// The jobs that no runner has started yet.
@@ -60,8 +60,15 @@ impl Stage {
         }
     }
 
-    pub(super) fn job_names(&self) -> &[&'static str] {
+    pub(super) fn job_names(&self) -> &[String] {
         &self.job_names
+    }
+
+    /// Returns the position of a job's type among the job names, or else that of its pattern.
+    fn handler_of(&self, name: &str) -> Option<usize> {
+        let names = &self.job_names;
+        let find = |name: &str| names.binary_search_by(|one| one.as_str().cmp(name)).ok();
+        find(name).or_else(|| find(&self.registry.pattern_of(name)?.text))
     }
 }
 
