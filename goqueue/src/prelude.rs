@@ -10,6 +10,9 @@ pub use crate::{
 #[cfg(all(feature = "mysql", not(any(feature = "postgres", feature = "sqlite"))))]
 #[doc(no_inline)]
 pub use goqueue_mysql::EnqueueIn;
+#[cfg(feature = "serve")]
+#[doc(no_inline)]
+pub use goqueue_serve::{Endpoint, Forward};
 
 /// Stands for [`mysql::EnqueueIn`](crate::mysql::EnqueueIn) in bounds. Calling
 /// [`enqueue_in`](crate::transaction::Transactional::enqueue_in) on a [`Queue`] needs no trait.

@@ -47,7 +47,7 @@ use std::future::Future;
 
 use goqueue_core::{
     JobErrorKind, JobResult,
-    job::TRACEPARENT,
+    job::{Headers, TRACEPARENT},
     middleware::JobRequest,
     telemetry::{field, span},
 };
@@ -60,6 +60,24 @@ use crate::{
     outcome::outcome_of,
     service::{Answer, answer, service},
 };
+
+/// The W3C Trace Context header with vendor-specific data.
+const TRACESTATE: &str = "tracestate";
+
+/// Returns the HTTP headers that continue the trace in a request of a handler: the context of the current span if OpenTelemetry
+/// records it, or else `traceparent` and `tracestate` from the headers of the job.
+#[must_use]
+pub fn outgoing_context(of_job: &Headers) -> Headers {
+    let mut headers = Headers::new();
+    #[cfg(feature = "opentelemetry")]
+    otel::inject(&Span::current(), &mut headers);
+    if headers.is_empty() {
+        let found = [TRACEPARENT, TRACESTATE].map(|name| of_job.get_key_value(name));
+        let found = found.into_iter().flatten();
+        headers.extend(found.map(|(name, value)| (name.clone(), value.clone())));
+    }
+    headers
+}
 
 service!(TraceLayer makes Trace);
 

@@ -12,8 +12,7 @@ use opentelemetry::{
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-/// The W3C Trace Context header with vendor-specific data.
-const TRACESTATE: &str = "tracestate";
+use super::TRACESTATE;
 
 /// The headers of a job, for a propagator.
 struct Carrier<H>(H);

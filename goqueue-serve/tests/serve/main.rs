@@ -1,1 +1,4 @@
 //! Tests of the HTTP services.
+
+mod forward;
+mod probes;

@@ -1,0 +1,141 @@
+//! The tables `[forward.NAME]`.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::File,
+    io::Read,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use goqueue_core::{
+    Error, Queue, QueueName, Result, Worker, WorkerBuilder,
+    config::{ConfigError, deserialize_duration_opt, unexpanded},
+    job::DEFAULT_QUEUE,
+};
+use serde::Deserialize;
+
+use super::{
+    Endpoint, Forwarder,
+    endpoint::{Invalid, Target},
+};
+
+/// The largest file with secrets or certificates, in bytes.
+const LARGEST: u64 = 1 << 20;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table with `jobs` and `url`")]
+struct Table {
+    jobs: String,
+    queues: Option<Queues>,
+    url: String,
+    secret: Option<PathBuf>,
+    ca_file: Option<PathBuf>,
+    #[serde(default, deserialize_with = "deserialize_duration_opt")]
+    callback_timeout: Option<Duration>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = r#"expected a list of queues, such as ["ocr"]"#)]
+enum Queues {
+    List(Vec<String>),
+    /// Separated by commas, as in a variable.
+    Text(String),
+}
+
+/// Returns a builder for the worker that the tables `[forward.NAME]` of the queue's configuration describe, or `None` if there
+/// is no such table.
+///
+/// The worker runs only forwarded jobs. It serves the queues of those tables, with the weights in `worker.queues`. Callbacks go
+/// to `public_url`, as with [`Endpoint::public_url`].
+///
+/// # Errors
+/// [`Error::Config`] for an invalid setting, or a file that cannot be read.
+pub fn worker(queue: &Queue, public_url: &str) -> Result<Option<WorkerBuilder>> {
+    let config = queue.config();
+    let tables: BTreeMap<String, Table> = config.driver_table("forward")?;
+    if tables.is_empty() {
+        return Ok(None);
+    }
+    let (mut builder, mut queues) = (Worker::builder(queue).only_registered(), BTreeSet::new());
+    for (name, table) in tables {
+        let located = |invalid: Invalid| {
+            let key = match invalid.setting {
+                "public_url" => "serve.public_url".into(),
+                "ca" => format!("forward.{name}.ca_file"),
+                setting => format!("forward.{name}.{setting}"),
+            };
+            let problem = format!("expected {}, got {}", invalid.allowed, invalid.given);
+            config.located(ConfigError::new(key, problem).into())
+        };
+        queues.extend(table.queues().map_err(located)?);
+        let target = table.target(public_url).map_err(located)?;
+        builder = builder.register_raw(table.jobs, Forwarder(Ok(target)));
+    }
+    for name in queues {
+        let weight = config.worker.queues.get(&name).copied();
+        builder = builder.queue(name, weight.unwrap_or(1));
+    }
+    Ok(Some(builder))
+}
+
+impl Table {
+    fn queues(&self) -> Result<Vec<QueueName>, Invalid> {
+        let names = match &self.queues {
+            None => vec![DEFAULT_QUEUE],
+            Some(Queues::List(names)) => names.iter().map(String::as_str).collect(),
+            Some(Queues::Text(text)) => text.split(',').map(str::trim).collect(),
+        };
+        if names.is_empty() {
+            return Err(Invalid::new("queues", "at least one queue", "none"));
+        }
+        let parse = |name: &str| {
+            QueueName::new(name).map_err(|error| {
+                let allowed = match error {
+                    Error::Invalid { allowed, .. } => allowed,
+                    _ => "a queue name",
+                };
+                Invalid::new("queues", allowed, format!("`{name}`"))
+            })
+        };
+        names.into_iter().map(parse).collect()
+    }
+
+    fn target(&self, public_url: &str) -> Result<Target, Invalid> {
+        let mut endpoint = Endpoint::new(&self.url).public_url(public_url);
+        if let Some(file) = &self.secret {
+            let keys = read("secret", file)?;
+            if keys.trim().is_empty() {
+                return Err(Invalid::new("secret", "a key in base64", "an empty file"));
+            }
+            endpoint = keys.split_whitespace().fold(endpoint, Endpoint::secret);
+        }
+        if let Some(file) = &self.ca_file {
+            endpoint = endpoint.ca(read("ca", file)?);
+        }
+        if let Some(timeout) = self.callback_timeout {
+            endpoint = endpoint.callback_timeout(timeout);
+        }
+        endpoint.into_target()
+    }
+}
+
+/// The error does not quote the path, since it may be the secret itself.
+fn read(setting: &'static str, path: &Path) -> Result<String, Invalid> {
+    let invalid = |why: &dyn std::fmt::Display| {
+        Invalid::new(
+            setting,
+            "the path of a text file",
+            format!("one that cannot be read: {why}"),
+        )
+    };
+    if unexpanded(path).is_some() {
+        return Err(invalid(&"`~` and variables are not expanded"));
+    }
+    let mut text = String::new();
+    let read = File::open(path).and_then(|file| file.take(LARGEST + 1).read_to_string(&mut text));
+    match read.map_err(|error| invalid(&error))? as u64 {
+        ..=LARGEST => Ok(text),
+        _ => Err(invalid(&"larger than 1 MiB")),
+    }
+}

@@ -1,0 +1,57 @@
+//! The symmetric signatures of Standard Webhooks.
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::Sha256;
+
+use super::endpoint::Invalid;
+
+/// The shortest key that the specification allows, in bytes.
+const SHORTEST: usize = 24;
+
+pub(super) struct Secret(Hmac<Sha256>);
+
+impl Secret {
+    pub(super) fn parse(text: &str) -> Result<Self, Invalid> {
+        let invalid = |given: &str| Invalid::new("secret", "at least 24 bytes in base64", given);
+        let text = text.trim();
+        let key = BASE64_STANDARD.decode(text.strip_prefix("whsec_").unwrap_or(text));
+        let key = key.map_err(|_| invalid("text that is not base64"))?;
+        let mac = Hmac::new_from_slice(&key)
+            .ok()
+            .filter(|_| key.len() >= SHORTEST);
+        mac.map(Self)
+            .ok_or_else(|| invalid(&format!("{} bytes", key.len())))
+    }
+}
+
+/// Returns the value of the header `webhook-signature`.
+pub(super) fn sign(secrets: &[Secret], id: &str, timestamp: &str, body: &[u8]) -> String {
+    let signatures = secrets.iter().map(|Secret(mac)| {
+        let mut mac = mac.clone();
+        for part in [id.as_bytes(), b".", timestamp.as_bytes(), b".", body] {
+            mac.update(part);
+        }
+        format!("v1,{}", BASE64_STANDARD.encode(mac.finalize().into_bytes()))
+    });
+    Vec::from_iter(signatures).join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The example that the libraries of Standard Webhooks test with.
+    #[test]
+    fn the_published_example_has_the_published_signature() {
+        let key = "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
+        let secrets =
+            [key.to_owned(), format!("whsec_{key}\n")].map(|key| Secret::parse(&key).unwrap());
+        let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", br#"{"test": 2432232314}"#);
+        let expected = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
+        assert_eq!(
+            sign(&secrets, id, "1614265330", body),
+            format!("{expected} {expected}")
+        );
+    }
+}
