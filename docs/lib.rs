@@ -70,6 +70,9 @@ mod guides {
     #[doc = include_str!("src/configuration.md")]
     mod configuration {}
 
+    #[doc = include_str!("src/settings.md")]
+    mod settings {}
+
     #[doc = include_str!("src/tls.md")]
     mod tls {}
 
@@ -102,6 +105,9 @@ mod guides {
 
     #[doc = include_str!("src/testing-your-jobs.md")]
     mod testing_your_jobs {}
+
+    #[doc = include_str!("src/recipes.md")]
+    mod recipes {}
 
     #[doc = include_str!("src/log.md")]
     mod log {}

@@ -34,6 +34,7 @@ mod run_now;
 mod schedules;
 mod schema;
 mod secrets;
+mod settings;
 mod sqs;
 #[cfg(target_os = "linux")]
 mod terminal;
