@@ -81,8 +81,9 @@ impl Release {
             fs::remove_file(archive)?;
             let manifest = fs::read_to_string(dir.join("Cargo.toml"))?;
             let manifest = manifest.split("[profile.").next().unwrap_or_default();
+            let version = manifest.lines().find(|line| line.starts_with("version = "));
             let manifest = manifest.replace(
-                "version = \"0.1.0\"",
+                version.ok_or("the manifest of the release has no version")?,
                 &format!("version = \"0.0.0-r{commit}\""),
             );
             write(&dir.join("Cargo.toml"), &(manifest + &profiles(workspace)?))
