@@ -76,6 +76,9 @@ mod guides {
     #[doc = include_str!("src/tls.md")]
     mod tls {}
 
+    #[doc = include_str!("src/encryption.md")]
+    mod encryption {}
+
     #[doc = include_str!("src/hosted-services.md")]
     mod hosted_services {}
 

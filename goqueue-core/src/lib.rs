@@ -9,6 +9,7 @@
 mod attempts;
 pub mod batch;
 pub mod bulk;
+pub mod codec;
 pub mod config;
 pub mod context;
 mod control;
@@ -19,6 +20,7 @@ pub mod error;
 mod group_rate;
 pub mod history;
 pub mod job;
+pub mod key_usage;
 pub mod limit;
 pub mod middleware;
 pub mod mover;

@@ -74,6 +74,7 @@
 //! - [`JobRef`]: the status, the progress and the result of one job, and how to cancel it.
 //! - [`transaction`]: enqueueing in your own SQL transaction.
 //! - [`Mover`]: an outbox, and moving a backlog to another backend.
+//! - [`codec`]: encryption and compression of payloads and outputs.
 //! - [`config`]: the configuration file and its variables.
 //! - [`middleware`]: layers around every job.
 //! - [`driver`]: the traits that a backend implements.
@@ -112,6 +113,8 @@ pub use goqueue_core::{
 };
 #[doc(inline)]
 pub use goqueue_core::{BulkHandler, Jobs, bulk, limit};
+#[doc(inline)]
+pub use goqueue_core::{codec, key_usage};
 
 /// The message log: publish and subscribe with partitions and consumer groups.
 #[doc(inline)]

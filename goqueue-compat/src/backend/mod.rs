@@ -168,6 +168,22 @@ impl Store {
         )?)
     }
 
+    /// Returns all that a reader of the backend and its state store sees. For SQLite, these are its files. Empties SQS.
+    pub async fn content(&self) -> Result<String> {
+        let mut content = String::new();
+        for store in [Some(self), self.state.as_deref()].into_iter().flatten() {
+            if store.backend != Backend::Sqlite {
+                content += &store.dump().await?;
+                continue;
+            }
+            for suffix in ["", "-wal"] {
+                let bytes = fs::read(format!("{}{suffix}", store.url.path()));
+                content += &String::from_utf8_lossy(&bytes.unwrap_or_default());
+            }
+        }
+        Ok(content)
+    }
+
     async fn dump(&self) -> Result<String> {
         match self.backend {
             Backend::Redis => redis::dump(self),

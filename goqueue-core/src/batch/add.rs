@@ -24,6 +24,7 @@ use super::{
     pages::FIRST_ADDED,
 };
 use crate::{
+    codec::Codecs,
     context::JobContext,
     error::{Error, Result},
     job::{
@@ -41,6 +42,8 @@ pub(super) const CREATOR: &str = "key-";
 pub struct CurrentBatch {
     batch: Batch,
     member: Arc<Member>,
+    /// The labels of the payload of the running job, which are the same in each attempt.
+    labels: String,
 }
 
 /// What one run has added.
@@ -58,12 +61,30 @@ impl Added {
         self.seen.lock().clear();
     }
 
-    /// Returns the copy key of the next job. By content, not by position: a run that adds in another order must lose nothing.
-    pub(super) fn key(&self, prefix: &str, job: &Enqueue) -> String {
-        let (fingerprint, mut seen) = (job.fingerprint(), self.seen.lock());
-        let nth = seen.entry(fingerprint).or_default();
-        *nth += 1;
-        format!("{prefix}{fingerprint:x}-{nth}")
+    /// Returns the copy keys of the next jobs. By content, not by position: a run that adds in another order must lose nothing.
+    ///
+    /// The keys are readable, so the codecs that `labels` names hide the fingerprints. Every repetition has to pass the same
+    /// labels, whichever key encrypts its jobs.
+    pub(super) fn keys(
+        &self,
+        prefix: &str,
+        fingerprints: impl IntoIterator<Item = u64>,
+        codecs: &Codecs,
+        labels: &str,
+    ) -> Result<Vec<String>> {
+        let key = |fingerprint| {
+            let hash = codecs
+                .keyed_hash(labels, fingerprint)
+                .map_err(|error| Error::Codec {
+                    action: "recognize the jobs of an earlier call".into(),
+                    source: error.into(),
+                })?;
+            let mut seen = self.seen.lock();
+            let nth = seen.entry(hash).or_default();
+            *nth += 1;
+            Ok(format!("{prefix}{hash:x}-{nth}"))
+        };
+        fingerprints.into_iter().map(key).collect()
     }
 }
 
@@ -88,6 +109,7 @@ impl JobContext {
                 kind,
             },
             member: Arc::clone(member),
+            labels: self.envelope().labels().into(),
         })
     }
 }
@@ -150,7 +172,8 @@ impl CurrentBatch {
             _ => return Err(Error::BatchClosed(self.id)),
         };
         let prefix = format!("{parent:x}-");
-        let keys = jobs.iter().map(|job| added.key(&prefix, job)).collect();
+        let fingerprints = jobs.iter().map(Enqueue::fingerprint);
+        let keys = added.keys(&prefix, fingerprints, self.queue.codecs(), &self.labels)?;
         let prepare = |job: Enqueue, of| job.prepare_as(&ledger.queue, of);
         ledger.add(head, keys, jobs, prepare).await
     }

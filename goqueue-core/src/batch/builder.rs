@@ -102,18 +102,19 @@ impl BatchBuilder {
         let options = self.options.finish(true);
         let _span = options.span().entered();
         let (ledger, mut definition) = options.define()?;
-        let (mut members, mut keys, added) = (Vec::new(), Vec::new(), Added::default());
+        let (mut members, mut fingerprints) = (Vec::new(), Vec::new());
         for (number, job) in (0..).zip(jobs) {
             let job = job.into_enqueue(&ledger.queue);
             if definition.head.key.is_some() {
-                keys.push(added.key(CREATOR, &job));
+                fingerprints.push(job.fingerprint());
             }
             members.push(StoredJob::new(&ledger, Role::Member(number), job)?);
         }
         if definition.head.key.is_none() {
             definition.head.initial = members.len() as u64;
         }
-        Ok(BatchStart::new(ledger.id, definition, members, keys))
+        BatchStart::new(ledger.id, definition, members)
+            .with_fingerprints(ledger.queue.codecs(), &fingerprints)
     }
 }
 
@@ -135,7 +136,13 @@ async fn enqueue_with_key(
             ledger.commit(false).await?;
             break;
         }
-        let keys = chunk.iter().map(|job| added.key(CREATOR, job)).collect();
+        let fingerprints = chunk.iter().map(Enqueue::fingerprint);
+        let keys = added.keys(
+            CREATOR,
+            fingerprints,
+            ledger.queue.codecs(),
+            &head.hashed_with,
+        )?;
         let prepare = |job: Enqueue, of| job.prepare_as(&ledger.queue, of);
         is_open = ledger.fill(keys, chunk, prepare).await?;
     }

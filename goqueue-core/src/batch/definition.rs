@@ -124,7 +124,17 @@ impl Options {
         ledger.store()?;
         check_key("name of a batch or workflow", &self.name)?;
         self.key.as_deref().map(keys::check).transpose()?;
+        let labels = self
+            .key
+            .as_ref()
+            .map(|_| self.queue.codecs().labels())
+            .transpose();
+        let hashed_with = labels.map_err(|source| Error::Codec {
+            action: format!("encode the jobs of `{}`", self.name),
+            source,
+        })?;
         let head = Head {
+            hashed_with: hashed_with.unwrap_or_default(),
             key: self.key,
             queues: Some(BTreeSet::new()),
             kind: self.kind,

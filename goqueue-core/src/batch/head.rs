@@ -71,6 +71,9 @@ pub(crate) struct Head {
     pub(crate) senders: Vec<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) key: Option<String>,
+    /// For a batch with a key, the labels of the codecs of its first creator. Later ones hash their payloads with the same.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) hashed_with: String,
     /// The deadline that was set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) patience: Option<u64>,

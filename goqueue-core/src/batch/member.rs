@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use futures_util::future::try_join;
 use parking_lot::Mutex;
-use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use super::{
@@ -18,6 +17,7 @@ use super::{
     timers,
 };
 use crate::{
+    codec::StoredValue,
     context::{Attachment, JobContext, RunningJob, StopReason},
     dead_letter::DeadReason,
     driver::{Record, RecordKey},
@@ -41,7 +41,7 @@ pub(crate) struct Member {
     pub(crate) role: Role,
     /// As it was when the job started.
     pub(crate) head: Arc<Head>,
-    pub(crate) output: Mutex<Option<Box<RawValue>>>,
+    pub(crate) output: Mutex<Option<StoredValue>>,
     pub(super) added: Added,
     /// Whether it has started before, and may have left an output.
     pub(super) is_repeated: bool,
@@ -79,8 +79,8 @@ impl Attachment for Arc<Member> {
         self.keeps_output() || self.is_of_fan()
     }
 
-    fn set_output(&self, output: Option<&RawValue>) {
-        *self.output.lock() = output.map(ToOwned::to_owned);
+    fn set_output(&self, output: Option<&StoredValue>) {
+        *self.output.lock() = output.cloned();
     }
 }
 

@@ -17,6 +17,7 @@ mod handle;
 pub(crate) mod head;
 mod ids;
 mod keys;
+pub(crate) mod labels;
 pub(crate) mod ledger;
 pub(crate) mod marks;
 pub(crate) mod member;

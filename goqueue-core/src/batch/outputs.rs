@@ -4,8 +4,6 @@
 
 use std::ops::Range;
 
-use serde_json::value::RawValue;
-
 use super::{
     head::Head,
     ledger::{CHUNK, Ledger},
@@ -14,10 +12,7 @@ use super::{
     pages::FIRST_ADDED,
 };
 use crate::{
-    driver::RecordKey,
-    error::Result,
-    job::{StoredValue, membership::Role},
-    store::Write,
+    codec::StoredValue, driver::RecordKey, error::Result, job::membership::Role, store::Write,
 };
 
 impl Member {
@@ -31,7 +26,7 @@ impl Member {
             return None;
         };
         let key = self.ledger.member_output_key(number);
-        Some((number, Write::insert(key, &StoredValue { value })))
+        Some((number, Write::insert(key, &value)))
     }
 }
 
@@ -56,11 +51,8 @@ impl Ledger {
             .zip(marks)
             .filter(|(_, mark)| *mark == Mark::Succeeded);
         let keys = Vec::from_iter(succeeded.map(|(number, _)| self.member_output_key(number)));
-        let null = || StoredValue {
-            value: RawValue::NULL.to_owned(),
-        };
         let outputs = self.store()?.get_all(&keys).await?.into_iter();
-        Ok(outputs.map(|output| output.unwrap_or_else(null)).collect())
+        Ok(outputs.map(Option::unwrap_or_default).collect())
     }
 
     pub(super) async fn delete_outputs(&self, head: &Head) -> Result<()> {

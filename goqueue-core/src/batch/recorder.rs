@@ -16,7 +16,7 @@ use super::{BatchId, documents::PART, ledger::Ledger, marks::Mark};
 use crate::{
     context::RunningJob,
     error::Result,
-    job::{Route, StoredValue, membership::Role},
+    job::{Route, membership::Role},
     retry::TransientBackoff,
     store::Write,
     telemetry::JobOutcome,
@@ -187,7 +187,6 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
             && member.keeps_output()
         {
             let (key, value) = (ledger.output_key(at), member.output.lock().clone());
-            let value = value.map(|value| StoredValue { value });
             if !member.is_repeated {
                 outputs.extend(value.map(|value| (at, Write::insert(key, &value))));
             } else if let Some(head) = ledger.head().await?

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     BatchId, BatchState,
+    add::{Added, CREATOR},
     cleanup::KEEP_CANCELLED,
     definition::{Definition, StoredJob},
     head::{CALLBACKS, Head, Kind},
@@ -17,12 +18,14 @@ use super::{
     marks::Mark,
 };
 use crate::{
+    codec::{Codecs, EncodeError, StoredValue},
     context::{Attachment, JobContext},
     driver::RecordKey,
-    error::Result,
+    error::{BoxError, Error, Result},
     job::{
         Job, JobOptions, hash_key,
         membership::{Membership, Role},
+        to_json,
     },
     store::Write,
     worker::Decision,
@@ -57,24 +60,29 @@ pub struct BatchStart {
     id: BatchId,
     definition: Definition,
     members: Vec<StoredJob>,
-    /// The copy keys of the members, if the batch has a key.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    keys: Vec<String>,
+    /// The fingerprints of the members, if the batch has a key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    fingerprints: Option<StoredValue>,
 }
 
 impl BatchStart {
-    pub(crate) fn new(
-        id: BatchId,
-        definition: Definition,
-        members: Vec<StoredJob>,
-        keys: Vec<String>,
-    ) -> Self {
+    pub(crate) fn new(id: BatchId, definition: Definition, members: Vec<StoredJob>) -> Self {
         Self {
             id,
             definition,
             members,
-            keys,
+            fingerprints: None,
         }
+    }
+
+    pub(super) fn with_fingerprints(mut self, codecs: &Codecs, all: &[u64]) -> Result<Self> {
+        let encode = || -> Result<_, EncodeError> { StoredValue::of_json(codecs, to_json(&all)?) };
+        let encoded = (!all.is_empty()).then(encode).transpose();
+        self.fingerprints = encoded.map_err(|source| Error::Codec {
+            action: format!("encode the jobs of batch {}", self.id),
+            source,
+        })?;
+        Ok(self)
     }
 
     /// Returns the id that the batch or workflow will have. If it has a key that another one has by then, this id stays
@@ -82,6 +90,12 @@ impl BatchStart {
     #[must_use]
     pub fn id(&self) -> BatchId {
         self.id
+    }
+
+    /// Returns the members, the callbacks and the jobs of a workflow.
+    pub(super) fn jobs(&self) -> impl Iterator<Item = &StoredJob> {
+        let dependents = self.definition.dependents.iter().flatten();
+        self.members.iter().chain(dependents)
     }
 
     pub(super) fn kind(&self) -> Kind {
@@ -170,7 +184,8 @@ impl BatchStart {
                     job.envelope.batch = Some(Box::new(of));
                     ledger.prepare_stored(job)
                 };
-                ledger.fill(self.keys, self.members, prepare).await?;
+                let keys = copy_keys(ledger, &head, &self.fingerprints.unwrap_or_default())?;
+                ledger.fill(keys, self.members, prepare).await?;
             }
             // Another delivery of this job notes its copies before it pushes them, and pushes none after the seal.
             let seal = |head: &mut Head| {
@@ -183,6 +198,19 @@ impl BatchStart {
         ledger.advance(!is_new, |_| {}).await?;
         Ok(ledger.id)
     }
+}
+
+/// Returns the keys that the first creator of the batch has for the members with these fingerprints.
+fn copy_keys(ledger: &Ledger, head: &Head, fingerprints: &StoredValue) -> Result<Vec<String>> {
+    let codecs = ledger.queue.codecs();
+    let decode = || -> Result<Vec<u64>, BoxError> {
+        Ok(serde_json::from_str(fingerprints.json(codecs)?.get())?)
+    };
+    let fingerprints = decode().map_err(|source| Error::Codec {
+        action: format!("decode the jobs of batch {}", ledger.id),
+        source,
+    })?;
+    Added::default().keys(CREATOR, fingerprints, codecs, &head.hashed_with)
 }
 
 impl Ledger {

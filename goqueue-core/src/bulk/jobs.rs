@@ -20,12 +20,8 @@ pub struct Jobs<T> {
 
 impl<T: Job> Jobs<T> {
     pub(super) fn decode(members: Members) -> Result<Self, JobError> {
-        let jobs = members
-            .iter()
-            .map(|(cx, _)| serde_json::from_str(cx.payload().get()));
-        let jobs = jobs
-            .collect::<Result<_, _>>()
-            .map_err(JobError::undecodable)?;
+        let jobs = members.iter().map(|(cx, _)| cx.job());
+        let jobs = jobs.collect::<Result<_, _>>()?;
         Ok(Self { jobs, members })
     }
 

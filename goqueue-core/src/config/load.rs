@@ -33,13 +33,15 @@ const PREFIX: &str = "GOQUEUE_";
 /// Variables that are not settings: those of the tests and of the dashboard.
 const OTHERS: [&str; 2] = ["GOQUEUE_TEST_", "GOQUEUE_WEB_"];
 /// The tables of the runtime. Each registered driver has one of its own.
-const TABLES: [&str; 6] = [
+const TABLES: &[&str] = &[
     "worker",
     "worker.queues",
     "retry",
     "dead_letter",
     "state",
     "limits",
+    "encryption",
+    "encryption.keys",
 ];
 /// The tables of `goqueue serve`. Other programs accept them unread, so that all can share one file.
 const SERVICE_TABLES: [&str; 2] = ["serve", "forward"];
@@ -249,7 +251,7 @@ fn finish(
 
 /// Returns the keys of all tables.
 fn tables() -> impl Iterator<Item = &'static str> {
-    TABLES.into_iter().chain(foreign_tables())
+    TABLES.iter().copied().chain(foreign_tables())
 }
 
 /// Returns the keys of the tables that other crates read.

@@ -1,5 +1,6 @@
 //! Configuration from a TOML file and `GOQUEUE_*` variables.
 
+mod encryption;
 pub(crate) mod limit;
 mod limits;
 mod load;
@@ -98,6 +99,7 @@ pub struct Config {
     pub state: Option<DriverUrl>,
     /// The limits over all workers, by name.
     pub limits: BTreeMap<String, Limit>,
+    pub(crate) encryption: encryption::Encryption,
     /// Driver-specific tables by name.
     tables: DriverTables,
     sources: settings::Sources,
@@ -170,6 +172,7 @@ impl Default for Config {
             dead_letter: DeadLetterConfig::default(),
             state: None,
             limits: BTreeMap::new(),
+            encryption: encryption::Encryption::default(),
             tables: DriverTables::default(),
             sources: settings::Sources::default(),
             passwords: password::Passwords::default(),

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use super::{
     Config, ConfigError, DeadLetterConfig, DriverTables, IDLE_POLLS, MAX_CONCURRENCY, MAX_LEASE,
     MAX_WEIGHT, MIN_LEASE, WorkerConfig, duration,
+    encryption::RawEncryption,
     limits::{self, RawLimit},
     password::{Password, Passwords},
     settings::Sources,
@@ -29,6 +30,7 @@ pub(super) struct RawConfig {
     dead_letter: RawDeadLetter,
     state: RawState,
     limits: BTreeMap<String, RawLimit>,
+    encryption: Option<RawEncryption>,
 }
 
 #[derive(Default, Deserialize)]
@@ -104,6 +106,7 @@ impl Default for RawConfig {
             dead_letter: RawDeadLetter::default(),
             state: RawState::default(),
             limits: BTreeMap::new(),
+            encryption: None,
         }
     }
 }
@@ -179,6 +182,10 @@ impl TryFrom<RawConfig> for Config {
             passwords: raw.state.passwords()?,
             state: raw.state.url.map(DriverUrl::new),
             limits: limits::read(raw.limits)?,
+            encryption: match raw.encryption {
+                Some(table) => table.read()?,
+                None => Default::default(),
+            },
             tables: DriverTables::default(),
             sources: Sources::default(),
         })

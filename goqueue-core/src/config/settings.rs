@@ -70,6 +70,9 @@ impl Config {
             }
         }
         self.put_limits(&mut list);
+        for (key, value) in &self.encryption.settings {
+            list.put(key, value);
+        }
         for (name, table) in &self.tables.0 {
             leaves(name, table, &mut |key, value| match value {
                 _ if is_secret(key) => list.put(key, &"***"),

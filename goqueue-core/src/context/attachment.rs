@@ -2,7 +2,7 @@
 
 use std::{any::Any, fmt, iter, sync::OnceLock, time::Duration};
 
-use serde_json::value::RawValue;
+use crate::codec::StoredValue;
 
 /// A value that a feature holds for one delivery of a job. Through these methods it follows the run, so that neither the
 /// worker nor other features have to know its type.
@@ -52,7 +52,7 @@ pub(crate) trait Attachment: Any + fmt::Debug + Send + Sync {
     }
 
     /// Takes the output to pass on.
-    fn set_output(&self, _output: Option<&RawValue>) {}
+    fn set_output(&self, _output: Option<&StoredValue>) {}
 }
 
 /// A list that only grows, so that its values can be borrowed without a lock.
@@ -99,7 +99,7 @@ impl Attachments {
     }
 
     /// Gives the output of the job to the values that pass it on.
-    pub(crate) fn set_output(&self, output: Option<&RawValue>) {
+    pub(crate) fn set_output(&self, output: Option<&StoredValue>) {
         let takers = self.iter().filter(|value| value.passes_output());
         takers.for_each(|value| value.set_output(output));
     }

@@ -13,8 +13,9 @@ use serde_json::value::RawValue;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use crate::{
+    codec::{DecodeError, without_values},
     error::Result,
-    job::{Envelope, Headers, JobId},
+    job::{Envelope, Headers, Job, JobError, JobId},
     queue::Queue,
     retry::RetryPolicy,
 };
@@ -55,6 +56,8 @@ pub(crate) struct Plan {
     pub(crate) max_attempts: u32,
     pub(crate) retry: RetryPolicy,
     pub(crate) timeout: Option<Duration>,
+    /// The payload as JSON, if the stored one is encoded.
+    pub(crate) decoded: Result<Option<String>, DecodeError>,
 }
 
 impl JobContext {
@@ -152,7 +155,29 @@ impl JobContext {
     /// Returns the payload as it was enqueued.
     #[must_use]
     pub fn payload(&self) -> &RawValue {
-        &self.0.envelope.payload
+        match &self.0.plan.decoded {
+            Ok(Some(json)) => serde_json::from_str(json).unwrap_or(RawValue::NULL),
+            _ => &self.0.envelope.payload,
+        }
+    }
+
+    /// Like [`payload`](Self::payload), but does not check that a decoded one is JSON.
+    pub(crate) fn payload_json(&self) -> &str {
+        match &self.0.plan.decoded {
+            Ok(Some(json)) => json,
+            _ => self.0.envelope.payload.get(),
+        }
+    }
+
+    /// Deserializes the payload.
+    pub(crate) fn job<T: Job>(&self) -> Result<T, JobError> {
+        serde_json::from_str(self.payload_json()).map_err(|error| {
+            let error = without_values(&error, self.0.envelope.is_encoded());
+            JobError::undecodable(format!(
+                "failed to deserialize payload as `{}`: {error}",
+                T::NAME
+            ))
+        })
     }
 
     /// Returns the value of this type that was passed to

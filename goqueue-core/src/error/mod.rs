@@ -136,6 +136,15 @@ pub enum Error {
         source: serde_json::Error,
     },
 
+    /// A [codec](crate::codec) has failed, or this program lacks the one that a stored value needs.
+    #[error("failed to {action}: {source}")]
+    Codec {
+        /// What was to be encoded or decoded.
+        action: String,
+        /// The error of the codec, or a [`DecodeError`](crate::codec::DecodeError).
+        source: BoxError,
+    },
+
     /// The queue has reached its capacity.
     #[error("queue `{queue}` is full: capacity is {capacity} jobs; the job was not stored")]
     QueueFull {

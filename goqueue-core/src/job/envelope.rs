@@ -40,7 +40,7 @@ pub struct Envelope {
     pub name: String,
     /// The queue it was enqueued to.
     pub queue: QueueName,
-    /// The payload, as serialized by the producer.
+    /// The payload, as serialized by the producer. If it [is encoded](Self::is_encoded), a string with the encoded form.
     pub payload: Box<RawValue>,
     /// The headers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -123,8 +123,11 @@ pub(crate) const GROUP: &str = "group";
 /// The word for a job that another one has called.
 pub(crate) const CHILD: &str = "child";
 
+/// The word for a job whose payload a codec has encoded.
+pub(crate) const CODEC: &str = "codec";
+
 /// All words in [`Envelope::requires`] that this version understands.
-const UNDERSTOOD: [&str; 5] = [TRACKED, BATCH, BATCH_KEY, GROUP, CHILD];
+const UNDERSTOOD: [&str; 6] = [TRACKED, BATCH, BATCH_KEY, GROUP, CHILD, CODEC];
 
 impl Envelope {
     /// Returns the first requirement that this version does not understand.
@@ -204,7 +207,9 @@ impl Envelope {
             r#"{"v":1,"id":"","name":"","queue":"","payload":,"enqueued_at":}"#.len();
         const ID_AND_TIME: usize = 36 + 13;
         let texts = self.name.len() + self.queue.as_str().len() + self.payload.get().len();
-        AROUND + ID_AND_TIME + texts
+        let words: usize = self.requires.iter().map(|word| word.len() + 3).sum();
+        let requires = words + usize::from(words > 0) * r#","requires":["#.len();
+        AROUND + ID_AND_TIME + texts + requires
     }
 
     /// Decodes stored bytes.
@@ -292,7 +297,9 @@ mod tests {
     fn a_plain_envelope_needs_no_more_room_than_it_is_given() {
         let payload = serde_json::value::to_raw_value(&[1, 2]).unwrap();
         let queue = QueueName::new("mail").unwrap();
-        let envelope = Envelope::new(JobId::new(), "mail.welcome", queue, payload);
+        let mut envelope = Envelope::new(JobId::new(), "mail.welcome", queue, payload);
+        assert_eq!(envelope.encode().len(), envelope.length());
+        envelope.requires.push(CODEC.into());
         assert_eq!(envelope.encode().len(), envelope.length());
     }
 }

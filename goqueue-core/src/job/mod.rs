@@ -16,7 +16,6 @@ mod priority;
 mod route;
 pub(crate) mod status;
 mod unique;
-pub(crate) mod value;
 
 use std::future::Future;
 
@@ -25,7 +24,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{context::JobContext, schedule::Declared};
 
 pub(crate) use enqueued::Enqueued;
-pub(crate) use envelope::{BATCH, BATCH_KEY, CHILD, GROUP, Remains, TRACKED};
+pub(crate) use envelope::{BATCH, BATCH_KEY, CHILD, CODEC, GROUP, Remains, TRACKED};
 pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARENT};
 pub use error::{JobError, JobErrorKind, JobResult};
 pub use group::{DEFAULT_GROUP_CONCURRENCY, Group, MAX_GROUP_CONCURRENCY};
@@ -40,7 +39,6 @@ pub use priority::Priority;
 pub use route::{GroupId, GroupRoute, Route};
 pub use unique::key_of_type;
 pub(crate) use unique::note_shared_key;
-pub(crate) use value::StoredValue;
 
 /// A job type: a payload that serializes to JSON, with a stable name.
 ///

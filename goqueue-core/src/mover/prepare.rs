@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::{Mode, Mover};
 use crate::{
     driver::{ExportedJob, Feature, NewJob, UniqueCapability, UniqueKey},
-    job::{BATCH, Envelope, GROUP, Route, TRACKED, check_key},
+    job::{BATCH, CODEC, Envelope, GROUP, Route, TRACKED, check_key},
     system::now_millis,
 };
 
@@ -41,8 +41,8 @@ pub(super) struct Needs {
 impl Needs {
     pub(super) fn of(body: &[u8]) -> Self {
         let mut needs: Self = serde_json::from_slice(body).unwrap_or_default();
-        // A group needs no existing record.
-        needs.requires.retain(|word| word != GROUP);
+        // These need no existing record.
+        needs.requires.retain(|word| word != GROUP && word != CODEC);
         needs
     }
 

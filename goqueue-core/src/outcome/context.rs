@@ -3,10 +3,7 @@
 use serde::Serialize;
 
 use super::Progress;
-use crate::{
-    context::JobContext,
-    job::{JobError, StoredValue},
-};
+use crate::{codec::StoredValue, context::JobContext, job::JobError};
 
 impl JobContext {
     /// Stores a value as the result of the job, up to [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) bytes as JSON. It is kept if the job is
@@ -17,14 +14,15 @@ impl JobContext {
     /// # Errors
     /// A permanent error if the value cannot be serialized or is too large.
     pub fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
-        let attachments = &self.running().attachments;
-        if attachments.iter().any(|value| value.passes_output()) {
-            attachments.set_output(Some(&StoredValue::new("output", output)?.value));
+        let (attachments, tracked) = (&self.running().attachments, self.running().tracked());
+        if tracked.is_some() || attachments.iter().any(|value| value.passes_output()) {
+            let output = StoredValue::new(self.queue_handle().codecs(), "output", output)?;
+            attachments.set_output(Some(&output));
+            if let Some(tracked) = tracked {
+                tracked.output(output);
+            }
         }
-        match self.running().tracked() {
-            Some(tracked) => tracked.output(output),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// Reports how far the job has come: `done` of `total` steps, and what it is doing, in up to 1,024 bytes. It

@@ -5,6 +5,7 @@ use serde_json::value::RawValue;
 use super::JobRef;
 use crate::{
     attempts::{FailedAttempt, failed_attempts},
+    codec::DecodeError,
     error::Result,
     job::QueueName,
 };
@@ -19,6 +20,8 @@ pub struct JobDetails {
     pub queue: Option<QueueName>,
     /// The output of a tracked job that has succeeded, as JSON.
     pub output: Option<Box<RawValue>>,
+    /// Why there is no `output`, although the job has one.
+    pub unreadable_output: Option<DecodeError>,
     /// The last ten attempts that failed and led to a retry, oldest first. Workers store them in the background, and leave
     /// some out rather than wait for the store or fill it.
     pub errors: Vec<FailedAttempt>,
@@ -31,10 +34,15 @@ impl JobRef {
     /// The error of the backend.
     pub async fn details(&self) -> Result<JobDetails> {
         let record = self.record().await?.unwrap_or_default();
+        let output = record
+            .output()
+            .map(|output| output.json(self.queue.codecs()))
+            .transpose();
         Ok(JobDetails {
             name: record.name,
             queue: record.queue,
-            output: record.output,
+            unreadable_output: output.as_ref().err().cloned(),
+            output: output.unwrap_or_default(),
             errors: failed_attempts(&self.queue, self.id()).await?,
         })
     }

@@ -1,11 +1,12 @@
 use std::time::Duration;
 
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, Error as _};
 use tokio::time::Instant;
 
 use super::{JobRecord, JobStatus, Outcome, Progress, outcome_key};
 use crate::{
     batch::{BatchId, cancel::WorkflowJob},
+    codec::without_values,
     control::cancel_running,
     driver::{Inspect, JobInfo, JobState, Removal},
     error::{Error, Result},
@@ -208,7 +209,10 @@ impl JobRef {
     }
 
     async fn progress(&self) -> Result<Option<Progress>> {
-        Ok(self.record().await?.and_then(|record| record.progress))
+        Ok(self
+            .record()
+            .await?
+            .and_then(|record| record.into_progress(self.queue.codecs())))
     }
 
     /// Returns whether a tracked job is done, and the batch that it has unpacked.
@@ -229,7 +233,7 @@ impl JobRef {
     ///
     /// # Errors
     /// [`Error::NoResult`] with the status of the job if it has not ended in time, did not succeed, or is gone;
-    /// [`Error::Record`] if the output is not a `T`; or the error of the backend.
+    /// [`Error::Record`] if the output is not a `T`; [`Error::Codec`] if it cannot be decoded; or the error of the backend.
     pub async fn result<T: DeserializeOwned>(&self, wait: Duration) -> Result<T> {
         self.queue.store("results")?;
         let (began, mut polling) = (Instant::now(), self.queue.polling(&outcome_key(self.id)));
@@ -269,10 +273,16 @@ impl JobRef {
     }
 
     fn output<T: DeserializeOwned>(&self, record: &JobRecord) -> Result<T> {
-        let output = record.output.as_ref().map_or("null", |output| output.get());
-        serde_json::from_str(output).map_err(|source| Error::Record {
+        let output = record.output().unwrap_or_default();
+        let json = output
+            .json(self.queue.codecs())
+            .map_err(|error| Error::Codec {
+                action: format!("decode the output of job {}", self.id),
+                source: error.into(),
+            })?;
+        serde_json::from_str(json.get()).map_err(|error| Error::Record {
             record: format!("output of job {}", self.id),
-            source,
+            source: serde_json::Error::custom(without_values(&error, output.encoded.is_some())),
         })
     }
 }

@@ -13,9 +13,10 @@ use tokio::sync::Notify;
 
 use super::Progress;
 use crate::{
+    codec::{Codecs, Encoded, StoredValue},
     dead_letter::DeadReason,
     driver::{Record, RecordKey, RecordWrite},
-    job::{JobError, JobId, QueueName, StoredValue, membership::BatchId},
+    job::{JobId, QueueName, membership::BatchId},
     store::{Versioned, Write},
 };
 
@@ -55,6 +56,12 @@ pub(crate) struct JobRecord {
     pub(crate) progress: Option<Progress>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) output: Option<Box<RawValue>>,
+    /// In place of `output`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) encoded_output: Option<Encoded>,
+    /// In place of the text of `progress`, which is then empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) encoded_text: Option<Encoded>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -62,6 +69,22 @@ pub(crate) struct JobRecord {
     /// The batch or workflow that the job has unpacked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) batch: Option<BatchId>,
+}
+
+impl JobRecord {
+    pub(crate) fn output(&self) -> Option<StoredValue> {
+        let (value, encoded) = (self.output.clone(), self.encoded_output.clone());
+        (value.is_some() || encoded.is_some()).then_some(StoredValue { value, encoded })
+    }
+
+    /// Returns the progress. Its text is empty if it cannot be decoded.
+    pub(crate) fn into_progress(self, codecs: &Codecs) -> Option<Progress> {
+        let mut progress = self.progress?;
+        if let Some(encoded) = &self.encoded_text {
+            progress.text = codecs.decode_text(encoded).unwrap_or_default();
+        }
+        Some(progress)
+    }
 }
 
 impl Outcome {
@@ -81,6 +104,7 @@ pub(crate) struct Tracked {
     /// Notified about new progress.
     reported: Arc<Notify>,
     report: Mutex<Report>,
+    codecs: Codecs,
 }
 
 #[derive(Debug, Default)]
@@ -94,18 +118,25 @@ struct Report {
     /// Whether there is progress that was not stored yet.
     is_new: bool,
     progress: Option<Progress>,
-    output: Option<Box<RawValue>>,
+    output: Option<StoredValue>,
     batch: Option<BatchId>,
 }
 
 impl Tracked {
-    pub(crate) fn new(name: &str, queue: QueueName, keep: Duration, reported: Arc<Notify>) -> Self {
+    pub(crate) fn new(
+        name: &str,
+        queue: QueueName,
+        keep: Duration,
+        reported: Arc<Notify>,
+        codecs: Codecs,
+    ) -> Self {
         Self {
             name: name.into(),
             queue,
             keep,
             reported,
             report: Mutex::default(),
+            codecs,
         }
     }
 
@@ -150,9 +181,8 @@ impl Tracked {
         }
     }
 
-    pub(crate) fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
-        self.report.lock().output = Some(StoredValue::new("output", output)?.value);
-        Ok(())
+    pub(crate) fn output(&self, output: StoredValue) {
+        self.report.lock().output = Some(output);
     }
 
     pub(crate) fn started_batch(&self, id: BatchId) {
@@ -179,13 +209,26 @@ impl Tracked {
             Some(_) => self.keep,
             None => self.keep.saturating_add(KEEP_PROGRESS),
         };
+        let output = report
+            .output
+            .clone()
+            .filter(|_| outcome == Some(Outcome::Done));
+        let (output, encoded_output) = output.map_or((None, None), |one| (one.value, one.encoded));
+        let (mut progress, mut encoded_text) = (report.progress.clone(), None);
+        // Here, since a handler may report far more often than its progress is stored.
+        if let Some(Progress { text, .. }) = &mut progress
+            && !text.is_empty()
+            && let Some(encoded) = self.codecs.encode_text(text).transpose()
+        {
+            text.clear();
+            encoded_text = encoded.ok();
+        }
         let record = JobRecord {
-            output: report
-                .output
-                .clone()
-                .filter(|_| outcome == Some(Outcome::Done)),
+            output,
+            encoded_output,
             outcome,
-            progress: report.progress.clone(),
+            progress,
+            encoded_text,
             name: Some(self.name.clone()),
             queue: Some(self.queue.clone()),
             batch: report.batch,
@@ -212,7 +255,7 @@ mod tests {
     #[test]
     fn late_progress_does_not_replace_the_outcome() {
         let (queue, id) = (QueueName::new("q").unwrap(), JobId::new());
-        let tracked = Tracked::new("a", queue, KEEP_PROGRESS, Arc::default());
+        let tracked = Tracked::new("a", queue, KEEP_PROGRESS, Arc::default(), Codecs::default());
         tracked.progress(Progress::new(1, 2, "first"));
         assert!(tracked.take_progress(id).is_some());
         tracked.end(id, Outcome::Done);

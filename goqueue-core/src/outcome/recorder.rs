@@ -53,7 +53,8 @@ impl BeforeRun for Outcomes {
         // If this worker is lost before it acknowledges the job, the next one has to find the outcome.
         let keep = job.envelope().tracked_for?.max(shared.settings.lease);
         let queue = job.running().lease().queue.clone();
-        let tracked = Tracked::new(job.name(), queue, keep, Arc::clone(&self.reported));
+        let (reported, codecs) = (Arc::clone(&self.reported), shared.queue.codecs().clone());
+        let tracked = Tracked::new(job.name(), queue, keep, reported, codecs);
         job.running().attachments.add(Box::new(tracked));
         None
     }
@@ -266,7 +267,7 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
         // The worker that ran the job may have been lost before it passed the output on.
         running
             .attachments
-            .set_output(record.value.output.as_deref());
+            .set_output(record.value.output().as_ref());
     }
     Ok(tracked.found(record))
 }

@@ -74,7 +74,8 @@ impl IncomingJob {
         &self.name
     }
 
-    /// Returns the payload as it will be stored.
+    /// Returns the payload, before any [codec](crate::codec) encodes it. Only for the job of a stored schedule whose key this
+    /// worker lacks, it is the encoded form.
     #[must_use]
     pub fn payload(&self) -> &RawValue {
         &self.payload

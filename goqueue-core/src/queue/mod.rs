@@ -1,6 +1,7 @@
 //! Enqueuing jobs.
 
 mod bulk;
+mod codec;
 mod enqueue;
 pub(crate) mod handle;
 mod health;
@@ -16,6 +17,7 @@ mod template;
 use std::sync::Arc;
 
 use crate::{
+    codec::Codecs,
     config::Config,
     driver::{Capabilities, Driver, DriverUrl, InspectCapability, StateStore},
     error::{Error, Result},
@@ -57,6 +59,7 @@ pub(crate) struct Inner {
     state: Option<Arc<dyn Driver>>,
     config: Config,
     hooks: Hooks,
+    codecs: Codecs,
     combiners: Arc<Combiners>,
 }
 
@@ -79,6 +82,7 @@ impl Queue {
             driver,
             state,
             config: config.clone(),
+            codecs: config.encryption.codecs.clone(),
             hooks: Hooks::default(),
             combiners: Arc::default(),
         })))
@@ -104,19 +108,21 @@ impl Queue {
             driver,
             state: None,
             config: Config::default(),
+            codecs: Codecs::default(),
             hooks: Hooks::default(),
             combiners: Arc::default(),
         }))
     }
 
     /// Returns a handle to the same backend with another configuration. Its `driver` and `state` are
-    /// ignored.
+    /// ignored. Its keys are added to the [codecs](Self::with_codec) of this handle.
     #[must_use]
     pub fn with_config(&self, config: Config) -> Self {
         Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
             combiners: Arc::clone(&self.0.combiners),
+            codecs: self.0.codecs.with(&config.encryption.codecs),
             config,
             hooks: self.0.hooks.clone(),
         }))
@@ -133,6 +139,7 @@ impl Queue {
             state: self.0.state.clone(),
             combiners: Arc::clone(&self.0.combiners),
             config: self.0.config.clone(),
+            codecs: self.0.codecs.clone(),
             hooks: self.0.hooks.with(hook),
         }))
     }
@@ -206,6 +213,7 @@ impl Queue {
             state: Some(driver),
             combiners: Arc::default(),
             config: self.0.config.clone(),
+            codecs: self.0.codecs.clone(),
             hooks: self.0.hooks.clone(),
         }))
     }

@@ -9,9 +9,9 @@ use crate::{
     driver::{NewJob, UniqueCapability, UniqueKey},
     error::{Error, Result},
     job::{
-        BATCH, BATCH_KEY, Envelope, GROUP, Group, Headers, Job, JobId, JobOptions, QueueName,
-        TRACKED, check_header, check_job_name, check_key, check_whole_millis, note_shared_key,
-        to_json,
+        BATCH, BATCH_KEY, CODEC, Envelope, GROUP, Group, Headers, Job, JobId, JobOptions,
+        QueueName, TRACKED, check_header, check_job_name, check_key, check_whole_millis,
+        membership::Role, note_shared_key, to_json,
     },
 };
 
@@ -49,6 +49,8 @@ pub(crate) struct Overrides {
     pub(crate) headers: Headers,
     pub(crate) options: JobOptions,
     pub(crate) replaces: bool,
+    /// Whether the payload is taken from a stored job in its encoded form.
+    pub(super) is_encoded: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -117,15 +119,15 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
     }
     check_options(queue, &job.options, job.delay)?;
     job.options.batch = batch;
-    encode(queue, job, over.replaces)
+    encode(queue, job, over)
 }
 
-fn encode(queue: &Queue, job: IncomingJob, replaces: bool) -> Result<Prepared> {
+fn encode(queue: &Queue, job: IncomingJob, over: &Overrides) -> Result<Prepared> {
     let mut options = job.options;
     let mut envelope = Envelope::new(job.id, job.name, job.queue, job.payload);
     envelope.priority = options.priority.unwrap_or_default();
     envelope.group = Group::take(&mut options)?;
-    envelope.is_debounced = replaces;
+    envelope.is_debounced = over.replaces;
     queue.check_routing(&envelope)?;
     if envelope.group.is_some() {
         envelope.requires.push(GROUP.into());
@@ -148,6 +150,13 @@ fn encode(queue: &Queue, job: IncomingJob, replaces: bool) -> Result<Prepared> {
             .extend(of.has_key.then(|| BATCH_KEY.into()));
     }
     envelope.batch = options.batch;
+    // The jobs inside a `BatchStart` are encoded already, and any worker may unpack them.
+    let is_packed = matches!(&envelope.batch, Some(of) if of.role == Role::Start);
+    if over.is_encoded {
+        envelope.requires.push(CODEC.into());
+    } else if !is_packed {
+        queue.codecs().seal(&mut envelope)?;
+    }
     wrap(queue, envelope, job.delay)
 }
 

@@ -32,7 +32,11 @@ impl Queue {
     /// Returns a new job with the payload and the options of a template.
     pub(crate) fn enqueue_like(&self, template: &Envelope) -> Enqueue {
         let template = template.clone();
-        let mut job = self.enqueue_raw(template.name, template.payload);
+        // With the key, hooks see the payload, and the job gets the current key. Without it, the payload stays as it is.
+        let plain = self.payload_of(&template);
+        let is_encoded = plain.is_err();
+        let mut job = self.enqueue_raw(template.name, plain.unwrap_or(template.payload));
+        job.over.is_encoded = is_encoded;
         job.over.queue = Some(template.queue.into());
         job.over.headers = template.headers;
         job.over.due = Due::In(Duration::from_millis(

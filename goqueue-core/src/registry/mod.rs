@@ -77,12 +77,9 @@ inventory::collect!(Registration);
 /// Deserializes inside the future, since layers hold a lock while they create it.
 fn decode_and_run<T: Handler>(cx: JobContext) -> Answer {
     Box::pin(async move {
-        let answer = match serde_json::from_str::<T>(cx.payload().get()) {
+        let answer = match cx.job::<T>() {
             Ok(job) => until_suspended(&cx, pin!(job.handle(cx.clone()))).await,
-            Err(error) => {
-                let error = format!("failed to deserialize payload as `{}`: {error}", T::NAME);
-                Err(JobError::undecodable(error))
-            }
+            Err(error) => Err(error),
         };
         answer.map_err(JobError::into_boxed)
     })
@@ -188,12 +185,13 @@ impl Registry {
     }
 
     /// Returns the options of the job's type. A job that was enqueued by name does not have them.
-    pub(crate) fn options(&self, job: &Envelope) -> JobOptions {
+    pub(crate) fn options(&self, job: &Envelope, decoded: Option<&str>) -> JobOptions {
         let Some(registration) = self.0.get(job.name.as_str()) else {
             return JobOptions::default();
         };
         // If deserializing panics, it does so again in the run, which then fails.
-        catch_unwind(|| (registration.options)(job.payload.get())).unwrap_or_default()
+        catch_unwind(|| (registration.options)(decoded.unwrap_or(job.payload.get())))
+            .unwrap_or_default()
     }
 
     /// Runs the handler for the job. Workers only call this for jobs that have one.

@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use super::{Schedule, record::Record, run_time::Editor, schedule_key};
 use crate::{
+    codec::DecodeError,
     driver,
     error::{Error, Result},
     job::{JobId, QueueName, check_job_name},
@@ -40,12 +41,14 @@ pub struct ScheduledJob {
     pub name: String,
     /// The queue.
     pub queue: QueueName,
-    /// The payload, as JSON.
+    /// The payload, as JSON. `null` if it cannot be decoded.
     pub payload: String,
+    /// Why the payload cannot be decoded.
+    pub unreadable: Option<DecodeError>,
 }
 
 impl ScheduleInfo {
-    pub(super) fn new(name: String, record: &Record) -> Self {
+    pub(super) fn new(queue: &Queue, name: String, record: &Record) -> Self {
         let timetable = record.schedule.timetable().ok();
         Self {
             next: timetable.and_then(|timetable| record.due(&name, &timetable)),
@@ -55,10 +58,14 @@ impl ScheduleInfo {
             last_job: record.job.as_ref().map(|job| (job.queue.clone(), job.id)),
             last_run: record.job.as_ref().map(|job| job.slot),
             skipped: record.skipped,
-            job: record.template.as_ref().map(|job| ScheduledJob {
-                name: job.name.clone(),
-                queue: job.queue.clone(),
-                payload: job.payload.get().into(),
+            job: record.template.as_ref().map(|job| {
+                let payload = queue.payload_of(job);
+                ScheduledJob {
+                    name: job.name.clone(),
+                    queue: job.queue.clone(),
+                    payload: payload.as_ref().map_or("null", |json| json.get()).into(),
+                    unreadable: payload.err(),
+                }
             }),
         }
     }

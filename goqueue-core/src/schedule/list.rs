@@ -62,7 +62,8 @@ impl Queue {
         }
         let has_more = found.len() > limit;
         let items = found.into_iter().take(limit);
-        let items = Vec::from_iter(items.map(|(name, record)| ScheduleInfo::new(name, &record)));
+        let items =
+            Vec::from_iter(items.map(|(name, record)| ScheduleInfo::new(self, name, &record)));
         let last = items.last().filter(|_| has_more);
         let next = last.map(|last| last.name.clone());
         Ok(Page { items, next })
@@ -74,7 +75,8 @@ impl Queue {
     /// As for [`schedules`](Queue::schedules).
     pub async fn declared_schedules(&self) -> Result<Vec<ScheduleInfo>> {
         let records = self.store("schedules")?.list_all(DECLARED).await?;
-        let info = |(name, record): (_, Versioned<Record>)| ScheduleInfo::new(name, &record.value);
+        let info =
+            |(name, record): (_, Versioned<Record>)| ScheduleInfo::new(self, name, &record.value);
         Ok(records.into_iter().map(info).collect())
     }
 
@@ -90,7 +92,7 @@ impl Queue {
         let keys = [schedule_key(name), run_time::record_key(name)];
         let found = store.get_all::<Record>(&keys).await?;
         let record = found.into_iter().flatten().next();
-        Ok(record.map(|record| ScheduleInfo::new(name.into(), &record)))
+        Ok(record.map(|record| ScheduleInfo::new(self, name.into(), &record)))
     }
 }
 

@@ -3,8 +3,8 @@
 
 pub use crate::{
     attempts::FailedAttempt,
+    codec::MAX_OUTPUT,
     control::{MAX_CANCELLED, Pause, PauseInfo},
-    job::value::MAX_OUTPUT,
     outcome::{Cancelled, JobDetails, JobRef, JobStatus, Progress},
     worker::monitor::info::WorkerInfo,
 };

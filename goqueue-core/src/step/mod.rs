@@ -13,10 +13,11 @@ use tokio::time::sleep;
 
 use self::run::{Begun, Place, Steps};
 use crate::{
+    codec::{Encoded, StoredValue, present},
     context::JobContext,
     driver::{Lease, RecordKey},
     error::Result,
-    job::{JobError, JobId, StoredValue},
+    job::{JobError, JobId},
     queue::Queue,
     retry::TransientBackoff,
     store::Write,
@@ -80,7 +81,14 @@ impl Background for StepKeeper {
 /// The record of a step.
 #[derive(Serialize, Deserialize)]
 struct Stored {
-    value: Box<RawValue>,
+    #[serde(
+        default,
+        deserialize_with = "present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    value: Option<Box<RawValue>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    encoded: Option<Encoded>,
     #[serde(default)]
     place: Place,
 }
@@ -170,18 +178,26 @@ impl JobContext {
             }
             None => {
                 let code = begun.run(run());
-                let value = StoredValue::new(&what, &code.await.map_err(Into::into)?)?.value;
+                let StoredValue { value, encoded } =
+                    StoredValue::new(queue.codecs(), &what, &code.await.map_err(Into::into)?)?;
                 let place = begun.place();
                 begun.may_store(name);
-                store(queue, &key, Stored { value, place }).await?
+                store(
+                    queue,
+                    &key,
+                    Stored {
+                        value,
+                        encoded,
+                        place,
+                    },
+                )
+                .await?
             }
         };
         begun.finish();
         // Also in the first attempt, so that all attempts get the same value.
-        StoredValue {
-            value: stored.value,
-        }
-        .decode(&what)
+        let Stored { value, encoded, .. } = stored;
+        StoredValue { value, encoded }.decode(queue.codecs(), &what)
     }
 
     /// Returns whether the job has stored the [step](Self::step) with this name. Jobs that ask at the same time share a call.

@@ -7,7 +7,6 @@ use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 
 use super::{
@@ -15,6 +14,7 @@ use super::{
     wake::{Sleeper, wake},
 };
 use crate::{
+    codec::StoredValue,
     context::{Attachment, JobContext, RunningJob},
     error::Result,
     job::parent::Parent,
@@ -37,7 +37,7 @@ const REFUSED: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 struct Called {
     parent: Parent,
-    output: Mutex<Option<Box<RawValue>>>,
+    output: Mutex<Option<StoredValue>>,
 }
 
 impl Attachment for Called {
@@ -45,8 +45,8 @@ impl Attachment for Called {
         true
     }
 
-    fn set_output(&self, output: Option<&RawValue>) {
-        *self.output.lock() = output.map(ToOwned::to_owned);
+    fn set_output(&self, output: Option<&StoredValue>) {
+        *self.output.lock() = output.cloned();
     }
 }
 

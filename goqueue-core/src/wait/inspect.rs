@@ -14,6 +14,7 @@ use super::{
     },
 };
 use crate::{
+    codec::{Codecs, DecodeError},
     driver::Selection,
     error::{Error, Result},
     job::{JobId, QueueName},
@@ -74,6 +75,8 @@ pub enum StepState {
     Waiting,
     /// It has this value, as JSON.
     Done(Box<RawValue>),
+    /// It has a value that this handle cannot decode.
+    Unreadable(DecodeError),
     /// No signal came in time.
     TimedOut,
     /// The child has not succeeded.
@@ -81,7 +84,12 @@ pub enum StepState {
 }
 
 impl StepInfo {
-    fn new(name: String, start: Option<Start>, ending: Option<Ending>) -> Option<Self> {
+    fn new(
+        codecs: &Codecs,
+        name: String,
+        start: Option<Start>,
+        ending: Option<Ending>,
+    ) -> Option<Self> {
         let time = |millis| UNIX_EPOCH + Duration::from_millis(millis);
         let (place, kind) = match start {
             None => (ending.as_ref()?.place.clone(), StepKind::Step),
@@ -107,8 +115,13 @@ impl StepInfo {
                 failure: Some(Failure::TimedOut),
                 ..
             }) => StepState::TimedOut,
-            Some(ending) => ChildError::of(&name, &ending)
-                .map_or(StepState::Done(ending.value), StepState::Failed),
+            Some(ending) => match ChildError::of(&name, &ending) {
+                Some(error) => StepState::Failed(error),
+                None => ending
+                    .into_value()
+                    .json(codecs)
+                    .map_or_else(StepState::Unreadable, StepState::Done),
+            },
         };
         Some(Self {
             name,
@@ -138,9 +151,9 @@ impl Queue {
             store.get_all(&endings).await?,
         );
         let all = names.into_iter().zip(starts).zip(endings);
-        let mut steps = Vec::from_iter(
-            all.filter_map(|((name, start), ending)| StepInfo::new(name, start, ending)),
-        );
+        let mut steps = Vec::from_iter(all.filter_map(|((name, start), ending)| {
+            StepInfo::new(self.codecs(), name, start, ending)
+        }));
         steps.sort_by_key(|step| step.place.number);
         Ok(steps)
     }

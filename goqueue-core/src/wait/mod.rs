@@ -97,9 +97,10 @@ impl JobContext {
         let what = format!("value of signal `{key}`");
         let begun = Begun::first_free(self, &key, signal::step_names(&key, current()))?;
         let ending = wait(self, begun, Goal::Signal { key, timeout }).await?;
+        let codecs = self.queue_handle().codecs();
         match ending.failure {
             Some(Failure::TimedOut) => Ok(None),
-            _ => ending.decode(&what).map(Some),
+            _ => ending.into_value().decode(codecs, &what).map(Some),
         }
     }
 
@@ -119,7 +120,10 @@ impl JobContext {
         let ending = wait(self, Begun::named(self, &name)?, Goal::Child(job)).await?;
         match ChildError::of(&name, &ending) {
             Some(error) => Err(JobError::permanent(error)),
-            None => ending.decode(&format!("output of child `{name}`")),
+            None => ending.into_value().decode(
+                self.queue_handle().codecs(),
+                &format!("output of child `{name}`"),
+            ),
         }
     }
 }

@@ -12,10 +12,11 @@ use super::{
     signal::signal_key,
 };
 use crate::{
+    codec::StoredValue,
     context::JobContext,
     driver::RecordKey,
     error::{Error, Result},
-    job::{JobError, StoredValue},
+    job::JobError,
     queue::Enqueue,
     step::{self, KEEP, run::Begun},
     store::{Store, Write, decode, millis},
@@ -191,7 +192,7 @@ impl Wait<'_> {
             signal = self.store.get(&signal_key(&key)).await?;
         }
         match signal {
-            Some(signal) => self.end(Ending::new(Some(signal.value), None)).await,
+            Some(signal) => self.end(Ending::new(Some(signal), None)).await,
             None if now >= until => self.end(Ending::new(None, Some(Failure::TimedOut))).await,
             None => {
                 let [left, waited] =

@@ -5,14 +5,15 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::{
+    codec::{Encoded, StoredValue, present},
     dead_letter::DeadReason,
     driver::{PageRequest, RecordKey},
     error::Result,
-    job::{JobError, JobId, QueueName, StoredValue, membership::BatchId},
+    job::{JobId, QueueName, membership::BatchId},
     step::{self, KEEP, run::Place},
     store::{Store, Versioned, Write},
     system::hash,
@@ -59,7 +60,14 @@ pub(super) struct Child {
 /// The result of a wait. Any step can be read as one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Ending {
-    pub(super) value: Box<RawValue>,
+    #[serde(
+        default,
+        deserialize_with = "present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    value: Option<Box<RawValue>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    encoded: Option<Encoded>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) failure: Option<Failure>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -79,9 +87,11 @@ pub(super) enum Failure {
 }
 
 impl Ending {
-    pub(super) fn new(value: Option<Box<RawValue>>, failure: Option<Failure>) -> Self {
+    pub(super) fn new(value: Option<StoredValue>, failure: Option<Failure>) -> Self {
+        let StoredValue { value, encoded } = value.unwrap_or_default();
         Self {
-            value: value.unwrap_or_default(),
+            value,
+            encoded,
             failure,
             child: None,
             place: Place::default(),
@@ -98,8 +108,9 @@ impl Ending {
         Write::insert(step::key(job, name), self).expires_in(KEEP)
     }
 
-    pub(super) fn decode<T: DeserializeOwned>(self, what: &str) -> Result<T, JobError> {
-        StoredValue { value: self.value }.decode(what)
+    pub(super) fn into_value(self) -> StoredValue {
+        let Self { value, encoded, .. } = self;
+        StoredValue { value, encoded }
     }
 }
 

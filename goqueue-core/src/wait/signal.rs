@@ -14,9 +14,10 @@ use super::{
     wake::{Sleeper, Timer, wake},
 };
 use crate::{
+    codec::{Encoded, MAX_ENCODED, MAX_OUTPUT, StoredValue, present},
     driver::RecordKey,
     error::{Error, Result},
-    job::{StoredValue, to_json, value::MAX_OUTPUT},
+    job::to_json,
     queue::Queue,
     step::run::is_name,
     store::Write,
@@ -55,7 +56,14 @@ pub(super) fn step_names(key: &str, within: Option<String>) -> impl Iterator<Ite
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Sent {
     key: String,
-    value: Box<RawValue>,
+    #[serde(
+        default,
+        deserialize_with = "present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    value: Option<Box<RawValue>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    encoded: Option<Encoded>,
     /// Set if the signal itself has still to be stored, for so many milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) keep: Option<u64>,
@@ -63,8 +71,8 @@ pub(super) struct Sent {
 
 impl Sent {
     pub(super) fn record(&self) -> (RecordKey, StoredValue) {
-        let value = self.value.clone();
-        (signal_key(&self.key), StoredValue { value })
+        let (value, encoded) = (self.value.clone(), self.encoded.clone());
+        (signal_key(&self.key), StoredValue { value, encoded })
     }
 
     fn write(&self, keep: Duration) -> Write {
@@ -150,9 +158,19 @@ impl Signal {
             let size = format!("{} bytes", value.get().len());
             return Err(invalid("value", size, "at most 49152 bytes as JSON"));
         }
+        let stored =
+            StoredValue::of_json(self.queue.codecs(), value).map_err(|source| Error::Codec {
+                action: format!("encode the value of signal `{key}`"),
+                source,
+            })?;
+        if stored.encoded_size() > MAX_ENCODED {
+            let size = format!("{} bytes", stored.encoded_size());
+            return Err(invalid("value", size, "at most 62464 bytes once encoded"));
+        }
         let sent = Sent {
             key,
-            value,
+            value: stored.value,
+            encoded: stored.encoded,
             keep: None,
         };
         Ok(Outgoing { sent, keep })
@@ -205,7 +223,9 @@ pub(super) async fn deliver_late(queue: &Queue, mut sent: Sent) -> Result<()> {
         .store("signals")?
         .get::<StoredValue>(&signal_key(&sent.key))
         .await?;
-    sent.value = first.map_or(sent.value, |first| first.value);
+    if let Some(first) = first {
+        (sent.value, sent.encoded) = (first.value, first.encoded);
+    }
     deliver(queue, &sent, Vec::new()).await
 }
 
@@ -213,7 +233,7 @@ pub(super) async fn deliver_late(queue: &Queue, mut sent: Sent) -> Result<()> {
 async fn deliver(queue: &Queue, sent: &Sent, known: Vec<Waiter>) -> Result<()> {
     let (store, ending) = (
         queue.store("signals")?,
-        Ending::new(Some(sent.value.clone()), None),
+        Ending::new(Some(sent.record().1), None),
     );
     let done = BTreeSet::from_iter(known.iter().map(Waiter::key));
     let (mut waiters, mut next) = (Waiters::new(WAITER, waiter_prefix(&sent.key)), Some(known));

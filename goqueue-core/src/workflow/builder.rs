@@ -117,12 +117,7 @@ impl WorkflowBuilder {
     /// If it is invalid, as for [`enqueue`](Self::enqueue).
     pub fn into_job(self) -> Result<BatchStart> {
         let (ledger, definition) = self.define(true)?;
-        Ok(BatchStart::new(
-            ledger.id,
-            definition,
-            Vec::new(),
-            Vec::new(),
-        ))
+        Ok(BatchStart::new(ledger.id, definition, Vec::new()))
     }
 
     fn define(self, is_packed: bool) -> Result<(Ledger, Definition)> {

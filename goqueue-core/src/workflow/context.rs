@@ -16,8 +16,9 @@ use crate::{
         marks::Mark,
         outputs::chunks,
     },
+    codec::StoredValue,
     context::JobContext,
-    job::{JobError, StoredValue, membership::Role},
+    job::{JobError, membership::Role},
 };
 
 impl JobContext {
@@ -52,7 +53,7 @@ impl JobContext {
             .get::<StoredValue>(&ledger.output_key(at))
             .await?;
         match output.filter(|_| has_succeeded) {
-            Some(output) => output.decode(&format!("output of `{name}`")),
+            Some(output) => output.decode(ledger.queue.codecs(), &format!("output of `{name}`")),
             None => serde_json::from_str("null").map_err(|_| {
                 JobError::permanent(format!(
                     "job `{name}` has no output: it has not succeeded, or did not call `cx.output`"
@@ -88,7 +89,7 @@ impl JobContext {
             Ok(stream::iter(chunks)
                 .then(read)
                 .try_flatten()
-                .map(move |output| output?.decode(&what)))
+                .map(move |output| output?.decode(ledger.queue.codecs(), &what)))
         };
         outputs.try_flatten_stream().boxed()
     }

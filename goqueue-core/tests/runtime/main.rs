@@ -5,6 +5,8 @@ mod batches;
 mod bulk;
 mod bulk_failures;
 mod by_name;
+#[cfg(all(feature = "compression", feature = "encryption"))]
+mod codecs;
 mod deploys;
 mod dormancy;
 mod envelope_golden;

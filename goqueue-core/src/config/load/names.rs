@@ -1,4 +1,4 @@
-//! Variables for limits and queues, whose names may have capitals, `-` and `.`, which variables cannot have.
+//! Variables for limits, queues and keys, whose names may have capitals, `-` and `.`, which variables cannot have.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{ConfigError, key_of};
 
 /// The tables whose keys are names that users choose.
-const TABLES: [&str; 3] = ["limits", "forward", "worker.queues"];
+const TABLES: [&str; 4] = ["limits", "forward", "worker.queues", "encryption.keys"];
 
 /// A variable for an entry that the file spells in another way.
 pub(super) struct Respelt {

@@ -105,7 +105,10 @@ impl Queue {
             if record.schedule != *schedule {
                 record = record.changed_to(schedule.clone(), now);
             }
-            record.template = Some(Box::new(template.clone()));
+            let is_same = |stored: &Envelope| self.codecs().is_same_job(stored, template);
+            if !record.template.as_deref().is_some_and(is_same) {
+                record.template = Some(Box::new(template.clone()));
+            }
             Ok(Some(record))
         };
         editor.change(name, set).await?;
@@ -129,8 +132,11 @@ impl Queue {
         editor.change(name, adopt).await?;
         editor.finish().await;
         let own: Option<Record> = store.get(&record_key(name)).await?;
-        let job = |record: &Record| record.template.as_deref().map(Envelope::encode);
-        if own.is_some_and(|own| own.schedule != moved.schedule || job(&own) != job(&moved)) {
+        let has_same_job = |own: &Record| match (&own.template, &moved.template) {
+            (Some(own), Some(moved)) => self.codecs().is_same_job(own, moved),
+            (own, moved) => own.is_none() && moved.is_none(),
+        };
+        if own.is_some_and(|own| own.schedule != moved.schedule || !has_same_job(&own)) {
             return Ok(false);
         }
         let editor = Editor::new(source.store("schedules")?).await?;

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::{decision::Decision, unknown::pause};
 use crate::{
+    codec::DecodeError,
     context::{JobContext, RunningJob},
     dead_letter::DeadReason,
     error::{Error, Result},
@@ -33,6 +34,9 @@ pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
     if let Some(word) = job.not_understood() {
         return Err(leave_to_newer(shared, running, word));
     }
+    if let Err(DecodeError::Missing(label)) = &context.plan().decoded {
+        return Err(without_key(shared, running, label));
+    }
     let is_plain = job.is_plain() && !shared.is_attended(running);
     if !is_plain {
         ask(&shared.hooks.before_any_run, shared, context).await?;
@@ -42,6 +46,14 @@ pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
     }
     if !is_plain {
         ask(&shared.hooks.before_own_run, shared, context).await?;
+    }
+    // Only now, so that its batch, its parent and its outcome learn of the dead letter.
+    if let Err(error) = &context.plan().decoded {
+        let error = format!("failed to decode payload: {error}");
+        return Err(Refusal::Decided(Decision::dead(
+            DeadReason::Undecodable,
+            error,
+        )));
     }
     match lost_too_often(shared, running, context) {
         Some(error) => Err(Refusal::Decided(Decision::dead(
@@ -149,6 +161,22 @@ fn leave_to_newer(shared: &Shared, running: &RunningJob, requires: &str) -> Refu
         tracing::warn!(
             requires, job = %running.lease().id, queue = %running.lease().queue,
             "job was enqueued by a newer version of goqueue, leaving it for a worker that understands it"
+        );
+    }
+    Refusal::Later(pause_of(shared, running, seen.waited))
+}
+
+/// Leaves a job to workers that can decode its payload, however long that takes.
+fn without_key(shared: &Shared, running: &RunningJob, label: &str) -> Refusal {
+    let lacks = format!("codec {label}");
+    let seen = shared
+        .run
+        .unknown
+        .see(&lacks, Duration::MAX, Duration::ZERO);
+    if seen.is_news {
+        tracing::warn!(
+            needs = label, job = %running.lease().id, queue = %running.lease().queue,
+            "missing key or codec for job, leaving it for another worker"
         );
     }
     Refusal::Later(pause_of(shared, running, seen.waited))

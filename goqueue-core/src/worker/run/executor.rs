@@ -91,8 +91,10 @@ fn plan(
     asks_type: bool,
 ) -> JobContext {
     let (stage, settings) = (&shared.run, &shared.settings);
+    let decoded = shared.queue.codecs().open(&job);
     let of_type = if asks_type {
-        stage.registry.options(&job)
+        let json = decoded.as_ref().ok().and_then(Option::as_deref);
+        stage.registry.options(&job, json)
     } else {
         JobOptions::default()
     };
@@ -105,6 +107,7 @@ fn plan(
         max_attempts,
         retry,
         timeout: job.timeout.or(of_type.timeout).or(settings.timeout),
+        decoded,
     };
     JobContext::new(
         job,

@@ -1,0 +1,118 @@
+//! Codecs: encryption and compression of the values that jobs store.
+//!
+//! A codec applies to payloads, outputs, progress texts, the values of steps and signals, and the jobs that schedules, batches
+//! and workflows keep. Names, keys, tags, headers, errors and logs stay readable.
+//!
+//! Add one with [`Queue::with_codec`](crate::Queue::with_codec). The feature `encryption` has `Keys`, and the feature
+//! `compression` has `Compression`.
+
+// An encoded value is always marked from outside: by a word in `requires`, or by a field of its own in a record. It is encoded
+// once, where the program hands it over, and is passed on unchanged from there. So only its final reader needs the key.
+
+mod chain;
+#[cfg(feature = "compression")]
+mod compression;
+mod encoded;
+#[cfg(feature = "encryption")]
+mod keys;
+mod message;
+mod value;
+
+pub(crate) use chain::{Codecs, EncodeError};
+#[cfg(feature = "compression")]
+pub use compression::Compression;
+pub(crate) use encoded::Encoded;
+#[cfg(feature = "encryption")]
+pub use keys::Keys;
+#[cfg(feature = "encryption")]
+pub(crate) use keys::{KEY_NAME, is_key_name};
+pub(crate) use message::without_values;
+pub use value::MAX_OUTPUT;
+pub(crate) use value::{MAX_ENCODED, StoredValue, present};
+
+use crate::error::BoxError;
+
+/// Turns the bytes of a value into those that are stored, and back.
+///
+/// Each stored value has the *labels* of the codecs that have changed it. A label names all that is needed to decode it, such as
+/// the format and the key. It has 1 to 100 ASCII letters, digits, `.`, `-` and `_`. A worker on which no codec
+/// [knows](Self::knows) a label leaves the job to others.
+///
+/// The methods run on the threads of the runtime, so they must not wait for the network. Their errors are stored and logged,
+/// and must not quote the value.
+///
+/// ```
+/// use goqueue_core::{BoxError, codec::PayloadCodec};
+///
+/// struct Reversed;
+///
+/// impl PayloadCodec for Reversed {
+///     fn encode(&self, _name: &str, data: &mut Vec<u8>) -> Result<Option<&str>, BoxError> {
+///         data.reverse();
+///         Ok(Some("reversed"))
+///     }
+///
+///     fn knows(&self, label: &str) -> bool {
+///         label == "reversed"
+///     }
+///
+///     fn decode(&self, _label: &str, _name: &str, data: &mut Vec<u8>) -> Result<(), BoxError> {
+///         data.reverse();
+///         Ok(())
+///     }
+/// }
+/// ```
+pub trait PayloadCodec: Send + Sync + 'static {
+    /// Encodes `data` in place, and returns the label to store with it. `None` means that `data` is unchanged. `name` is the
+    /// name of the job for a payload, and empty for other values.
+    ///
+    /// # Errors
+    /// Any error fails the call that would have stored the value.
+    fn encode(&self, name: &str, data: &mut Vec<u8>) -> Result<Option<&str>, BoxError>;
+
+    /// Returns whether this codec can decode values with this label.
+    fn knows(&self, label: &str) -> bool;
+
+    /// Undoes [`encode`](Self::encode), for a label that this codec knows.
+    ///
+    /// # Errors
+    /// If the data is damaged. The job becomes a dead letter.
+    fn decode(&self, label: &str, name: &str, data: &mut Vec<u8>) -> Result<(), BoxError>;
+
+    /// Returns whether this codec encrypts. Such codecs encode after all others, and only one of them encodes a value.
+    fn encrypts(&self) -> bool {
+        false
+    }
+
+    /// Returns a keyed hash of `hash`, always the same for this label. The default returns `hash`.
+    ///
+    /// Batches store a hash of the payload of each added job, to recognize it when it is added again. A codec that encrypts should
+    /// implement this, since readers of the backend could otherwise check a guess of the payload.
+    fn keyed_hash(&self, label: &str, hash: u64) -> u64 {
+        let _ = label;
+        hash
+    }
+}
+
+/// The reason why a stored value cannot be decoded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DecodeError {
+    /// No codec of this program knows this label. Another program may have the key.
+    #[error("missing key or codec `{0}`")]
+    Missing(String),
+    /// The value has failed a check.
+    #[error("{0}")]
+    Damaged(String),
+}
+
+impl DecodeError {
+    /// Returns the label that no codec of this program knows.
+    #[must_use]
+    pub fn missing(&self) -> Option<&str> {
+        match self {
+            Self::Missing(label) => Some(label),
+            Self::Damaged(_) => None,
+        }
+    }
+}

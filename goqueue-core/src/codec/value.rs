@@ -1,0 +1,117 @@
+//! The values of handlers in records.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
+use serde_json::value::RawValue;
+
+use super::{Codecs, DecodeError, Encoded, without_values};
+use crate::job::{JobError, to_json};
+
+/// The maximum size of an output as JSON, in bytes: 48 KiB. If it is encrypted, 45 KiB.
+pub const MAX_OUTPUT: usize = 48 * 1024;
+/// The maximum size of such a value once it is encoded. The rest of a record is for its other fields.
+pub(crate) const MAX_ENCODED: usize = 61 * 1024;
+
+/// For how long a job is left to other workers if this one cannot decode one of its values.
+const WITHOUT_KEY: Duration = Duration::from_secs(30);
+
+/// An output, or the value of a step or a signal. One of the fields is set, so a release without codecs misses `value` and
+/// never takes the encoded text for it.
+///
+/// Records with further fields repeat these two, since serde cannot flatten raw JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct StoredValue {
+    #[serde(
+        default,
+        deserialize_with = "present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub(crate) value: Option<Box<RawValue>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) encoded: Option<Encoded>,
+}
+
+/// Deserializes a field for which `null` is a value.
+pub(crate) fn present<'de, D: Deserializer<'de>>(
+    field: D,
+) -> Result<Option<Box<RawValue>>, D::Error> {
+    Deserialize::deserialize(field).map(Some)
+}
+
+impl Default for StoredValue {
+    /// Returns `null`.
+    fn default() -> Self {
+        Self {
+            value: Some(Box::default()),
+            encoded: None,
+        }
+    }
+}
+
+impl StoredValue {
+    /// Serializes and encodes the value of a handler. `what` names it in errors, which are permanent unless a codec fails.
+    pub(crate) fn new(
+        codecs: &Codecs,
+        what: &str,
+        value: &impl Serialize,
+    ) -> Result<Self, JobError> {
+        let too_large = |how: &str, size: usize, limit: usize| {
+            let error = format!("{what} is too large: {size} bytes{how}, limit is {limit}");
+            Err(JobError::permanent(error))
+        };
+        let json = to_json(value)
+            .map_err(|error| JobError::permanent(format!("failed to serialize {what}: {error}")))?;
+        if json.get().len() > MAX_OUTPUT {
+            return too_large("", json.get().len(), MAX_OUTPUT);
+        }
+        let stored = Self::of_json(codecs, json)
+            .map_err(|error| JobError::from(format!("failed to encode {what}: {error}")))?;
+        match stored.encoded_size() {
+            size if size > MAX_ENCODED => too_large(" once encoded", size, MAX_ENCODED),
+            _ => Ok(stored),
+        }
+    }
+
+    /// Encodes JSON of any size.
+    pub(crate) fn of_json(
+        codecs: &Codecs,
+        json: Box<RawValue>,
+    ) -> Result<Self, super::EncodeError> {
+        let encoded = codecs.encode_text(json.get())?;
+        let value = encoded.is_none().then_some(json);
+        Ok(Self { value, encoded })
+    }
+
+    /// Returns zero for a plain value.
+    pub(crate) fn encoded_size(&self) -> usize {
+        self.encoded.as_ref().map_or(0, |text| text.as_str().len())
+    }
+
+    pub(crate) fn json(&self, codecs: &Codecs) -> Result<Box<RawValue>, DecodeError> {
+        let json = match &self.encoded {
+            Some(encoded) => RawValue::from_string(codecs.decode_text(encoded)?).ok(),
+            None => self.value.clone(),
+        };
+        json.ok_or_else(|| DecodeError::Damaged("expected JSON".into()))
+    }
+
+    /// Returns the value for a handler. Without the key, the error snoozes the job. Other errors are permanent.
+    pub(crate) fn decode<T: DeserializeOwned>(
+        &self,
+        codecs: &Codecs,
+        what: &str,
+    ) -> Result<T, JobError> {
+        let json = self.json(codecs).map_err(|error| {
+            if error.missing().is_none() {
+                return JobError::permanent(format!("failed to decode {what}: {error}"));
+            }
+            tracing::warn!(%error, what, "failed to decode a value, leaving its job for another worker");
+            JobError::snooze(WITHOUT_KEY)
+        })?;
+        serde_json::from_str(json.get()).map_err(|error| {
+            let error = without_values(&error, self.encoded.is_some());
+            JobError::permanent(format!("failed to deserialize {what}: {error}"))
+        })
+    }
+}

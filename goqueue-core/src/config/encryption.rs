@@ -1,0 +1,86 @@
+//! The table `[encryption]`.
+//!
+//! No message quotes a value of it: a key may have been given in place of its name or its file.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use serde::Deserialize;
+
+use super::ConfigError;
+use crate::codec::Codecs;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(
+    not(feature = "encryption"),
+    expect(dead_code, reason = "the table is refused")
+)]
+pub(super) struct RawEncryption {
+    write: Option<String>,
+    #[serde(default)]
+    keys: BTreeMap<String, PathBuf>,
+}
+
+/// The keys, read from their files.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Encryption {
+    pub(crate) codecs: Codecs,
+    /// The keys and values to list among the settings.
+    pub(super) settings: Vec<(String, String)>,
+}
+
+#[cfg(not(feature = "encryption"))]
+impl RawEncryption {
+    pub(super) fn read(self) -> Result<Encryption, ConfigError> {
+        let problem =
+            "encryption is not compiled in: enable the Cargo feature `encryption` of `goqueue`";
+        Err(ConfigError::new("encryption", problem))
+    }
+}
+
+#[cfg(feature = "encryption")]
+impl RawEncryption {
+    pub(super) fn read(self) -> Result<Encryption, ConfigError> {
+        use crate::codec::{KEY_NAME, Keys, is_key_name};
+        /// The value of `write` that stores new values as they are.
+        const NONE: &str = "none";
+
+        let (mut keys, mut settings) = (Vec::new(), Vec::new());
+        for (name, path) in &self.keys {
+            if !is_key_name(name) || name == NONE {
+                let problem = format!("expected {KEY_NAME}, other than `{NONE}`");
+                return Err(ConfigError::new("encryption.keys", problem));
+            }
+            let setting = format!("encryption.keys.{name}");
+            let key = Keys::read(path).map_err(|error| {
+                let hint = match super::unexpanded(path) {
+                    Some(_) => " (`~` and variables are not expanded)",
+                    None => "",
+                };
+                let problem = format!("failed to read the file of the key: {error}{hint}");
+                ConfigError::new(&setting, problem)
+            })?;
+            keys.push((name, key));
+            settings.push((setting, "***".into()));
+        }
+        let write = self.write.unwrap_or_default();
+        keys.sort_by_key(|(name, _)| **name != write);
+        let Some(((first, key), others)) = keys.split_first() else {
+            let problem =
+                "expected at least one key, such as `{ \"2026-12\" = \"/run/secrets/key\" }`";
+            return Err(ConfigError::new("encryption.keys", problem));
+        };
+        let add = |all: Keys, (name, key): &(&String, [u8; 32])| all.also(name, *key);
+        let mut all = others.iter().fold(Keys::new(first, *key), add);
+        if write == NONE {
+            all = all.read_only();
+        } else if **first != write {
+            let names = Vec::from_iter(self.keys.keys().map(String::as_str)).join("`, `");
+            let problem = format!("expected the name of a key (`{names}`), or `{NONE}`");
+            return Err(ConfigError::new("encryption.write", problem));
+        }
+        settings.insert(0, ("encryption.write".into(), write));
+        let codecs = Codecs::of(all);
+        Ok(Encryption { codecs, settings })
+    }
+}

@@ -1,0 +1,183 @@
+//! Counts what is stored under each key of a [codec](crate::codec), to know when a key can be removed.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use crate::{
+    batch::labels::{labels_of_packed, labels_of_waiting},
+    codec::Encoded,
+    driver::{JobState, RecordWrite},
+    error::{Error, Result},
+    job::{Envelope, QueueName},
+    queue::Queue,
+    store::Pages,
+};
+
+const PAGE: usize = 200;
+const READ: &str = "count the uses of keys";
+
+/// The result of [`Queue::key_usage`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct KeyUsage {
+    /// What is stored with each label. That of a key is `key.NAME.CHECK`, where the check tells keys with the same name apart.
+    pub labels: BTreeMap<String, Uses>,
+    /// The number of jobs and dead letters without a label.
+    pub plain: u64,
+    /// Whether everything was read. If not, the time was up, or the backend cannot list it.
+    pub is_complete: bool,
+}
+
+/// What is stored with one label.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Uses {
+    /// Jobs that wait or run, also those that wait for other jobs.
+    pub jobs: u64,
+    /// Dead letters.
+    pub dead_letters: u64,
+    /// Outputs, steps, signals, schedules and the like.
+    pub values: u64,
+    /// Whether this handle can decode them.
+    pub is_known: bool,
+}
+
+/// The fields in which records of any kind have labels.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Fields {
+    encoded: Option<Encoded>,
+    encoded_output: Option<Encoded>,
+    encoded_text: Option<Encoded>,
+    signal: Option<Box<Fields>>,
+    template: Option<Envelope>,
+    hashed_with: String,
+    is_sealed: bool,
+}
+
+impl KeyUsage {
+    fn count(&mut self, labels: &str, field: fn(&mut Uses) -> &mut u64) {
+        for label in labels.split_terminator(',') {
+            *field(self.labels.entry(label.into()).or_default()) += 1;
+        }
+    }
+
+    fn count_job(&mut self, body: &[u8], field: fn(&mut Uses) -> &mut u64) {
+        let Ok(job) = Envelope::decode(body) else {
+            return;
+        };
+        for labels in labels_of_packed(&job).unwrap_or_else(|| vec![job.labels().into()]) {
+            self.plain += u64::from(labels.is_empty());
+            self.count(&labels, field);
+        }
+    }
+
+    fn count_record(&mut self, write: &RecordWrite) {
+        let value = write.record.as_ref().map(|record| &record.value);
+        let fields = value.and_then(|value| serde_json::from_slice(value).ok());
+        let fields: Fields = fields.unwrap_or_default();
+        let signal = fields.signal.and_then(|signal| signal.encoded);
+        let values = [
+            fields.encoded,
+            fields.encoded_output,
+            fields.encoded_text,
+            signal,
+        ];
+        let labels = values.iter().flatten().map(Encoded::labels);
+        let labels = labels
+            .chain(fields.template.as_ref().map(Envelope::labels))
+            .chain((!fields.is_sealed).then_some(&*fields.hashed_with));
+        labels.for_each(|labels| self.count(labels, |uses| &mut uses.values));
+    }
+}
+
+impl Queue {
+    /// Reads all jobs, dead letters and records for at most about `time`, and counts them by their labels. Needs no key. A job
+    /// that changes its state meanwhile may be missed or counted twice.
+    ///
+    /// # Errors
+    /// The error of the backend.
+    pub async fn key_usage(&self, time: Duration) -> Result<KeyUsage> {
+        let began = Instant::now();
+        let mut census = Census {
+            queue: self,
+            has_time: &|| began.elapsed() < time,
+            usage: KeyUsage::default(),
+        };
+        census.usage.is_complete = self.can_look_up();
+        if self.can_look_up() {
+            let queues = self.inspect()?.queues();
+            for name in self.within_deadline(READ, queues).await? {
+                census.jobs(&name).await?;
+            }
+        }
+        match census.records().await {
+            Err(Error::Unsupported { .. }) => census.usage.is_complete = false,
+            done => done?,
+        }
+        let mut usage = census.usage;
+        for (label, uses) in &mut usage.labels {
+            uses.is_known = self.codecs().find(label).is_ok();
+        }
+        Ok(usage)
+    }
+}
+
+struct Census<'a> {
+    queue: &'a Queue,
+    has_time: &'a (dyn Fn() -> bool + Sync),
+    usage: KeyUsage,
+}
+
+impl Census<'_> {
+    /// Returns whether to read a further page.
+    fn goes_on(&mut self, pages: &Pages) -> bool {
+        let is_cut = !pages.is_done() && !(self.has_time)();
+        self.usage.is_complete &= !is_cut;
+        !pages.is_done() && !is_cut
+    }
+
+    async fn jobs(&mut self, name: &QueueName) -> Result<()> {
+        let (queue, inspect) = (self.queue, self.queue.inspect()?);
+        // In the order in which jobs pass through them.
+        for state in [JobState::Scheduled, JobState::Ready, JobState::Running] {
+            let mut pages = Pages::of(PAGE);
+            while self.goes_on(&pages) {
+                let read =
+                    |page| queue.within_deadline(READ, inspect.quick_peek(name, state, page));
+                for job in pages.next(read).await?.unwrap_or_default() {
+                    self.usage.count_job(&job.body, |uses| &mut uses.jobs);
+                }
+            }
+        }
+        let mut pages = Pages::of(PAGE);
+        while self.goes_on(&pages) {
+            let read = |page| queue.within_deadline(READ, inspect.dead_letters(name, page));
+            for letter in pages.next(read).await?.unwrap_or_default() {
+                self.usage
+                    .count_job(&letter.body, |uses| &mut uses.dead_letters);
+            }
+        }
+        Ok(())
+    }
+
+    async fn records(&mut self) -> Result<()> {
+        let Some(store) = self.queue.optional_store() else {
+            return Ok(());
+        };
+        let mut pages = Pages::of(PAGE);
+        while self.goes_on(&pages) {
+            let records = pages
+                .next(|page| store.scan(page))
+                .await?
+                .unwrap_or_default();
+            records.iter().for_each(|one| self.usage.count_record(one));
+            for labels in labels_of_waiting(self.queue, &records).await? {
+                self.usage.count(&labels, |uses| &mut uses.jobs);
+            }
+        }
+        Ok(())
+    }
+}

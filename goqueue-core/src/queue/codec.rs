@@ -1,0 +1,41 @@
+//! The codecs of a handle.
+
+use std::sync::Arc;
+
+use serde_json::value::RawValue;
+
+use super::Queue;
+use crate::{
+    codec::{Codecs, DecodeError, PayloadCodec},
+    job::Envelope,
+};
+
+impl Queue {
+    /// Returns a handle to the same backend with an additional [codec](crate::codec). It encodes the values that this handle and
+    /// its clones store, and those of the jobs of a worker that is built with it. Existing handles are not affected.
+    ///
+    /// Codecs encode in the order in which they were added, but those that encrypt come last. If there are several of them,
+    /// such as the keys of `[encryption]`, only the last one encrypts. All of them decode.
+    #[must_use]
+    pub fn with_codec(&self, codec: impl PayloadCodec) -> Self {
+        let mut inner = (*self.0).clone();
+        inner.codecs = inner.codecs.with(&Codecs::of(codec));
+        Self::of(Arc::new(inner))
+    }
+
+    /// Returns the payload of a stored job as it was enqueued.
+    ///
+    /// # Errors
+    /// If the payload is encoded, and this handle lacks the key or the data is damaged.
+    pub fn payload_of(&self, job: &Envelope) -> Result<Box<RawValue>, DecodeError> {
+        match self.codecs().open(job)? {
+            None => Ok(job.payload.clone()),
+            Some(json) => RawValue::from_string(json)
+                .map_err(|_| DecodeError::Damaged("expected JSON".into())),
+        }
+    }
+
+    pub(crate) fn codecs(&self) -> &Codecs {
+        &self.0.codecs
+    }
+}
