@@ -26,6 +26,7 @@ use crate::{
 pub(crate) struct Shared {
     pub(crate) queue: Queue,
     pub(crate) access: Access,
+    pub(crate) hides_payloads: bool,
     pub(crate) sampler: Arc<Sampler>,
     /// Starts the periodic samples with the first request.
     start: Once,
@@ -53,6 +54,7 @@ impl Shared {
             sampler: Arc::new(Sampler::new(queue.clone())),
             queue,
             access,
+            hides_payloads: false,
             start: Once::new(),
             causes: Mutex::default(),
             findings: Mutex::default(),

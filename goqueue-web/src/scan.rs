@@ -208,7 +208,7 @@ impl Found {
                 .items
                 .iter()
                 .filter(|one| filter.has_cause(&one.body, &one.error));
-            let letters = letters.map(redacted_dead_letter);
+            let letters = letters.map(|one| redacted_dead_letter(cx, one));
             self.dead_letters
                 .extend(letters.filter(|one| filter.has_text(&one.id, &one.error, &one.content)));
             source.next = page.next;
@@ -228,7 +228,7 @@ impl Found {
             {
                 continue;
             }
-            let job = redacted_job(info);
+            let job = redacted_job(cx, info);
             if filter.has_text(
                 &job.id,
                 job.last_error.as_deref().unwrap_or_default(),

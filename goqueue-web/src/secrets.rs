@@ -1,4 +1,4 @@
-//! Hides passwords and tokens in what jobs contain. What remains is shown as it was stored.
+//! Hides passwords and tokens in what jobs contain, or all of their values. What remains is shown as it was enqueued.
 
 mod names;
 mod text;
@@ -10,9 +10,12 @@ use regex_lite::Regex;
 use serde_json::value::RawValue;
 
 use self::names::is_secret;
-use crate::report::{
-    self,
-    json::{Content, DeadLetter, Job},
+use crate::{
+    dashboard::RequestContext,
+    report::{
+        self,
+        json::{Content, DeadLetter, Job},
+    },
 };
 
 /// What is shown instead of a secret.
@@ -25,26 +28,40 @@ fn pattern(text: &str) -> Regex {
     Regex::new(&format!("(?i){text}")).expect("the pattern is valid")
 }
 
+impl RequestContext<'_> {
+    pub(crate) fn hides_payloads(&self) -> bool {
+        self.shared.hides_payloads
+    }
+
+    /// Returns a payload, an output, or the value of a step or a signal as it may be shown and searched.
+    pub(crate) fn shown_json(&self, json: &str) -> String {
+        match self.hides_payloads() {
+            true => format!("\"{HIDDEN}\""),
+            false => hide_json(json),
+        }
+    }
+}
+
 /// Returns a live job as it may be shown.
-pub(crate) fn redacted_job(info: &JobInfo) -> Job {
-    let mut job = report::job::job(info);
+pub(crate) fn redacted_job(cx: &RequestContext<'_>, info: &JobInfo) -> Job {
+    let mut job = report::job::job_in(cx.queue(), info);
     job.last_error = job.last_error.map(|error| hide_text(&error).into_owned());
-    job.content = hide(job.content);
+    job.content = hide(cx, job.content);
     job
 }
 
 /// Returns a dead letter as it may be shown.
-pub(crate) fn redacted_dead_letter(info: &DeadLetterInfo) -> DeadLetter {
-    let mut letter = report::job::dead_letter(info);
+pub(crate) fn redacted_dead_letter(cx: &RequestContext<'_>, info: &DeadLetterInfo) -> DeadLetter {
+    let mut letter = report::job::dead_letter_in(cx.queue(), info);
     letter.error = hide_text(&letter.error).into_owned();
-    letter.content = hide(letter.content);
+    letter.content = hide(cx, letter.content);
     letter
 }
 
 /// Hides the secrets in a job's payload and headers.
-fn hide(mut content: Content) -> Content {
+fn hide(cx: &RequestContext<'_>, mut content: Content) -> Content {
     content.payload = content.payload.and_then(|payload| {
-        let hidden = hide_json(payload.get());
+        let hidden = cx.shown_json(payload.get());
         RawValue::from_string(hidden).ok()
     });
     for (name, value) in &mut content.headers {
@@ -52,6 +69,10 @@ fn hide(mut content: Content) -> Content {
             true => HIDDEN.into(),
             false => hide_text(value).into_owned(),
         };
+    }
+    if cx.hides_payloads() && content.body.take().is_some() {
+        // The reason may quote the body.
+        content.unreadable = Some("not a job envelope of this version".into());
     }
     // Perhaps a job of a newer version.
     content.body = content

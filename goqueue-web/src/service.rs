@@ -76,6 +76,15 @@ impl Dashboard {
     pub fn new(queue: &Queue, access: Access) -> Self {
         Self(Arc::new(Shared::new(queue.clone(), access)))
     }
+
+    /// Hides all payloads, outputs, progress texts and values of steps and signals, also in JSON and from searches. Names,
+    /// keys, headers and errors stay visible.
+    #[must_use]
+    pub fn hide_payloads(self) -> Self {
+        let mut shared = Shared::new(self.0.queue.clone(), self.0.access.clone());
+        shared.hides_payloads = true;
+        Self(Arc::new(shared))
+    }
 }
 
 impl fmt::Debug for Dashboard {

@@ -24,6 +24,9 @@ pub(crate) struct Web {
     /// Show everything and change nothing
     #[arg(long)]
     pub(crate) read_only: bool,
+    /// Show no payloads, outputs, or values of steps and signals
+    #[arg(long)]
+    pub(crate) hide_payloads: bool,
     /// Host name in the browser's address bar, if it is not `localhost` or an IP address; may be repeated
     #[arg(long = "host", value_name = "NAME")]
     pub(crate) hosts: Vec<String>,

@@ -8,6 +8,7 @@ mod doctor;
 mod enqueue;
 mod fleet;
 mod history;
+mod keys;
 mod limit;
 mod log;
 mod moving;

@@ -7,7 +7,7 @@ use crate::{
     output::{
         self,
         human::{age, plain},
-        job::{content, job},
+        job::{content_in, job_in},
         json,
         table::Table,
     },
@@ -29,7 +29,11 @@ pub(super) async fn run(backend: &Backend, args: &Peek) -> Result {
         return output::json(&json::Peek {
             queue: queue.to_string(),
             state: state.to_string(),
-            jobs: page.items.iter().map(job).collect(),
+            jobs: page
+                .items
+                .iter()
+                .map(|info| job_in(backend.queue(), info))
+                .collect(),
             next: page.next,
         });
     }
@@ -37,12 +41,12 @@ pub(super) async fn run(backend: &Backend, args: &Peek) -> Result {
         backend.note_unknown(queue, Guess::Nearest).await?;
         say!("note: queue `{queue}` has no {state} jobs");
     }
-    table(&page.items, state).print()?;
+    table(backend, &page.items, state).print()?;
     more(page.next.as_deref());
     Ok(())
 }
 
-fn table(jobs: &[JobInfo], state: JobState) -> Table {
+fn table(backend: &Backend, jobs: &[JobInfo], state: JobState) -> Table {
     let due = match state {
         JobState::Ready => "DUE",
         JobState::Scheduled => "DUE IN",
@@ -50,7 +54,12 @@ fn table(jobs: &[JobInfo], state: JobState) -> Table {
     };
     let mut table = Table::new(&["ID", "NAME", ">ATTEMPTS", due, "PAYLOAD"]);
     for info in jobs {
-        let content = content(&info.body);
+        let content = content_in(backend.queue(), &info.body);
+        let absent = if content.name.is_some() {
+            "(encoded)"
+        } else {
+            "(unreadable)"
+        };
         let due = match state {
             JobState::Ready => "now".into(),
             _ => age(info.due_in),
@@ -63,7 +72,7 @@ fn table(jobs: &[JobInfo], state: JobState) -> Table {
             content
                 .payload
                 .as_deref()
-                .map_or("(unreadable)", |payload| payload.get()),
+                .map_or(absent, |payload| payload.get()),
         ]);
         if let Some(error) = &info.last_error {
             table.note(&format!("failed: {error}"));

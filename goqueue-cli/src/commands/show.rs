@@ -8,7 +8,7 @@ use crate::{
     output::{
         self,
         human::{age, plain, plain_lines, time},
-        job::{content, job, pretty},
+        job::{content_in, job_in, pretty},
         json,
     },
 };
@@ -36,7 +36,7 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
             id: id.to_string(),
             queue: queue.to_string(),
             status: status.to_string(),
-            job: info.as_ref().map(job),
+            job: info.as_ref().map(|info| job_in(backend.queue(), info)),
         };
         let mut all = json::Detailed::new(shown, &status, details);
         all.steps = steps;
@@ -51,7 +51,7 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         text += &format!("progress      {done} of {total}  {what}\n");
     }
     if let Some(info) = info {
-        let content = content(&info.body);
+        let content = content_in(backend.queue(), &info.body);
         text += &format!(
             "name          {}\n",
             plain(content.name.as_deref().unwrap_or("(unreadable)"))
@@ -68,12 +68,19 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         }
         if let Some(payload) = &content.payload {
             text += &format!("\npayload\n{}\n", plain_lines(&pretty(payload.get())));
+        } else if let Some(reason) = &content.unreadable {
+            text += &format!("\npayload\n({})\n", plain(reason));
         }
     } else if let Some(name) = &details.name {
         text += &format!("name          {}\n", plain(name));
     }
     if let Some(output) = &details.output {
         text += &format!("\noutput\n{}\n", plain_lines(&pretty(output.get())));
+    } else if let Some(error) = &details.unreadable_output {
+        text += &format!(
+            "\noutput\n(failed to decode output: {})\n",
+            plain(&error.to_string())
+        );
     }
     text += &waits::section(&steps);
     if !details.errors.is_empty() {

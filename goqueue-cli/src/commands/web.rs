@@ -24,13 +24,16 @@ pub(super) async fn run(backend: &Backend, args: Web) -> Result {
         }
     })?;
     let address = listener.local_addr()?;
-    let warning = args.warning();
+    let (warning, hides_payloads) = (args.warning(), args.hide_payloads);
     let mut access = access(args);
     if let Some(warning) = warning {
         say!("warning: {warning}");
         access = access.with_warning(warning);
     }
-    let dashboard = Dashboard::new(backend.queue(), access);
+    let mut dashboard = Dashboard::new(backend.queue(), access);
+    if hides_payloads {
+        dashboard = dashboard.hide_payloads();
+    }
     output::text(&format!("http://{address}/\n"))?;
     say!("note: Ctrl-C stops the dashboard");
     let server = axum::serve(listener, Router::new().fallback_service(dashboard));

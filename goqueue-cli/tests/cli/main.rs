@@ -12,6 +12,7 @@ mod batches;
 mod control;
 mod dead;
 mod doctor;
+mod encryption;
 mod escapes;
 #[cfg(unix)]
 mod fleet;

@@ -24,7 +24,7 @@ use crate::{
         steps::Step,
     },
     scan::State,
-    secrets::{hide_json, hide_text, redacted_dead_letter, redacted_job},
+    secrets::{hide_text, redacted_dead_letter, redacted_job},
 };
 
 /// The longest payload or error that is shown, in bytes.
@@ -34,7 +34,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
     let (name, id): (QueueName, JobId) = (QueueName::new(queue)?, id.parse()?);
     let (queue, reference) = (cx.queue(), cx.queue().job(queue, id));
     if let Some(letter) = queue.inspect()?.dead_letter(&name, id).await? {
-        let stored = async { Ok((details(&reference).await?, steps::read(queue, id).await?)) };
+        let stored = async { Ok((details(cx, &reference).await?, steps::read(cx, id).await?)) };
         return Ok(dead(cx, &letter, stored.await));
     }
     let status = reference.status().await?;
@@ -47,15 +47,18 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
         id: id.to_string(),
         queue: name.to_string(),
         status: plain(&hide_text(&status.to_string())),
-        job: info.as_ref().map(redacted_job),
+        job: info.as_ref().map(|info| redacted_job(cx, info)),
     };
-    let mut all = Detailed::new(shown, &status, details(&reference).await?);
+    let mut all = Detailed::new(shown, &status, details(cx, &reference).await?);
     // Those of a cancelled job stay for a while.
     if !status.has_ended() {
-        all.steps = steps::read(queue, id).await?;
+        all.steps = steps::read(cx, id).await?;
     }
     if let Some(progress) = &mut all.progress {
-        progress.text = hide_text(&progress.text).into();
+        progress.text = match cx.hides_payloads() {
+            true => String::new(),
+            false => hide_text(&progress.text).into(),
+        };
     }
     if cx.wants_json {
         return Ok(Reply::json(&all));
@@ -70,6 +73,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
     };
     let results = html! {
         @if let Some(output) = &all.output { h2 { "Output" } pre { (long(&pretty(output.get()))) } }
+        @if let Some(reason) = &all.unreadable_output { h2 { "Output" } p.notice { (plain(reason)) } }
         @let last = live.and_then(|(_, job)| job.last_error.as_ref());
         @if let Some(error) = last && all.errors.last().is_none_or(|failed| failed.error != *error) {
             h2 { "Last error" } pre.error { (long(error)) }
@@ -93,11 +97,11 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
 }
 
 /// Returns the details of a job as they may be shown.
-async fn details(job: &JobRef) -> Result<JobDetails> {
+async fn details(cx: &RequestContext<'_>, job: &JobRef) -> Result<JobDetails> {
     let mut details = job.details().await?;
     details.output = details
         .output
-        .and_then(|output| RawValue::from_string(hide_json(output.get())).ok());
+        .and_then(|output| RawValue::from_string(cx.shown_json(output.get())).ok());
     for failed in &mut details.errors {
         failed.error = hide_text(&failed.error).into();
     }
@@ -117,7 +121,7 @@ fn dead(
         errors: Option<Vec<FailedAttempt>>,
         steps: Option<Vec<Step>>,
     }
-    let shown = redacted_dead_letter(letter);
+    let shown = redacted_dead_letter(cx, letter);
     let stored = stored.map(|(details, steps)| (details.errors, steps));
     if cx.wants_json {
         let (errors, steps) = stored.ok().unzip();
@@ -255,7 +259,9 @@ fn facts(cx: &RequestContext<'_>, content: &Content) -> Markup {
 fn body(content: &Content) -> Markup {
     html! {
         @if let Some(payload) = &content.payload { h2 { "Payload" } pre { (long(&pretty(start(payload.get())))) } }
-        @if let Some(reason) = &content.unreadable { h2 { "Raw body" } p.notice { (plain(reason)) } }
+        @if let Some(reason) = &content.unreadable {
+            h2 { @if content.name.is_some() { "Payload" } @else { "Raw body" } } p.notice { (plain(reason)) }
+        }
         @if let Some(body) = &content.body { pre { (long(body)) } }
     }
 }

@@ -81,7 +81,8 @@ pub(super) fn job_name(queue: &str, id: &str, content: &Content) -> Markup {
 
 pub(super) fn payload(content: &Content) -> Markup {
     let payload = content.payload.as_ref().map(|payload| payload.get());
-    html! { td.text { (cell(payload.unwrap_or_default())) } }
+    let is_encoded = payload.is_none() && content.name.is_some();
+    html! { td.text { @if is_encoded { span.faint { "(encoded)" } } @else { (cell(payload.unwrap_or_default())) } } }
 }
 
 /// The search box of a page for all queues.

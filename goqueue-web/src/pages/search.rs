@@ -84,7 +84,7 @@ async fn by_id(cx: &RequestContext<'_>, id: JobId) -> Result<Search> {
     for queue in queues {
         search.looked_up += 1;
         if let Some(info) = inspect.job(&queue, id).await? {
-            let job = redacted_job(&info);
+            let job = redacted_job(cx, &info);
             search.found.jobs.push(Row {
                 queue,
                 state: State::of(info.state, &job),
@@ -96,7 +96,7 @@ async fn by_id(cx: &RequestContext<'_>, id: JobId) -> Result<Search> {
             search
                 .found
                 .dead_letters
-                .push(redacted_dead_letter(&letter));
+                .push(redacted_dead_letter(cx, &letter));
             return Ok(search);
         }
         if started.elapsed() > READ_TIME {

@@ -1,6 +1,6 @@
 //! The steps and waits on the page of a job, and the forms that send a signal or retry from a step.
 
-use goqueue_core::{JobId, Queue, QueueName, Result};
+use goqueue_core::{JobId, QueueName, Result};
 use maud::{Markup, html};
 use serde_json::value::RawValue;
 
@@ -14,11 +14,14 @@ use crate::{
 };
 
 /// Returns the steps of a job as they may be shown.
-pub(super) async fn read(queue: &Queue, job: JobId) -> Result<Vec<Step>> {
-    let mut steps = Vec::from_iter(queue.steps(job).await?.into_iter().map(Step::from));
+pub(super) async fn read(cx: &RequestContext<'_>, job: JobId) -> Result<Vec<Step>> {
+    let mut steps = Vec::from_iter(cx.queue().steps(job).await?.into_iter().map(Step::from));
     for step in &mut steps {
         // Under its name, since a step called `token` may return nothing but that.
         let hide = |value: Box<RawValue>| {
+            if cx.hides_payloads() {
+                return RawValue::from_string(cx.shown_json(value.get())).ok();
+            }
             let name = serde_json::Value::from(&*step.name);
             let hidden = hide_json(&format!("{{{name}:{value}}}"));
             let fields: std::collections::BTreeMap<String, Box<RawValue>> =

@@ -1,27 +1,45 @@
 //! A stored job: the content of its envelope, and its formatted payload.
 
 use goqueue_core::{
-    Envelope,
+    Envelope, Queue,
     driver::{DeadLetterInfo, JobInfo},
 };
 
 use super::json::{Content, DeadLetter, Job, millis};
 
-/// Decodes the stored bytes. If they are not an envelope, they are shown unchanged.
+/// Decodes the stored bytes. If they are not an envelope, they are shown unchanged. An encoded payload is left out.
 pub fn content(body: &[u8]) -> Content {
+    content_with(None, body)
+}
+
+/// Like [`content`], with an encoded payload if the queue has its key.
+pub fn content_in(queue: &Queue, body: &[u8]) -> Content {
+    content_with(Some(queue), body)
+}
+
+fn content_with(queue: Option<&Queue>, body: &[u8]) -> Content {
     match Envelope::decode(body) {
-        Ok(envelope) => Content {
-            name: Some(envelope.name),
-            enqueued_at: Some(envelope.enqueued_at),
-            max_attempts: envelope.max_attempts,
-            timeout_ms: envelope.timeout.map(millis),
-            ordering_key: envelope.ordering_key,
-            unique_key: envelope.unique_key,
-            headers: envelope.headers,
-            payload: Some(envelope.payload),
-            unreadable: None,
-            body: None,
-        },
+        Ok(mut envelope) => {
+            let payload = match queue {
+                _ if !envelope.is_encoded() => Ok(std::mem::take(&mut envelope.payload)),
+                Some(queue) => queue
+                    .payload_of(&envelope)
+                    .map_err(|error| format!("failed to decode payload: {error}")),
+                None => Err("the payload is encoded".to_owned()),
+            };
+            Content {
+                name: Some(envelope.name),
+                enqueued_at: Some(envelope.enqueued_at),
+                max_attempts: envelope.max_attempts,
+                timeout_ms: envelope.timeout.map(millis),
+                ordering_key: envelope.ordering_key,
+                unique_key: envelope.unique_key,
+                headers: envelope.headers,
+                unreadable: payload.as_ref().err().cloned(),
+                payload: payload.ok(),
+                body: None,
+            }
+        }
         Err(error) => Content {
             name: None,
             enqueued_at: None,
@@ -38,16 +56,32 @@ pub fn content(body: &[u8]) -> Content {
 }
 
 pub fn job(info: &JobInfo) -> Job {
+    job_with(None, info)
+}
+
+pub fn job_in(queue: &Queue, info: &JobInfo) -> Job {
+    job_with(Some(queue), info)
+}
+
+fn job_with(queue: Option<&Queue>, info: &JobInfo) -> Job {
     Job {
         id: info.id.to_string(),
         attempts: info.attempts,
         due_in_ms: millis(info.due_in),
         last_error: info.last_error.clone(),
-        content: content(&info.body),
+        content: content_with(queue, &info.body),
     }
 }
 
 pub fn dead_letter(info: &DeadLetterInfo) -> DeadLetter {
+    dead_letter_with(None, info)
+}
+
+pub fn dead_letter_in(queue: &Queue, info: &DeadLetterInfo) -> DeadLetter {
+    dead_letter_with(Some(queue), info)
+}
+
+fn dead_letter_with(queue: Option<&Queue>, info: &DeadLetterInfo) -> DeadLetter {
     DeadLetter {
         id: info.id.to_string(),
         queue: info.queue.to_string(),
@@ -55,7 +89,7 @@ pub fn dead_letter(info: &DeadLetterInfo) -> DeadLetter {
         error: info.error.clone(),
         attempts: info.attempts,
         died_at: info.died_at,
-        content: content(&info.body),
+        content: content_with(queue, &info.body),
     }
 }
 

@@ -131,6 +131,8 @@ pub struct Detailed {
     pub name: Option<String>,
     pub progress: Option<Progress>,
     pub output: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreadable_output: Option<String>,
     pub errors: Vec<FailedAttempt>,
     pub steps: Vec<super::steps::Step>,
 }
@@ -146,6 +148,9 @@ impl Detailed {
                 _ => None,
             },
             output: details.output,
+            unreadable_output: details
+                .unreadable_output
+                .map(|error| format!("failed to decode output: {error}")),
             errors: details.errors,
             steps: Vec::new(),
         }

@@ -47,6 +47,11 @@ impl From<StepInfo> for Step {
         };
         let (state, value, error) = match info.state {
             StepState::Done(value) => ("done", Some(value), None),
+            StepState::Unreadable(error) => (
+                "done",
+                None,
+                Some(format!("failed to decode value: {error}")),
+            ),
             StepState::TimedOut => ("timed out", None, None),
             StepState::Failed(error) => ("failed", None, Some(error.to_string())),
             _ => ("waiting", None, None),

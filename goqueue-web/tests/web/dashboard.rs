@@ -6,6 +6,7 @@
 )]
 
 mod guards;
+mod hidden;
 mod job_page;
 mod retries;
 mod schedules;

@@ -11,7 +11,7 @@ use crate::{
     output::{
         self,
         human::{age, count, now},
-        job::{content, dead_letter},
+        job::{content, dead_letter_in},
         json,
         table::Table,
     },
@@ -23,7 +23,10 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &List) -> Result {
     if args.output.json {
         return output::json(&json::DeadLetters {
             queue: queue.to_string(),
-            dead_letters: letters.iter().map(dead_letter).collect(),
+            dead_letters: letters
+                .iter()
+                .map(|letter| dead_letter_in(backend.queue(), letter))
+                .collect(),
             next,
         });
     }

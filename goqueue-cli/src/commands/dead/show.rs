@@ -9,7 +9,7 @@ use crate::{
     output::{
         self,
         human::{age, counted, now, plain, plain_lines, time},
-        job::{content, dead_letter, pretty},
+        job::{content_in, dead_letter_in, pretty},
         json::Content,
         style::{self, BOLD, RESET},
     },
@@ -28,14 +28,14 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &Show) -> Result {
         return Err(Failure::new(message).help(advice));
     };
     if args.output.json {
-        return output::json(&dead_letter(&letter));
+        return output::json(&dead_letter_in(backend.queue(), &letter));
     }
-    output::verbatim(&page(&letter, now()))
+    output::verbatim(&page(backend, &letter, now()))
 }
 
 /// Formats the dead letter as text; `now` is in milliseconds since the Unix epoch.
-fn page(letter: &DeadLetterInfo, now: u64) -> String {
-    let content = content(&letter.body);
+fn page(backend: &Backend, letter: &DeadLetterInfo, now: u64) -> String {
+    let content = content_in(backend.queue(), &letter.body);
     let mut page = Page {
         text: String::new(),
         has_colour: style::has_colour(&std::io::stdout()),
@@ -63,11 +63,10 @@ fn page(letter: &DeadLetterInfo, now: u64) -> String {
     }
     match (&content.payload, &content.body) {
         (Some(payload), _) => page.block("payload", &plain_lines(&pretty(payload.get()))),
-        (None, body) => {
-            page.block(
-                "stored bytes",
-                &plain_lines(body.as_deref().unwrap_or_default()),
-            );
+        (None, Some(body)) => page.block("stored bytes", &plain_lines(body)),
+        (None, None) => {
+            let reason = content.unreadable.as_deref().unwrap_or_default();
+            page.block("payload", &format!("({})", plain(reason)));
         }
     }
     page.text
