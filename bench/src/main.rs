@@ -8,6 +8,7 @@ mod batches;
 mod child;
 mod compare;
 mod contest;
+mod encryption;
 mod fleet;
 mod groups;
 mod idle_schedules;
@@ -76,6 +77,8 @@ enum What {
         #[arg(long, default_value_t = 1_000_000)]
         jobs: usize,
     },
+    /// Compare encrypted jobs of 1 KB with plain ones, on PostgreSQL and Redis
+    Encryption(encryption::Options),
     /// Count what idle and busy workers cost a server, with many queues and over a slow network
     Fleet(fleet::Options),
     /// Compare jobs in groups and with priorities with plain jobs
@@ -207,6 +210,7 @@ impl What {
             Self::Workload(workload) => workload.services(),
             Self::Move { .. } | Self::Waits(_) => vec!["redis", "postgres"],
             Self::Groups(options) => options.services(),
+            Self::Encryption(_) => vec!["redis", "postgres"],
             Self::Fleet(options) => options.services(),
             Self::Mover { .. } => vec![],
             Self::Postgres { .. } => vec!["postgres"],
@@ -270,6 +274,7 @@ async fn run(what: What) -> Result<(), Failure> {
         What::OpenTransaction(options) => contest::open_transaction::run(options).await?,
         What::Workload(workload) => workload.run().await?,
         What::Move { jobs, kills } => return moving::run(jobs, kills).await,
+        What::Encryption(options) => encryption::run(options).await?,
         What::Fleet(options) => fleet::run(&options).await?,
         What::Groups(options) => groups::run(options).await?,
         What::Mover { source, target } => return moving::mover(&source, &target).await,

@@ -25,6 +25,7 @@ pub enum Feature {
     Bulk,
     Expiry,
     Layers,
+    Encryption,
     Bursts,
     Transactions,
     Outbox,

@@ -67,6 +67,8 @@ spec! {
         workers: Vec<WorkerSpec>,
         /// Adds the included layers that snooze jobs.
         layers: bool,
+        /// Gives each process one of two keys to write with.
+        encrypts: bool,
         limit: Option<LimitSpec>,
         group_concurrency: Option<u32>,
         group_rate: Option<RateSpec>,

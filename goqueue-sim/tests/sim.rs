@@ -72,6 +72,7 @@ fn a_seed_gives_the_same_history_twice() {
         Cancel,
         Kills,
         LostReplies,
+        Encryption,
     ];
     let histories = [1, 2, 3].map(|seed| {
         let run = || simulate(&generate(seed, Target::Virtual, &with), Options::default()).history;

@@ -239,6 +239,7 @@ impl Generator {
         self.setup.separate_store = self.uses(SeparateStore, 100);
         self.setup.outbox = self.on.contains(&Outbox);
         self.setup.layers = self.uses(Layers, 100);
+        self.setup.encrypts = self.uses(Encryption, 100);
         if !self.is_real {
             self.setup.round_trip = self.span(&[0, 2, 2, 10, 10, 50]);
         }

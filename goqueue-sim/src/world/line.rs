@@ -19,7 +19,7 @@ use goqueue::{
     transaction::Connection,
 };
 
-use super::{Client, Process, Site, handlers::key_in, imitation};
+use super::{Client, Process, Site, codecs, handlers::key_in, imitation};
 use crate::{history::Event, program::Imitation};
 
 struct Line {
@@ -93,12 +93,13 @@ impl Line {
     }
 
     fn change_job(&self, job: &mut NewJob) {
+        self.process.check_job_is_encrypted(&job.body);
         // No hook sees the id that a member of a packed batch with a key gets.
         let is_known = self.process.world.known.lock().keys.contains_key(&job.id);
         let envelope = (!is_known)
             .then(|| Envelope::decode(&job.body).ok())
             .flatten();
-        if let Some(key) = envelope.and_then(|envelope| key_in(envelope.payload.get())) {
+        if let Some(key) = envelope.and_then(|envelope| key_in(&codecs::payload(&envelope)?)) {
             self.process.note(Event::Identified {
                 job: key,
                 id: job.id,
@@ -331,6 +332,7 @@ impl StateStore for Line {
     async fn write(&self, mut writes: Vec<RecordWrite>) -> Result<Vec<WriteOutcome>> {
         let world = &self.process.world;
         for write in &mut writes {
+            self.process.check_record_is_encrypted(write);
             world.planted.inspect(|fault| fault.change_write(write));
             world
                 .network

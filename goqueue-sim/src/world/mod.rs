@@ -2,6 +2,7 @@
 
 mod audit;
 mod clock;
+mod codecs;
 mod fleet;
 mod handlers;
 mod host;
@@ -372,7 +373,7 @@ impl Process {
         config
             .limits
             .extend(limit.map(|limit| (LIMIT.into(), limit)));
-        queue.with_config(config).with_hook(self.clone())
+        self.with_codecs(queue.with_config(config).with_hook(self.clone()))
     }
 
     /// Connects to the server with connections of its own, and tries until it is reachable.

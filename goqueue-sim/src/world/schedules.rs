@@ -129,7 +129,7 @@ impl World {
 
 fn tick(job: &NewJob) -> Option<Event> {
     let envelope = (job.queue.as_str() == TICKS).then(|| Envelope::decode(&job.body))?;
-    let (number, edition) = serde_json::from_str(envelope.ok()?.payload.get()).ok()?;
+    let (number, edition) = serde_json::from_str(&super::codecs::payload(&envelope.ok()?)?).ok()?;
     let (seconds, nanos) = job.id.as_uuid().get_timestamp()?.to_unix();
     Some(Event::Tick {
         number,

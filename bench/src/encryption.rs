@@ -1,0 +1,92 @@
+//! Enqueues and drains encrypted jobs, compared with plain ones.
+
+use std::time::Duration;
+
+use goqueue::{Queue, codec::Keys};
+use tokio::time::Instant;
+
+use crate::{
+    measures::{self, CONCURRENCY},
+    report::{Figure, Target},
+    sample::{Failure, percentile},
+    servers,
+};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The size of a payload, in bytes of JSON
+    #[arg(long, default_value_t = 1_000)]
+    payload: usize,
+    /// The number of jobs that are enqueued before they are drained
+    #[arg(long, default_value_t = 20_000)]
+    jobs: usize,
+    /// The least time of a round, in seconds
+    #[arg(long, default_value_t = 3)]
+    seconds: u64,
+    /// The number of rounds of each kind; the result is their median
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
+    rounds: u8,
+}
+
+pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
+    let mut figures = Vec::new();
+    let backends = [
+        ("postgres", servers::postgres().await?),
+        ("redis", servers::redis().await?.0),
+    ];
+    for (backend, url) in backends {
+        let plain = Queue::connect_url(url).await?;
+        let queues = [plain.with_codec(Keys::new("2026-12", [7; 32])), plain];
+        let mut ratios = [Vec::new(), Vec::new(), Vec::new()];
+        for number in 0..usize::from(options.rounds) {
+            let mut rates = [[0.0; 3]; 2];
+            // Each goes first in turn.
+            for at in [number % 2, (number + 1) % 2] {
+                rates[at] = round(&queues[at], &options).await?;
+            }
+            let [encrypted, plain] = rates;
+            println!(
+                "{backend}: jobs/s of enqueueing, draining and both: plain {plain:.0?}, encrypted {encrypted:.0?}"
+            );
+            for (at, ratios) in ratios.iter_mut().enumerate() {
+                ratios.push(encrypted[at] / plain[at]);
+            }
+        }
+        for (what, ratios) in ["enqueueing", "draining", "both"].into_iter().zip(ratios) {
+            let (name, ratio) = (
+                format!("{backend}: encrypted, {what}"),
+                percentile(&ratios, 0.5),
+            );
+            figures.push(Figure::with_target(
+                name,
+                "x plain jobs",
+                ratio,
+                Target::AtLeast(0.9),
+            ));
+        }
+    }
+    Ok(figures)
+}
+
+/// Returns the jobs per second of enqueueing, of draining, and of both.
+async fn round(queue: &Queue, options: &Options) -> Result<[f64; 3], Failure> {
+    let (began, mut jobs, mut seconds) = (Instant::now(), 0.0, [0.0; 2]);
+    while jobs == 0.0 || began.elapsed() < Duration::from_secs(options.seconds) {
+        let enqueued = measures::bulk(queue, options.jobs, options.payload).await?;
+        let drained = measures::drain(queue, CONCURRENCY).await?;
+        if drained.jobs() != options.jobs {
+            return Err(format!(
+                "expected {} jobs to run, got {}",
+                options.jobs,
+                drained.jobs()
+            )
+            .into());
+        }
+        jobs += options.jobs as f64;
+        for (seconds, sample) in seconds.iter_mut().zip([enqueued, drained]) {
+            *seconds += options.jobs as f64 / sample.rate();
+        }
+    }
+    let [enqueueing, draining] = seconds;
+    Ok([enqueueing, draining, enqueueing + draining].map(|seconds| jobs / seconds))
+}
