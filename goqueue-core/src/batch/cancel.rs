@@ -156,6 +156,8 @@ pub(crate) struct WorkflowJob {
     at: usize,
     /// Whether it is in no queue, and will be.
     pub(crate) is_waiting: bool,
+    /// Whether it is released and has not ended. Its push may still be to come.
+    pub(crate) is_enqueued: bool,
 }
 
 impl WorkflowJob {
@@ -191,11 +193,13 @@ impl WorkflowJob {
                 .iter()
                 .position(|job| job.id == id && job.queue == *name)
             {
-                let is_waiting = graph.states(&head)[at] == NodeState::Waiting;
+                let state = graph.states(&head)[at];
                 return Ok(Some(Self {
                     ledger,
                     at: CALLBACKS + at,
-                    is_waiting,
+                    is_waiting: state == NodeState::Waiting,
+                    is_enqueued: state == NodeState::Enqueued
+                        && !head.dependents.get(CALLBACKS + at).has_fanned_out(),
                 }));
             }
         }

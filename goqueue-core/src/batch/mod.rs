@@ -33,6 +33,7 @@ pub(crate) mod start;
 mod status;
 pub(crate) mod timers;
 mod waits;
+mod watch;
 
 pub use crate::job::{
     batch_status::{BatchEnd, BatchState, BatchStatus},

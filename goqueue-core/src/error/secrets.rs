@@ -16,6 +16,7 @@ pub(crate) fn is_secret(key: &str) -> bool {
     ]
     .iter()
     .any(|word| last.contains(word))
+        || key.starts_with("serve.tokens.")
 }
 
 /// Replaces the credentials and query strings of all URLs in `text` with `***`, for quoting values

@@ -7,6 +7,7 @@ pub(crate) mod read_ahead;
 mod record;
 pub(crate) mod recorder;
 mod run_now;
+mod watch;
 
 pub use crate::job::status::{JobStatus, Progress};
 pub use details::JobDetails;

@@ -2,6 +2,7 @@
 
 mod bulk;
 mod codec;
+mod each;
 mod enqueue;
 pub(crate) mod handle;
 mod health;
@@ -13,6 +14,7 @@ mod request;
 mod routing;
 mod store;
 mod template;
+mod watch;
 
 use std::sync::Arc;
 
@@ -33,10 +35,12 @@ pub use health::QueueHealth;
 pub use hook::{EnqueueHook, EnqueuedJob, HookFn, IncomingJob, hook_fn};
 pub use members::IntoEnqueue;
 pub use payload::RawPayload;
+pub use watch::Updates;
 
 pub(crate) use enqueue::{answer, push};
 use hook::Hooks;
 pub(crate) use request::{Due, Overrides, Prepared};
+pub(crate) use watch::Watched;
 
 /// A handle to a backend. Cheap to clone and to share.
 ///

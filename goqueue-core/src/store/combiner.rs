@@ -94,6 +94,8 @@ pub(crate) struct Combiners {
     /// When the last call began that has changed the alarm.
     pub(super) alarmed_at: Mutex<Option<Instant>>,
     pub(crate) changes: Changes,
+    /// One for each job, batch or workflow that is being watched.
+    pub(crate) polls: Mutex<BTreeMap<String, Weak<dyn Any + Send + Sync>>>,
 }
 
 impl Store<'_> {

@@ -10,7 +10,7 @@ use crate::{
     driver::{Page, PageRequest},
     error::Result,
     job::{JobId, QueueName},
-    queue::Queue,
+    queue::{Queue, Updates},
 };
 
 /// A reference to a workflow. Cheap to clone.
@@ -88,6 +88,11 @@ impl Workflow {
     /// As for [`Batch::wait`].
     pub async fn wait(&self, timeout: Duration) -> Result<BatchStatus> {
         self.0.wait(timeout).await
+    }
+
+    /// Returns a stream of the state and the counts, as [`Batch::watch`] does.
+    pub fn watch(&self) -> Updates<BatchStatus> {
+        self.0.watch()
     }
 
     /// Cancels the workflow like a [batch](Batch::cancel), with the batches into which its jobs have fanned out.

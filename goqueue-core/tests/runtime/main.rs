@@ -44,3 +44,4 @@ mod slow_backend;
 mod starting;
 mod suspects;
 mod waits;
+mod watching;
