@@ -46,6 +46,9 @@ mod guides {
     #[doc = include_str!("src/other-languages.md")]
     mod other_languages {}
 
+    #[doc = include_str!("src/http-api.md")]
+    mod http_api {}
+
     #[doc = include_str!("src/schedules.md")]
     mod schedules {}
 

@@ -137,7 +137,8 @@ pub(crate) fn user(headers: &HeaderMap) -> Option<String> {
 
 /// Returns whether a form was sent by a page of the dashboard and not by another site. Browsers always send
 /// one of these headers with a form.
-pub(crate) fn is_own_form(request: &Parts) -> bool {
+#[must_use]
+pub fn is_own_form(request: &Parts) -> bool {
     let text = |name: &str| request.headers.get(name)?.to_str().ok();
     if let Some(site) = text("sec-fetch-site") {
         return site == "same-origin";

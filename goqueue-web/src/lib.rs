@@ -31,5 +31,7 @@ mod secrets;
 mod selection;
 mod service;
 
+#[doc(hidden)]
+pub use access::is_own_form;
 pub use access::{Access, Right, has_known_host, has_password};
 pub use service::Dashboard;

@@ -79,6 +79,10 @@
 //! - [`middleware`]: layers around every job.
 //! - [`driver`]: the traits that a backend implements.
 #![cfg_attr(feature = "memory", doc = "- [`testing`]: tests of your jobs.")]
+#![cfg_attr(
+    feature = "serve",
+    doc = "- [`serve`]: the HTTP API, handlers in other languages, and probes."
+)]
 //! - [`log`]: the message log, with partitions and consumer groups.
 
 mod drivers;

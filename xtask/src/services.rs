@@ -25,6 +25,8 @@ pub(crate) struct Service {
 }
 
 const REDIS: &[&str] = &["debian", "redis-server --version", "redis-server", "redis"];
+/// For tools, which are only installed.
+const NO_SERVER: (&str, &str) = ("", "");
 const PING: (&str, &str) = ("PING\r\n", "+PONG");
 /// Logs in to the database `test` as `postgres` and runs a query.
 const SELECT: (&str, &str) = (
@@ -217,6 +219,16 @@ pub(crate) const ALL: &[Service] = &[
         variables: &[("GOQUEUE_TEST_SQS_STRICT_URL", SQS_URL)],
     },
     Service {
+        name: "schemathesis",
+        crates: &["goqueue-serve"],
+        install: &["python", "schemathesis", "schemathesis==4.32.5"],
+        ready: NO_SERVER,
+        variables: &[(
+            "GOQUEUE_TEST_SCHEMATHESIS",
+            "{cache}/schemathesis/bin/schemathesis",
+        )],
+    },
+    Service {
         name: "chromium",
         crates: &["goqueue-web"],
         install: &[
@@ -249,6 +261,10 @@ pub(crate) fn named(names: &[&str]) -> Result<Vec<Service>, String> {
 }
 
 impl Service {
+    pub(crate) fn is_server(&self) -> bool {
+        self.ready != NO_SERVER
+    }
+
     /// Returns the variables for a server on this port.
     pub(crate) fn environment(&self, port: u16) -> impl Iterator<Item = (&'static str, String)> {
         let fill = move |text: &str| filled(text).replace("{port}", &port.to_string());

@@ -54,9 +54,11 @@ pub(crate) async fn run(
     let mut notes = Vec::new();
 
     services.retain(|service| !is_given(service));
+    let tools = Vec::from_iter(services.extract_if(.., |service| !service.is_server()));
     let result = until_interrupted(async {
-        install(&services, &mut tasks, &dir).await?;
-        let environment = start(&services, &mut servers, &dir).await?;
+        install(&[&services[..], &tools].concat(), &mut tasks, &dir).await?;
+        let mut environment = start(&services, &mut servers, &dir).await?;
+        environment.extend(tools.iter().flat_map(|tool| tool.environment(0)));
         let session = Session {
             tasks: &mut tasks,
             environment,

@@ -1,4 +1,5 @@
 //! Tests of the HTTP services.
 
+mod api;
 mod forward;
 mod probes;

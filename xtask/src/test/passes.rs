@@ -18,6 +18,7 @@ const EXTRAS: &[&str] = &[
     "chromium",
     "cluster",
     "localstack",
+    "schemathesis",
     "pgbouncer",
     "sentinel",
     // trybuild compiles the dependencies again.
@@ -44,6 +45,7 @@ pub(super) const PASSES: [Pass; 4] = [
             "mariadb",
             "postgres",
             "pgbouncer",
+            "schemathesis",
             "sqs",
             "sqs-strict",
             "chromium",

@@ -3,6 +3,7 @@
 mod archives;
 mod arrows;
 mod crypto;
+mod features;
 mod files;
 mod readme;
 mod repeatable;

@@ -1,0 +1,185 @@
+//! Batches and workflows.
+
+use std::collections::BTreeMap;
+
+use goqueue_core::{BatchId, BatchStatus, driver::Page};
+use goqueue_web::report::batch::{shown_json, status_json};
+use serde::Deserialize;
+use serde_json::json;
+use utoipa::ToSchema;
+
+use super::{
+    Call, Reply,
+    call::{Millis, Paging, created, ok, set},
+    new_job::NewJob,
+    replies,
+};
+use crate::problem::Problem;
+
+/// Declares the body that creates a batch or workflow. `#[serde(flatten)]` would not keep the bytes of payloads.
+macro_rules! definition {
+    ($name:ident, $job:ident) => {
+        #[derive(Deserialize, ToSchema)]
+        #[serde(deny_unknown_fields)]
+        struct $name {
+            /// A name for people, which need not be unique.
+            name: String,
+            /// Its jobs.
+            jobs: Vec<$job>,
+            /// While one with this key is kept, the request returns that one, and completes it if it is incomplete.
+            key: Option<String>,
+            /// Is enqueued when all jobs have succeeded.
+            on_success: Option<NewJob>,
+            /// Is enqueued at the first end, of any kind.
+            on_end: Option<NewJob>,
+            /// Is enqueued when the first job is dead.
+            on_first_failure: Option<NewJob>,
+            /// How long to wait without progress before it expires. The default is 14 days.
+            deadline_ms: Option<Millis>,
+            /// How long its status is kept after the end. The default is 14 days.
+            keep_ms: Option<Millis>,
+        }
+    };
+}
+
+definition!(NewBatch, NewJob);
+definition!(NewWorkflow, NewNode);
+
+/// Returns the builder with the options of a definition. The two builders have the same setters, but no common trait.
+macro_rules! builder {
+    ($call:ident, $begin:ident, $given:ident) => {{
+        let callback = |job: Option<NewJob>| job.map(|job| job.traced(&$call)).transpose();
+        let key = $given.key.as_deref().or($call.idempotency_key()?);
+        let mut builder = $call.backend().$begin($given.name);
+        builder = set(builder, key, |to, key| to.key(key));
+        builder = set(builder, callback($given.on_success)?, |to, job| {
+            to.on_success(job)
+        });
+        builder = set(builder, callback($given.on_end)?, |to, job| to.on_end(job));
+        builder = set(builder, callback($given.on_first_failure)?, |to, job| {
+            to.on_first_failure(job)
+        });
+        builder = set(builder, $given.deadline_ms, |to, time| {
+            to.deadline(time.into())
+        });
+        set(builder, $given.keep_ms, |to, time| to.keep(time.into()))
+    }};
+}
+
+/// A job of a workflow.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct NewNode {
+    /// A name that is unique in the workflow.
+    name: String,
+    /// The job.
+    job: NewJob,
+    /// The names of earlier jobs that have to succeed first.
+    #[serde(default)]
+    after: Vec<String>,
+    /// The names of earlier jobs that have to end first.
+    #[serde(default)]
+    after_end: Vec<String>,
+}
+
+/// Create a batch
+#[utoipa::path(post, path = "/v1/batches", request_body = NewBatch,
+    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "The default of `key`.")),
+    responses((status = 201, description = "Created, now or by an earlier request with the key", body = replies::Created)))]
+pub(super) async fn create_batch(call: Call) -> Reply {
+    let given: NewBatch = call.json()?;
+    let batch = builder!(call, batch, given);
+    let jobs: Result<Vec<_>, _> = given
+        .jobs
+        .into_iter()
+        .map(|job| job.traced(&call))
+        .collect();
+    let id = batch.enqueue_all(jobs?).await?.id();
+    created(json!({ "id": id }))
+}
+
+/// Create a workflow
+#[utoipa::path(post, path = "/v1/workflows", request_body = NewWorkflow,
+    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "The default of `key`.")),
+    responses((status = 201, description = "Created, now or by an earlier request with the key", body = replies::Created)))]
+pub(super) async fn create_workflow(call: Call) -> Reply {
+    let given: NewWorkflow = call.json()?;
+    let (mut flow, mut ids) = (builder!(call, workflow, given), BTreeMap::new());
+    for node in given.jobs {
+        let find = |name: &String| {
+            let detail = || {
+                format!(
+                    "expected an earlier job for `{}` to wait for, got `{name}`",
+                    node.name
+                )
+            };
+            ids.get(name)
+                .copied()
+                .ok_or_else(|| Problem::bad_request(detail()))
+        };
+        let mut job = flow.add(&node.name, node.job.traced(&call)?);
+        for name in &node.after {
+            job = job.after(find(name)?);
+        }
+        for name in &node.after_end {
+            job = job.after_end(find(name)?);
+        }
+        ids.insert(node.name, job.id());
+    }
+    let id = flow.enqueue().await?.id();
+    created(json!({ "id": id }))
+}
+
+fn list(what: &str, page: &Page<BatchStatus>) -> Reply {
+    let all = Vec::from_iter(page.items.iter().map(status_json));
+    ok(json!({ what: all, "more": page.next.is_some(), "next": page.next }))
+}
+
+/// List the batches
+#[utoipa::path(get, path = "/v1/batches", params(Paging),
+    responses((status = 200, description = "The newest first. A page may be short although others follow", body = replies::Batches)))]
+pub(super) async fn list_batches(call: Call) -> Reply {
+    list("batches", &call.backend().batches(call.page()?).await?)
+}
+
+/// List the workflows
+#[utoipa::path(get, path = "/v1/workflows", params(Paging),
+    responses((status = 200, description = "The newest first. A page may be short although others follow", body = replies::Workflows)))]
+pub(super) async fn list_workflows(call: Call) -> Reply {
+    list("workflows", &call.backend().workflows(call.page()?).await?)
+}
+
+/// Get the state and the counts of a batch
+#[utoipa::path(get, path = "/v1/batches/{id}",
+    responses((status = 200, description = "The batch", body = replies::Batch)))]
+pub(super) async fn get_batch(call: Call) -> Reply {
+    let status = call.backend().batch_by_id(call.id()?).status().await?;
+    ok(shown_json(&status, None))
+}
+
+/// Get the state, the counts and the jobs of a workflow
+#[utoipa::path(get, path = "/v1/workflows/{id}",
+    responses((status = 200, description = "The workflow", body = replies::Workflow)))]
+pub(super) async fn get_workflow(call: Call) -> Reply {
+    let flow = call.backend().workflow_by_id(call.id()?);
+    let (status, jobs) = (flow.status().await?, flow.jobs().await?);
+    ok(shown_json(&status, Some(&jobs)))
+}
+
+/// Cancel a batch
+#[utoipa::path(post, path = "/v1/batches/{id}/cancel",
+    responses((status = 200, description = "`cancelled` is false if all jobs had ended", body = replies::CancelledBatch)))]
+pub(super) async fn cancel_batch(call: Call) -> Reply {
+    let id: BatchId = call.id()?;
+    let is_cancelled = call.backend().batch_by_id(id).cancel().await?;
+    ok(json!({ "id": id, "cancelled": is_cancelled }))
+}
+
+/// Cancel a workflow
+#[utoipa::path(post, path = "/v1/workflows/{id}/cancel",
+    responses((status = 200, description = "`cancelled` is false if all jobs had ended", body = replies::CancelledBatch)))]
+pub(super) async fn cancel_workflow(call: Call) -> Reply {
+    let id: BatchId = call.id()?;
+    let is_cancelled = call.backend().workflow_by_id(id).cancel().await?;
+    ok(json!({ "id": id, "cancelled": is_cancelled }))
+}

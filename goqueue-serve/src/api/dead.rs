@@ -1,0 +1,110 @@
+//! Dead letters.
+
+use goqueue_core::{JobId, driver::Selection};
+use goqueue_web::report::{job, json};
+use http::StatusCode;
+
+use super::{
+    Call, Reply,
+    call::{Paging, ok},
+    replies,
+};
+use crate::problem::Problem;
+
+fn unknown(call: &Call) -> Problem {
+    let (queue, id) = (call.param("queue"), call.param("id"));
+    Problem::not_found(format!("queue `{queue}` has no dead letter `{id}`"))
+}
+
+fn changed(call: &Call, matched: u64, done: u64) -> Reply {
+    ok(json::Changed {
+        queue: call.param("queue").into(),
+        matched,
+        done,
+        dry_run: false,
+        interrupted: false,
+    })
+}
+
+/// List the dead letters of a queue
+#[utoipa::path(get, path = "/v1/queues/{queue}/dead-letters", params(Paging),
+    responses((status = 200, description = "The dead letters, the oldest job first", body = replies::DeadLetters)))]
+pub(super) async fn list_dead_letters(call: Call) -> Reply {
+    let (queue, backend) = (call.queue()?, call.backend());
+    let page = backend
+        .inspect()?
+        .dead_letters(&queue, call.page()?)
+        .await?;
+    ok(json::DeadLetters {
+        queue: queue.to_string(),
+        dead_letters: Vec::from_iter(
+            page.items
+                .iter()
+                .map(|info| job::dead_letter_in(backend, info)),
+        ),
+        next: page.next,
+    })
+}
+
+/// Get a dead letter
+#[utoipa::path(get, path = "/v1/queues/{queue}/dead-letters/{id}",
+    responses((status = 200, description = "The dead letter", body = replies::DeadLetter)))]
+pub(super) async fn get_dead_letter(call: Call) -> Reply {
+    let (queue, backend) = (call.queue()?, call.backend());
+    let letter = backend.inspect()?.dead_letter(&queue, call.id()?).await?;
+    ok(job::dead_letter_in(
+        backend,
+        &letter.ok_or_else(|| unknown(&call))?,
+    ))
+}
+
+/// Retry a dead letter
+///
+/// It stays, with a 409, if a live job has its unique key or if its batch is cancelled.
+#[utoipa::path(post, path = "/v1/queues/{queue}/dead-letters/{id}/retry",
+    responses((status = 200, description = "The job is ready, with all its attempts", body = replies::Changed)))]
+pub(super) async fn retry_dead_letter(call: Call) -> Reply {
+    let (queue, id, inspect) = (
+        call.queue()?,
+        call.id::<JobId>()?,
+        call.backend().inspect()?,
+    );
+    if inspect
+        .requeue_dead(&queue, Selection::Ids(vec![id]))
+        .await?
+        > 0
+    {
+        return changed(&call, 1, 1);
+    }
+    inspect
+        .dead_letter(&queue, id)
+        .await?
+        .ok_or_else(|| unknown(&call))?;
+    let detail = format!("cannot retry job {id}: a live job has its unique key");
+    Err(Problem::new(StatusCode::CONFLICT, detail))
+}
+
+/// Retry all dead letters of a queue
+#[utoipa::path(post, path = "/v1/queues/{queue}/retry-dead-letters",
+    responses((status = 200, description = "How many there were, and how many are ready", body = replies::Changed)))]
+pub(super) async fn retry_dead_letters(call: Call) -> Reply {
+    // A body that was meant as a filter must not retry all of them.
+    if !matches!(call.body.trim_ascii(), b"" | b"{}") {
+        return Err(Problem::bad_request("expected no body"));
+    }
+    let (queue, inspect) = (call.queue()?, call.backend().inspect()?);
+    let matched = inspect.quick_stats(&queue).await?.stats.dead;
+    let done = inspect.requeue_dead(&queue, Selection::All).await?;
+    changed(&call, matched.max(done), done)
+}
+
+/// Delete a dead letter
+#[utoipa::path(delete, path = "/v1/queues/{queue}/dead-letters/{id}",
+    responses((status = 200, description = "It is deleted", body = replies::Changed)))]
+pub(super) async fn delete_dead_letter(call: Call) -> Reply {
+    let (queue, which) = (call.queue()?, Selection::Ids(vec![call.id()?]));
+    match call.backend().inspect()?.delete_dead(&queue, which).await? {
+        0 => Err(unknown(&call)),
+        _ => changed(&call, 1, 1),
+    }
+}

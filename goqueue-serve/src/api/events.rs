@@ -1,0 +1,125 @@
+//! The status of a job, batch or workflow as server-sent events.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::response::{
+    IntoResponse,
+    sse::{Event, KeepAlive, Sse},
+};
+use futures_util::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
+use goqueue_core::{BatchStatus, JobRef, JobStatus, queue::Updates, state::Progress};
+use goqueue_web::report::batch::status_json;
+use http::StatusCode;
+use serde::Serialize;
+use serde_json::value::RawValue;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::{Call, Reply};
+use crate::problem::Problem;
+
+/// How long to try to read the output of a job that is done.
+const OUTPUT_WAIT: Duration = Duration::from_secs(10);
+
+#[derive(Serialize)]
+struct JobEvent {
+    status: String,
+    ended: bool,
+    progress: Option<Progress>,
+    output: Option<Box<RawValue>>,
+}
+
+/// Follow a job until it has ended
+///
+/// Each event `status` has JSON with `status`, `ended`, `progress` and `output`. An event `problem` ends the stream early.
+#[utoipa::path(get, path = "/v1/queues/{queue}/jobs/{id}/events",
+    responses((status = 200, description = "The current status, and then each change", content_type = "text/event-stream")))]
+pub(super) async fn watch_job(call: Call) -> Reply {
+    let (job, permit) = (call.job()?, permit(&call)?);
+    let mut updates = job.watch();
+    let first = updates
+        .try_next()
+        .await?
+        .filter(|first| *first != JobStatus::Gone);
+    let first = job_event(job.clone(), first.ok_or_else(|| call.unknown_job())?).await?;
+    // Boxed, so that a stream which waits has no room for it.
+    let rest = updates.and_then(move |status| Box::pin(job_event(job.clone(), status)));
+    open(&call, permit, first, rest.boxed())
+}
+
+async fn job_event(job: JobRef, status: JobStatus) -> goqueue_core::Result<Event> {
+    let json = JobEvent {
+        status: status.to_string(),
+        ended: status.has_ended(),
+        output: match status {
+            JobStatus::Done => job.result(OUTPUT_WAIT).await?,
+            _ => None,
+        },
+        progress: match status {
+            JobStatus::Running(progress) => progress,
+            _ => None,
+        },
+    };
+    Ok(event("status", &json))
+}
+
+/// Follow a batch until it has ended
+///
+/// Each event `status` has the JSON of the batch. An event `problem` ends the stream early.
+#[utoipa::path(get, path = "/v1/batches/{id}/events",
+    responses((status = 200, description = "The current status, and then each change", content_type = "text/event-stream")))]
+pub(super) async fn watch_batch(call: Call) -> Reply {
+    watch_counts(&call, call.backend().batch_by_id(call.id()?).watch()).await
+}
+
+/// Follow a workflow until it has ended
+///
+/// Each event `status` has the JSON of the workflow, without `jobs`. An event `problem` ends the stream early.
+#[utoipa::path(get, path = "/v1/workflows/{id}/events",
+    responses((status = 200, description = "The current status, and then each change", content_type = "text/event-stream")))]
+pub(super) async fn watch_workflow(call: Call) -> Reply {
+    watch_counts(&call, call.backend().workflow_by_id(call.id()?).watch()).await
+}
+
+async fn watch_counts(call: &Call, updates: Updates<BatchStatus>) -> Reply {
+    let permit = permit(call)?;
+    let mut events = updates.map_ok(|status| event("status", &status_json(&status)));
+    let first = events.try_next().await?.unwrap_or_default();
+    open(call, permit, first, events.boxed())
+}
+
+fn permit(call: &Call) -> Result<OwnedSemaphorePermit, Problem> {
+    let detail = "too many open streams; `serve.max_streams` sets the limit";
+    let permit = Arc::clone(&call.shared.streams).try_acquire_owned();
+    permit.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail))
+}
+
+/// Returns an event whose data is one line. In JSON, line ends can only be white space.
+fn event(name: &str, json: &impl Serialize) -> Event {
+    let json = serde_json::to_string(json).unwrap_or_default();
+    Event::default()
+        .event(name)
+        .data(json.replace(['\r', '\n'], " "))
+}
+
+/// Replies with a stream. Its first event is already read, so that an error before it gets a status code.
+fn open(
+    call: &Call,
+    permit: OwnedSemaphorePermit,
+    first: Event,
+    rest: BoxStream<'static, goqueue_core::Result<Event>>,
+) -> Reply {
+    let rest = rest.take_until(call.shared.closed.clone().cancelled_owned());
+    let rest = rest.map(move |next| {
+        let _held_by_the_stream = &permit;
+        next.unwrap_or_else(|error| event("problem", &Problem::from(error)))
+    });
+    let events = stream::iter([first])
+        .chain(rest)
+        .map(Ok::<_, std::convert::Infallible>);
+    // nginx would otherwise collect the events.
+    let unbuffered = [("x-accel-buffering", "no")];
+    Ok((unbuffered, Sse::new(events).keep_alive(KeepAlive::new())).into_response())
+}

@@ -1,0 +1,167 @@
+//! Enqueuing, reading and cancelling jobs.
+
+use std::time::Duration;
+
+use goqueue_core::{
+    Enqueued, JobStatus, QueueName,
+    driver::{JobState, UniqueCapability},
+    queue::Enqueue,
+    state::Cancelled,
+};
+use goqueue_web::report::{job, json};
+use serde::Deserialize;
+use serde_json::json;
+use utoipa::{IntoParams, ToSchema};
+
+use super::{
+    Call, Reply,
+    call::{Paging, created, ok},
+    new_job::NewJob,
+    replies,
+};
+use crate::problem::Problem;
+
+const MOST_JOBS: usize = 1_000;
+/// How long an `Idempotency-Key` is remembered.
+const IDEMPOTENT_FOR: Duration = Duration::from_secs(24 * 3600);
+
+/// One job, or a list of up to 1,000.
+#[derive(ToSchema)]
+#[serde(untagged)]
+#[expect(
+    dead_code,
+    reason = "serde cannot keep the bytes of a payload in an untagged enum"
+)]
+enum NewJobs {
+    One(Box<NewJob>),
+    Many(Vec<NewJob>),
+}
+
+/// Enqueue one job, or a list
+///
+/// If a job of a list is invalid, none is stored. After a 503, any may be: repeat the request with its `Idempotency-Key`.
+#[utoipa::path(post, path = "/v1/queues/{queue}/jobs", request_body = NewJobs,
+    params(("Idempotency-Key" = Option<String>, Header, nullable = false,
+        description = "For 24 hours, a request to this queue with the same key stores nothing and returns the same ids.")),
+    responses((status = 201, description = "Stored, or a duplicate", body = replies::EnqueuedJobs)))]
+pub(super) async fn enqueue(call: Call) -> Reply {
+    let queue = call.queue()?;
+    let reply = |stored: Enqueued| json::Enqueued {
+        id: stored.id().to_string(),
+        queue: queue.to_string(),
+        duplicate: stored.is_duplicate(),
+    };
+    if !call.body.trim_ascii_start().starts_with(b"[") {
+        let job = prepare(&call, &queue, 0, call.json()?)?;
+        return created(reply(job.await?));
+    }
+    let jobs: Vec<NewJob> = call.json()?;
+    if jobs.len() > MOST_JOBS {
+        let detail = format!("expected at most {MOST_JOBS} jobs, got {}", jobs.len());
+        return Err(Problem::bad_request(detail));
+    }
+    let jobs = jobs.into_iter().enumerate();
+    let jobs: Result<Vec<_>, _> = jobs
+        .map(|(at, job)| prepare(&call, &queue, at, job))
+        .collect();
+    let stored = call.backend().enqueue_each(jobs?).await?;
+    created(Vec::from_iter(stored.into_iter().map(reply)))
+}
+
+fn prepare(call: &Call, queue: &QueueName, at: usize, job: NewJob) -> Result<Enqueue, Problem> {
+    if let Some(other) = job.queue.as_ref().filter(|own| *own != queue.as_str()) {
+        let detail = format!("expected the queue of the path, `{queue}`, got `{other}`");
+        return Err(Problem::bad_request(detail));
+    }
+    let (is_unique, job) = (job.is_unique(), job.traced(call)?.queue(queue.as_str()));
+    let Some(key) = call.idempotency_key()? else {
+        return Ok(job);
+    };
+    // It becomes the unique key, which the backend takes in the same step as it stores the job. So no crash can separate them.
+    if is_unique {
+        return Err(Problem::bad_request(
+            "expected either an `Idempotency-Key` or a unique key, got both; `unique_for_ms` makes a unique key safe to repeat",
+        ));
+    }
+    let hold = match call.backend().capabilities().unique {
+        UniqueCapability::Window(longest) => longest.min(IDEMPOTENT_FOR),
+        _ => IDEMPOTENT_FOR,
+    };
+    Ok(job
+        .unique_key(format!("goqueue.idempotent:{at}:{key}"))
+        .unique_for(hold))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct InState {
+    /// `ready`, `scheduled` or `running`. The default is `ready`.
+    #[param(pattern = "^(ready|scheduled|running)$")]
+    state: Option<String>,
+}
+
+/// List the live jobs of a queue
+#[utoipa::path(get, path = "/v1/queues/{queue}/jobs", params(InState, Paging),
+    responses((status = 200, description = "The jobs, in the order they will run", body = replies::Jobs)))]
+pub(super) async fn list_jobs(call: Call) -> Reply {
+    let (queue, backend, InState { state }) = (call.queue()?, call.backend(), call.query()?);
+    let state = state.map_or(Ok(JobState::Ready), |state| state.parse())?;
+    let page = backend.inspect()?.peek(&queue, state, call.page()?).await?;
+    ok(json::Peek {
+        queue: queue.to_string(),
+        state: state.to_string(),
+        jobs: Vec::from_iter(page.items.iter().map(|info| job::job_in(backend, info))),
+        next: page.next,
+    })
+}
+
+/// Get the status, progress and output of a job
+#[utoipa::path(get, path = "/v1/queues/{queue}/jobs/{id}",
+    responses((status = 200, description = "The job", body = replies::Job)))]
+pub(super) async fn get_job(call: Call) -> Reply {
+    let job = call.job()?;
+    let status = job.status().await?;
+    if status == JobStatus::Gone {
+        return Err(call.unknown_job());
+    }
+    // Not all backends can look up jobs; then the status is all there is.
+    let info = job.info().await.ok().flatten();
+    let shown = json::Shown {
+        id: job.id().to_string(),
+        queue: call.param("queue").into(),
+        status: status.to_string(),
+        job: info.as_ref().map(|info| job::job_in(call.backend(), info)),
+    };
+    let mut all = json::Detailed::new(shown, &status, job.details().await?);
+    if !status.has_ended() || matches!(status, JobStatus::Dead { .. }) {
+        let steps = call.backend().steps(job.id()).await?;
+        all.steps = steps.into_iter().map(Into::into).collect();
+    }
+    ok(all)
+}
+
+/// Cancel a job
+#[utoipa::path(post, path = "/v1/queues/{queue}/jobs/{id}/cancel",
+    responses((status = 200, description = "What has become of the job", body = replies::CancelledJob)))]
+pub(super) async fn cancel_job(call: Call) -> Reply {
+    let job = call.job()?;
+    let (is_cancelled, status) = match job.cancel().await? {
+        Cancelled::Cancelled => (true, "cancelled".into()),
+        Cancelled::Stopping => (true, "stopping".into()),
+        Cancelled::Ended(status) => (false, status.to_string()),
+        Cancelled::Gone => return Err(call.unknown_job()),
+    };
+    ok(json!({ "id": job.id(), "cancelled": is_cancelled, "status": status }))
+}
+
+/// Make a job due that waits for its time or for a retry
+#[utoipa::path(post, path = "/v1/queues/{queue}/jobs/{id}/run-now",
+    responses((status = 200, description = "`done` is 0 if the job was not scheduled", body = replies::Done)))]
+pub(super) async fn run_job_now(call: Call) -> Reply {
+    let job = call.job()?;
+    let is_done = job.run_now().await?;
+    if !is_done && job.status().await? == JobStatus::Gone {
+        return Err(call.unknown_job());
+    }
+    ok(json!({ "queue": call.param("queue"), "matched": 1, "done": u8::from(is_done) }))
+}

@@ -1,0 +1,115 @@
+//! The HTTP API. `routes.rs` lists its handlers, which all take a [`Call`].
+
+mod batches;
+mod call;
+mod dead;
+mod description;
+mod events;
+mod jobs;
+mod new_job;
+mod queues;
+mod replies;
+mod routes;
+mod schedules;
+mod signals;
+
+use std::{
+    convert::Infallible,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use axum::{response::Response, routing::future::RouteFuture};
+use bytes::Bytes;
+use goqueue_core::{BoxError, Queue};
+use http::Request;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use tower::Service;
+
+use crate::tokens::{Guard, Tokens};
+use call::{Call, Reply};
+
+pub(crate) const DEFAULT_MAX_BODY: usize = 4 << 20;
+pub(crate) const DEFAULT_MAX_STREAMS: u32 = 2_000;
+
+/// The HTTP API of a queue's backend, as a [`tower::Service`]. Cheap to clone.
+///
+/// Its paths begin with `/v1/`, and `/v1/openapi.json` describes them. Each error is a reply with RFC 9457 problem details.
+#[derive(Clone, Debug)]
+pub struct Api(Arc<Shared>);
+
+#[derive(Clone, Debug)]
+struct Shared {
+    queue: Queue,
+    guard: Guard,
+    max_body: usize,
+    /// A permit for each stream that may still be opened.
+    streams: Arc<Semaphore>,
+    closed: CancellationToken,
+}
+
+impl Api {
+    /// Creates an API for callers that have one of these tokens. Use HTTPS outside of a private network.
+    #[must_use]
+    pub fn new(queue: &Queue, tokens: Tokens) -> Self {
+        Self::guarded(queue, Guard::Tokens(tokens))
+    }
+
+    /// Creates an API that lets every caller do everything. Only for servers that listen on a loopback address. It refuses host
+    /// names other than `localhost`, and changes that a page of another site asks for.
+    #[must_use]
+    pub fn local(queue: &Queue) -> Self {
+        Self::guarded(queue, Guard::Local)
+    }
+
+    pub(crate) fn guarded(queue: &Queue, guard: Guard) -> Self {
+        Self(Arc::new(Shared {
+            queue: queue.clone(),
+            guard,
+            max_body: DEFAULT_MAX_BODY,
+            streams: Arc::new(Semaphore::new(DEFAULT_MAX_STREAMS as usize)),
+            closed: CancellationToken::new(),
+        }))
+    }
+
+    /// Sets the largest body of a request, in bytes. The default is 4 MiB.
+    #[must_use]
+    pub fn max_body(mut self, bytes: usize) -> Self {
+        Arc::make_mut(&mut self.0).max_body = bytes;
+        self
+    }
+
+    /// Sets how many streams of events may be open at once. The default is 2,000.
+    #[must_use]
+    pub fn max_streams(mut self, streams: u32) -> Self {
+        let streams = Semaphore::MAX_PERMITS.min(streams as usize);
+        Arc::make_mut(&mut self.0).streams = Arc::new(Semaphore::new(streams));
+        self
+    }
+
+    /// Ends the streams of events of all clones, and later ones after their first event. Call it when the server begins to shut
+    /// down, or it waits for them.
+    pub fn close_streams(&self) {
+        self.0.closed.cancel();
+    }
+}
+
+impl<B> Service<Request<B>> for Api
+where
+    B: http_body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+{
+    type Response = Response;
+    type Error = Infallible;
+    type Future = RouteFuture<Infallible>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, mut request: Request<B>) -> Self::Future {
+        request.extensions_mut().insert(Arc::clone(&self.0));
+        routes::ROUTER.clone().call(request)
+    }
+}

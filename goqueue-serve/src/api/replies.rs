@@ -1,0 +1,298 @@
+//! Describes the replies. They are the objects of `goqueue_web::report`, which does not depend on utoipa.
+//!
+//! The tests compare each reply that they get with its description, field by field.
+#![expect(dead_code, reason = "only their schemas are used")]
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use utoipa::ToSchema;
+
+#[derive(ToSchema)]
+pub(super) struct Enqueued {
+    /// The stored job, or with `duplicate` the existing one.
+    id: String,
+    queue: String,
+    /// Whether nothing was stored, because the unique key or the `Idempotency-Key` is taken.
+    duplicate: bool,
+}
+
+/// An object for one job, and a list for a list.
+#[derive(ToSchema)]
+#[serde(untagged)]
+pub(super) enum EnqueuedJobs {
+    One(Enqueued),
+    Many(Vec<Enqueued>),
+}
+
+/// The content of a stored job.
+#[derive(ToSchema)]
+pub(super) struct Content {
+    name: Option<String>,
+    enqueued_at: Option<u64>,
+    max_attempts: Option<u32>,
+    timeout_ms: Option<u64>,
+    ordering_key: Option<String>,
+    unique_key: Option<String>,
+    headers: BTreeMap<String, String>,
+    payload: Value,
+    /// Why the job or its payload cannot be decoded.
+    unreadable: Option<String>,
+    /// The stored bytes as text, if they are not a job.
+    body: Option<String>,
+}
+
+/// A job that is waiting or running.
+#[derive(ToSchema)]
+pub(super) struct LiveJob {
+    id: String,
+    /// The deliveries so far.
+    attempts: u32,
+    /// The time until it is due, or for a running job until its lease expires.
+    due_in_ms: u64,
+    last_error: Option<String>,
+    #[serde(flatten)]
+    content: Content,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Jobs {
+    queue: String,
+    state: String,
+    jobs: Vec<LiveJob>,
+    next: Option<String>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Job {
+    id: String,
+    queue: String,
+    /// `waiting`, `running`, `done`, `cancelled`, `discarded: ` and the reason, or `dead: ` and the error. On SQS `not finished`
+    /// until there is an outcome.
+    status: String,
+    /// Null if it has ended, and on SQS.
+    job: Option<LiveJob>,
+    name: Option<String>,
+    /// What a running tracked job last reported.
+    progress: Option<Progress>,
+    /// The output of a tracked job that has succeeded.
+    output: Value,
+    /// Why there is no `output`, although the job has one: its key is missing, or it is damaged.
+    unreadable_output: Option<String>,
+    /// Up to ten earlier attempts, the oldest first.
+    errors: Vec<FailedAttempt>,
+    /// The steps and waits of a job that is live or dead.
+    steps: Vec<Step>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Progress {
+    done: u64,
+    total: u64,
+    text: String,
+}
+
+#[derive(ToSchema)]
+pub(super) struct FailedAttempt {
+    attempt: u32,
+    at: u64,
+    error: String,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Step {
+    name: String,
+    /// `step`, `sleep`, `signal` or `call`.
+    kind: String,
+    /// `waiting`, `done`, `timed out` or `failed`.
+    state: String,
+    value: Value,
+    error: Option<String>,
+    until: Option<u64>,
+    signal: Option<String>,
+    child: Option<Child>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Child {
+    id: String,
+    queue: String,
+    name: String,
+}
+
+#[derive(ToSchema)]
+pub(super) struct CancelledJob {
+    id: String,
+    /// False if it had ended before.
+    cancelled: bool,
+    /// `cancelled`, `stopping` if it is running, or how it had ended.
+    status: String,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Done {
+    queue: String,
+    /// How many jobs were chosen.
+    matched: u64,
+    /// How many of them were changed.
+    done: u64,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Changed {
+    #[serde(flatten)]
+    counts: Done,
+    /// Always false.
+    dry_run: bool,
+    /// Always false.
+    interrupted: bool,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Queues {
+    queues: Vec<Queue>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Queue {
+    queue: String,
+    /// Jobs that are due.
+    ready: u64,
+    /// Jobs that are not due yet, including retries.
+    scheduled: u64,
+    running: u64,
+    dead: u64,
+    /// How long the oldest ready job has been due.
+    oldest_ready_ms: Option<u64>,
+    paused: Option<Pause>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Pause {
+    since: u64,
+    until: Option<u64>,
+    reason: Option<String>,
+    by: Option<String>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct DeadLetters {
+    queue: String,
+    dead_letters: Vec<DeadLetter>,
+    next: Option<String>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct DeadLetter {
+    id: String,
+    queue: String,
+    /// `exhausted`, `permanent`, `worker_lost`, `unknown_job` or `undecodable`.
+    reason: String,
+    error: String,
+    attempts: u32,
+    died_at: u64,
+    #[serde(flatten)]
+    content: Content,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Signal {
+    key: String,
+    changed: bool,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Created {
+    id: String,
+}
+
+/// A batch or workflow. Callbacks are not counted.
+#[derive(ToSchema)]
+pub(super) struct Batch {
+    id: String,
+    name: String,
+    key: Option<String>,
+    /// `running`, `succeeded`, `failed`, `cancelled` or `expired`.
+    state: String,
+    /// Whether its creator has not stored all jobs.
+    incomplete: bool,
+    total: u64,
+    pending: u64,
+    succeeded: u64,
+    dead: u64,
+    cancelled: u64,
+    /// Jobs of a workflow after one that did not succeed.
+    skipped: u64,
+    /// Callbacks and jobs of a workflow that did not run because an unrelated job had their unique key.
+    duplicates: u64,
+    created_at: u64,
+    ended_at: Option<u64>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Batches {
+    batches: Vec<Batch>,
+    more: bool,
+    next: Option<String>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Workflows {
+    workflows: Vec<Batch>,
+    more: bool,
+    next: Option<String>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Workflow {
+    #[serde(flatten)]
+    status: Batch,
+    jobs: Vec<Node>,
+}
+
+/// A job of a workflow.
+#[derive(ToSchema)]
+pub(super) struct Node {
+    name: String,
+    id: String,
+    queue: String,
+    /// `waiting`, `enqueued`, `succeeded`, `dead`, `cancelled` or `skipped`.
+    state: String,
+    /// Whether it is cancelled because another job had its unique key.
+    duplicate: bool,
+    after: Vec<String>,
+    after_end: Vec<String>,
+    /// The batch into which it has fanned out.
+    batch: Option<String>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct CancelledBatch {
+    id: String,
+    cancelled: bool,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Schedules {
+    schedules: Vec<Schedule>,
+    next: Option<String>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct Schedule {
+    name: String,
+    /// Its cron expression and time zone, or its interval.
+    schedule: String,
+    paused: bool,
+    /// Its next time.
+    next: Option<u64>,
+    /// The time of its last job.
+    last: Option<u64>,
+    /// The id of its last job.
+    last_job: Option<String>,
+    /// How many times were left out.
+    skipped: u64,
+    /// Null if a worker declares it, like `queue`.
+    job_name: Option<String>,
+    queue: Option<String>,
+}

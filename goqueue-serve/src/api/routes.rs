@@ -1,0 +1,91 @@
+//! The handlers, and the right that each one needs. Method and path are those of its description, so the two cannot differ.
+
+use std::{
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
+
+use axum::{
+    Router,
+    extract::Request,
+    routing::{MethodFilter, get, on},
+};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::{Method, StatusCode, Uri, header};
+use tokio::time::timeout;
+use utoipa::OpenApi;
+
+use super::{
+    Call, Reply, Shared, batches, dead, description::Description, events, jobs, queues, schedules,
+    signals,
+};
+use crate::{problem::Problem, tokens::Right};
+
+/// The time for a handler. Some administrative calls have no deadline of their own.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+type Handler = fn(Call) -> BoxFuture<'static, Reply>;
+
+macro_rules! routes {
+    ($($right:ident: $($module:ident::$handler:ident),+;)+) => {
+        #[derive(OpenApi)]
+        #[openapi(paths($($($module::$handler,)+)+))]
+        struct Generated;
+
+        const ROUTES: &[(Right, &str, Handler)] = &[
+            $($((Right::$right, stringify!($handler), |call| Box::pin($module::$handler(call))),)+)+
+        ];
+    };
+}
+
+routes! {
+    Enqueue: jobs::enqueue, signals::send_signal, batches::create_batch, batches::create_workflow;
+    Read: jobs::list_jobs, jobs::get_job, events::watch_job, queues::list_queues, queues::get_queue,
+        dead::list_dead_letters, dead::get_dead_letter, schedules::list_schedules, schedules::get_schedule,
+        batches::list_batches, batches::get_batch, events::watch_batch,
+        batches::list_workflows, batches::get_workflow, events::watch_workflow;
+    Admin: jobs::cancel_job, jobs::run_job_now, queues::cancel_jobs, queues::pause_queue, queues::resume_queue,
+        dead::retry_dead_letter, dead::retry_dead_letters, dead::delete_dead_letter, signals::delete_signal,
+        batches::cancel_batch, batches::cancel_workflow, schedules::set_schedule, schedules::delete_schedule,
+        schedules::run_schedule, schedules::pause_schedule, schedules::resume_schedule;
+}
+
+/// The same for every `Api`, which adds its state to each request.
+pub(super) static ROUTER: LazyLock<Router> = LazyLock::new(|| {
+    let (mut description, mut router) = (Description::new(&Generated::openapi()), Router::new());
+    for &(right, name, handler) in ROUTES {
+        let (method, path) = description.complete(name, right);
+        let method = MethodFilter::try_from(method).expect("a standard method");
+        let answer = move |request: Request| answer(request, right, handler);
+        router = router.route(&path, on(method, answer));
+    }
+    let json = Bytes::from(description.to_json());
+    let json = ([(header::CONTENT_TYPE, "application/json")], json);
+    router
+        .route("/v1/openapi.json", get(json))
+        .method_not_allowed_fallback(wrong_method)
+        .fallback(unknown_path)
+        .with_state(())
+});
+
+async fn answer(mut request: Request, right: Right, handler: Handler) -> Reply {
+    let shared: Option<Arc<Shared>> = request.extensions_mut().remove();
+    let call = Call::read(shared.expect("added by `Api`"), request, right).await?;
+    timeout(TIMEOUT, handler(call)).await.unwrap_or_else(|_| {
+        let detail = format!("no answer from the backend within {TIMEOUT:?}");
+        Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail))
+    })
+}
+
+async fn wrong_method(method: Method) -> Problem {
+    let detail = format!("expected a method from the header `Allow`, got {method}");
+    Problem::new(StatusCode::METHOD_NOT_ALLOWED, detail)
+}
+
+async fn unknown_path(uri: Uri) -> Problem {
+    let path = uri.path();
+    Problem::not_found(format!(
+        "expected a path from /v1/openapi.json, got `{path}`"
+    ))
+}

@@ -1,0 +1,138 @@
+//! All services behind one address, with the worker that forwards jobs.
+
+use std::net::SocketAddr;
+
+use axum::{Router, extract::Request, routing::any};
+use goqueue_core::{Queue, Result, Worker, WorkerBuilder, config::ConfigError};
+use goqueue_middleware::{MetricsHook, default_stack};
+use goqueue_web::Dashboard;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tower::ServiceExt;
+
+use crate::{
+    Api, Callbacks, Probes, forward,
+    problem::Problem,
+    serve,
+    settings::{Settings, local_url},
+    tokens::Right,
+};
+
+/// What `goqueue serve` runs: the API, forwarding, the probes and the dashboard, as `[serve]` and `[forward.*]` configure them.
+///
+/// ```no_run
+/// # use goqueue_core::{Config, Queue, shutdown_signal};
+/// # async fn example() -> goqueue_core::Result<()> {
+/// let queue = Queue::connect(&Config::load()?).await?;
+/// let server = goqueue_serve::Server::bind(&queue, None).await?;
+/// server.run_until(shutdown_signal()).await
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct Server {
+    listener: TcpListener,
+    address: SocketAddr,
+    routes: Router,
+    api: Api,
+    probes: Probes,
+    worker: Option<Worker>,
+}
+
+impl Server {
+    /// Checks the queue's settings for a server and reads their files, without listening or calling the backend.
+    ///
+    /// # Errors
+    /// [`Error::Config`](goqueue_core::Error::Config) with the first invalid setting.
+    pub fn check(queue: &Queue) -> Result<()> {
+        let settings = Settings::read(queue.config(), None)?;
+        let public_url = settings
+            .public_url
+            .unwrap_or_else(|| local_url(settings.listen));
+        let worker = forward::worker(queue, &public_url)?;
+        worker.map(WorkerBuilder::build).transpose().map(drop)
+    }
+
+    /// Listens on `listen`, or else on `serve.listen` of the queue's configuration. Installs the `metrics` recorder of the process.
+    ///
+    /// # Errors
+    /// [`Error::Config`](goqueue_core::Error::Config) for an invalid setting or an address that cannot be used, or the error of
+    /// building the worker.
+    pub async fn bind(queue: &Queue, listen: Option<SocketAddr>) -> Result<Self> {
+        let settings = Settings::read(queue.config(), listen)?;
+        let refused = |error| {
+            let problem = format!("failed to listen on {}: {error}", settings.listen);
+            ConfigError::new("serve.listen", problem)
+        };
+        let listener = TcpListener::bind(settings.listen).await.map_err(refused)?;
+        let address = listener.local_addr().map_err(refused)?;
+
+        let mut probes = Probes::new(queue).install_recorder();
+        let queue = &queue.with_hook(MetricsHook::new());
+        let public_url = settings.public_url.unwrap_or_else(|| local_url(address));
+        let worker = forward::worker(queue, &public_url)?;
+        let worker = worker
+            .map(|worker| default_stack(worker).build())
+            .transpose()?;
+        if let Some(worker) = &worker {
+            probes = probes.worker(worker.handle());
+        }
+        let api = Api::guarded(queue, settings.guard.clone())
+            .max_body(settings.max_body)
+            .max_streams(settings.max_streams);
+        let dashboard = Dashboard::new(queue, settings.guard.for_dashboard());
+        // The metrics name queues and groups.
+        let (guard, unguarded) = (settings.guard, probes.clone());
+        let metrics = move |request: Request| async move {
+            let (parts, body) = request.into_parts();
+            guard.check(&parts, Right::Read)?;
+            Ok::<_, Problem>(unguarded.oneshot(Request::from_parts(parts, body)).await)
+        };
+        let routes = Router::from(Callbacks::new(queue))
+            .route_service("/", dashboard)
+            .route_service("/live", probes.clone())
+            .route_service("/ready", probes.clone())
+            .route("/metrics", any(metrics))
+            .fallback_service(api.clone());
+        Ok(Self {
+            listener,
+            address,
+            routes,
+            api,
+            probes,
+            worker,
+        })
+    }
+
+    /// Returns the address, with the port that was chosen for port 0.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Serves until `signal` completes. Then `/ready` fails, and running jobs get their grace period, during which requests are
+    /// still answered. After that, streams end and open requests get five seconds.
+    ///
+    /// # Errors
+    /// The unrecoverable error of the worker.
+    pub async fn run_until(self, signal: impl Future<Output = ()> + Send) -> Result<()> {
+        let (probes, ended) = (self.probes, CancellationToken::new());
+        let signal = async {
+            signal.await;
+            probes.begin_shutdown();
+        };
+        let work = async {
+            let result = match self.worker {
+                Some(worker) => worker.run_until(signal).await.map(drop),
+                None => {
+                    signal.await;
+                    Ok(())
+                }
+            };
+            self.api.close_streams();
+            ended.cancel();
+            result
+        };
+        let served = serve(self.listener, self.routes, ended.cancelled());
+        tokio::join!(work, served).0
+    }
+}

@@ -1,0 +1,168 @@
+//! The table `[serve]`.
+
+use std::{
+    fs::File,
+    io::{self, Read},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::{Path, PathBuf},
+};
+
+use goqueue_core::{
+    Config, Result,
+    config::{ConfigError, unexpanded},
+};
+use serde::Deserialize;
+use url::Url;
+
+use crate::{
+    api::{DEFAULT_MAX_BODY, DEFAULT_MAX_STREAMS},
+    tokens::{Guard, Right, Tokens},
+};
+
+/// The largest file of tokens, in bytes.
+const LARGEST_FILE: u64 = 64 * 1024;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct Raw {
+    listen: String,
+    public_url: Option<String>,
+    tokens: TokenFiles,
+    max_body: usize,
+    max_streams: u32,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "a table with `enqueue`, `read` or `admin`"
+)]
+struct TokenFiles {
+    enqueue: Option<PathBuf>,
+    read: Option<PathBuf>,
+    admin: Option<PathBuf>,
+}
+
+impl Default for Raw {
+    fn default() -> Self {
+        Self {
+            listen: "127.0.0.1:8080".into(),
+            public_url: None,
+            tokens: TokenFiles::default(),
+            max_body: DEFAULT_MAX_BODY,
+            max_streams: DEFAULT_MAX_STREAMS,
+        }
+    }
+}
+
+pub(crate) struct Settings {
+    pub(crate) listen: SocketAddr,
+    pub(crate) public_url: Option<String>,
+    pub(crate) guard: Guard,
+    pub(crate) max_body: usize,
+    pub(crate) max_streams: u32,
+}
+
+impl Settings {
+    /// Validates the table and reads the tokens. `listen` replaces the setting.
+    pub(crate) fn read(config: &Config, listen: Option<SocketAddr>) -> Result<Self> {
+        let raw: Raw = config.driver_table("serve")?;
+        raw.check(listen)
+            .map_err(|error| config.located(error.into()))
+    }
+}
+
+/// Returns the URL by which programs on this machine reach an address.
+pub(crate) fn local_url(mut address: SocketAddr) -> String {
+    match address {
+        _ if !address.ip().is_unspecified() => {}
+        SocketAddr::V4(_) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+        SocketAddr::V6(_) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+    }
+    format!("http://{address}")
+}
+
+impl Raw {
+    fn check(self, listen: Option<SocketAddr>) -> Result<Settings, ConfigError> {
+        let own = self.listen.parse().map_err(|_| {
+            let expected = "expected an IP address and a port, such as `127.0.0.1:8080`";
+            ConfigError::new("serve.listen", format!("{expected}, got `{}`", self.listen))
+        })?;
+        let (listen, guard): (SocketAddr, _) = (listen.unwrap_or(own), self.tokens.guard()?);
+        if matches!(guard, Guard::Local) && !listen.ip().is_loopback() {
+            let problem = format!(
+                "expected at least one token, since {listen} is open to other machines; or listen on 127.0.0.1"
+            );
+            return Err(ConfigError::new("serve.tokens", problem));
+        }
+        if self.max_body < 1024 {
+            let problem = format!("expected at least 1024 (bytes), got {}", self.max_body);
+            return Err(ConfigError::new("serve.max_body", problem));
+        }
+        Ok(Settings {
+            listen,
+            public_url: self.public_url.as_deref().map(public_url).transpose()?,
+            guard,
+            max_body: self.max_body,
+            max_streams: self.max_streams,
+        })
+    }
+}
+
+fn public_url(given: &str) -> Result<String, ConfigError> {
+    let url = Url::parse(given).ok().filter(|url| {
+        matches!(url.scheme(), "http" | "https")
+            && url.query().is_none()
+            && url.fragment().is_none()
+    });
+    let url = url.map(|url| url.as_str().trim_end_matches('/').to_owned());
+    url.ok_or_else(|| {
+        let problem = format!("expected an `http` or `https` URL without a query, got `{given}`");
+        ConfigError::new("serve.public_url", problem)
+    })
+}
+
+impl TokenFiles {
+    fn guard(&self) -> Result<Guard, ConfigError> {
+        let files = [
+            (Right::Enqueue, &self.enqueue),
+            (Right::Read, &self.read),
+            (Right::Admin, &self.admin),
+        ];
+        let mut tokens = None;
+        for (right, path) in files {
+            let Some(path) = path else { continue };
+            // Without the path, which may be a token by mistake.
+            let found = read_tokens(path).map_err(|error| {
+                let problem = format!("expected a file with one token on each line: {error}");
+                ConfigError::new(format!("serve.tokens.{}", right.as_str()), problem)
+            })?;
+            let add = |tokens: Tokens, token: String| tokens.with(right, token);
+            tokens = Some(found.into_iter().fold(tokens.unwrap_or_default(), add));
+        }
+        Ok(tokens.map_or(Guard::Local, Guard::Tokens))
+    }
+}
+
+fn read_tokens(path: &Path) -> io::Result<Vec<String>> {
+    let refuse = |problem: &str| Err(io::Error::other(problem));
+    if unexpanded(path).is_some() {
+        return refuse("only a shell expands `~` and variables");
+    }
+    let (mut file, mut text) = (File::open(path)?.take(LARGEST_FILE + 1), String::new());
+    file.read_to_string(&mut text)?;
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let tokens = Vec::from_iter(lines.filter(|line| !line.is_empty()).map(String::from));
+    if file.limit() == 0 {
+        refuse("it is larger than 64 KiB")
+    } else if tokens.is_empty() {
+        refuse("it is empty")
+    } else if tokens
+        .iter()
+        .any(|token| token.contains(|c: char| !c.is_ascii_graphic()))
+    {
+        refuse("a line has a space or a character that is not ASCII")
+    } else {
+        Ok(tokens)
+    }
+}

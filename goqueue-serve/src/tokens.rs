@@ -1,0 +1,142 @@
+//! Who may call the API.
+
+use std::fmt;
+
+use goqueue_web::{Access, has_known_host, has_password, is_own_form};
+use http::{StatusCode, header, request::Parts};
+use subtle::ConstantTimeEq;
+
+use crate::problem::Problem;
+
+/// What a route needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Right {
+    Enqueue,
+    Read,
+    /// Includes the other two.
+    Admin,
+}
+
+impl Right {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Enqueue => "enqueue",
+            Self::Read => "read",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+/// The bearer tokens of an [`Api`](crate::Api), with their rights. A right may have several tokens, and a token several rights. An
+/// empty token, as from a variable that is not set, lets no one in.
+#[derive(Clone, Default)]
+#[must_use]
+pub struct Tokens(Vec<(Right, String)>);
+
+impl Tokens {
+    /// Creates a set without any token.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Adds a token that may create jobs, batches and workflows, and send signals.
+    pub fn enqueue(self, token: impl Into<String>) -> Self {
+        self.with(Right::Enqueue, token)
+    }
+
+    /// Adds a token that may read everything, including payloads and outputs.
+    pub fn read(self, token: impl Into<String>) -> Self {
+        self.with(Right::Read, token)
+    }
+
+    /// Adds a token that may do everything.
+    pub fn admin(self, token: impl Into<String>) -> Self {
+        self.with(Right::Admin, token)
+    }
+
+    pub(crate) fn with(mut self, right: Right, token: impl Into<String>) -> Self {
+        let token = token.into();
+        match token.is_empty() {
+            true => tracing::error!("ignoring an empty token for the right `{}`", right.as_str()),
+            false => self.0.push((right, token)),
+        }
+        self
+    }
+
+    /// Returns the rights of the tokens that match.
+    fn rights(&self, matches: impl Fn(&str) -> bool) -> impl Iterator<Item = Right> {
+        let matching = self.0.iter().filter(move |(_, token)| matches(token));
+        matching.map(|(right, _)| *right)
+    }
+}
+
+impl fmt::Debug for Tokens {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.rights(|_| true)).finish()
+    }
+}
+
+fn has_bearer(request: &Parts, token: &str) -> bool {
+    let value = request.headers.get(header::AUTHORIZATION);
+    let parts = value.and_then(|value| value.to_str().ok()?.split_once(' '));
+    parts.is_some_and(|(scheme, given)| {
+        scheme.eq_ignore_ascii_case("bearer")
+            && given.trim().as_bytes().ct_eq(token.as_bytes()).into()
+    })
+}
+
+/// Decides about each request.
+#[derive(Clone, Debug)]
+pub(crate) enum Guard {
+    /// Programs on this machine may do everything, and pages of other sites in its browsers nothing.
+    Local,
+    Tokens(Tokens),
+}
+
+impl Guard {
+    pub(crate) fn check(&self, request: &Parts, needed: Right) -> Result<(), Problem> {
+        let forbidden = |detail: &str| Err(Problem::new(StatusCode::FORBIDDEN, detail));
+        let tokens = match self {
+            Self::Tokens(tokens) => tokens,
+            Self::Local if !has_known_host(request, &[]) => {
+                return forbidden(
+                    "expected `localhost` or an IP address as `Host`; other names need tokens",
+                );
+            }
+            Self::Local if needed != Right::Read && !is_own_form(request) => {
+                return forbidden("expected no request from a page of another site");
+            }
+            Self::Local => return Ok(()),
+        };
+        let mut rights = tokens.rights(|token| has_bearer(request, token)).peekable();
+        if rights.peek().is_none() {
+            let detail = "expected the header `Authorization: Bearer TOKEN` with a valid token";
+            return Err(Problem::new(StatusCode::UNAUTHORIZED, detail));
+        }
+        if rights.any(|right| right == needed || right == Right::Admin) {
+            return Ok(());
+        }
+        forbidden(&format!(
+            "expected a token with the right `{}`",
+            needed.as_str()
+        ))
+    }
+
+    /// Returns the same rules for the dashboard. Browsers send a token as the password.
+    pub(crate) fn for_dashboard(&self) -> Access {
+        let Self::Tokens(tokens) = self.clone() else {
+            return Access::local();
+        };
+        Access::by(move |request| {
+            let is_given = |token: &str| has_password(request, token) || has_bearer(request, token);
+            let has = |needed| tokens.rights(is_given).any(|right| right == needed);
+            if has(Right::Admin) {
+                goqueue_web::Right::Change
+            } else if has(Right::Read) {
+                goqueue_web::Right::Read
+            } else {
+                goqueue_web::Right::Login
+            }
+        })
+    }
+}

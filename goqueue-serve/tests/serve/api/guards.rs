@@ -1,0 +1,149 @@
+//! Tokens, other sites, and unknown routes.
+
+use axum::Router;
+use goqueue_serve::{Api, Tokens};
+use http::Request;
+use serde_json::Value;
+use tower::ServiceExt;
+
+use super::client::{Client, JOBS, NO_ID, text};
+
+const ENQUEUES: [&str; 4] = [
+    "POST /v1/queues/{queue}/jobs",
+    "POST /v1/signals/{key}",
+    "POST /v1/batches",
+    "POST /v1/workflows",
+];
+
+/// Returns a request for each described operation, with the right that it has to need.
+async fn operations(client: &Client) -> Vec<(String, &'static str)> {
+    let mut all = Vec::new();
+    for (path, methods) in client.description().await["paths"].as_object().unwrap() {
+        for (method, operation) in methods.as_object().unwrap() {
+            let line = format!("{} {path}", method.to_uppercase());
+            let right = match method.as_str() {
+                "get" => "read",
+                _ if ENQUEUES.contains(&line.as_str()) => "enqueue",
+                _ => "admin",
+            };
+            assert_eq!(operation["security"][0]["token"][0], right, "{line}");
+            all.push((line.replace("{id}", NO_ID).replace(['{', '}'], ""), right));
+        }
+    }
+    assert!(all.len() > 30);
+    all
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_token_has_only_its_right_on_every_route() {
+    let tokens = Tokens::new()
+        .enqueue("enqueue")
+        .read("read")
+        .admin("admin")
+        .admin("");
+    let mut client = Client::of(|queue| Api::new(queue, tokens));
+    client.header("host", "jobs.example.org");
+    for (line, right) in operations(&client).await {
+        for token in ["enqueue", "read", "admin"] {
+            client.header("authorization", &format!("bearer {token}"));
+            let status = client.send(&line, "").await.status();
+            assert_eq!(
+                status == 403,
+                token != right && token != "admin",
+                "{token}: {line}"
+            );
+            assert!(
+                ![401, 405, 500].contains(&status.as_u16()),
+                "{token}: {line}"
+            );
+        }
+        for wrong in [
+            "",
+            "Bearer ",
+            "Bearer admi",
+            "Bearer admin2",
+            "Basic admin",
+            "admin",
+        ] {
+            client.header("authorization", wrong);
+            let reply = client.send(&line, "").await;
+            assert_eq!(reply.status(), 401, "{wrong}: {line}");
+            assert_eq!(reply.headers()["www-authenticate"], "Bearer");
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_token_lets_no_one_in_and_debug_shows_none() {
+    let client = Client::of(|queue| Api::new(queue, Tokens::new()));
+    client.refused(401, "GET /v1/queues", "", "Bearer").await;
+    let api = Api::new(&client.queue, Tokens::new().admin("hunter2"));
+    assert!(!format!("{api:?}").contains("hunter2"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_tokens_other_sites_can_neither_read_nor_change() {
+    let job = r#"{"name":"echo"}"#;
+    for (name, value, reads) in [
+        ("host", "rebound.example.org", false),
+        ("origin", "https://example.org", true),
+        ("sec-fetch-site", "cross-site", true),
+    ] {
+        let mut client = Client::new();
+        client.header(name, value);
+        for (line, right) in operations(&client).await {
+            let reply = client.send(&line, job).await;
+            assert_eq!(
+                reply.status() == 403,
+                right != "read" || !reads,
+                "{name}: {line}"
+            );
+            // So a browser shows no other site what it has read.
+            assert!(!reply.headers().contains_key("access-control-allow-origin"));
+        }
+    }
+    let mut client = Client::new();
+    client.header("origin", "http://localhost");
+    client.expect(201, JOBS, job).await;
+}
+
+#[tokio::test]
+async fn unknown_paths_and_methods_are_problems() {
+    let client = Client::new();
+    for (line, status, allowed) in [
+        ("GET /v1/nothing", 404, None),
+        ("GET /v1/queues/", 404, None),
+        ("DELETE /v1/queues", 405, Some("GET,HEAD")),
+        ("POST /v1/openapi.json", 405, Some("GET,HEAD")),
+    ] {
+        let reply = client.send(line, "").await;
+        assert_eq!(reply.status(), status, "{line}");
+        assert_eq!(reply.headers()["content-type"], "application/problem+json");
+        assert_eq!(
+            reply
+                .headers()
+                .get("allow")
+                .map(|all| all.to_str().unwrap()),
+            allowed
+        );
+        let problem: Value = serde_json::from_str(&text(reply).await).unwrap();
+        assert_eq!(problem["status"], status);
+    }
+}
+
+#[tokio::test]
+async fn it_works_inside_another_router() {
+    let api = Client::new().api;
+    let routes = Router::new().route_service("/v1/{*path}", api.clone());
+    let routes = routes.nest_service("/of/{queue}", api);
+    for path in ["/v1/queues/mail", "/of/other/v1/queues/mail"] {
+        let request = Request::get(path)
+            .header("host", "localhost")
+            .body(String::new());
+        let reply = routes.clone().oneshot(request.unwrap()).await.unwrap();
+        assert!(
+            text(reply).await.starts_with(r#"{"queue":"mail""#),
+            "{path}"
+        );
+    }
+}

@@ -1,0 +1,170 @@
+//! Signals, batches, workflows and schedules.
+
+use serde_json::json;
+
+use super::client::{Client, NO_ID, pass};
+
+#[tokio::test(start_paused = true)]
+async fn the_first_signal_wakes_its_job() {
+    let (client, signal) = (Client::new(), "POST /v1/signals/a%2Fb?keep_ms=60000");
+    client.start_worker();
+    let job = client.echo(json!("wait")).await;
+    pass(5).await;
+    assert_eq!(client.get(&job).await["steps"][0]["signal"], "a/b");
+    assert_eq!(client.expect(200, signal, 7).await["changed"], true);
+    assert_eq!(client.expect(200, signal, "").await["changed"], false);
+    pass(5).await;
+    assert_eq!(client.get(&job).await["output"], 7);
+    client
+        .refused(400, signal, json!("x".repeat(50_000)), "49152 bytes")
+        .await;
+    client.expect(200, "DELETE /v1/signals/a%2Fb", "").await;
+    client
+        .refused(404, "DELETE /v1/signals/a%2Fb", "", "no signal")
+        .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_is_created_once_for_its_key_and_enqueues_its_callbacks() {
+    let mut client = Client::new();
+    let callback = |queue| json!({ "name": "echo", "queue": queue });
+    let batch = json!({
+        "name": "import", "jobs": [{ "name": "echo" }, { "name": "echo", "payload": "fail" }],
+        "on_success": callback("success"), "on_end": callback("end"), "on_first_failure": callback("failure"),
+        "deadline_ms": 60_000, "keep_ms": 60_000,
+    });
+    client.header("idempotency-key", "7");
+    let created = client.expect(201, "POST /v1/batches", &batch).await;
+    assert_eq!(
+        client.expect(201, "POST /v1/batches", &batch).await,
+        created
+    );
+    assert_eq!(client.ready().await, 2);
+    client.start_worker();
+    pass(10).await;
+    let path = format!("/v1/batches/{}", created["id"].as_str().unwrap());
+    let shown = client.get(&path).await;
+    assert_eq!([&shown["state"], &shown["key"]], ["failed", "7"]);
+    assert_eq!(client.get("/v1/batches").await["batches"], json!([shown]));
+    for (queue, ready) in [("success", 0), ("end", 1), ("failure", 1)] {
+        assert_eq!(
+            client.get(&format!("/v1/queues/{queue}")).await["ready"],
+            ready
+        );
+    }
+    for (field, setting) in [("keep_ms", "`keep`"), ("deadline_ms", "`deadline`")] {
+        let invalid = json!({ "name": "n", "jobs": [], field: 0 });
+        client
+            .refused(400, "POST /v1/batches", invalid, setting)
+            .await;
+    }
+
+    let other = json!({ "name": "n", "key": "own", "jobs": [callback("idle")] });
+    let other = client.expect(201, "POST /v1/batches", other).await;
+    let cancel = format!("POST /v1/batches/{}/cancel", other["id"].as_str().unwrap());
+    assert_eq!(client.expect(200, &cancel, "").await["cancelled"], true);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_jobs_of_a_workflow_wait_for_each_other() {
+    let client = Client::new();
+    let mut flow = json!({ "name": "order", "jobs": [
+        { "name": "charge", "job": { "name": "echo", "payload": "fail" } },
+        { "name": "ship", "job": { "name": "echo" }, "after": ["charge"] },
+        { "name": "log", "job": { "name": "echo", "queue": "idle" }, "after_end": ["charge"] },
+    ]});
+    let id = client.expect(201, "POST /v1/workflows", &flow).await["id"].take();
+    let path = format!("/v1/workflows/{}", id.as_str().unwrap());
+    client.start_worker();
+    pass(10).await;
+    let jobs = client.get(&path).await["jobs"].take();
+    assert_eq!(
+        [0, 1, 2].map(|at| &jobs[at]["state"]),
+        ["dead", "skipped", "enqueued"]
+    );
+    assert_eq!(
+        client.expect(200, &format!("POST {path}/cancel"), "").await["cancelled"],
+        true
+    );
+
+    flow["jobs"][1]["after"] = json!(["log"]);
+    client
+        .refused(
+            400,
+            "POST /v1/workflows",
+            flow,
+            "for `ship` to wait for, got `log`",
+        )
+        .await;
+    assert_eq!(
+        client.get("/v1/workflows").await["workflows"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
+    client
+        .refused(
+            404,
+            &format!("GET /v1/workflows/{NO_ID}"),
+            "",
+            "no workflow",
+        )
+        .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_is_set_run_paused_and_deleted() {
+    let (client, path) = (Client::new(), "/v1/schedules/digest:7");
+    let (put, job) = (
+        format!("PUT {path}"),
+        json!({ "name": "echo", "queue": "mail" }),
+    );
+    let yearly = json!({
+        "job": job, "cron": "0 0 8 1 1 * 2100", "timezone": "Europe/Berlin",
+        "catch_up": { "all": 3 }, "overlap": "allow", "jitter_ms": 5,
+    });
+    let set = client.expect(200, &put, yearly).await;
+    assert_eq!(
+        [&set["schedule"], &set["queue"]],
+        ["0 0 8 1 1 * 2100 Europe/Berlin", "mail"]
+    );
+    for (prefix, expected) in [("digest:", json!([set])), ("other", json!([]))] {
+        assert_eq!(
+            client.get(&format!("/v1/schedules?prefix={prefix}")).await["schedules"],
+            expected
+        );
+    }
+    client.start_worker();
+    client.expect(204, &format!("POST {path}/run"), "").await;
+    pass(15).await;
+    assert_eq!(client.get("/v1/queues/mail").await["ready"], 1);
+    for (change, is_paused) in [("pause", true), ("resume", false)] {
+        client
+            .expect(204, &format!("POST {path}/{change}"), "")
+            .await;
+        assert_eq!(client.get(path).await["paused"], is_paused);
+    }
+    let hourly = client
+        .expect(200, &put, json!({ "job": job, "every_ms": 3_600_000 }))
+        .await;
+    assert_eq!(hourly["schedule"], "every 1h");
+    client
+        .refused(
+            400,
+            &put,
+            json!({ "job": job }),
+            "either `cron` or `every_ms`",
+        )
+        .await;
+    client
+        .refused(400, &put, json!({ "job": job, "cron": "often" }), "often")
+        .await;
+
+    client.expect(204, &format!("DELETE {path}"), "").await;
+    for line in ["GET {}", "DELETE {}", "POST {}/run"] {
+        client
+            .refused(404, &line.replace("{}", path), "", "no schedule `digest:7`")
+            .await;
+    }
+}

@@ -1,0 +1,57 @@
+//! Checks that a program builds the dependencies of a feature only if it enables that feature. Builds nothing.
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
+
+use std::{collections::BTreeSet, process::Command};
+
+use crate::files::root;
+
+/// Features of the facade, and the crates that only they bring.
+const OPTIONAL: [(&str, &[&str]); 4] = [
+    (
+        "serve",
+        &[
+            "goqueue-serve",
+            "axum",
+            "hyper",
+            "hyper-rustls",
+            "hyper-util",
+            "utoipa",
+        ],
+    ),
+    ("encryption", &["chacha20poly1305"]),
+    ("compression", &["miniz_oxide"]),
+    ("job-logs", &["tracing-subscriber"]),
+];
+/// All other features but those for SQS, whose client uses hyper.
+const OTHERS: &str = "redis,mysql,postgres,sqlite,web,metrics";
+
+fn crates(features: &str) -> BTreeSet<String> {
+    let tree = Command::new(env!("CARGO"))
+        .args(
+            "tree --locked --edges normal,build --prefix none --package goqueue --features"
+                .split(' '),
+        )
+        .arg(features)
+        .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
+        .current_dir(root())
+        .output()
+        .unwrap();
+    assert!(tree.status.success(), "{tree:?}");
+    let tree = String::from_utf8_lossy(&tree.stdout);
+    let names = tree.lines().filter_map(|line| line.split(' ').next());
+    names.map(String::from).collect()
+}
+
+#[test]
+fn a_feature_that_is_off_adds_no_dependency() {
+    let without = crates(OTHERS);
+    for (feature, own) in OPTIONAL {
+        let with = crates(feature);
+        for name in own {
+            assert!(
+                with.contains(*name) && !without.contains(*name),
+                "{feature}: {name}"
+            );
+        }
+    }
+}
