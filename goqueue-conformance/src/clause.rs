@@ -42,7 +42,7 @@ pub enum Clause {
     /// One outcome.
     C19,
     /// The store for state that processes share, which C17 to C19 are built on. Also has the cases of batches (C20),
-    /// workflows (C21), limits (C22) and waits (C26), since a new variant would break programs that match on this type.
+    /// workflows (C21), limits (C22), waits (C26) and finished jobs, since a new variant would break programs that match on this type.
     State,
 }
 

@@ -16,7 +16,9 @@ mod control;
 pub mod dead_letter;
 mod dispatch;
 pub mod driver;
+mod erase;
 pub mod error;
+pub mod finished;
 mod group_rate;
 pub mod history;
 pub mod job;
@@ -49,6 +51,7 @@ pub use bulk::{BulkHandler, Jobs};
 pub use config::Config;
 pub use context::JobContext;
 pub use dead_letter::{DeadLetter, DeadLetterMode, DeadLetters};
+pub use erase::Erased;
 pub use error::{BoxError, Error, Result};
 pub use job::{
     Envelope, Handler, Job, JobError, JobErrorKind, JobId, JobOptions, JobResult, Priority,

@@ -13,6 +13,7 @@ use crate::{
     bulk::Gatherer,
     control::{replaced::Replaced, watch::Controls},
     error::Result,
+    finished::recorder::FinishedJobs,
     group_rate::admission::GroupRates,
     history::reporter::Reporter,
     limit::Limits,
@@ -47,7 +48,7 @@ impl WorkerBuilder {
         let (replaced, steps) = (Arc::new(Replaced), Arc::new(StepKeeper));
         self.state.insert_unlisted(Gatherer::new(&self.settings));
 
-        let hooks = Hooks {
+        let mut hooks = Hooks {
             before_claim: vec![controls.clone(), limits.clone(), read_ahead.clone()],
             // Tracking is first, so that the outcome of a job that does not run is stored as well. Likewise a member joins
             // its batch before it can turn out to be cancelled.
@@ -89,6 +90,7 @@ impl WorkerBuilder {
                 history,
             ],
         };
+        FinishedJobs::add_to(&mut hooks, &self.queue)?;
         Ok(self.assemble(registry, hooks))
     }
 }

@@ -10,10 +10,12 @@ use syn::{
     punctuated::Punctuated,
 };
 
-use crate::{bulk::Bulk, key::KeyExpression, retry::Retry, routing::Routing, value::Value};
+use crate::{
+    bulk::Bulk, key::KeyExpression, retry::Retry, routing::Routing, tag::Tag, value::Value,
+};
 
 /// All attributes, each with an example.
-const ALLOWED: [(&str, &str); 24] = [
+const ALLOWED: [(&str, &str); 25] = [
     ("name", r#"name = "mail.welcome""#),
     ("aliases", r#"aliases = ["mail.hello"]"#),
     ("queue", r#"queue = "mail""#),
@@ -32,6 +34,7 @@ const ALLOWED: [(&str, &str); 24] = [
     ("group", r#"group = "self.tenant""#),
     ("group_concurrency", "group_concurrency = 5"),
     ("group_rate", r#"group_rate = "10/s""#),
+    ("tag", r#"tag = "order:{self.order}""#),
     ("cron", r#"cron = "0 3 * * *""#),
     ("timezone", r#"timezone = "Europe/Berlin""#),
     ("bulk", "bulk = 500"),
@@ -54,6 +57,7 @@ pub(crate) struct Attributes {
     pub(crate) unique_key: Option<Setting<KeyExpression>>,
     pub(crate) unique_for: Option<Setting<Duration>>,
     pub(crate) ordering_key: Option<Setting<KeyExpression>>,
+    pub(crate) tags: Vec<Tag>,
     pub(crate) cron: Option<Setting<LitStr>>,
     pub(crate) timezone: Option<Setting<LitStr>>,
     pub(crate) bulk: Bulk,
@@ -131,6 +135,8 @@ impl Attributes {
                 value.group_concurrency(),
             ),
             "group_rate" => put(&mut self.routing.rate, key, value.group_rate()),
+            "tag" if self.tags.len() == 8 => Err(Error::new(key.span(), "expected at most 8 tags")),
+            "tag" => Tag::read(&value).map(|tag| self.tags.push(tag)),
             "cron" => put(&mut self.cron, key, value.text().cloned()),
             "timezone" => put(&mut self.timezone, key, value.text().cloned()),
             "bulk" => put(&mut self.bulk.most, key, value.bulk_size()),

@@ -177,6 +177,7 @@ fn options(attributes: &Attributes, name: &str, krate: &Path) -> TokenStream {
     };
     let (of_runs, keys) = (of_runs.map(set), keys.map(set));
     let routing = attributes.routing.options(krate).map(set);
+    let tags = attributes.tags.iter().map(|tag| tag.evaluated());
     let default = quote!(<#krate::JobOptions as ::core::default::Default>::default());
     quote! {
         fn options(&self) -> #krate::JobOptions {
@@ -184,6 +185,7 @@ fn options(attributes: &Attributes, name: &str, krate: &Path) -> TokenStream {
             #(#of_runs)*
             #(#keys)*
             #(#routing)*
+            #(#options.tags.push(#tags);)*
             #options
         }
 

@@ -6,6 +6,7 @@ mod expand;
 mod key;
 mod retry;
 mod routing;
+mod tag;
 mod value;
 
 use proc_macro::TokenStream;
@@ -36,6 +37,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `group = "self.tenant"` | an expression: the groups of a queue take turns. Not with `ordering_key` | no group |
 /// | `group_concurrency = 5` | how many jobs of a group may run at once, over all workers: 1 to 1,000 | `100` |
 /// | `group_rate = "10/s"` | how many jobs of a group may start in a time, over all workers | no limit |
+/// | `tag = "order:{self.order}"` | a tag, with expressions in braces; up to 8 times. One that begins with `self.` is an expression as a whole | no tags |
 /// | `cron = "0 3 * * *"` | runs the job at these times, with the type's `Default` value | no schedule |
 /// | `timezone = "Europe/Berlin"` | the time zone of `cron` | UTC |
 /// | `bulk = 500` | passes up to this many jobs, 1 to 10,000, to one call of the type's `BulkHandler`, which replaces its `Handler` | one job per call |

@@ -285,6 +285,10 @@ impl Driver for MemoryDriver {
         Some(self)
     }
 
+    fn finished(&self) -> Option<&dyn goqueue_core::driver::FinishedStore> {
+        Some(self)
+    }
+
     fn transfer(&self) -> Option<&dyn Transfer> {
         Some(self)
     }

@@ -62,6 +62,7 @@ mod announcements;
 mod config;
 mod dead_letters;
 mod driver;
+mod finished;
 mod groups;
 mod inspect;
 mod jobs;

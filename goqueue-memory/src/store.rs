@@ -16,6 +16,7 @@ pub struct Store {
     pub(crate) now: Duration,
     queues: BTreeMap<QueueName, Queue>,
     pub(crate) records: Records,
+    pub(crate) runs: crate::finished::Runs,
     /// How many more jobs fit at least. Only counted when it is used up.
     room: usize,
 }

@@ -72,6 +72,7 @@
 //! - [`limit`]: how many jobs may run or start, over all workers.
 //! - [`BulkHandler`]: many jobs in one call.
 //! - [`JobRef`]: the status, the progress and the result of one job, and how to cancel it.
+//! - [`finished`]: what has happened to a job, found by id, tag or name.
 //! - [`transaction`]: enqueueing in your own SQL transaction.
 //! - [`Mover`]: an outbox, and moving a backlog to another backend.
 //! - [`codec`]: encryption and compression of payloads and outputs.
@@ -108,6 +109,8 @@ pub use goqueue_core::{
 ///
 pub use goqueue_macros::Job;
 
+#[cfg(feature = "job-logs")]
+pub use goqueue_core::finished::JobLogs;
 pub use goqueue_core::history;
 pub use goqueue_core::mover::{self, Mover};
 pub use goqueue_core::transaction;
@@ -117,6 +120,7 @@ pub use goqueue_core::{
 };
 #[doc(inline)]
 pub use goqueue_core::{BulkHandler, Jobs, bulk, limit};
+pub use goqueue_core::{Erased, finished};
 #[doc(inline)]
 pub use goqueue_core::{codec, key_usage};
 

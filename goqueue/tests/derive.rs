@@ -282,3 +282,24 @@ fn values_may_come_through_a_macro() {
     assert_eq!(FromMacro::NAME, "from.macro");
     assert_eq!(FromMacro.options().max_attempts, Some(9));
 }
+
+#[derive(Serialize, Deserialize, Job)]
+#[job(
+    register = false,
+    tag = "billing",
+    tag = "order:{self.order}/{self.to.len()}"
+)]
+#[job(tag = "self.to")]
+struct Tagged {
+    order: u64,
+    to: String,
+}
+
+#[test]
+fn a_tag_is_a_text_with_expressions() {
+    let (order, to) = (4711, "ann".into());
+    assert_eq!(
+        Tagged { order, to }.options().tags,
+        ["billing", "order:4711/3", "ann"]
+    );
+}

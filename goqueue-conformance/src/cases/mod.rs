@@ -39,5 +39,7 @@ pub(crate) mod c22_limits;
 pub(crate) mod c23_groups;
 pub(crate) mod c24_priorities;
 pub(crate) mod c26_waits;
+pub(crate) mod finished_jobs;
+pub(crate) mod finished_store;
 pub(crate) mod state_changes;
 pub(crate) mod state_store;

@@ -336,6 +336,17 @@ macro_rules! for_each_case {
                 joined_calls_finish_on_one_slot,
                 cancelling_a_parent_cancels_its_children,
             }
+            State finished_jobs {
+                each_kind_of_end_is_found_by_id_tag_name_and_time,
+                a_job_that_has_ended_twice_is_listed_once,
+                erasing_a_tag_deletes_what_has_ended_and_reports_the_rest,
+                workers_delete_the_finished_jobs_beyond_their_number,
+            }
+            State finished_store {
+                runs_are_read_as_added,
+                runs_are_listed_by_each_field_in_pages,
+                old_runs_are_found_and_deleted,
+            }
             State state_changes {
                 a_patch_changes_a_record_that_is_as_expected,
                 concurrent_patches_are_not_lost: real_time,

@@ -82,6 +82,11 @@ pub trait Around: fmt::Debug + Send + Sync + 'static {
         self.inner().state()
     }
 
+    /// [`Driver::finished`]
+    fn finished(&self) -> Option<&dyn goqueue_core::driver::FinishedStore> {
+        self.inner().finished()
+    }
+
     /// Replaces [`Driver::polling`]. The default has none, so that each poll goes through [`claim`](Self::claim).
     fn polling(&self) -> Option<&dyn goqueue_core::driver::Polling> {
         None
@@ -154,6 +159,10 @@ impl<A: Around> Driver for Wrapped<A> {
 
     fn state(&self) -> Option<&dyn StateStore> {
         self.0.state()
+    }
+
+    fn finished(&self) -> Option<&dyn goqueue_core::driver::FinishedStore> {
+        self.0.finished()
     }
 
     fn routing(&self) -> Option<&dyn goqueue_core::driver::Routing> {

@@ -66,7 +66,7 @@ impl Attempts {
     }
 }
 
-fn key(id: JobId) -> RecordKey {
+pub(crate) fn key(id: JobId) -> RecordKey {
     RecordKey::new("attempts", id.to_string())
 }
 

@@ -174,7 +174,7 @@ impl CurrentBatch {
         let prefix = format!("{parent:x}-");
         let fingerprints = jobs.iter().map(Enqueue::fingerprint);
         let keys = added.keys(&prefix, fingerprints, self.queue.codecs(), &self.labels)?;
-        let prepare = |job: Enqueue, of| job.prepare_as(&ledger.queue, of);
+        let prepare = |job: Enqueue, of| job.inheriting(&head.tags).prepare_as(&ledger.queue, of);
         ledger.add(head, keys, jobs, prepare).await
     }
 }
@@ -290,6 +290,7 @@ impl Ledger {
                 name: format!("{}: {}", head.name, job.map_or("", |job| &job.name)),
                 deadline: head.patience(),
                 keep: head.keep,
+                tags: head.tags.clone(),
                 parent: Some((self.id, at)),
                 initial: 1,
                 is_sealed: true,

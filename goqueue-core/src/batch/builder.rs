@@ -65,14 +65,15 @@ impl BatchBuilder {
             if let Some(key) = definition.head.key.clone() {
                 return enqueue_with_key(&ledger, &key, definition, &mut jobs).await;
             }
-            let mut chunk = prepare(&ledger, 0, next_chunk(&ledger.queue, &mut jobs))?;
+            let tags = definition.head.tags.clone();
+            let mut chunk = prepare(&ledger, &tags, 0, next_chunk(&ledger.queue, &mut jobs))?;
             definition.head.initial = chunk.len() as u64;
             definition.head.note_jobs(&chunk);
             let fill = async {
                 let mut first = 0;
                 loop {
                     first += push(&ledger, first, chunk).await?;
-                    chunk = prepare(&ledger, first, next_chunk(&ledger.queue, &mut jobs))?;
+                    chunk = prepare(&ledger, &tags, first, next_chunk(&ledger.queue, &mut jobs))?;
                     if chunk.is_empty() {
                         return Ok(());
                     }
@@ -104,7 +105,9 @@ impl BatchBuilder {
         let (ledger, mut definition) = options.define()?;
         let (mut members, mut fingerprints) = (Vec::new(), Vec::new());
         for (number, job) in (0..).zip(jobs) {
-            let job = job.into_enqueue(&ledger.queue);
+            let job = job
+                .into_enqueue(&ledger.queue)
+                .inheriting(&definition.head.tags);
             if definition.head.key.is_some() {
                 fingerprints.push(job.fingerprint());
             }
@@ -143,7 +146,7 @@ async fn enqueue_with_key(
             ledger.queue.codecs(),
             &head.hashed_with,
         )?;
-        let prepare = |job: Enqueue, of| job.prepare_as(&ledger.queue, of);
+        let prepare = |job: Enqueue, of| job.inheriting(&head.tags).prepare_as(&ledger.queue, of);
         is_open = ledger.fill(keys, chunk, prepare).await?;
     }
     Ok(ledger.queue.batch_by_id(ledger.id))
@@ -165,7 +168,12 @@ pub(super) fn next_chunk(
     chunk
 }
 
-fn prepare(ledger: &Ledger, first: u64, jobs: Vec<Enqueue>) -> Result<Vec<Prepared>> {
+fn prepare(
+    ledger: &Ledger,
+    tags: &[String],
+    first: u64,
+    jobs: Vec<Enqueue>,
+) -> Result<Vec<Prepared>> {
     let member = |number| Membership {
         id: ledger.id,
         role: Role::Member(number),
@@ -174,7 +182,10 @@ fn prepare(ledger: &Ledger, first: u64, jobs: Vec<Enqueue>) -> Result<Vec<Prepar
     };
     (first..)
         .zip(jobs)
-        .map(|(number, job)| job.prepare_as(&ledger.queue, member(number)))
+        .map(|(number, job)| {
+            job.inheriting(tags)
+                .prepare_as(&ledger.queue, member(number))
+        })
         .collect()
 }
 

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     error::{Error, Result},
     job::{
-        Envelope, QueueName, check_key,
+        Envelope, QueueName, check_key, checked_tags,
         membership::{JobCopy, Membership, Role},
     },
     queue::{Enqueue, Queue},
@@ -35,6 +35,7 @@ pub(crate) struct Options {
     kind: Kind,
     name: String,
     pub(crate) key: Option<String>,
+    pub(crate) tags: Vec<String>,
     pub(crate) deadline: Duration,
     pub(crate) keep: Duration,
     pub(crate) callbacks: Box<[Option<Enqueue>; CALLBACKS]>,
@@ -48,6 +49,12 @@ macro_rules! option_setters {
         /// Batches and workflows have separate keys, of 1 to 256 bytes without control characters.
         pub fn key(mut self, key: impl Into<String>) -> Self {
             self.options.key = Some(key.into());
+            self
+        }
+
+        /// Adds a tag, such as `order:4711`. All jobs and callbacks inherit it, also those that are added later.
+        pub fn tag(mut self, tag: impl std::fmt::Display) -> Self {
+            self.options.tags.push(tag.to_string());
             self
         }
 
@@ -95,6 +102,7 @@ impl Options {
             kind,
             name,
             key: None,
+            tags: Vec::new(),
             deadline: TWO_WEEKS,
             keep: TWO_WEEKS,
             callbacks: Box::default(),
@@ -136,6 +144,7 @@ impl Options {
         let head = Head {
             hashed_with: hashed_with.unwrap_or_default(),
             key: self.key,
+            tags: checked_tags(self.tags)?,
             queues: Some(BTreeSet::new()),
             kind: self.kind,
             name: self.name,
@@ -146,6 +155,7 @@ impl Options {
         let mut definition = Definition::new(head);
         for (at, job) in self.callbacks.into_iter().enumerate() {
             definition.dependents[at] = job
+                .map(|job| job.inheriting(&definition.head.tags))
                 .map(|job| StoredJob::new(&ledger, Role::Dependent(at), job))
                 .transpose()?;
         }

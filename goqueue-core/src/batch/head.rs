@@ -107,6 +107,9 @@ pub(crate) struct Head {
     /// The number of jobs once all have succeeded, unless an earlier release has ended the batch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) succeeded: Option<u64>,
+    /// The tags, which its jobs inherit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) tags: Vec<String>,
 }
 
 impl Head {

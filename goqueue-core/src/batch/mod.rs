@@ -28,6 +28,7 @@ mod push;
 pub(crate) mod recorder;
 pub(crate) mod removal;
 mod scan;
+mod search;
 mod shape;
 pub(crate) mod start;
 mod status;
@@ -42,4 +43,5 @@ pub use crate::job::{
 pub use add::CurrentBatch;
 pub use builder::BatchBuilder;
 pub use handle::Batch;
+pub use search::BatchMatches;
 pub use start::BatchStart;

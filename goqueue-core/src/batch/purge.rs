@@ -22,6 +22,8 @@ use crate::{
 const CHUNK: usize = 500;
 /// Up to this many jobs are read even if there is no batch, since the first one may be created just then.
 const FEW: u64 = 10_000;
+/// The reason of a finished job that was purged.
+const PURGED: &str = "purged from its queue";
 
 struct Purge<'a> {
     queue: &'a Queue,
@@ -122,6 +124,9 @@ impl Purge<'_> {
             } else {
                 export.remove(&positions).await?
             };
+            let exported = jobs.iter().filter(|(_, job)| !has_hold(job));
+            let exported = Vec::from_iter(exported.flat_map(|(_, job)| job));
+            self.finish(exported, removed == positions.len()).await?;
             for (at, _) in jobs.iter().filter(|(_, job)| has_hold(job)) {
                 removed += usize::from(self.remove(page[*at].job.id).await?);
             }
@@ -168,10 +173,28 @@ impl Purge<'_> {
     }
 
     async fn remove(&self, id: JobId) -> Result<bool> {
-        Ok(matches!(
-            self.inspect.remove(self.name, id).await?,
-            Removal::Removed(_)
-        ))
+        let Removal::Removed(body) = self.inspect.remove(self.name, id).await? else {
+            return Ok(false);
+        };
+        let job = Envelope::decode(&body).ok();
+        self.finish(Vec::from_iter(&job), true).await?;
+        Ok(true)
+    }
+
+    /// Stores jobs as finished. Unless `has_all` were removed, it leaves out those that a worker has taken.
+    async fn finish(&self, mut jobs: Vec<&Envelope>, has_all: bool) -> Result<()> {
+        if !has_all && self.queue.keeps_finished() {
+            let mut taken = Vec::new();
+            for job in &jobs {
+                taken.extend(self.inspect.job(self.name, job.id).await?.map(|job| job.id));
+            }
+            let ids = Vec::from_iter(jobs.iter().map(|job| job.id));
+            let ended = self.queue.finished_jobs(&ids).await.unwrap_or_default();
+            taken.extend(ended.iter().map(|job| job.id));
+            jobs.retain(|job| !taken.contains(&job.id));
+        }
+        self.queue.finish_waiting(self.name, &jobs, PURGED).await;
+        Ok(())
     }
 
     /// For a driver that cannot export jobs. This may miss a member, which then counts as missing at the deadline.
@@ -218,6 +241,7 @@ impl Purge<'_> {
                 .driver()
                 .settle(reserved.into_iter().map(|job| ack(job.lease)).collect())
                 .await?;
+            self.finish(Vec::from_iter(&jobs), true).await?;
         }
         // Afterwards, so that the callbacks are not purged as well.
         record(&mut ends).await

@@ -247,6 +247,7 @@ impl Job for BatchStart {
         let first = self.members.iter().chain(dependents).next();
         JobOptions {
             queue: first.map(|job| job.envelope.queue.clone()),
+            tags: self.definition.head.tags.clone(),
             batch: Some(Box::new(Membership {
                 id: self.id,
                 role: Role::Start,

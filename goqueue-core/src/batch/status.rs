@@ -9,6 +9,7 @@ impl BatchStatus {
             id,
             name: head.name.clone(),
             key: head.key.clone(),
+            tags: head.tags.clone(),
             state: head.state,
             is_incomplete: !head.is_sealed || head.is_unstarted(),
             duplicates: head.duplicates(),

@@ -39,6 +39,7 @@ const TABLES: &[&str] = &[
     "retry",
     "dead_letter",
     "state",
+    "finished",
     "limits",
     "encryption",
     "encryption.keys",

@@ -1,6 +1,7 @@
 //! Configuration from a TOML file and `GOQUEUE_*` variables.
 
 mod encryption;
+mod finished;
 pub(crate) mod limit;
 mod limits;
 mod load;
@@ -28,6 +29,7 @@ pub use duration::{
     deserialize as deserialize_duration, option as deserialize_duration_opt,
     parse as parse_duration, warning as duration_warning,
 };
+pub use finished::FinishedConfig;
 use limit::Limit;
 pub use password::{Login, Password, PasswordError};
 pub use secrets::redact;
@@ -97,6 +99,8 @@ pub struct Config {
     /// The URL of another backend that keeps the state which processes share, such as paused queues and
     /// results (`state.url`). Needed for backends that have no store for it, such as SQS.
     pub state: Option<DriverUrl>,
+    /// Whether finished jobs are kept, and where.
+    pub finished: FinishedConfig,
     /// The limits over all workers, by name.
     pub limits: BTreeMap<String, Limit>,
     pub(crate) encryption: encryption::Encryption,
@@ -171,6 +175,7 @@ impl Default for Config {
             retry: RetryPolicy::default(),
             dead_letter: DeadLetterConfig::default(),
             state: None,
+            finished: FinishedConfig::default(),
             limits: BTreeMap::new(),
             encryption: encryption::Encryption::default(),
             tables: DriverTables::default(),

@@ -29,6 +29,7 @@ pub(super) struct RawConfig {
     retry: RawRetry,
     dead_letter: RawDeadLetter,
     state: RawState,
+    finished: super::finished::RawFinished,
     limits: BTreeMap<String, RawLimit>,
     encryption: Option<RawEncryption>,
 }
@@ -105,6 +106,7 @@ impl Default for RawConfig {
             retry: RawRetry::default(),
             dead_letter: RawDeadLetter::default(),
             state: RawState::default(),
+            finished: Default::default(),
             limits: BTreeMap::new(),
             encryption: None,
         }
@@ -170,6 +172,7 @@ impl TryFrom<RawConfig> for Config {
             raw.enqueue_timeout,
             Duration::from_millis(1),
         )?;
+        let mut passwords = raw.state.passwords()?;
         Ok(Self {
             driver: DriverUrl::new(raw.driver),
             enqueue_timeout: raw.enqueue_timeout,
@@ -179,7 +182,8 @@ impl TryFrom<RawConfig> for Config {
                 mode: raw.dead_letter.mode,
                 retention: raw.dead_letter.retention,
             },
-            passwords: raw.state.passwords()?,
+            finished: raw.finished.read(&mut passwords)?,
+            passwords,
             state: raw.state.url.map(DriverUrl::new),
             limits: limits::read(raw.limits)?,
             encryption: match raw.encryption {

@@ -69,6 +69,7 @@ impl Config {
                 list.put("state.password_file", &"***");
             }
         }
+        self.put_finished(&mut list);
         self.put_limits(&mut list);
         for (key, value) in &self.encryption.settings {
             list.put(key, value);
@@ -109,6 +110,21 @@ impl Config {
         match worker.idle_poll {
             Some(time) => list.put("worker.idle_poll", &written(time)),
             None => list.put("worker.idle_poll", &"off"),
+        }
+    }
+
+    fn put_finished(&self, list: &mut List<'_>) {
+        if let Some(keep) = self.finished.keep {
+            list.put("finished.keep", &written(keep));
+        }
+        if let Some(most) = self.finished.max_jobs {
+            list.put("finished.max_jobs", &most);
+        }
+        if let Some(url) = &self.finished.url {
+            list.put("finished.url", url);
+            if self.passwords.of(url).is_some_and(Password::is_file) {
+                list.put("finished.password_file", &"***");
+            }
         }
     }
 

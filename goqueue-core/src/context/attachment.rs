@@ -12,6 +12,12 @@ pub(crate) trait Attachment: Any + fmt::Debug + Send + Sync {
         true
     }
 
+    /// Called before each poll of the handler, on its thread.
+    fn enter(&self) {}
+
+    /// Called after each such poll.
+    fn leave(&self) {}
+
     /// Called after the first poll of a handler that has to wait.
     fn started(&self) {}
 

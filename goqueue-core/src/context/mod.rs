@@ -146,6 +146,12 @@ impl JobContext {
         &self.0.envelope.headers
     }
 
+    /// Returns the tags of the job, including those of its batch or workflow.
+    #[must_use]
+    pub fn tags(&self) -> &[String] {
+        &self.0.envelope.tags
+    }
+
     /// Returns when the job was enqueued, by the producer's clock.
     #[must_use]
     pub fn enqueued_at(&self) -> SystemTime {

@@ -98,6 +98,7 @@ impl Inspect for Inner {
         let handle = self.to_queue();
         let removal = removal::remove(&handle, self.of_driver()?, queue, id).await?;
         if let Removal::Removed(body) = &removal {
+            handle.finish_removed(queue, body).await;
             family::removed(&handle, id, body).await;
         }
         Ok(removal)

@@ -7,6 +7,7 @@
 mod administer;
 mod calls;
 mod capabilities;
+mod finished;
 mod gate;
 mod inspect;
 mod lease;
@@ -35,6 +36,7 @@ pub use calls::{
 pub use capabilities::{
     BatchLimits, Capabilities, Clock, DelayLimits, InspectCapability, UniqueCapability,
 };
+pub use finished::{FinishedStore, RunField, RunHead, RunPosition, StoredRun};
 pub use gate::Gate;
 pub use inspect::{
     ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats,
@@ -176,6 +178,11 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
 
     /// Returns the store for state that processes share, if the backend has one.
     fn state(&self) -> Option<&dyn StateStore> {
+        None
+    }
+
+    /// Returns the store for finished jobs, if the backend has one.
+    fn finished(&self) -> Option<&dyn FinishedStore> {
         None
     }
 

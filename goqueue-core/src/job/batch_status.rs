@@ -54,6 +54,8 @@ pub struct BatchStatus {
     pub name: String,
     /// The key that it was given.
     pub key: Option<String>,
+    /// The tags that it was given.
+    pub tags: Vec<String>,
     /// Whether it has ended, and how.
     pub state: BatchState,
     /// The sum of `succeeded`, `dead`, `cancelled`, `skipped` and `pending`.

@@ -103,6 +103,9 @@ pub struct Envelope {
     /// The group.
     #[serde(rename = "in_group", default, skip_serializing_if = "Option::is_none")]
     pub group: Option<Box<Group>>,
+    /// The tags, by which the job is found and erased.
+    #[serde(rename = "with_tags", default, skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
     /// Whether it was enqueued with `replace`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_debounced: bool,
@@ -173,6 +176,7 @@ impl Envelope {
             parent: None,
             priority: Priority::Normal,
             group: None,
+            tags: Vec::new(),
             is_debounced: false,
         }
     }

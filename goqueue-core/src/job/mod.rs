@@ -15,6 +15,7 @@ pub(crate) mod parent;
 mod priority;
 mod route;
 pub(crate) mod status;
+mod tags;
 mod unique;
 
 use std::future::Future;
@@ -37,6 +38,8 @@ pub use options::JobOptions;
 pub(crate) use options::check_whole_millis;
 pub use priority::Priority;
 pub use route::{GroupId, GroupRoute, Route};
+pub use tags::{MAX_TAG, MAX_TAGS};
+pub(crate) use tags::{check_tag, checked_tags, is_tag};
 pub use unique::key_of_type;
 pub(crate) use unique::note_shared_key;
 

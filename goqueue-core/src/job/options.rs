@@ -38,6 +38,8 @@ pub struct JobOptions {
     pub group_concurrency: Option<u32>,
     /// The maximum number of starts of the group in a time, such as `10/s`.
     pub group_rate: Option<String>,
+    /// The tags. Those of a call are added to those of the type.
+    pub tags: Vec<String>,
     /// Replaces the default queue of the type.
     pub(crate) queue: Option<QueueName>,
     pub(crate) batch: Option<Box<Membership>>,
@@ -45,7 +47,8 @@ pub struct JobOptions {
 
 impl JobOptions {
     /// Overrides these options with those set in `over`.
-    pub(crate) fn overridden_by(self, over: JobOptions) -> JobOptions {
+    pub(crate) fn overridden_by(mut self, over: JobOptions) -> JobOptions {
+        self.tags.extend(over.tags);
         JobOptions {
             max_attempts: over.max_attempts.or(self.max_attempts),
             timeout: over.timeout.or(self.timeout),

@@ -38,7 +38,7 @@ pub struct Uses {
     pub jobs: u64,
     /// Dead letters.
     pub dead_letters: u64,
-    /// Outputs, steps, signals, schedules and the like.
+    /// Outputs, steps, signals, schedules, what finished jobs keep, and the like.
     pub values: u64,
     /// Whether this handle can decode them.
     pub is_known: bool,
@@ -94,7 +94,7 @@ impl KeyUsage {
 }
 
 impl Queue {
-    /// Reads all jobs, dead letters and records for at most about `time`, and counts them by their labels. Needs no key. A job
+    /// Reads all jobs, dead letters, records and finished jobs for at most about `time`, and counts them by their labels. Needs no key. A job
     /// that changes its state meanwhile may be missed or counted twice.
     ///
     /// # Errors
@@ -116,6 +116,9 @@ impl Queue {
         match census.records().await {
             Err(Error::Unsupported { .. }) => census.usage.is_complete = false,
             done => done?,
+        }
+        if self.has_finished_store() {
+            census.finished().await?;
         }
         let mut usage = census.usage;
         for (label, uses) in &mut usage.labels {
@@ -160,6 +163,22 @@ impl Census<'_> {
                     .count_job(&letter.body, |uses| &mut uses.dead_letters);
             }
         }
+        Ok(())
+    }
+
+    async fn finished(&mut self) -> Result<()> {
+        let mut next = None;
+        while (self.has_time)() {
+            let labels;
+            (labels, next) = self.queue.labels_of_runs(next).await?;
+            for labels in labels {
+                self.usage.count(&labels, |uses| &mut uses.values);
+            }
+            if next.is_none() {
+                return Ok(());
+            }
+        }
+        self.usage.is_complete = false;
         Ok(())
     }
 

@@ -14,6 +14,7 @@ impl JobContext {
     /// # Errors
     /// A permanent error if the value cannot be serialized or is too large.
     pub fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
+        self.keep_output(output);
         let (attachments, tracked) = (&self.running().attachments, self.running().tracked());
         if tracked.is_some() || attachments.iter().any(|value| value.passes_output()) {
             let output = StoredValue::new(self.queue_handle().codecs(), "output", output)?;

@@ -94,6 +94,8 @@ impl JobRef {
             && let Some(job) = WorkflowJob::find(&self.queue, &name, self.id, true).await?
         {
             if let Some(envelope) = job.cancel().await? {
+                let why = "cancelled while it waited for other jobs";
+                self.queue.finish_waiting(&name, &[&envelope], why).await;
                 self.note_cancelled(Some(envelope)).await?;
                 return Ok(Cancelled::Cancelled);
             }
@@ -133,7 +135,11 @@ impl JobRef {
     pub(crate) async fn remove_unrecorded(&self, name: &QueueName) -> Result<Removal> {
         let inspect = self.queue.driver().inspect();
         let inspect = inspect.ok_or_else(|| self.queue.unsupported("inspection"))?;
-        self.remove_with(inspect, name).await
+        let removal = self.remove_with(inspect, name).await?;
+        if let Removal::Removed(body) = &removal {
+            self.queue.finish_removed(name, body).await;
+        }
+        Ok(removal)
     }
 
     async fn remove_with(&self, inspect: &dyn Inspect, name: &QueueName) -> Result<Removal> {

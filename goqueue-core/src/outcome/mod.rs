@@ -12,5 +12,5 @@ mod watch;
 pub use crate::job::status::{JobStatus, Progress};
 pub use details::JobDetails;
 pub use job_ref::{Cancelled, JobRef};
-pub(crate) use record::Tracked;
-use record::{JobRecord, Outcome, outcome_key};
+use record::{JobRecord, Outcome};
+pub(crate) use record::{Tracked, outcome_key};

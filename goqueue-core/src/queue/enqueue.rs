@@ -148,6 +148,13 @@ macro_rules! setters {
                 self
             }
 
+            /// Adds a tag, such as `order:4711`, by which the job is [found](crate::Queue::finished) and
+            /// [erased](crate::Queue::erase). A job has up to 8 tags of 128 bytes.
+            pub fn tag(mut self, tag: impl ::std::fmt::Display) -> Self {
+                self.over.options.tags.push(tag.to_string());
+                self
+            }
+
             /// Sets the retry policy.
             pub fn retry(mut self, policy: RetryPolicy) -> Self {
                 self.over.options.retry = Some(policy);
@@ -241,6 +248,11 @@ macro_rules! enqueue_in_setters {
         /// it runs.
         pub fn tracked(self, keep: ::std::time::Duration) -> Self {
             self.map(|enqueue| enqueue.tracked(keep))
+        }
+
+        /// Adds a tag, such as `order:4711`, by which the job is found and erased. A job has up to 8 tags of 128 bytes.
+        pub fn tag(self, tag: impl ::std::fmt::Display) -> Self {
+            self.map(|enqueue| enqueue.tag(tag))
         }
 
         /// Sets the retry policy.

@@ -59,6 +59,11 @@ impl Enqueue {
         Ok(prepared)
     }
 
+    /// Adds the tags of the job's batch or workflow.
+    pub(crate) fn inheriting(self, tags: &[String]) -> Self {
+        tags.iter().fold(self, Self::tag)
+    }
+
     /// Returns the batch that this job creates, if it is a [`BatchStart`](crate::batch::BatchStart).
     pub(crate) fn starts_batch(&self) -> Option<BatchId> {
         self.draft.options.batch.as_ref().map(|of| of.id)

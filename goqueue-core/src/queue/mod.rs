@@ -4,6 +4,7 @@ mod bulk;
 mod codec;
 mod each;
 mod enqueue;
+mod finished;
 pub(crate) mod handle;
 mod health;
 mod hook;
@@ -61,6 +62,7 @@ pub(crate) struct Inner {
     pub(crate) driver: Arc<dyn Driver>,
     /// The backend with the state store, if it is another one.
     state: Option<Arc<dyn Driver>>,
+    finished: Arc<finished::FinishedBackend>,
     config: Config,
     hooks: Hooks,
     codecs: Codecs,
@@ -85,6 +87,7 @@ impl Queue {
         Ok(Self::of(Arc::new(Inner {
             driver,
             state,
+            finished: finished::FinishedBackend::connect(config).await?,
             config: config.clone(),
             codecs: config.encryption.codecs.clone(),
             hooks: Hooks::default(),
@@ -111,6 +114,7 @@ impl Queue {
         Self::of(Arc::new(Inner {
             driver,
             state: None,
+            finished: Arc::default(),
             config: Config::default(),
             codecs: Codecs::default(),
             hooks: Hooks::default(),
@@ -118,13 +122,14 @@ impl Queue {
         }))
     }
 
-    /// Returns a handle to the same backend with another configuration. Its `driver` and `state` are
+    /// Returns a handle to the same backend with another configuration. Its `driver`, `state` and `finished.url` are
     /// ignored. Its keys are added to the [codecs](Self::with_codec) of this handle.
     #[must_use]
     pub fn with_config(&self, config: Config) -> Self {
         Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
+            finished: Arc::clone(&self.0.finished),
             combiners: Arc::clone(&self.0.combiners),
             codecs: self.0.codecs.with(&config.encryption.codecs),
             config,
@@ -141,6 +146,7 @@ impl Queue {
         Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: self.0.state.clone(),
+            finished: Arc::clone(&self.0.finished),
             combiners: Arc::clone(&self.0.combiners),
             config: self.0.config.clone(),
             codecs: self.0.codecs.clone(),
@@ -215,6 +221,7 @@ impl Queue {
         Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: Some(driver),
+            finished: Arc::clone(&self.0.finished),
             combiners: Arc::default(),
             config: self.0.config.clone(),
             codecs: self.0.codecs.clone(),
@@ -259,7 +266,8 @@ impl Queue {
             Some(state) => state.close().await,
             None => Ok(()),
         };
-        self.0.driver.close().await.and(state)
+        let finished = self.0.finished.close().await;
+        self.0.driver.close().await.and(state).and(finished)
     }
 
     fn hooks(&self) -> &Hooks {

@@ -65,6 +65,10 @@ pub(super) async fn push(queue: Queue, prepared: Result<Prepared>) -> Result<Enq
             tracing::warn!(%error, job = %id, "failed to remove a replaced job; the new one waits until it is due");
         }
     }
+    if let Some(own) = &replaced.own {
+        let why = "replaced before it was stored";
+        queue.finish_waiting(&job.queue, &[own], why).await;
+    }
     let own = queue.job(job.queue.as_str(), job.id);
     if let Err(error) = own.note_cancelled(replaced.own).await {
         tracing::warn!(%error, job = %job.id, "failed to store the outcome of a replaced job");

@@ -133,6 +133,7 @@ fn encode(queue: &Queue, job: IncomingJob, over: &Overrides) -> Result<Prepared>
         envelope.requires.push(GROUP.into());
     }
     envelope.headers = job.headers;
+    envelope.tags = crate::job::checked_tags(options.tags)?;
     envelope.max_attempts = options.max_attempts;
     envelope.retry = options.retry;
     envelope.timeout = options.timeout;

@@ -50,6 +50,7 @@ impl Queue {
         options.unique_key = template.unique_key;
         options.unique_for = template.unique_for;
         options.tracked_for = template.tracked_for;
+        options.tags = template.tags;
         options.priority = Some(template.priority);
         if let Some(group) = template.group {
             options.group = Some(group.key);

@@ -124,6 +124,17 @@ pub(super) async fn delete(
     store.forget(&[index_key(job)]).await
 }
 
+/// Deletes the steps of those of these jobs that have an index.
+pub(crate) async fn delete_all(store: Store<'_>, jobs: &[JobId]) -> Result<()> {
+    let keys = Vec::from_iter(jobs.iter().copied().map(index_key));
+    for (job, index) in jobs.iter().zip(store.read(&keys).await?) {
+        if index.is_some() {
+            delete(store, *job, BTreeSet::new()).await?;
+        }
+    }
+    Ok(())
+}
+
 pub(crate) async fn delete_steps(
     store: Store<'_>,
     job: JobId,

@@ -101,6 +101,11 @@ pub(crate) type Check<'a> = BoxFuture<'a, Admission>;
 pub(crate) trait BeforeRun: Send + Sync {
     /// Returns `None` if the job may go on at once, which needs no allocation.
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>>;
+
+    /// Returns whether the worker is to treat no job as plain, from its start.
+    fn sees_plain_jobs(&self) -> bool {
+        false
+    }
 }
 
 /// Follows a job from the end of its handler until it is settled.

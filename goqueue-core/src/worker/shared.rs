@@ -73,6 +73,11 @@ impl Shared {
     ) -> Self {
         let abort = CancellationToken::new();
         let stop = abort.child_token();
+        let attentive = hooks
+            .before_any_run
+            .iter()
+            .filter(|hook| hook.sees_plain_jobs());
+        let attention = Arc::new(AtomicUsize::new(attentive.count()));
         Self {
             patient: queue.patient(),
             queue,
@@ -89,7 +94,7 @@ impl Shared {
             stats: StatsCell::new(),
             health: HealthCell::new(),
             next_beat: Mutex::default(),
-            attention: Arc::default(),
+            attention,
             claim: Mutex::new(stop.child_token()),
             stop,
             abort,

@@ -153,6 +153,7 @@ impl WorkflowBuilder {
                 ));
             }
             let [after, after_end] = lists.map(|list| list.iter().map(|other| other.at).collect());
+            let job = job.inheriting(&definition.head.tags);
             let job = StoredJob::new(&ledger, Role::Dependent(CALLBACKS + at), job)?;
             nodes.push(Node {
                 name,

@@ -30,6 +30,7 @@ const FLOORS: &[(&str, &[&str])] = &[
     (
         "features",
         &[
+            "finished",
             "attempts",
             "history",
             "group_rate",
@@ -43,6 +44,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "outcome",
             "schedule",
             "once",
+            "erase",
             "mover",
             "key_usage",
         ],

@@ -11,6 +11,7 @@ mod deploys;
 mod dormancy;
 mod envelope_golden;
 mod figures;
+mod finished;
 mod fleet;
 mod floors;
 mod formats;

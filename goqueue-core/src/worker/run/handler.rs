@@ -3,7 +3,7 @@
 //! A handler that is stopped has [`CANCEL_GRACE`] before its future is dropped. An ordinary error in this time is not a
 //! failure, since it most likely only reports the stop.
 
-use std::{any::Any, panic::AssertUnwindSafe, pin::pin};
+use std::{any::Any, future::poll_fn, panic::AssertUnwindSafe, pin::pin};
 
 use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
@@ -80,7 +80,13 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
     let request = JobRequest::new(context.clone());
     // Inside the block, to catch handlers that panic before their first await as well.
     let handler = async move { service.call(request).await };
-    let mut guarded = pin!(AssertUnwindSafe(handler).catch_unwind());
+    let mut handler = pin!(AssertUnwindSafe(handler).catch_unwind());
+    let mut guarded = poll_fn(move |task| {
+        running.attachments.iter().for_each(|value| value.enter());
+        let polled = handler.poll_unpin(task);
+        running.attachments.iter().for_each(|value| value.leave());
+        polled
+    });
     let limited = async move {
         match limit {
             None => answer_of(guarded.await),

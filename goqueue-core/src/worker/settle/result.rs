@@ -61,6 +61,11 @@ impl Run {
         self
     }
 
+    /// Returns whether this is a surplus copy of a job that does run.
+    pub(crate) fn is_surplus(&self) -> bool {
+        !self.is_for_recorders
+    }
+
     pub(in crate::worker) fn keeping_place(mut self) -> Self {
         self.keeps_place = true;
         self

@@ -1,0 +1,149 @@
+//! Finds and erases batches and workflows by what their heads say. There is no index, so the heads are read, many per call.
+
+use super::{
+    BatchId, BatchState, BatchStatus,
+    definition::Listed,
+    head::{Head, Kind},
+    ledger::Ledger,
+};
+use crate::{
+    driver::{Record, RecordKey},
+    error::{Error, Result},
+    queue::Queue,
+    store::{Pages, Versioned},
+};
+
+/// The number of heads per call.
+const CHUNK: usize = 250;
+/// The most matches of each kind that a search returns.
+const MAX_MATCHES: usize = 50;
+
+/// The result of [`Queue::search_batches`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct BatchMatches {
+    /// Up to 50 batches, the newest first.
+    pub batches: Vec<BatchStatus>,
+    /// Up to 50 workflows, the newest first.
+    pub workflows: Vec<BatchStatus>,
+    /// How many batches and workflows were read.
+    pub looked_at: u64,
+    /// Whether those were all, and all matches are returned.
+    pub is_complete: bool,
+}
+
+impl Queue {
+    /// Finds the batches and workflows that have `text` as a tag or as their key, or in their name. Reads about `most` of the
+    /// newest of each kind.
+    ///
+    /// # Errors
+    /// As for [`batches`](Queue::batches).
+    pub async fn search_batches(&self, text: &str, most: u64) -> Result<BatchMatches> {
+        let lower = text.to_lowercase();
+        let is_match = |head: &Head| {
+            head.tags.iter().any(|tag| tag == text)
+                || head.key.as_deref() == Some(text)
+                || head.name.to_lowercase().contains(&lower)
+        };
+        let mut all = BatchMatches {
+            is_complete: true,
+            ..BatchMatches::default()
+        };
+        for (kind, found) in [
+            (Kind::Batch, &mut all.batches),
+            (Kind::Workflow, &mut all.workflows),
+        ] {
+            let (mut pages, mut read) = (Pages::of(CHUNK), 0);
+            while read < most && found.len() < MAX_MATCHES && !pages.is_done() {
+                let heads = self.next_heads(kind, &mut pages).await?;
+                read += heads.len() as u64;
+                for (ledger, head) in
+                    Vec::from_iter(heads.iter().filter(|(_, head)| is_match(head)))
+                {
+                    if found.len() == MAX_MATCHES {
+                        all.is_complete = false;
+                        break;
+                    }
+                    match ledger.count(head).await {
+                        Err(Error::UnknownBatch { .. }) => {}
+                        counted => found.push(BatchStatus::new(ledger.id, head, counted?.0)),
+                    }
+                }
+            }
+            all.looked_at += read;
+            all.is_complete &= pages.is_done();
+        }
+        Ok(all)
+    }
+
+    /// Deletes those with this tag that have ended. Returns their number, and the ids of the others.
+    pub(crate) async fn erase_batches(&self, kind: Kind, tag: &str) -> Result<(u64, Vec<BatchId>)> {
+        let (mut pages, mut erased, mut live) = (Pages::of(CHUNK), 0, Vec::new());
+        while !pages.is_done() {
+            for (ledger, head) in self.next_heads(kind, &mut pages).await? {
+                if !head.tags.iter().any(|own| own == tag) {
+                    continue;
+                }
+                match ledger.erase(head).await? {
+                    true => erased += 1,
+                    false => live.push(ledger.id),
+                }
+            }
+        }
+        Ok((erased, live))
+    }
+
+    async fn next_heads(&self, kind: Kind, pages: &mut Pages) -> Result<Vec<(Ledger, Head)>> {
+        let store = self.store("batches and workflows")?;
+        let listed = pages.next(|page| store.list(kind.as_str(), page)).await?;
+        let ledger = |(key, record): &(RecordKey, Record)| {
+            let listed = Versioned::<Listed>::decode_or_warn(key, record)?;
+            Some(Ledger::new(self, listed.value.id))
+        };
+        let ledgers = Vec::from_iter(listed.iter().flatten().filter_map(ledger));
+        let keys = Vec::from_iter(ledgers.iter().map(Ledger::head_key));
+        let records = store.read(&keys).await?;
+        let with_head = |(ledger, record): (Ledger, Option<Record>)| {
+            let head = Versioned::<Head>::decode_or_warn(&ledger.head_key(), &record?)?;
+            Some((ledger, head.value))
+        };
+        Ok(ledgers
+            .into_iter()
+            .zip(records)
+            .filter_map(with_head)
+            .collect())
+    }
+}
+
+impl Ledger {
+    /// Deletes the batch as if it were not kept after its end. Returns false if jobs still need it. Its timer stays, and
+    /// deletes what a caller that is lost here leaves behind.
+    async fn erase(&self, head: Head) -> Result<bool> {
+        if head.state == BatchState::Running {
+            return Ok(false);
+        }
+        let head = Head {
+            keep: 0,
+            waits_until: 0,
+            ..head
+        };
+        let (counts, progress) = self.count(&head).await?;
+        let now = self.now().await?.max(progress);
+        if self
+            .next_check(&head, counts, progress, now, now)
+            .await?
+            .is_some()
+        {
+            return Ok(false);
+        }
+        if let Some((workflow, _)) = head.parent
+            && self.other(workflow).head().await?.is_some()
+        {
+            return Ok(false);
+        }
+        while !self.delete_head(&head).await? {}
+        self.delete_definition(head.kind, head.dependents.0.len())
+            .await?;
+        Ok(true)
+    }
+}

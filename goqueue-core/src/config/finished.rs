@@ -1,0 +1,62 @@
+//! The table `[finished]`.
+
+use std::{path::PathBuf, time::Duration};
+
+use serde::Deserialize;
+
+use super::{
+    ConfigError, duration,
+    password::{Password, Passwords},
+};
+use crate::driver::DriverUrl;
+
+/// Whether finished jobs are kept, and where.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct FinishedConfig {
+    /// How long they are kept. `None` keeps none.
+    pub keep: Option<Duration>,
+    /// The most that are kept. Each earlier attempt of a job counts as well.
+    pub max_jobs: Option<u64>,
+    /// The URL of another backend that keeps them. Needed for SQS.
+    pub url: Option<DriverUrl>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct RawFinished {
+    #[serde(deserialize_with = "duration::option")]
+    keep: Option<Duration>,
+    max_jobs: Option<u64>,
+    url: Option<String>,
+    password_file: Option<PathBuf>,
+}
+
+impl RawFinished {
+    /// Validates the table, and adds its password to `passwords`.
+    pub(super) fn read(self, passwords: &mut Passwords) -> Result<FinishedConfig, ConfigError> {
+        let refuse = |key: &str, problem: &str| Err(ConfigError::new(key, problem));
+        if let Some(keep) = self.keep.filter(|keep| *keep < Duration::from_secs(1)) {
+            let problem = format!("expected at least 1s (omit it to keep none), got {keep:?}");
+            return refuse("finished.keep", &problem);
+        }
+        match (self.max_jobs, self.keep) {
+            (Some(0), _) => return refuse("finished.max_jobs", "expected at least 1, got 0"),
+            (Some(_), None) => {
+                return refuse("finished.max_jobs", "expected `finished.keep` beside it");
+            }
+            _ => {}
+        }
+        let (key, url) = ("finished.password_file", self.url.map(DriverUrl::new));
+        match (&url, &self.password_file) {
+            (_, None) => {}
+            (Some(url), Some(file)) => passwords.add(url.clone(), Password::file(key, file)?),
+            (None, Some(_)) => return refuse(key, "expected `finished.url` beside it"),
+        }
+        Ok(FinishedConfig {
+            keep: self.keep,
+            max_jobs: self.max_jobs,
+            url,
+        })
+    }
+}

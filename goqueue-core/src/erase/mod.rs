@@ -1,0 +1,187 @@
+//! Erases what is stored of the jobs, batches and workflows with a tag.
+//!
+//! Each part is deleted after the records that only it leads to, so a call that was interrupted can be repeated. Only finished
+//! jobs have an index of tags. Queues, dead letters and batches are read in full.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    attempts,
+    batch::{BatchId, head::Kind},
+    driver::{Inspect, InspectCapability, JobState, RunField, RunPosition, Selection},
+    error::Result,
+    finished::FinishedOutcome,
+    job::{Envelope, JobId, QueueName, check_tag},
+    outcome::outcome_key,
+    queue::Queue,
+    step,
+    store::{Pages, Write},
+};
+
+/// The number of items per call.
+const CHUNK: usize = 500;
+
+/// What [`Queue::erase`] has deleted, and what is still live.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Erased {
+    /// The number of dead letters that were deleted.
+    pub dead_letters: u64,
+    /// The number of finished jobs that were deleted.
+    pub finished_jobs: u64,
+    /// The number of batches that were deleted.
+    pub batches: u64,
+    /// The number of workflows that were deleted.
+    pub workflows: u64,
+    /// The jobs with the tag that wait or run, with their queues.
+    pub live_jobs: Vec<(QueueName, JobId)>,
+    /// The batches with the tag that have not ended, or whose jobs are still in a queue.
+    pub live_batches: Vec<BatchId>,
+    /// Likewise the workflows.
+    pub live_workflows: Vec<BatchId>,
+    /// Whether the queues were searched for live jobs. SQS cannot list them.
+    pub has_searched_queues: bool,
+}
+
+impl Erased {
+    /// Returns whether something with the tag is known to be left. Erase again when it has ended.
+    #[must_use]
+    pub fn has_live(&self) -> bool {
+        !(self.live_jobs.is_empty()
+            && self.live_batches.is_empty()
+            && self.live_workflows.is_empty())
+    }
+}
+
+fn has_tag(body: &[u8], tag: &str) -> bool {
+    Envelope::decode(body).is_ok_and(|job| job.tags.iter().any(|own| own == tag))
+}
+
+impl Queue {
+    /// Deletes the dead letters, finished jobs, and ended batches and workflows with a tag, and the results, errors and steps
+    /// of these jobs. What has not ended stays, and is reported. Safe to repeat.
+    ///
+    /// It reads all waiting jobs and dead letters, so it takes long with a large backlog.
+    ///
+    /// ```
+    /// # async fn example(queue: goqueue_core::Queue) -> goqueue_core::Result<()> {
+    /// let erased = queue.erase("customer:7").await?;
+    /// if erased.has_live() {
+    ///     println!("{} jobs have not ended yet", erased.live_jobs.len());
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// An invalid tag, [`Error::Unsupported`](crate::Error::Unsupported) if the backend cannot list dead letters, or the error
+    /// of a backend. Then a part may have been erased.
+    pub async fn erase(&self, tag: impl AsRef<str>) -> Result<Erased> {
+        let (tag, inspect) = (tag.as_ref(), self.inspect()?);
+        check_tag(tag)?;
+        let mut erased = Erased {
+            has_searched_queues: self.capabilities().inspect == InspectCapability::Full,
+            ..Erased::default()
+        };
+        // In the order in which jobs move, so that one which ends meanwhile is either reported or erased.
+        for name in inspect.queues().await? {
+            if erased.has_searched_queues {
+                let live = live_jobs(inspect, &name, tag).await?;
+                erased
+                    .live_jobs
+                    .extend(live.into_iter().map(|id| (name.clone(), id)));
+            }
+            erased.dead_letters += self.erase_dead_letters(inspect, &name, tag).await?;
+        }
+        if self.optional_store().is_some() {
+            // Workflows first, since the batches into which they fan out stay as long as they do.
+            (erased.workflows, erased.live_workflows) =
+                self.erase_batches(Kind::Workflow, tag).await?;
+            (erased.batches, erased.live_batches) = self.erase_batches(Kind::Batch, tag).await?;
+        }
+        if self.has_finished_store() {
+            let live = BTreeSet::from_iter(erased.live_jobs.iter().map(|(_, id)| *id));
+            erased.finished_jobs = self.erase_finished(tag, &live).await?;
+        }
+        Ok(erased)
+    }
+
+    async fn erase_dead_letters(
+        &self,
+        inspect: &dyn Inspect,
+        name: &QueueName,
+        tag: &str,
+    ) -> Result<u64> {
+        let (mut pages, mut found) = (Pages::of(CHUNK), Vec::new());
+        while let Some(letters) = pages.next(|page| inspect.dead_letters(name, page)).await? {
+            found.extend(
+                letters
+                    .iter()
+                    .filter(|one| has_tag(&one.body, tag))
+                    .map(|one| one.id),
+            );
+        }
+        let mut erased = 0;
+        for ids in found.chunks(CHUNK) {
+            self.erase_records(ids).await?;
+            erased += inspect
+                .delete_dead(name, Selection::Ids(ids.to_vec()))
+                .await?;
+        }
+        Ok(erased)
+    }
+
+    /// Also deletes the earlier attempts of live jobs.
+    async fn erase_finished(&self, tag: &str, live: &BTreeSet<JobId>) -> Result<u64> {
+        const ERASE: &str = "erase finished jobs";
+        let (store, mut ended) = (self.finished_store().await?, BTreeSet::new());
+        let mut before = RunPosition::new(RunPosition::MAX, 0);
+        loop {
+            let list = store.list_runs(Some((RunField::Tag, tag)), before, CHUNK);
+            let runs = self.within_deadline(ERASE, list).await?;
+            let Some(last) = runs.last() else {
+                return Ok(ended.len() as u64);
+            };
+            before = last.position;
+            let ends = runs
+                .iter()
+                .filter(|run| FinishedOutcome::of(&run.outcome).is_some());
+            let new = ends.map(|run| run.id).filter(|id| ended.insert(*id));
+            let ids = Vec::from_iter(new.filter(|id| !live.contains(id)));
+            self.erase_records(&ids).await?;
+            let positions = Vec::from_iter(runs.iter().map(|run| run.position));
+            self.within_deadline(ERASE, store.delete_runs(&positions))
+                .await?;
+        }
+    }
+
+    /// Deletes what the state store has of jobs that have ended.
+    async fn erase_records(&self, jobs: &[JobId]) -> Result<()> {
+        let Some(store) = self.optional_store() else {
+            return Ok(());
+        };
+        let jobs = Vec::from_iter(BTreeSet::from_iter(jobs.iter().copied()));
+        step::index::delete_all(store, &jobs).await?;
+        let keys = jobs
+            .iter()
+            .flat_map(|id| [outcome_key(*id), attempts::key(*id)]);
+        let deletions = Vec::from_iter(keys.map(Write::delete));
+        store.write(deletions).await.map(drop)
+    }
+}
+
+async fn live_jobs(inspect: &dyn Inspect, name: &QueueName, tag: &str) -> Result<BTreeSet<JobId>> {
+    use JobState::{Ready, Running, Scheduled};
+    let mut found = BTreeSet::new();
+    // A job that fails meanwhile goes from running to scheduled.
+    for state in [Running, Scheduled, Ready, Running] {
+        let mut pages = Pages::of(CHUNK);
+        while let Some(jobs) = pages.next(|page| inspect.peek(name, state, page)).await? {
+            found.extend(
+                jobs.iter()
+                    .filter(|job| has_tag(&job.body, tag))
+                    .map(|job| job.id),
+            );
+        }
+    }
+    Ok(found)
+}

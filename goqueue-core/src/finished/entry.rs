@@ -1,0 +1,255 @@
+//! A finished job, and how it is put together from its runs.
+
+use std::{fmt, str::FromStr};
+
+use bytes::Bytes;
+use serde_json::value::RawValue;
+
+use super::{LogLine, run::Details};
+use crate::{
+    codec::{Codecs, DecodeError, Encoded},
+    dead_letter::DeadReason,
+    driver::{RunPosition, StoredRun},
+    error::Error,
+    job::{Envelope, JobId, QueueName, membership::BatchId},
+    queue::{Enqueue, Queue},
+};
+
+/// How a job has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum FinishedOutcome {
+    /// The handler succeeded.
+    Succeeded,
+    /// The handler discarded the job.
+    Discarded,
+    /// The job was cancelled, replaced or purged, while it waited or ran.
+    Cancelled,
+    /// The job failed for good.
+    Dead,
+}
+
+impl FinishedOutcome {
+    /// All outcomes.
+    pub const ALL: &[Self] = &[
+        Self::Succeeded,
+        Self::Discarded,
+        Self::Cancelled,
+        Self::Dead,
+    ];
+
+    /// Returns the outcome as a label.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Succeeded => "succeeded",
+            Self::Discarded => "discarded",
+            Self::Cancelled => "cancelled",
+            Self::Dead => "dead",
+        }
+    }
+
+    pub(crate) fn of(label: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|one| one.as_str() == label)
+    }
+}
+
+impl fmt::Display for FinishedOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+impl FromStr for FinishedOutcome {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        Self::of(text).ok_or_else(|| Error::Invalid {
+            what: "outcome",
+            given: text.into(),
+            allowed: "`succeeded`, `discarded`, `cancelled` or `dead`",
+        })
+    }
+}
+
+/// One call of a job's handler. Times are in milliseconds since the Unix epoch, by the clock of its worker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FinishedAttempt {
+    /// The number of the attempt. A snooze repeats it, and it starts at 1 again when a dead letter is requeued.
+    pub attempt: u32,
+    /// Its outcome, as [`JobOutcome::as_str`](crate::JobOutcome::as_str) returns it.
+    pub outcome: String,
+    /// The host and the process id of the worker, as `HOST:PID`.
+    pub worker: String,
+    /// When the handler was called.
+    pub started_at: u64,
+    /// When it ended.
+    pub ended_at: u64,
+    /// The error of the handler.
+    pub error: Option<String>,
+    /// What the handler has logged, if the program has the layer `JobLogs`.
+    pub log: Vec<LogLine>,
+    /// The number of bytes that were cut from the log.
+    pub log_cut: u64,
+}
+
+/// A job that has ended. Times are in milliseconds since the Unix epoch.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FinishedJob {
+    /// The id.
+    pub id: JobId,
+    /// The name. Empty if the job could not be decoded.
+    pub name: String,
+    /// The queue.
+    pub queue: QueueName,
+    /// The tags.
+    pub tags: Vec<String>,
+    /// How it ended. For a dead letter that was requeued and has ended again, the later end.
+    pub outcome: FinishedOutcome,
+    /// Why it is dead.
+    pub reason: Option<DeadReason>,
+    /// The last error, or why it was discarded or cancelled.
+    pub error: Option<String>,
+    /// Its batch or workflow.
+    pub batch: Option<BatchId>,
+    /// When it was enqueued, unless it could not be decoded.
+    pub enqueued_at: Option<u64>,
+    /// When it ended.
+    pub ended_at: u64,
+    /// The last [`MAX_ATTEMPTS`](super::MAX_ATTEMPTS) attempts, the oldest first. An attempt whose worker was lost is missing.
+    pub attempts: Vec<FinishedAttempt>,
+    /// The first [`MAX_PAYLOAD`](super::MAX_PAYLOAD) bytes of the payload's JSON. `None` if it cannot be read.
+    pub payload: Option<String>,
+    /// The length of the whole payload, in bytes.
+    pub payload_size: u64,
+    /// The output of a job that has succeeded.
+    pub output: Option<Box<RawValue>>,
+    /// Why the payload or the output is missing although it is stored: above all, since this program lacks the key.
+    pub unreadable: Option<DecodeError>,
+    pub(super) position: RunPosition,
+    options: Option<Box<Envelope>>,
+    is_once: bool,
+}
+
+impl FinishedJob {
+    /// Returns whether only the beginning of the payload is kept.
+    #[must_use]
+    pub fn is_payload_cut(&self) -> bool {
+        let kept = self.payload.as_ref();
+        kept.is_some_and(|text| (text.len() as u64) < self.payload_size)
+    }
+
+    /// Returns whether [`Queue::enqueue_again`] has all it needs, above all the whole payload.
+    #[must_use]
+    pub fn can_run_again(&self) -> bool {
+        self.payload.is_some() && !self.is_payload_cut() && !self.is_once
+    }
+}
+
+impl Queue {
+    /// Returns a new job like a finished one, to await: with its name, queue, payload, tags, headers and options. It has a new
+    /// id, is due at once, and belongs to no batch or workflow. `None` unless the job
+    /// [can run again](FinishedJob::can_run_again).
+    #[must_use = "a job is enqueued when this is awaited"]
+    pub fn enqueue_again(&self, job: &FinishedJob) -> Option<Enqueue> {
+        let payload = job.payload.clone().filter(|_| job.can_run_again())?;
+        let payload = RawValue::from_string(payload).ok()?;
+        let mut template = match job.options.clone() {
+            Some(options) => Envelope {
+                payload,
+                ..*options
+            },
+            None => Envelope::new(job.id, &job.name, job.queue.clone(), payload),
+        };
+        (template.queue, template.tags) = (job.queue.clone(), job.tags.clone());
+        Some(self.enqueue_like(&template))
+    }
+}
+
+/// The runs of one job, in the order in which they were added.
+pub(super) struct Runs(Vec<(StoredRun, Details)>);
+
+impl Runs {
+    pub(super) fn new(mut runs: Vec<StoredRun>) -> Self {
+        runs.sort_unstable_by_key(|run| run.head.position.seq);
+        let mut all: Vec<(StoredRun, Details)> = Vec::with_capacity(runs.len());
+        for run in runs {
+            let details: Details = serde_json::from_str(&run.details).unwrap_or_default();
+            // A run is added again after a lost reply, and if its outcome has changed before it was settled.
+            all.retain(|(_, known)| known.run != details.run);
+            all.push((run, details));
+        }
+        Self(all)
+    }
+
+    pub(super) fn attempts(&self) -> Vec<FinishedAttempt> {
+        let attempt = |(run, details): &(StoredRun, Details)| {
+            Some(FinishedAttempt {
+                attempt: details.attempt?,
+                outcome: run.head.outcome.clone(),
+                worker: details.worker.clone(),
+                started_at: details.started_at?,
+                ended_at: run.head.position.ended_at,
+                error: details.error.clone(),
+                log: details.log.clone(),
+                log_cut: details.log_cut,
+            })
+        };
+        self.0.iter().filter_map(attempt).collect()
+    }
+
+    /// Returns the job, if one of the runs has ended it.
+    pub(super) fn into_job(self, codecs: &Codecs) -> Option<FinishedJob> {
+        let attempts = self.attempts();
+        // The next worker ends a job without running it if the last one was lost just before it could settle it.
+        let output = self
+            .0
+            .iter()
+            .rev()
+            .find_map(|(run, details)| Some((run.output.clone()?, details.output_is_encoded)));
+        let ends = self.0.into_iter().filter_map(|(run, details)| {
+            Some((FinishedOutcome::of(&run.head.outcome)?, run, details))
+        });
+        // By their start, since a worker that has lost its lease may add its run after that of the next one.
+        let (outcome, run, details) = ends.max_by_key(|(_, run, details)| {
+            details.started_at.unwrap_or(run.head.position.ended_at)
+        })?;
+        let mut unreadable = None;
+        let mut text = |(bytes, is_encoded): (Bytes, bool)| {
+            let text = String::from_utf8(bytes.into()).ok()?;
+            if !is_encoded {
+                return Some(text);
+            }
+            let decoded = codecs.decode_text(&Encoded::from(text));
+            decoded.map_err(|error| unreadable = Some(error)).ok()
+        };
+        let payload = run
+            .payload
+            .and_then(|bytes| text((bytes, details.payload_is_encoded)));
+        let output = output
+            .filter(|_| outcome == FinishedOutcome::Succeeded)
+            .and_then(text);
+        Some(FinishedJob {
+            id: run.head.id,
+            name: run.head.name,
+            queue: QueueName::new(run.head.queue).ok()?,
+            tags: run.tags,
+            outcome,
+            reason: details.reason.and_then(|reason| reason.parse().ok()),
+            error: details.error,
+            batch: details.batch,
+            enqueued_at: details.enqueued_at,
+            ended_at: run.head.position.ended_at,
+            attempts,
+            payload,
+            payload_size: details.payload_size,
+            unreadable,
+            output: output.and_then(|json| RawValue::from_string(json).ok()),
+            position: run.head.position,
+            options: details.options,
+            is_once: details.is_once,
+        })
+    }
+}

@@ -1,0 +1,39 @@
+//! Tells under which keys the payloads and outputs of finished jobs are stored.
+
+use super::{
+    MAX_ATTEMPTS,
+    query::{CHUNK, READ},
+    run::Details,
+};
+use crate::{codec::Encoded, driver::RunPosition, error::Result, queue::Queue};
+
+impl Queue {
+    /// Returns the labels of the encoded values of some runs before a position, and the position to continue at.
+    pub(crate) async fn labels_of_runs(
+        &self,
+        before: Option<RunPosition>,
+    ) -> Result<(Vec<String>, Option<RunPosition>)> {
+        let store = self.finished_store().await?;
+        let before = before.unwrap_or(RunPosition::new(RunPosition::MAX, 0));
+        let list = store.list_runs(None, before, CHUNK);
+        let heads = self.within_deadline(READ, list).await?;
+        let mut ids = Vec::from_iter(heads.iter().map(|run| run.id));
+        ids.sort_unstable();
+        ids.dedup();
+        let read = store.read_runs(&ids, MAX_ATTEMPTS);
+        let mut labels = Vec::new();
+        for run in self.within_deadline(READ, read).await? {
+            if !heads.contains(&run.head) {
+                continue;
+            }
+            let details: Details = serde_json::from_str(&run.details).unwrap_or_default();
+            let payload = run.payload.filter(|_| details.payload_is_encoded);
+            let output = run.output.filter(|_| details.output_is_encoded);
+            for bytes in payload.into_iter().chain(output) {
+                let encoded = Encoded::from(String::from_utf8_lossy(&bytes).into_owned());
+                labels.push(encoded.labels().to_owned());
+            }
+        }
+        Ok((labels, heads.last().map(|run| run.position)))
+    }
+}

@@ -1,0 +1,213 @@
+//! Follows each job of a worker, and has its run stored before the job is settled.
+//!
+//! This is the first recorder. So a caller that has waited for a result or a batch finds the finished jobs.
+
+use std::sync::{Arc, OnceLock};
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use serde::Serialize;
+use tokio::{sync::mpsc, time::timeout};
+
+use super::{
+    log::{POLLED, SharedLog},
+    run::{Details, Draft, storable},
+    trim::Trimmer,
+    writer::{PATIENCE, PER_CALL, Writer},
+};
+use crate::{
+    codec::StoredValue,
+    context::{Attachment, JobContext, RunningJob},
+    error::Result,
+    queue::Queue,
+    system::{now_millis, random_number},
+    telemetry::JobOutcome,
+    worker::{
+        Decision, Mode, Onward, Run, Shared,
+        hooks::{AtEnd, Background, BeforeRun, Check, Hooks, Recorder},
+    },
+};
+
+/// What is known of one delivery.
+#[derive(Debug, Default)]
+struct Trace {
+    started_at: OnceLock<u64>,
+    log: SharedLog,
+    output: Mutex<Option<StoredValue>>,
+    added: OnceLock<Added>,
+}
+
+/// The run as it was passed to the writer.
+#[derive(Debug)]
+struct Added {
+    number: u64,
+    run: u64,
+    outcome: JobOutcome,
+    ended_at: u64,
+}
+
+impl Attachment for Trace {
+    fn enter(&self) {
+        self.started_at.get_or_init(now_millis);
+        POLLED.with_borrow_mut(|logs| logs.push(Arc::clone(&self.log)));
+    }
+
+    fn leave(&self) {
+        POLLED.with_borrow_mut(Vec::pop);
+    }
+}
+
+impl JobContext {
+    /// Keeps an output for the finished job. One that cannot be kept is no error, since the job does not depend on it.
+    pub(crate) fn keep_output(&self, output: &impl Serialize) {
+        if let Some(trace) = self.running().attachments.get::<Trace>() {
+            *trace.output.lock() =
+                StoredValue::new(self.queue_handle().codecs(), "output", output).ok();
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct FinishedJobs {
+    queue: Queue,
+    worker: String,
+    writer: Writer,
+    trimmer: Trimmer,
+}
+
+impl FinishedJobs {
+    /// Adds the feature to the hooks of a worker, ahead of all others, if finished jobs are kept.
+    pub(crate) fn add_to(hooks: &mut Hooks, queue: &Queue) -> Result<()> {
+        let settings = &queue.config().finished;
+        let Some(keep) = settings.keep else {
+            return Ok(());
+        };
+        if !queue.has_finished_store() {
+            return Err(queue.no_finished_store());
+        }
+        let host = gethostname::gethostname();
+        let feature = Arc::new(Self {
+            queue: queue.clone(),
+            worker: format!("{}:{}", host.to_string_lossy(), std::process::id()),
+            writer: Writer::default(),
+            trimmer: Trimmer::new(keep, settings.max_jobs),
+        });
+        hooks.before_any_run.insert(0, feature.clone());
+        hooks.at_end.insert(0, feature.clone());
+        hooks.recorders.insert(0, feature.clone());
+        hooks.background.push(feature);
+        Ok(())
+    }
+
+    /// Passes a run to the writer, unless its handler was not called and the job goes on.
+    fn add(&self, run: &Run, trace: &Trace) {
+        let (running, outcome) = (&run.running, run.decision.outcome);
+        let started_at = trace.started_at.get().copied();
+        if run.is_surplus() || (started_at.is_none() && !outcome.is_final()) {
+            return;
+        }
+        let (token, ended_at) = match trace.added.get() {
+            Some(added) => (added.run, added.ended_at),
+            None => (random_number(), now_millis()),
+        };
+        let (log, log_cut) = trace.log.lock().lines();
+        let envelope = running.envelope().ok();
+        let draft = Draft {
+            id: running.lease().id,
+            queue: &running.lease().queue,
+            job: envelope.as_deref(),
+            outcome,
+            ended_at,
+            details: Details {
+                run: token,
+                attempt: Some(running.attempt()),
+                worker: self.worker.clone(),
+                started_at,
+                error: run.decision.error.as_deref().map(storable),
+                log,
+                log_cut,
+                ..Details::default()
+            },
+            output: trace.output.lock().take(),
+        };
+        let number = self
+            .writer
+            .add(&self.queue, draft.into_run(self.queue.codecs()));
+        trace.added.get_or_init(|| Added {
+            number,
+            run: token,
+            outcome,
+            ended_at,
+        });
+    }
+}
+
+fn added(job: &RunningJob) -> Option<&Added> {
+    job.attachments.get::<Trace>()?.added.get()
+}
+
+impl BeforeRun for FinishedJobs {
+    fn check<'a>(&'a self, _: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
+        job.running().attachments.get_or_default::<Trace>();
+        None
+    }
+
+    fn sees_plain_jobs(&self) -> bool {
+        true
+    }
+}
+
+impl AtEnd for FinishedJobs {
+    fn ended(&self, run: &Run) {
+        self.add(run, run.running.attachments.get_or_default());
+    }
+
+    /// Adds the runs that passed no recorder, and those to which a later recorder has given another end.
+    fn settled(&self, _: &Shared, runs: &[Run]) {
+        for run in runs {
+            let outcome = run.decision.outcome;
+            if added(&run.running)
+                .is_none_or(|added| outcome.is_final() && added.outcome != outcome)
+            {
+                self.ended(run);
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Recorder for FinishedJobs {
+    fn wants(&self, job: &RunningJob, _: &Decision) -> bool {
+        added(job).is_some()
+    }
+
+    async fn record(&self, _: &Shared, mut runs: mpsc::Receiver<Run>, onward: Onward<'_>) {
+        let mut group = Vec::new();
+        while runs.recv_many(&mut group, PER_CALL.0).await > 0 {
+            let numbers = group
+                .iter()
+                .filter_map(|run| Some(added(&run.running)?.number));
+            let last = numbers.max().unwrap_or_default();
+            self.writer.wait_for(last).await;
+            for run in group.drain(..) {
+                onward.send(run).await;
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Background for FinishedJobs {
+    async fn run(&self, shared: &Shared, mode: Mode) {
+        tokio::join!(
+            biased;
+            self.writer.run(shared, |runs| self.trimmer.note_stored(runs)),
+            shared.until_settled(self.trimmer.run(shared)),
+        );
+        // A program that only drains may never run for a minute.
+        if matches!(mode, Mode::Drain) {
+            let last = timeout(PATIENCE, self.trimmer.trim(&shared.patient));
+            shared.unless_aborted(last).await;
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Tags: texts by which jobs, batches and workflows are found and erased.
+
+use crate::error::{Error, Result};
+
+/// The maximum number of tags of a job, including those of its batch or workflow.
+pub const MAX_TAGS: usize = 8;
+/// The maximum length of a tag, in bytes.
+pub const MAX_TAG: usize = 128;
+
+pub(crate) fn is_tag(tag: &str) -> bool {
+    (1..=MAX_TAG).contains(&tag.len()) && !tag.chars().any(char::is_control)
+}
+
+pub(crate) fn check_tag(tag: &str) -> Result<()> {
+    if is_tag(tag) {
+        return Ok(());
+    }
+    Err(Error::Invalid {
+        what: "tag",
+        given: tag.into(),
+        allowed: "1 to 128 bytes without control characters",
+    })
+}
+
+/// Validates tags, and returns them sorted, each once.
+pub(crate) fn checked_tags(mut tags: Vec<String>) -> Result<Vec<String>> {
+    tags.iter().try_for_each(|tag| check_tag(tag))?;
+    tags.sort_unstable();
+    tags.dedup();
+    if tags.len() > MAX_TAGS {
+        return Err(Error::InvalidSetting {
+            setting: "tag",
+            given: format!("{} tags", tags.len()),
+            allowed: "at most 8, with those of the job's type, batch or workflow",
+        });
+    }
+    Ok(tags)
+}

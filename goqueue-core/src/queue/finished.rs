@@ -1,0 +1,103 @@
+//! How a queue reaches its store of finished jobs.
+
+use std::sync::{Arc, atomic::AtomicU64};
+
+use parking_lot::Mutex;
+use tokio::{sync::OnceCell, time::Instant};
+
+use super::Queue;
+use crate::{
+    config::Config,
+    driver::{Driver, FinishedStore},
+    error::{Error, Result},
+};
+
+/// What the handles of one backend share about finished jobs.
+#[derive(Debug, Default)]
+pub(crate) struct FinishedBackend {
+    /// The configuration of `finished.url`.
+    config: Option<Box<Config>>,
+    /// The other backend that keeps them, once it is connected.
+    other: OnceCell<Arc<dyn Driver>>,
+    /// The number of runs that were not stored.
+    pub(crate) missed: AtomicU64,
+    /// When a caller last failed to store a cancelled job.
+    pub(crate) failed_at: Mutex<Option<Instant>>,
+}
+
+impl FinishedBackend {
+    /// Connects to `finished.url`. If that backend is away, its first use does, so that it keeps no program from starting.
+    pub(super) async fn connect(config: &Config) -> Result<Arc<Self>> {
+        let url = config
+            .finished
+            .url
+            .clone()
+            .filter(|url| *url != config.driver);
+        let backend = Self {
+            config: url.map(|url| Box::new(config.clone().with_driver(url))),
+            ..Self::default()
+        };
+        match backend.other().await {
+            Err(error) if error.is_transient() => {
+                tracing::warn!(%error, "failed to connect to `finished.url`; going on without it for now");
+            }
+            connected => drop(connected?),
+        }
+        Ok(Arc::new(backend))
+    }
+
+    async fn other(&self) -> Result<Option<&dyn Driver>> {
+        if let Some(config) = &self.config {
+            let connect = || config.driver.connect(config);
+            self.other.get_or_try_init(connect).await?;
+        }
+        Ok(self.other.get().map(|driver| &**driver))
+    }
+
+    pub(super) async fn close(&self) -> Result<()> {
+        match self.other.get() {
+            Some(other) => other.close().await,
+            None => Ok(()),
+        }
+    }
+}
+
+impl Queue {
+    /// Returns a handle to the same backend that keeps finished jobs in another one, as `finished.url` does.
+    #[must_use]
+    pub fn with_finished(&self, driver: Arc<dyn Driver>) -> Self {
+        let mut inner = (*self.0).clone();
+        inner.finished = Arc::new(FinishedBackend {
+            other: driver.into(),
+            ..FinishedBackend::default()
+        });
+        Self::of(Arc::new(inner))
+    }
+
+    /// Returns whether there is a store for finished jobs, whether or not `finished.keep` is set.
+    #[must_use]
+    pub fn has_finished_store(&self) -> bool {
+        match self.0.finished.other.get() {
+            Some(other) => other.finished().is_some(),
+            None => self.0.finished.config.is_some() || self.0.driver.finished().is_some(),
+        }
+    }
+
+    pub(crate) fn finished_backend(&self) -> &FinishedBackend {
+        &self.0.finished
+    }
+
+    pub(crate) async fn finished_store(&self) -> Result<&dyn FinishedStore> {
+        let other = self.within_deadline("connect to `finished.url`", self.0.finished.other());
+        let driver = other.await?.unwrap_or(&*self.0.driver);
+        driver.finished().ok_or_else(|| self.no_finished_store())
+    }
+
+    pub(crate) fn no_finished_store(&self) -> Error {
+        let driver = self.0.finished.other.get().unwrap_or(&self.0.driver);
+        Error::Unsupported {
+            driver: driver.capabilities().driver,
+            capability: "finished jobs (set `finished.url` to a backend that keeps them)",
+        }
+    }
+}
