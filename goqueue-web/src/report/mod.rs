@@ -1,6 +1,7 @@
 //! What the command and the dashboard show: the same objects as JSON, and the same formats as text.
 
 pub mod batch;
+pub mod finished;
 pub mod history;
 pub mod human;
 pub mod job;
