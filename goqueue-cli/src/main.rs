@@ -34,7 +34,7 @@ fn main() -> ExitCode {
         args::Command::Stats(stats) if stats.takes_screen() => "off",
         _ if cli.global.verbose => "debug",
         // Logs each change, with its author.
-        args::Command::Web(_) => "warn,goqueue_web=info",
+        args::Command::Web(_) | args::Command::Serve(_) => "warn,goqueue_web=info",
         // Logs why it waits, and each duplicate that it drops.
         args::Command::Move(_) => "warn,goqueue_core::mover=info",
         _ => "warn",
@@ -46,11 +46,11 @@ fn main() -> ExitCode {
         .log_internal_errors(false)
         .with_ansi(output::style::has_colour(&std::io::stderr()))
         .init();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build();
-    let done = match runtime {
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    if !matches!(cli.command, args::Command::Serve(_)) {
+        runtime.worker_threads(2);
+    }
+    let done = match runtime.enable_all().build() {
         Ok(runtime) => runtime.block_on(commands::run(cli)),
         Err(error) => Err(failure::Failure::new(format!(
             "failed to start threads: {error}"

@@ -104,7 +104,12 @@ fn the_recipes_of_the_guide_are_those_that_are_tested() {
 fn links_within_the_repository_lead_somewhere() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let documents = pages().into_iter().map(|page| guides().join(page));
-    let others = ["README.md", "RELEASING.md", "SECURITY.md", "examples/README.md"];
+    let others = [
+        "README.md",
+        "RELEASING.md",
+        "SECURITY.md",
+        "examples/README.md",
+    ];
     for document in documents.chain(others.map(|path| root.join(path))) {
         let text = fs::read_to_string(&document).unwrap();
         let folder = document.parent().unwrap();

@@ -8,6 +8,7 @@ pub(crate) mod limit;
 pub(crate) mod log;
 pub(crate) mod moving;
 pub(crate) mod schedule;
+pub(crate) mod serve;
 pub(crate) mod signal;
 pub(crate) mod values;
 pub(crate) mod web;
@@ -78,6 +79,7 @@ pub(crate) enum Command {
     Stats(Stats),
     History(history::History),
     Web(web::Web),
+    Serve(serve::Serve),
     /// List the running workers with their load
     ///
     /// Workers report themselves every 15 seconds. A worker that was killed disappears after a minute.

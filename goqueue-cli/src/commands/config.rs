@@ -12,6 +12,8 @@ pub(super) fn check(global: &Global, output: Output) -> Result {
     if let Some(state) = goqueue::web::report::state_config(&config) {
         goqueue::driver::check(&state).map_err(|error| Failure::from(error).of_state())?;
     }
+    let unconnected = goqueue::Queue::new(goqueue::memory::MemoryDriver::new());
+    goqueue::serve::Server::check(&unconnected.with_config(config.clone()))?;
     let mut settings = config.settings();
     if global.driver.is_some() {
         for setting in settings

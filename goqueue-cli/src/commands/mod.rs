@@ -17,6 +17,7 @@ mod purge;
 mod queues;
 mod run_now;
 mod schedule;
+mod serve;
 mod show;
 mod stats;
 mod waits;
@@ -57,6 +58,7 @@ pub(crate) async fn run(cli: Cli) -> Result {
                     | Command::Pause(_)
                     | Command::Limit(Limit::Set(_))
                     | Command::Web(_)
+                    | Command::Serve(_)
             );
             backend::check_exists(global, may_create)?;
             let backend = Backend::connect(global).await?;
@@ -73,6 +75,7 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
         Command::Stats(args) => stats::run(backend, &args).await,
         Command::History(args) => history::run(backend, &args).await,
         Command::Web(args) => web::run(backend, args).await,
+        Command::Serve(args) => serve::run(backend, &args).await,
         Command::Workers(output) => workers::run(backend, output).await,
         Command::Peek(args) => peek::run(backend, &args).await,
         Command::Enqueue(args) => enqueue::run(backend, args).await,

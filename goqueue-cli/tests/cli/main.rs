@@ -35,6 +35,8 @@ mod run_now;
 mod schedules;
 mod schema;
 mod secrets;
+#[cfg(unix)]
+mod serve;
 mod settings;
 mod sqs;
 #[cfg(target_os = "linux")]

@@ -3,8 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use goqueue::{
-    Config, memory::MemoryConfig, mysql::MysqlConfig, postgres::PostgresConfig, redis::RedisConfig,
-    sqlite::SqliteConfig, sqs::SqsConfig,
+    Config, Queue,
+    memory::{MemoryConfig, MemoryDriver},
+    mysql::MysqlConfig,
+    postgres::PostgresConfig,
+    redis::RedisConfig,
+    serve::Server,
+    sqlite::SqliteConfig,
+    sqs::SqsConfig,
 };
 
 const PAGE: &str = include_str!("../../../docs/src/settings.md");
@@ -38,6 +44,7 @@ struct Loaded {
 
 fn load(file: &str) -> goqueue::Result<Loaded> {
     let config = Config::from_toml(file)?;
+    Server::check(&Queue::new(MemoryDriver::new()).with_config(config.clone()))?;
     Ok(Loaded {
         runtime: format!("{config:?}"),
         memory: config.driver_table("memory")?,
@@ -79,8 +86,6 @@ fn the_table_has_exactly_the_keys_that_are_accepted() {
             add_accepted(&name, &mut accepted);
         }
     }
-    // The runtime keeps these two tables unread.
-    accepted.retain(|key| !["serve", "forward"].contains(&key.as_str()));
     let documented: BTreeSet<_> = documented().into_keys().map(str::to_owned).collect();
     let missing: Vec<_> = accepted.difference(&documented).collect();
     let unknown: Vec<_> = documented.difference(&accepted).collect();

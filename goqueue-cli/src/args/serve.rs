@@ -1,0 +1,20 @@
+//! The HTTP server.
+
+use std::net::SocketAddr;
+
+use clap::Args;
+
+/// Serve the HTTP API, probes and the dashboard, and forward jobs to HTTP endpoints
+///
+/// The tables `[serve]` and `[forward.NAME]` of the configuration have its settings. It needs tokens to listen on more than
+/// loopback.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  goqueue serve
+  goqueue serve --driver sqlite://jobs.db --listen 127.0.0.1:9000
+  GOQUEUE_SERVE__TOKENS__ADMIN=/run/secrets/admin goqueue serve --listen 0.0.0.0:8080")]
+pub(crate) struct Serve {
+    /// Address and port, instead of `serve.listen` or 127.0.0.1:8080; port 0 chooses a free one
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) listen: Option<SocketAddr>,
+}
