@@ -34,6 +34,8 @@ pub(super) struct Content {
     timeout_ms: Option<u64>,
     ordering_key: Option<String>,
     unique_key: Option<String>,
+    #[schema(required = false)]
+    tags: Vec<String>,
     headers: BTreeMap<String, String>,
     payload: Value,
     /// Why the job or its payload cannot be decoded.
@@ -83,6 +85,10 @@ pub(super) struct Job {
     errors: Vec<FailedAttempt>,
     /// The steps and waits of a job that is live or dead.
     steps: Vec<Step>,
+    group: Option<String>,
+    /// Why a waiting job is not running. Each has a `reason`, such as `paused`, and the fields of that reason.
+    #[schema(required = false)]
+    reasons: Vec<Value>,
 }
 
 #[derive(ToSchema)]
@@ -212,6 +218,8 @@ pub(super) struct Batch {
     id: String,
     name: String,
     key: Option<String>,
+    #[schema(required = false)]
+    tags: Vec<String>,
     /// `running`, `succeeded`, `failed`, `cancelled` or `expired`.
     state: String,
     /// Whether its creator has not stored all jobs.
