@@ -271,7 +271,7 @@ impl World {
     }
 
     async fn run_empty(self: &Arc<Self>) {
-        let (began, mut longest, mut idle_jumps) = (self.now(), JUMPS.0, 0);
+        let (mut last_report, mut longest, mut idle_jumps) = (self.now(), JUMPS.0, 0);
         loop {
             let reported = self.reported();
             if self.host.is_real() {
@@ -280,14 +280,14 @@ impl World {
                 return;
             }
             if self.reported() > reported {
-                (longest, idle_jumps) = (JUMPS.0, 0);
+                (last_report, longest, idle_jumps) = (self.now(), JUMPS.0, 0);
             }
             let jobs = self.all_live_jobs().await;
             if jobs == 0 && (!self.host.is_real() || self.has_all_ended().await) {
                 return;
             }
-            if idle_jumps > LAST_JOBS.0 || (self.host.is_real() && self.now() - began > LAST_JOBS.1)
-            {
+            let is_stuck = self.host.is_real() && self.now() - last_report > LAST_JOBS.1;
+            if idle_jumps > LAST_JOBS.0 || is_stuck {
                 if jobs > 0 {
                     self.observer()
                         .report("jobs stay", format!("{jobs} jobs never leave their queue"));
