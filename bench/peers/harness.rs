@@ -20,6 +20,8 @@ use tokio::{
 
 /// The number of jobs that a worker runs at a time.
 pub(crate) const CONCURRENCY: usize = 100;
+/// Ends the name of a queue whose worker may lease more jobs than it runs.
+pub(crate) const WITH_PREFETCH: &str = " with prefetch";
 /// The number of jobs per bulk call.
 const BULK: usize = 1_000;
 /// The number of bulk calls per second of a steady load.
@@ -53,6 +55,18 @@ pub(crate) struct Task {
     /// The size of a payload, in bytes of JSON.
     pub(crate) payload: usize,
     pub(crate) measure: Measure,
+}
+
+impl Task {
+    /// Returns how many jobs a worker fetches at a time: `most` if it may prefetch, and otherwise as many as it runs.
+    #[allow(dead_code, reason = "some workers have no such setting")]
+    pub(crate) fn fetch_size(&self, most: usize) -> usize {
+        if self.queue.ends_with(WITH_PREFETCH) {
+            most
+        } else {
+            CONCURRENCY
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use goqueue::Queue;
 
 use crate::{
-    contest::Place,
+    contest::{Field, Place},
     sample::{Failure, Sample},
 };
 
@@ -51,7 +51,7 @@ pub(crate) struct Backend<B> {
     pub(crate) queue: Queue,
     pub(crate) baseline: B,
     pub(crate) place: Place,
-    pub(crate) with_peers: bool,
+    pub(crate) field: Field,
 }
 
 /// A plain loop with the fewest statements that a queue with leases needs.

@@ -15,13 +15,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     backend::is_in,
-    report::{self, Runs},
+    report::{self, Figure, Runs, Target},
+    sample::{RoundSize, SAMPLES},
 };
 
 /// The number of pending acks per consumer.
 const UNDER_WAY: usize = 4_000;
-/// The number of messages in the latency measurement.
-const TIMED: usize = 200;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 type Outcome<T = ()> = Result<T, Failure>;
@@ -31,7 +30,7 @@ type Outcome<T = ()> = Result<T, Failure>;
 pub(crate) enum Part {
     /// Publishing 1 and 100 messages per call, compared with bare inserts
     Publish,
-    /// Consuming by partitions and subscribers, compared with bare statements
+    /// Consuming by partitions and subscribers
     Consume,
     /// Discovering partitions
     Discovery,
@@ -166,71 +165,40 @@ async fn bare_inserts(place: &mut Place, messages: usize, batch: usize) -> Outco
 async fn publish(log: &Log, messages: usize, batch: usize, partitions: usize) -> Outcome<Duration> {
     let since = Instant::now();
     for first in (0..messages).step_by(batch) {
-        let batch = (first..first + batch).map(|n| message(n, partitions));
+        let batch = (first..messages.min(first + batch)).map(|n| message(n, partitions));
         log.publish("bench", batch).await?;
     }
     Ok(since.elapsed())
 }
 
-async fn consuming(url: &str, messages: usize, rounds: usize) -> Outcome {
-    for (partitions, subscribers) in [(1, 1), (8, 1), (8, 4), (64, 1), (64, 4)] {
-        let (mut bare, mut own) = (Runs::default(), Runs::default());
-        for _ in 0..rounds {
-            let mut place = Place::new(url).await?;
-            publish(&place.log, messages, 100, partitions).await?;
-            bare.add_rate(
-                messages,
-                bare_reads(&mut place, messages, partitions).await?,
-            );
-            own.add_rate(messages, consume(&place, messages, subscribers).await?);
-            place.drop().await?;
-        }
-        let target = (partitions == 8 && subscribers == 1).then_some(20_000.0);
-        report::rate(
-            &format!("consume, {partitions} partitions, {subscribers} subscribers"),
-            &own,
-            target,
-        );
-        println!(
-            "{:<44} {:>11.2}",
-            "  of bare SELECT and DELETE by 100",
-            own.median() / bare.median()
-        );
-    }
-    Ok(())
-}
+/// The partitions and subscribers of each measurement of consuming.
+const SHAPES: [(usize, usize); 5] = [(1, 1), (8, 1), (8, 4), (64, 1), (64, 4)];
 
-/// Runs the minimum work of a consumer: read 100 messages, record their delivery, and delete that record,
-/// each in a transaction.
-async fn bare_reads(place: &mut Place, messages: usize, partitions: usize) -> Outcome<Duration> {
-    let since = Instant::now();
-    for first in (0..messages.div_ceil(partitions)).step_by(100) {
-        for partition in 0..partitions {
-            let which = format!(
-                "topic = 'bench' AND partition_key = 'partition-{partition}' AND `offset` > {first} \
-                 AND `offset` <= {}",
-                first + 100
-            );
-            sqlx::raw_sql(AssertSqlSafe(format!(
-                "SELECT * FROM goqueue_queue_messages WHERE {which}"
-            )))
-            .fetch_all(&mut place.bare)
-            .await?;
-            execute(
-                &mut place.bare,
-                &format!(
-                    "INSERT INTO goqueue_queue_delivery_state SELECT topic, partition_key, 'bare', \
-                     `offset`, 1, 1, 1, 1, NULL FROM goqueue_queue_messages WHERE {which}"
-                ),
-            )
-            .await?;
-            let delete = format!(
-                "DELETE FROM goqueue_queue_delivery_state WHERE {which} AND consumer_group = 'bare'"
-            );
-            execute(&mut place.bare, &delete).await?;
+async fn consuming(url: &str, messages: usize, rounds: usize) -> Outcome {
+    let (mut runs, mut size) = (SHAPES.map(|_| Runs::default()), RoundSize::new(messages));
+    for _ in 0..rounds {
+        for ((partitions, subscribers), runs) in SHAPES.into_iter().zip(&mut runs) {
+            loop {
+                let (place, messages) = (Place::new(url).await?, size.jobs());
+                publish(&place.log, messages, 1_000, partitions).await?;
+                let took = consume(&place, messages, subscribers).await?;
+                place.drop().await?;
+                if size.was_enough(messages as f64 / took.as_secs_f64()) {
+                    break runs.add_rate(messages, took);
+                }
+            }
         }
     }
-    Ok(since.elapsed())
+    for ((partitions, subscribers), runs) in SHAPES.into_iter().zip(&runs) {
+        let target = (partitions == 8 && subscribers == 1).then_some(20_000.0);
+        let name = format!("consume, {partitions} partitions, {subscribers} subscribers");
+        report::rate(&name, runs, target);
+    }
+    let [_, one, four, many, _] = runs.map(|runs| runs.median());
+    let least = Target::AtLeast;
+    Figure::with_target("consume, 4 subscribers", "x one", four / one, least(0.9));
+    Figure::with_target("consume, 64 partitions", "x 8", many / one, least(0.8));
+    Ok(())
 }
 
 fn config(subscriber: usize) -> SubscriptionConfig {
@@ -332,7 +300,7 @@ async fn latency(url: &str) -> Outcome {
         delivery.ack().await?;
     }
     let mut times = Vec::new();
-    for n in 1..=TIMED {
+    for n in 1..=SAMPLES {
         // Avoid publishing in step with the polls.
         sleep(Duration::from_millis(17 * (n as u64 % 13) + 5)).await;
         let since = Instant::now();

@@ -182,10 +182,9 @@ struct How {
     /// The number of rounds; the result is their median
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Skip the other queues
-    #[arg(long)]
-    no_peers: bool,
-    /// Deprecated and ignored: the other queues get as many jobs as goqueue
+    #[command(flatten)]
+    field: contest::Field,
+    /// Deprecated and ignored: each queue gets as many jobs as fill a round
     #[arg(long = "peer-jobs", hide = true)]
     _peer_jobs: Option<usize>,
 }
@@ -245,7 +244,7 @@ async fn run(what: What) -> Result<(), Failure> {
     println!("{}\n", process::machine());
     let figures = match what {
         What::Redis { jobs, only, how } => {
-            let redis = Redis::start(!how.no_peers).await?;
+            let redis = Redis::start(how.field.clone()).await?;
             redis::run(&redis, how.amount(jobs), &only).await?
         }
         What::Mysql {
@@ -254,11 +253,11 @@ async fn run(what: What) -> Result<(), Failure> {
             only,
             how,
         } => {
-            let mysql = Mysql::start(server, !how.no_peers).await?;
+            let mysql = Mysql::start(server, how.field.clone()).await?;
             sql::run(&mysql, how.amount(jobs), &only).await?
         }
         What::Postgres { jobs, only, how } => {
-            let postgres = Postgres::start(!how.no_peers).await?;
+            let postgres = Postgres::start(how.field.clone()).await?;
             postgres::run(&postgres, how.amount(jobs), &only).await?
         }
         What::Batches(options) => batches::run(options).await?,
@@ -266,7 +265,7 @@ async fn run(what: What) -> Result<(), Failure> {
         What::Waits(options) => waits::run(options).await?,
         What::Limits(options) => limits::run(options).await?,
         What::Sqlite { jobs, only, how } => {
-            let sqlite = Sqlite::start(!how.no_peers).await?;
+            let sqlite = Sqlite::start(how.field.clone()).await?;
             sql::run(&sqlite, how.amount(jobs), &only).await?
         }
         What::Sqs { jobs } => sqs::run(jobs).await?,

@@ -9,6 +9,36 @@ use crate::process::{self, cpu_time_of};
 /// The error type of the benchmarks.
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
+/// The shortest round that counts.
+pub(crate) const ROUND: Duration = Duration::from_secs(2);
+/// The fewest times of which a latency is the median.
+pub(crate) const SAMPLES: usize = 500;
+
+/// The number of jobs in a round. It grows until they take [`ROUND`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RoundSize(usize);
+
+impl RoundSize {
+    pub(crate) fn new(first: usize) -> Self {
+        Self(first.max(1))
+    }
+
+    pub(crate) fn jobs(self) -> usize {
+        self.0
+    }
+
+    /// Returns whether the round was long enough at this rate. If not, it has to be repeated with more jobs.
+    pub(crate) fn was_enough(&mut self, rate: f64) -> bool {
+        let needed = rate * ROUND.as_secs_f64();
+        let is_enough = self.0 as f64 >= needed;
+        if !is_enough {
+            // With room for a faster round, and bounded since a very short round says little.
+            self.0 = ((needed * 1.3) as usize).clamp(self.0 + 1, self.0 * 100);
+        }
+        is_enough
+    }
+}
+
 /// A number of jobs, with their duration and processor time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sample {

@@ -7,40 +7,64 @@ pub(crate) mod open_transaction;
 mod ours;
 mod place;
 pub(crate) mod programs;
+mod rows;
+mod turn;
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, path::PathBuf};
 
+pub(crate) use self::{ours::contend, place::Place, rows::Timed};
 use self::{
-    harness::{Measure, Task},
-    programs::Running,
+    rows::{Row, Terms},
+    turn::Contender,
 };
-pub(crate) use self::{ours::contend, place::Place};
 use crate::{
-    backend::{Amount, Backend, Baseline},
+    backend::{Amount, Backend, Baseline, is_in},
     report::{self, Figure, Target},
-    sample::{Failure, percentile},
+    sample::{Failure, ROUND, percentile},
 };
 
 const BASELINE: &str = "baseline";
-const CALLERS: usize = 64;
-/// The number of jobs per round of a pick-up measurement.
-const PICK_UPS: usize = 21;
-
-const ONE_CALLER: &str = "enqueue, one caller";
-const MANY_CALLERS: &str = "enqueue, 64 callers";
-const BULK: &str = "enqueue, 1,000 per call";
-const DRAIN: &str = "drain";
-const PICK_UP: &str = "pick-up";
-const IN_TRANSACTION: &str = "pick-up from a transaction";
+const OTHER_BUILD: &str = "the other build";
 
 /// The targets for one caller, many callers, bulk calls and the drain.
 pub(crate) type Targets = [&'static [Target]; 4];
 
-struct Contest<'a, B> {
-    backend: &'a Backend<B>,
-    amount: Amount,
-    /// The results of the rounds, by contender and row.
-    results: BTreeMap<(&'static str, &'static str), Vec<f64>>,
+/// Who takes part in a contest, and what is timed.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct Field {
+    /// Skip the other queues
+    #[arg(long)]
+    no_peers: bool,
+    /// Compare only with these queues, or with `baseline`
+    #[arg(long, value_delimiter = ',')]
+    peers: Vec<String>,
+    /// Also compare with another build of this program, to see what a change has cost
+    #[arg(long, value_name = "PROGRAM")]
+    beside: Option<PathBuf>,
+    /// What to time; all by default
+    #[arg(long, value_delimiter = ',')]
+    rows: Vec<Timed>,
+}
+
+/// A cell of a row: the column, and the name that the contender's program knows.
+type Entry = (&'static str, String);
+
+impl Field {
+    /// Returns the contenders of a row, beginning with goqueue.
+    fn entries(&self, place: Place, row: Row) -> Vec<Entry> {
+        let is_chosen = |name: &str| self.peers.is_empty() || self.peers.iter().any(|p| p == name);
+        let mut entries = vec![(ours::PLAIN, row.ours().to_owned())];
+        if self.beside.is_some() {
+            entries.push((OTHER_BUILD, row.ours().into()));
+        }
+        if row.has_baseline() && is_chosen(BASELINE) {
+            entries.push((BASELINE, BASELINE.into()));
+        }
+        let peers = place.peers().iter();
+        let peers = peers.filter(|peer| !self.no_peers && is_chosen(peer));
+        entries.extend(peers.filter_map(|&peer| Some((peer, row.peer(peer)?))));
+        entries
+    }
 }
 
 /// Runs the contest of a backend. A contender that fails is reported, and takes no further turn.
@@ -52,182 +76,76 @@ pub(crate) async fn run(
     if amount.jobs < 100 || amount.rounds == 0 {
         return Err("expected at least 100 jobs and 1 round".into());
     }
-    let place = backend.place;
-    let peers = place.peers().iter().filter(|_| backend.with_peers);
-    let mut turns = vec![(BASELINE, None)];
-    for &name in ours::ALL.iter().chain(peers) {
-        turns.push((name, Some(programs::program(name).await?)));
-    }
-    let mut contest = Contest {
-        backend,
-        amount,
-        results: BTreeMap::new(),
-    };
-    report::note(&format!(
-        "{}. Jobs per round: {} by one caller, {} by 64 callers, {} in bulk and drained, {PICK_UPS} picked up.",
-        place.version(&backend.url).await?,
-        report::count(contest.each(1)),
-        report::count(contest.each(CALLERS) * CALLERS),
-        report::count(amount.jobs),
-    ));
-    let mut failed = Vec::new();
-    for round in 1..=amount.rounds {
-        for (name, program) in &turns {
-            if failed.contains(name) {
-                continue;
+    let (place, field) = (backend.place, &backend.field);
+    let rows = Vec::from_iter(Row::all(place).filter(|row| is_in(row.timed, &field.rows)));
+    let mut contenders = BTreeMap::<Entry, Contender>::new();
+    for row in &rows {
+        for (column, queue) in field.entries(place, *row) {
+            let contender = contenders.entry((column, queue.clone())).or_default();
+            if contender.measures.is_empty() {
+                contender.program = match column {
+                    BASELINE => None,
+                    OTHER_BUILD => field.beside.clone(),
+                    _ => Some(programs::program(column).await?),
+                };
+                contender.queue = queue;
             }
+            contender.measures.insert(row.timed);
+        }
+    }
+    report::note(&format!(
+        "{}. Each round lasts at least {ROUND:?}, or has {} pick-ups.",
+        place.version(&backend.url).await?,
+        turn::pick_ups(amount),
+    ));
+    let mut turns = Vec::from_iter(contenders.iter_mut());
+    for round in 1..=amount.rounds {
+        for ((column, name), contender) in turns.iter_mut().filter(|(_, one)| !one.has_failed) {
             let start = tokio::time::Instant::now();
-            let url = place.empty(&backend.url).await?;
-            let turn = match program {
-                Some(program) => contest.turn(name, program, &url).await,
-                None => contest.baseline().await,
-            };
-            println!("round {round}, {name}: {:.1?}", start.elapsed());
+            let turn = contender.turn(backend, amount).await;
+            println!("round {round}, {column} as {name}: {:.1?}", start.elapsed());
             if let Err(error) = turn {
                 report::failure(&format!("{name} failed in round {round}: {error}."));
-                failed.push(*name);
+                contender.has_failed = true;
             }
         }
         // Each round starts with another contender, because each turn affects the next one.
-        turns.rotate_left(1);
+        let by = turns.len().min(1);
+        turns.rotate_left(by);
     }
     place.empty(&backend.url).await?;
-    Ok(contest.figures(targets))
+    let figure = |row: &Row| figure(*row, &field.entries(place, *row), &contenders, targets);
+    Ok(rows.iter().filter_map(figure).collect())
 }
 
-impl<B: Baseline> Contest<'_, B> {
-    /// Returns the number of jobs per caller. Single calls are slow, so they get fewer jobs than bulk calls.
-    fn each(&self, callers: usize) -> usize {
-        let share = if callers == 1 { 25 } else { 6 };
-        self.amount.jobs.div_ceil(share * callers)
-    }
-
-    async fn turn(&mut self, name: &'static str, program: &Path, url: &str) -> Result<(), Failure> {
-        let (place, Amount { jobs, payload, .. }) = (self.backend.place, self.amount);
-        let mut steps = Vec::new();
-        let mut backlog = jobs + 1;
-        for (row, callers) in [(ONE_CALLER, 1), (MANY_CALLERS, CALLERS)] {
-            let each = self.each(callers);
-            steps.push((Measure::Enqueue { callers, each }, vec![row]));
-            backlog += callers * (each + 1);
+/// Returns and prints the result of a row, unless goqueue has none.
+fn figure(
+    row: Row,
+    entries: &[Entry],
+    contenders: &BTreeMap<Entry, Contender>,
+    targets: Targets,
+) -> Option<Figure> {
+    let rounds = |entry| contenders.get(entry)?.results.get(&row.timed);
+    let (ours, others) = entries.split_first()?;
+    let own = rounds(ours)?;
+    let mut figure = Figure::plain(row.title, row.unit(), percentile(own, 0.5));
+    (figure.low, figure.high) = (percentile(own, 0.0), percentile(own, 1.0));
+    for entry in others {
+        match (entry.0, rounds(entry).map(|all| percentile(all, 0.5))) {
+            (BASELINE, median) => figure.baseline = median,
+            (peer, median) => figure.peers.extend(median.map(|m| (peer.to_owned(), m))),
         }
-        steps.push((Measure::Bulk { jobs }, vec![BULK]));
-        let mut rows = vec![DRAIN];
-        if matches!(name, ours::PREFETCH | ours::TRACKED) {
-            // Only their drains are reported.
-            steps = vec![(Measure::Bulk { jobs: backlog - 1 }, vec![BULK])];
-        } else {
-            rows.push(PICK_UP);
-            rows.extend((place == Place::Postgres).then_some(IN_TRANSACTION));
-        }
-        let samples = |row| if rows.contains(&row) { PICK_UPS } else { 0 };
-        let work = Measure::Work {
-            backlog,
-            jobs,
-            pick_ups: samples(PICK_UP),
-            transactions: samples(IN_TRANSACTION),
-        };
-        steps.push((work, rows));
-
-        for (measure, rows) in steps {
-            let _apart = rows.contains(&ONE_CALLER).then(|| place.apart());
-            if rows.contains(&DRAIN) {
-                place.analyze(url).await?;
-            }
-            let task = Task {
-                queue: name.into(),
-                url: url.into(),
-                payload,
-                measure,
-            };
-            let mut running = Running::start(program, &task)?;
-            for row in rows {
-                let value = running.answer().await;
-                self.add(name, row, value.map_err(|error| format!("{row}: {error}"))?);
-            }
-            running.child.kill().await?;
-        }
-        Ok(())
     }
-
-    async fn baseline(&mut self) -> Result<(), Failure> {
-        let (backend, Amount { jobs, payload, .. }) = (self.backend, self.amount);
-        let bare = &backend.baseline;
-        for (row, callers) in [(ONE_CALLER, 1), (MANY_CALLERS, CALLERS)] {
-            let _apart = (callers == 1).then(|| backend.place.apart());
-            bare.enqueue(callers, callers, payload).await?;
-            let jobs = callers * self.each(callers);
-            self.add(
-                BASELINE,
-                row,
-                bare.enqueue(callers, jobs, payload).await?.rate(),
-            );
+    figure.judge(match (row.terms, row.timed) {
+        (Terms::Equal, Timed::PickUp) => &[Target::TimesPeer("BullMQ", 1.0)],
+        (Terms::Equal, Timed::InTransaction) | (Terms::OutcomesKept, _) => {
+            &[Target::TimesPeer("River", 1.0)]
         }
-        bare.empty().await?;
-        self.add(BASELINE, BULK, bare.bulk(jobs, payload).await?.rate());
-        backend.place.analyze(&backend.url).await?;
-        self.add(BASELINE, DRAIN, bare.drain().await?.rate());
-        bare.empty().await
-    }
-
-    fn add(&mut self, name: &'static str, row: &'static str, value: f64) {
-        self.results.entry((name, row)).or_default().push(value);
-    }
-
-    /// Returns and prints the results.
-    fn figures(&self, [one_caller, many_callers, bulk, drain]: Targets) -> Vec<Figure> {
-        let rows: [(_, _, _, _, &[Target]); 8] = [
-            (ONE_CALLER, ours::PLAIN, ONE_CALLER, "jobs/s", one_caller),
-            (
-                MANY_CALLERS,
-                ours::PLAIN,
-                MANY_CALLERS,
-                "jobs/s",
-                many_callers,
-            ),
-            (BULK, ours::PLAIN, BULK, "jobs/s", bulk),
-            (DRAIN, ours::PLAIN, DRAIN, "jobs/s", drain),
-            (
-                "drain with prefetch",
-                ours::PREFETCH,
-                DRAIN,
-                "jobs/s",
-                &[Target::TimesPeer("graphile_worker", 1.2)],
-            ),
-            (
-                "drain, outcomes kept",
-                ours::TRACKED,
-                DRAIN,
-                "jobs/s",
-                &[Target::TimesPeer("River", 1.0)],
-            ),
-            (PICK_UP, ours::PLAIN, PICK_UP, "ms", &[]),
-            (
-                IN_TRANSACTION,
-                ours::PLAIN,
-                IN_TRANSACTION,
-                "ms",
-                &[Target::TimesPeer("River", 1.0)],
-            ),
-        ];
-        let mut figures = Vec::new();
-        for (title, ours, row, unit, targets) in rows {
-            let Some(rounds) = self.results.get(&(ours, row)) else {
-                continue;
-            };
-            let median = |name| Some(percentile(self.results.get(&(name, row))?, 0.5));
-            let mut figure = Figure::plain(title, unit, percentile(rounds, 0.5));
-            (figure.low, figure.high) = (percentile(rounds, 0.0), percentile(rounds, 1.0));
-            figure.baseline = median(BASELINE).filter(|_| ours == ours::PLAIN);
-            let peers = self.backend.place.peers().iter();
-            figure.peers = peers
-                .filter(|peer| ours != ours::TRACKED || place::keeps_finished_jobs(peer))
-                .filter_map(|&peer| Some((peer.to_owned(), median(peer)?)))
-                .collect();
-            figure.judge(targets);
-            report::print(&figure);
-            figures.push(figure);
-        }
-        figures
-    }
+        (Terms::Equal, timed) => targets[timed as usize],
+        (Terms::Best, _) => &[Target::TimesPeer("graphile_worker", 1.4)],
+        (Terms::NoDisk, _) => &[Target::TimesPeer("effectum", 1.0)],
+    });
+    figure.judge(&[Target::TimesPeer(OTHER_BUILD, 0.95)]);
+    report::print(&figure);
+    Some(figure)
 }

@@ -11,7 +11,7 @@ use super::harness::{self, CONCURRENCY, Contender, Outcome, Task};
 pub(super) const PLAIN: &str = "goqueue";
 pub(super) const PREFETCH: &str = "goqueue with prefetch";
 pub(super) const TRACKED: &str = "goqueue with tracked jobs";
-pub(super) const ALL: [&str; 3] = [PLAIN, PREFETCH, TRACKED];
+pub(super) const NO_DISK: &str = "goqueue without waits for the disk";
 
 #[derive(Serialize, Deserialize, Job)]
 #[job(name = "noop")]
@@ -39,12 +39,21 @@ pub(crate) fn contend() -> Outcome {
     harness::main(harness::measure::<Ours>)
 }
 
+async fn connect(task: &Task) -> Outcome<Queue> {
+    let config = Config::from_toml(match task.queue.as_str() {
+        PREFETCH => "worker.prefetch = 2000",
+        NO_DISK => "sqlite.synchronous = 'normal'",
+        _ => "",
+    })?;
+    Ok(Queue::connect(&config.with_driver(task.url.as_str())).await?)
+}
+
 impl Contender for Ours {
     async fn open(task: &Task) -> Outcome<Self> {
         let pool = PgPoolOptions::new().test_before_acquire(false);
         let is_postgres = task.url.starts_with("postgres");
         Ok(Self {
-            queue: Queue::connect_url(&task.url).await?,
+            queue: connect(task).await?,
             is_tracked: task.queue == TRACKED,
             postgres: is_postgres
                 .then(|| pool.connect_lazy(&task.url))
@@ -53,11 +62,7 @@ impl Contender for Ours {
     }
 
     async fn start(&self, task: &Task) -> Outcome {
-        let config = match task.queue.as_str() {
-            PREFETCH => Config::from_toml("worker.prefetch = 1000")?,
-            _ => Config::default(),
-        };
-        let queue = Queue::connect(&config.with_driver(task.url.as_str())).await?;
+        let queue = connect(task).await?;
         let worker = Worker::builder(&queue).concurrency(CONCURRENCY).build()?;
         let running = worker.run_until(std::future::pending::<()>());
         tokio::spawn(async { harness::stopped(running.await) });

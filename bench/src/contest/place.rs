@@ -14,11 +14,6 @@ pub(crate) enum Place {
     Sqlite,
 }
 
-/// Returns whether a peer keeps finished jobs, as goqueue keeps the outcomes of tracked jobs.
-pub(super) fn keeps_finished_jobs(peer: &str) -> bool {
-    !matches!(peer, "BullMQ" | "graphile_worker" | "rsmq_async")
-}
-
 impl Place {
     pub(super) fn peers(self) -> &'static [&'static str] {
         match self {

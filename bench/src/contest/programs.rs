@@ -29,7 +29,7 @@ pub(crate) const PACKAGES: [&str; 3] = ["common", "mysql", "effectum"];
 /// Returns the program that runs a queue, and builds it if necessary.
 pub(super) async fn program(queue: &str) -> Result<PathBuf, Failure> {
     match queue {
-        _ if ours::ALL.contains(&queue) => Ok(env::current_exe()?),
+        _ if queue.starts_with(ours::PLAIN) => Ok(env::current_exe()?),
         "apalis-mysql" => build("mysql").await,
         "effectum" => build("effectum").await,
         _ => build("common").await,
@@ -76,6 +76,13 @@ impl Running {
         let output = child.stdout.take().ok_or("no standard output")?;
         let output = BufReader::new(output).lines();
         Ok(Self { child, output })
+    }
+
+    /// Returns the first answer, and ends the process.
+    pub(super) async fn only_answer(mut self) -> Result<f64, Failure> {
+        let answer = self.answer().await?;
+        self.child.kill().await?;
+        Ok(answer)
     }
 
     pub(super) async fn answer(&mut self) -> Result<f64, Failure> {

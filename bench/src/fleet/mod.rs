@@ -16,11 +16,9 @@ use crate::{
     backend::is_in,
     measures::{BULK, batches},
     report::{self, Figure, Target},
-    sample::{Failure, percentile},
+    sample::{Failure, ROUND, percentile},
 };
 
-/// The shortest timed round.
-const ROUND: Duration = Duration::from_secs(2);
 /// The time for workers to connect and subscribe.
 const START: Duration = Duration::from_secs(1);
 /// By this time a worker has also reported itself.

@@ -7,7 +7,7 @@ use goqueue::Queue;
 use self::bare::Bare;
 use crate::{
     backend::Backend,
-    contest::Place,
+    contest::{Field, Place},
     report::Target,
     sample::Failure,
     servers::{self, ServerKind},
@@ -17,14 +17,14 @@ use crate::{
 pub(crate) type Mysql = Backend<Bare>;
 
 impl Mysql {
-    pub(crate) async fn start(kind: ServerKind, with_peers: bool) -> Result<Self, Failure> {
+    pub(crate) async fn start(kind: ServerKind, field: Field) -> Result<Self, Failure> {
         let url = servers::mysql(kind).await?;
         Ok(Self {
             queue: Queue::connect_url(&url).await?,
             baseline: Bare::connect(&url).await?,
             url,
             place: Place::Mysql,
-            with_peers,
+            field,
         })
     }
 }

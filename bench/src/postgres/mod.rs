@@ -7,7 +7,7 @@ use goqueue::Queue;
 use self::bare::Bare;
 use crate::{
     backend::{Amount, Backend, Baseline, Part, is_in},
-    contest::Place,
+    contest::{Field, Place},
     measures::{self, CONCURRENCY},
     report::{Figure, Target},
     sample::{Failure, Sample, percentile},
@@ -21,14 +21,14 @@ const DEAD_ROWS: usize = 200_000;
 pub(crate) type Postgres = Backend<Bare>;
 
 impl Postgres {
-    pub(crate) async fn start(with_peers: bool) -> Result<Self, Failure> {
+    pub(crate) async fn start(field: Field) -> Result<Self, Failure> {
         let url = servers::postgres().await?;
         Ok(Self {
             queue: Queue::connect_url(&url).await?,
             baseline: Bare::connect(&url).await?,
             url,
             place: Place::Postgres,
-            with_peers,
+            field,
         })
     }
 

@@ -11,7 +11,7 @@ use self::bare::Bare;
 use crate::{
     backend::{Amount, Backend, Baseline, Part, is_in},
     child,
-    contest::{self, Place},
+    contest::{self, Field, Place},
     measures::{self, CONCURRENCY, REST, SHORT_REST},
     report::{self, Figure, Target},
     sample::{Failure, Watch, percentile},
@@ -34,14 +34,14 @@ const TARGETS: contest::Targets = [
 pub(crate) type Redis = Backend<Bare>;
 
 impl Redis {
-    pub(crate) async fn start(with_peers: bool) -> Result<Self, Failure> {
+    pub(crate) async fn start(field: Field) -> Result<Self, Failure> {
         let (url, server) = servers::redis().await?;
         Ok(Self {
             queue: Queue::connect_url(&url).await?,
             baseline: Bare::connect(&url, server).await?,
             url,
             place: Place::Redis { pid: server },
-            with_peers,
+            field,
         })
     }
 }

@@ -9,7 +9,7 @@ use goqueue::Queue;
 use self::bare::Bare;
 use crate::{
     backend::{Backend, Baseline},
-    contest::Place,
+    contest::{Field, Place},
     measures::BULK,
     report::Target,
     sample::{Failure, Sample},
@@ -20,7 +20,7 @@ use crate::{
 pub(crate) type Sqlite = Backend<Bare>;
 
 impl Sqlite {
-    pub(crate) async fn start(with_peers: bool) -> Result<Self, Failure> {
+    pub(crate) async fn start(field: Field) -> Result<Self, Failure> {
         // Not in the directory for temporary files, which may be in memory.
         let folder = servers::target()?.join("bench-sqlite");
         if folder.exists() {
@@ -34,7 +34,7 @@ impl Sqlite {
             baseline: Bare::open(&file)?,
             url,
             place: Place::Sqlite,
-            with_peers,
+            field,
         })
     }
 }

@@ -43,7 +43,7 @@ impl Contender for Postgres {
         let pool = pools::postgres(&task.url).await?;
         PostgresStorage::setup(&pool).await?;
         let config = apalis_postgres::Config::default().queue("default");
-        Ok(PostgresStorage::new(&pool).with_config(config.batch_size(1_000)))
+        Ok(PostgresStorage::new(&pool).with_config(config.batch_size(task.fetch_size(1_000))))
     }
 
     async fn start(&self, task: &Task) -> Outcome {

@@ -1,4 +1,4 @@
-//! graphile_worker with two local queues and batched completions.
+//! graphile_worker with local queues and batched completions.
 
 use std::time::Duration;
 
@@ -30,11 +30,13 @@ pub(crate) struct Graphile {
 }
 
 async fn worker(task: &Task) -> Outcome<Worker> {
-    let local = LocalQueueConfig::default().with_size(1_000);
+    let size = task.fetch_size(1_000);
+    let queues = if size > CONCURRENCY { 2 } else { 1 };
+    let local = LocalQueueConfig::default().with_size(size);
     let options = WorkerOptions::default()
         .pg_pool(pools::postgres(&task.url).await?)
         .concurrency(CONCURRENCY)
-        .local_queue(local.with_queue_count(2))
+        .local_queue(local.with_queue_count(queues))
         .complete_job_batch_delay(Duration::from_millis(5))
         .listen_os_shutdown_signals(false)
         .define_job::<Noop>();

@@ -10,7 +10,7 @@ mod pools;
 mod river;
 mod rsmq;
 
-use harness::{Outcome, measure};
+use harness::{Outcome, WITH_PREFETCH, measure};
 use serde::{Deserialize, Serialize};
 
 /// The payload of every peer.
@@ -27,14 +27,16 @@ impl Noop {
 }
 
 fn main() -> Outcome {
-    harness::main(async |task| match task.queue.as_str() {
-        "apalis-postgres" => measure::<apalis::Postgres>(task).await,
-        "apalis-redis" => measure::<apalis::Redis>(task).await,
-        "awa" => measure::<awa::Awa>(task).await,
-        "BullMQ" => measure::<bullmq::Bullmq>(task).await,
-        "graphile_worker" => measure::<graphile::Graphile>(task).await,
-        "River" => measure::<river::River>(task).await,
-        "rsmq_async" => measure::<rsmq_async::Rsmq>(task).await,
-        other => Err(format!("there is no peer `{other}`").into()),
-    })
+    harness::main(
+        async |task| match task.queue.trim_end_matches(WITH_PREFETCH) {
+            "apalis-postgres" => measure::<apalis::Postgres>(task).await,
+            "apalis-redis" => measure::<apalis::Redis>(task).await,
+            "awa" => measure::<awa::Awa>(task).await,
+            "BullMQ" => measure::<bullmq::Bullmq>(task).await,
+            "graphile_worker" => measure::<graphile::Graphile>(task).await,
+            "River" => measure::<river::River>(task).await,
+            "rsmq_async" => measure::<rsmq_async::Rsmq>(task).await,
+            other => Err(format!("there is no peer `{other}`").into()),
+        },
+    )
 }

@@ -26,7 +26,7 @@ impl Contender for Storage {
         MySqlStorage::setup(&pool).await?;
         let poll = IntervalStrategy::new(Duration::from_millis(10));
         let config = Config::new("bench")
-            .set_buffer_size(1_000)
+            .set_buffer_size(task.fetch_size(1_000))
             .with_poll_interval(StrategyBuilder::new().apply(poll).build());
         Ok(MySqlStorage::new_with_config(&pool, &config))
     }

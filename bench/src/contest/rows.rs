@@ -1,0 +1,117 @@
+//! The rows of a contest, and who competes in each with which settings.
+
+use super::{Place, harness::WITH_PREFETCH, ours};
+
+/// What is timed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+pub(crate) enum Timed {
+    /// Enqueueing by one caller
+    OneCaller,
+    /// Enqueueing by 64 callers
+    ManyCallers,
+    /// Enqueueing 1,000 jobs per call
+    Bulk,
+    /// Running a backlog
+    Drain,
+    /// The time from enqueue to handler
+    PickUp,
+    /// The same for a job in a transaction
+    InTransaction,
+}
+
+/// The terms on which queues are compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Terms {
+    /// Each worker leases 100 jobs, and commits to an SQL database wait for the disk.
+    Equal,
+    /// Each worker leases as many jobs as suits it best.
+    Best,
+    /// As `Equal`, and the outcome of each job is stored.
+    OutcomesKept,
+    /// As `Equal`, but commits do not wait for the disk.
+    NoDisk,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Row {
+    pub(super) title: &'static str,
+    pub(super) timed: Timed,
+    pub(super) terms: Terms,
+}
+
+const fn row(title: &'static str, timed: Timed, terms: Terms) -> Row {
+    Row {
+        title,
+        timed,
+        terms,
+    }
+}
+
+const ROWS: [Row; 11] = [
+    row("enqueue, one caller", Timed::OneCaller, Terms::Equal),
+    row("enqueue, 64 callers", Timed::ManyCallers, Terms::Equal),
+    row("enqueue, 1,000 per call", Timed::Bulk, Terms::Equal),
+    row("drain", Timed::Drain, Terms::Equal),
+    row("drain with prefetch", Timed::Drain, Terms::Best),
+    row("drain, outcomes kept", Timed::Drain, Terms::OutcomesKept),
+    row("pick-up", Timed::PickUp, Terms::Equal),
+    row(
+        "pick-up from a transaction",
+        Timed::InTransaction,
+        Terms::Equal,
+    ),
+    row(
+        "no wait for the disk: enqueue, 1,000 per call",
+        Timed::Bulk,
+        Terms::NoDisk,
+    ),
+    row("no wait for the disk: drain", Timed::Drain, Terms::NoDisk),
+    row(
+        "no wait for the disk: pick-up",
+        Timed::PickUp,
+        Terms::NoDisk,
+    ),
+];
+
+impl Row {
+    pub(super) fn all(place: Place) -> impl Iterator<Item = Self> {
+        ROWS.into_iter().filter(move |row| {
+            (row.timed != Timed::InTransaction || place == Place::Postgres)
+                && (row.terms != Terms::NoDisk || place == Place::Sqlite)
+        })
+    }
+
+    pub(super) fn unit(self) -> &'static str {
+        if self.timed < Timed::PickUp {
+            "jobs/s"
+        } else {
+            "ms"
+        }
+    }
+
+    pub(super) fn has_baseline(self) -> bool {
+        self.terms == Terms::Equal && self.timed < Timed::PickUp
+    }
+
+    /// Returns the name under which goqueue competes.
+    pub(super) fn ours(self) -> &'static str {
+        match self.terms {
+            Terms::Equal => ours::PLAIN,
+            Terms::Best => ours::PREFETCH,
+            Terms::OutcomesKept => ours::TRACKED,
+            Terms::NoDisk => ours::NO_DISK,
+        }
+    }
+
+    /// Returns the name under which a peer competes, or `None` if it cannot meet the terms.
+    pub(super) fn peer(self, peer: &str) -> Option<String> {
+        let can_prefetch = matches!(peer, "graphile_worker" | "apalis-postgres" | "apalis-mysql");
+        let keeps_outcomes = !matches!(peer, "BullMQ" | "graphile_worker" | "rsmq_async");
+        match self.terms {
+            terms if (terms == Terms::NoDisk) != (peer == "effectum") => None,
+            Terms::OutcomesKept if !keeps_outcomes => None,
+            Terms::Best if can_prefetch => Some(format!("{peer}{WITH_PREFETCH}")),
+            _ => Some(peer.into()),
+        }
+    }
+}
