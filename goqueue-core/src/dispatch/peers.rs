@@ -20,6 +20,9 @@ use crate::{job::QueueName, system};
 const MAX_PEERS: usize = 1_024;
 /// The most marks that are remembered.
 const MAX_MARKS: usize = 16;
+/// The least time of a step for each process. A server sends the notification and the notice to one after the other, and
+/// PostgreSQL wakes a process of its own for each.
+const FAN_OUT: Duration = Duration::from_micros(400);
 
 /// Tells other processes that a queue was empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,9 +138,18 @@ impl Peers {
         })
     }
 
+    /// Returns how long this process leaves a job to others. A step of zero stays zero.
+    pub(super) fn patience(&self, step: Duration) -> Duration {
+        if step.is_zero() {
+            return step;
+        }
+        let fan_out = FAN_OUT * u32::try_from(self.others.len()).unwrap_or(u32::MAX);
+        step.max(fan_out) * self.steps()
+    }
+
     /// Returns for how many steps this process leaves a job to others: none for the first one, one for the second, two for
     /// the next 4, three for the next 16, and four for the rest.
-    pub(super) fn steps(&self) -> u32 {
+    fn steps(&self) -> u32 {
         let is_ahead = self.is_ahead();
         match self.others.iter().filter(|id| is_ahead(**id)).count() {
             0 => 0,

@@ -64,7 +64,7 @@ pub(super) struct Empty {
 impl Entry {
     /// Returns when this process reacts to something that all processes learn at `since`.
     fn reacts_at(&self, since: Option<Instant>, step: Duration) -> Option<Instant> {
-        since.map(|since| since + step * self.peers.steps())
+        since.map(|since| since + self.peers.patience(step))
     }
 
     fn needs_claim(&self, now: Instant, step: Duration) -> bool {
@@ -74,8 +74,8 @@ impl Entry {
     fn ask(&mut self, now: Instant, step: Duration) -> Question {
         let due_at = self.due_at.take_if(|at| *at <= now);
         if let Some(since) = self.notified_at.take().or(due_at) {
-            let steps = self.peers.steps();
-            self.is_late |= steps > 0 && since + step * steps <= now;
+            let patience = self.peers.patience(step);
+            self.is_late |= !patience.is_zero() && since + patience <= now;
             self.is_awaited = true;
             self.version += 1;
         }
