@@ -96,7 +96,7 @@ impl Inspect for PostgresDriver {
         let mut changed = 0;
         for chunk in ids.chunks(CHUNK) {
             let ids: Vec<String> = chunk.iter().map(JobId::to_string).collect();
-            let change = || rare(sql!("run_now")).bind(queue.as_str()).bind(&ids);
+            let change = || sqlx::query(sql!("run_now")).bind(queue.as_str()).bind(&ids);
             changed += self.connections().rows("run jobs now", change).await?.len() as u64;
             self.wake([queue]);
         }

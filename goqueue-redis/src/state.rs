@@ -57,7 +57,6 @@ impl StateStore for RedisDriver {
     }
 
     async fn write(&self, writes: Vec<RecordWrite>) -> Result<Vec<WriteOutcome>> {
-        self.0.list_lasting(&writes).await?;
         let mode = if self.0.hides_expiries().await {
             "hide"
         } else {
@@ -75,10 +74,15 @@ impl StateStore for RedisDriver {
                 command.arg(after.unwrap_or_default());
             }
         };
-        let are_done: Vec<Vec<bool>> = self
-            .0
-            .run_on_records(&STATE_WRITE, &writes, |write| &write.key, mode, add_args)
-            .await?;
+        let are_done = match self.0.list_and_write(&writes, mode, add_args).await? {
+            Some(is_done) => vec![is_done],
+            None => {
+                self.0.list_lasting(&writes).await?;
+                self.0
+                    .run_on_records(&STATE_WRITE, &writes, |write| &write.key, mode, add_args)
+                    .await?
+            }
+        };
         let outcome = |is_done| match is_done {
             true => WriteOutcome::Done,
             false => WriteOutcome::Conflict,
@@ -265,12 +269,40 @@ impl Inner {
         read.await.map(drop)
     }
 
+    /// Lists and writes a single record with one call. Returns `None` if that is not possible.
+    async fn list_and_write(
+        &self,
+        writes: &[RecordWrite],
+        mode: &str,
+        add_args: impl Fn(&mut Cmd, &RecordWrite),
+    ) -> Result<Option<Vec<bool>>> {
+        let write = match writes {
+            [write] if is_lasting(write) && !self.is_sharded() => write,
+            _ => return Ok(None),
+        };
+        let keys = [
+            self.record_key(&write.key),
+            self.lasting_key(write.key.kind),
+        ];
+        let mut command = STATE_WRITE.on_keys(keys.into());
+        add_args(command.arg(mode), write);
+        command.arg(&write.key.id);
+        let run = self.connection.run("write records", &STATE_WRITE, &command);
+        match run.await {
+            Err(error) if is_cross_slot(&error) => {
+                self.has_shards.store(true, Ordering::Relaxed);
+                Ok(None)
+            }
+            reply => reply.map(Some),
+        }
+    }
+
     /// Adds records that never expire to the lists of their kinds. These are in other slots of a cluster. The records
     /// follow, so that none is missing in its list.
     async fn list_lasting(&self, writes: &[RecordWrite]) -> Result<()> {
         let lasting: Vec<_> = writes
             .iter()
-            .filter(|write| write.record.is_some() && write.expires_in.is_none())
+            .filter(|write| is_lasting(write))
             .map(|write| &write.key)
             .collect();
         let calls = lasting.chunk_by(|a, b| a.kind == b.kind).map(async |keys| {
@@ -348,6 +380,10 @@ struct Stored {
     record: Record,
     expires: bool,
     has_hidden_expiry: bool,
+}
+
+fn is_lasting(write: &RecordWrite) -> bool {
+    write.record.is_some() && write.expires_in.is_none()
 }
 
 /// Encodes the record of a write. The script sets when it wakes.

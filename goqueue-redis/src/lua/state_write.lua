@@ -3,6 +3,7 @@
 -- ARGV: `hide` if the server must not know of expiries. Then for each key the version that the record must have (`*` for
 -- any, nothing if there must be no record), the new record (nothing to delete it), and the milliseconds until it wakes and
 -- until it expires (nothing for never).
+-- A further key and a further argument name a list, and an id to add to it.
 -- Returns for each key whether the record is now as written.
 local hides = ARGV[1] == 'hide'
 
@@ -41,8 +42,16 @@ local function create(key, expected, record, wakes, expires)
   return reply and not reply.err
 end
 
+local count = math.floor((#ARGV - 1) / 4)
+if KEYS[count + 1] then
+  -- As in state_list.lua, for a server that is out of memory.
+  redis.call('ZREM', KEYS[count + 1], '')
+  redis.call('ZADD', KEYS[count + 1], 0, ARGV[#ARGV])
+end
+
 local outcomes = {}
-for i, key in ipairs(KEYS) do
+for i = 1, count do
+  local key = KEYS[i]
   local expected, record, wakes, expires = unpack(ARGV, i * 4 - 2, i * 4 + 1)
   expires = expires ~= '' and tonumber(expires) < LASTING and expires
   outcomes[i] = create(key, expected, record, wakes, expires) or write(key, expected, record, wakes, expires)
