@@ -27,7 +27,7 @@ use crate::{
     queue::Queue,
 };
 
-use records::Scope;
+use records::{Calls, Scope};
 use report::Reasons;
 pub use report::{Left, MoveReport};
 
@@ -63,6 +63,7 @@ pub struct Mover {
     report: Mutex<MoveReport>,
     /// Whether source and target have the same state store.
     shares_state: AtomicBool,
+    calls: Mutex<Calls>,
     stop: CancellationToken,
 }
 
@@ -79,6 +80,7 @@ impl Mover {
             on_progress: Box::new(|_| {}),
             report: Mutex::default(),
             shares_state: AtomicBool::new(false),
+            calls: Mutex::default(),
             stop: CancellationToken::new(),
         }
     }

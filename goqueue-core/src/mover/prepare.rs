@@ -11,11 +11,13 @@ use serde_json::Value;
 use super::{Mode, Mover};
 use crate::{
     driver::{ExportedJob, Feature, NewJob, UniqueCapability, UniqueKey},
-    job::{BATCH, CODEC, Envelope, GROUP, Route, TRACKED, check_key},
+    job::{BATCH, CHILD, CODEC, Envelope, GROUP, Route, TRACKED, check_key},
     system::now_millis,
 };
 
 const RECEIPT: &str = "goqueue.moved:";
+/// Why a parent or a child stays.
+const CALL_STAYS: &str = "a parent and its child only move together with all queues";
 
 fn is_receipt(unique: &UniqueKey) -> bool {
     unique.key.starts_with(RECEIPT)
@@ -102,6 +104,9 @@ impl Mover {
         let can = self.target.capabilities();
         let unsupported = |what| Err(self.target.unsupported(what).to_string());
         self.check_body(&job.body)?;
+        if self.calls.lock().parents.contains(&job.id) {
+            return Err(CALL_STAYS.into());
+        }
         if let Some(limit) = can.delay.max.filter(|limit| job.delay > *limit) {
             return Err(format!("delayed beyond the target's limit of {limit:?}"));
         }
@@ -139,9 +144,15 @@ impl Mover {
                 .check_routing(&job)
                 .map_err(|error| error.to_string())?;
         }
-        if !self.shares_state.load(Relaxed)
-            && let Some(word) = Needs::of(body).unknown()
-        {
+        if self.shares_state.load(Relaxed) {
+            return Ok(());
+        }
+        let mut needs = Needs::of(body);
+        if needs.requires.iter().any(|word| word == CHILD) && !self.calls.lock().do_move {
+            return Err(CALL_STAYS.into());
+        }
+        needs.requires.retain(|word| word != CHILD);
+        if let Some(word) = needs.unknown() {
             return Err(format!(
                 "requires `{word}`, whose records do not move: set `state.url` of the target to the store of the source"
             ));

@@ -11,7 +11,7 @@ use super::{Mover, batches::Batches};
 use crate::{
     driver::{RecordKey, RecordWrite, WriteCondition},
     error::{Error, Result},
-    job::{Envelope, QueueName},
+    job::{Envelope, JobId, QueueName},
     once::RECEIPT,
     schedule::run_time,
     store::{Pages, Store, Write},
@@ -36,6 +36,15 @@ impl Scope {
     pub(super) fn has(&self, queue: &str) -> bool {
         self.is_whole || self.queues.iter().any(|one| one.as_str() == queue)
     }
+}
+
+/// What becomes of the jobs that call children. A parent and its child must end up with the same store.
+#[derive(Default)]
+pub(super) struct Calls {
+    /// Whether all queues move, and the records of calls with them.
+    pub(super) do_move: bool,
+    /// Otherwise, the parents that stay with their children.
+    pub(super) parents: BTreeSet<JobId>,
 }
 
 /// What a move does with a record.
@@ -68,7 +77,7 @@ fn classify(write: &RecordWrite, scope: &Scope) -> Class {
         "worker" | "dispute" | "suspect" | "mover" | "moveprobe" | "moved" | "limits" => false,
         // These do not name their queue, and expire.
         "step" | "attempts" | "requeued" | "signal" | RECEIPT => true,
-        "steps" | "waiter" | "caller" => json(write)["queue"]
+        "steps" | "waiter" => json(write)["queue"]
             .as_str()
             .is_none_or(|queue| scope.has(queue)),
         "job" => {
@@ -95,6 +104,7 @@ impl Mover {
             return Ok(());
         }
         let limits = self.carry_limits(scope).await?;
+        self.calls.lock().do_move = scope.is_whole;
         let (mut pages, mut batches) = (Pages::of(PAGE), Batches::default());
         while !pages.is_done() {
             if self.stop.is_cancelled() {
@@ -102,6 +112,7 @@ impl Mover {
             }
             let records = match pages.next(|page| source.scan(page)).await {
                 Err(error @ Error::Unsupported { .. }) => {
+                    self.calls.lock().do_move = false;
                     self.not_carried(format!(
                         "pauses, holds, steps, results, batches and schedules: {error}"
                     ));
@@ -112,6 +123,10 @@ impl Mover {
             let (mut copied, mut of_batches, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
             let mut schedules = Vec::new();
             for mut write in records {
+                if write.key.kind == "caller" && !scope.is_whole {
+                    let parent = serde_json::from_value::<JobId>(json(&write)["job"].take());
+                    self.calls.lock().parents.extend(parent);
+                }
                 match classify(&write, scope) {
                     _ if !seen.insert(write.key.clone()) => {}
                     Class::Stays => {}

@@ -272,3 +272,28 @@ async fn a_later_job_reads_the_outputs_of_a_fan_out() {
     }
     assert_eq!(stage.records().await, [""; 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_parent_and_its_child_move_together_or_not_at_all() {
+    for queues in [&["default", "idle"][..], &["default"], &["idle"]] {
+        let code = async |run: Run| {
+            if run.role == "parent" {
+                let child = run.cx.queue_handle().enqueue(role("child")).queue("idle");
+                run.cx.call::<()>("child", child).await?;
+            }
+            run.note(&run.role);
+            Ok(())
+        };
+        let [source, target] = [Stage::new(code), Stage::new(code)];
+        source.start("parent").await;
+        let mover = goqueue_core::mover::Mover::new(&source.queue, &target.queue);
+        let report = mover.queues(queues.to_vec()).run().await.unwrap();
+        let is_whole = queues.len() == 2;
+        assert_eq!(report.jobs, if is_whole { 2 } else { 0 }, "{queues:?}");
+        assert_eq!(report.left.is_empty(), is_whole);
+        let home = if is_whole { target } else { source };
+        let worker = home.worker().queue("default", 1).queue("idle", 1);
+        home.test.drain_with(worker).await.unwrap();
+        assert_eq!(home.notes(), ["child", "parent"], "{queues:?}");
+    }
+}
