@@ -39,6 +39,8 @@ const PAGE: usize = 100;
 const PAGE_PAUSE: Duration = Duration::from_millis(50);
 /// The ready jobs are included if the oldest has waited this long.
 const STALLED: Duration = Duration::from_secs(24 * 3600);
+/// How often a job is checked again whose key is free. While one job replaces another, none has the key.
+const RECHECKS: u8 = 10;
 const REVIEW: &str = "review waiting jobs";
 
 #[derive(Debug)]
@@ -47,6 +49,7 @@ struct Waiting {
     id: JobId,
     /// `None` if it cannot be decoded.
     envelope: Option<Arc<Envelope>>,
+    rechecks: u8,
 }
 
 /// The jobs that this worker has put back into their queues since the last check.
@@ -62,13 +65,18 @@ impl Returned {
         if outcome.is_final() || outcome == JobOutcome::LeaseLost {
             return;
         }
+        self.push(Waiting {
+            queue: lease.queue.clone(),
+            id: lease.id,
+            envelope: run.running.envelope().ok(),
+            rechecks: RECHECKS,
+        });
+    }
+
+    fn push(&self, job: Waiting) {
         let mut jobs = self.jobs.lock();
         if jobs.len() < MAX_RETURNED {
-            jobs.push(Waiting {
-                queue: lease.queue.clone(),
-                id: lease.id,
-                envelope: run.running.envelope().ok(),
-            });
+            jobs.push(job);
             self.added.notify_one();
         }
     }
@@ -108,6 +116,7 @@ async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiti
         queue,
         id,
         envelope,
+        rechecks,
     }) = jobs.last()
     {
         let is_replaced = async || match envelope {
@@ -126,6 +135,18 @@ async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiti
             && let Removal::Removed(_) = shared.queue.job(queue.as_str(), *id).remove(queue).await?
         {
             tracing::info!(job = %id, %queue, "removed a waiting job that was cancelled or replaced");
+        } else if let Some(job) = envelope.as_deref().filter(|_| *rechecks > 0)
+            && shared
+                .patient
+                .within_deadline(REVIEW, shared.queue.has_lost_key(job))
+                .await?
+        {
+            controls.returned.push(Waiting {
+                queue: queue.clone(),
+                id: *id,
+                envelope: envelope.clone(),
+                rechecks: rechecks - 1,
+            });
         }
         jobs.pop();
     }
@@ -225,6 +246,7 @@ async fn pass_in(
                 })
         };
         let waiting = |info: JobInfo| Waiting {
+            rechecks: 0,
             queue: queue.clone(),
             id: info.id,
             envelope: Envelope::decode(&info.body).ok().map(Arc::new),

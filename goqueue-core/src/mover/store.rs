@@ -45,7 +45,8 @@ impl Mover {
             let (mut outcomes, _) = self.store_jobs(std::slice::from_ref(job), attempts).await?;
             outcome = outcomes.remove(0);
         }
-        if matches!(outcome, PushOutcome::Stored) {
+        // Also if a later job has taken the key in between.
+        if !matches!(outcome, PushOutcome::Refused(_)) {
             for id in replaced {
                 self.target
                     .job(job.queue.as_str(), id)

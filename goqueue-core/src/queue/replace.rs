@@ -141,6 +141,17 @@ impl Queue {
         Ok(new.is_some_and(|new| Envelope::decode(&new.body).is_ok_and(|new| new.is_debounced)))
     }
 
+    /// Returns whether a job that can be replaced no longer has its unique key, even if no other job has it.
+    pub(crate) async fn has_lost_key(&self, job: &Envelope) -> Result<bool> {
+        let routing = self.driver().routing_for(Feature::Replace);
+        match (routing.filter(|_| job.is_debounced), &job.unique_key) {
+            (Some(routing), Some(key)) => {
+                Ok(routing.key_holder(&job.queue, key).await? != Some(job.id))
+            }
+            _ => Ok(false),
+        }
+    }
+
     /// Returns the other job that has the unique key of this one.
     async fn successor(&self, job: &Envelope) -> Result<Option<JobId>> {
         match (self.driver().routing_for(Feature::Replace), &job.unique_key) {

@@ -146,3 +146,44 @@ async fn a_job_that_is_cancelled_by_name_frees_its_keys_before_a_worker_gets_it(
         assert!(!next(&rig).await.unwrap().is_duplicate(), "{delay:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_job_is_removed_although_its_key_was_free_when_it_went_back() {
+    let rig = Rig::new();
+    let first = keyed(&rig, Waits::Snooze).replace().await.unwrap().id();
+    rig.start(|w| w.register::<Waits>());
+    pass(5).await;
+    let second = next(&rig).replace().await.unwrap().id();
+    // A third caller has freed the key, and is slow to store its job.
+    let (name, driver) = (QueueName::new("default").unwrap(), rig.queue.driver());
+    let job = rig.queue.job("default", first).info().await.unwrap();
+    let envelope = goqueue_core::Envelope::decode(&job.unwrap().body).unwrap();
+    let key = envelope.unique_key.unwrap();
+    let free = driver.routing().unwrap().free_key(&name, &key, second);
+    free.await.unwrap();
+    pass(9).await;
+    next(&rig).replace().await.unwrap();
+    pass(4).await;
+    assert_eq!(rig.runs("next"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mover_removes_the_job_that_it_replaces_although_a_later_one_takes_the_key() {
+    for point in 0..12 {
+        let outbox = goqueue_memory::MemoryDriver::new();
+        let (source, target) = (Rig::on(std::sync::Arc::new(outbox.clone())), Rig::new());
+        let first = keyed(&target, Waits::Retry).replace().delay(HOUR);
+        let first = target.queue.job("default", first.await.unwrap().id());
+        keyed(&source, Waits::Retry).replace().await.unwrap();
+        let distant = Rig::on(std::sync::Arc::clone(target.queue.driver()));
+        distant.faults.slow(Op::Push, Duration::from_secs(2));
+        let later = async {
+            pass(point).await;
+            next(&target).replace().await.unwrap();
+        };
+        let mover =
+            goqueue_core::mover::Mover::new(&goqueue_core::Queue::new(outbox), &distant.queue);
+        tokio::join!(mover.run(), later).0.unwrap();
+        assert!(first.info().await.unwrap().is_none(), "{point}");
+    }
+}
