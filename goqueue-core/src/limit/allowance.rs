@@ -76,6 +76,11 @@ impl Counter {
         }
     }
 
+    /// Returns whether reserved jobs have all that the worker may hold, although the limit has more.
+    fn is_capped(&self) -> bool {
+        !self.was_full && self.taken > 0 && self.room() == 0
+    }
+
     /// Applies an increase. `retry_at` is when to ask again if the limit is full.
     pub(super) fn raise(&mut self, step: Step, retry_at: Instant) {
         self.granted += step.more_granted;
@@ -251,6 +256,22 @@ impl Allowance {
     pub(super) fn refrain(&mut self) {
         self.permits.active -= 1;
         self.starts.active -= 1;
+    }
+
+    /// After a request in vain, waits until a reserved job starts, or until `retry_at`. Before that, the answer stays the same.
+    pub(super) fn wait_if_capped(&mut self, retry_at: Instant) {
+        if self.starts.is_capped() && self.starts.taken >= self.most_in_advance() {
+            self.starts.full_until = retry_at;
+        }
+    }
+
+    /// Ends such a wait, since a start is about to be used or returned. Returns whether there was one.
+    pub(super) fn lift_cap(&mut self, now: Instant) -> bool {
+        let was_waiting = self.starts.is_capped() && self.starts.full_until > now;
+        if was_waiting {
+            self.starts.full_until = now;
+        }
+        was_waiting
     }
 
     /// Uses up the start of a handler that has been called.

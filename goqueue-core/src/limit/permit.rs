@@ -84,9 +84,13 @@ impl Attachment for Permit {
         if *phase == Phase::Starting {
             *phase = Phase::Running;
             let now = Instant::now();
-            self.pools
-                .iter()
-                .for_each(|pool| pool.lock().count_start(now));
+            for pool in &*self.pools {
+                let mut own = pool.lock();
+                if own.lift_cap(now) {
+                    pool.owner.changed.notify_waiters();
+                }
+                own.count_start(now);
+            }
         }
     }
 
@@ -99,6 +103,7 @@ impl Attachment for Permit {
         for pool in &*self.pools {
             let mut own = pool.lock();
             let had_room = own.has_free_permit();
+            let was_capped = phase != Phase::Running && own.lift_cap(now);
             if phase == Phase::Starting {
                 own.count_start(now);
             }
@@ -108,7 +113,7 @@ impl Attachment for Permit {
                 own.end(now);
             }
             drop(own);
-            if !had_room || phase == Phase::Reserved {
+            if !had_room || was_capped || phase == Phase::Reserved {
                 pool.owner.changed.notify_waiters();
             }
         }

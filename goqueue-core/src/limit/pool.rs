@@ -293,6 +293,7 @@ impl Pool {
         own.has_hold = usage.held_until.is_some();
         if is_asked {
             own.request = None;
+            own.wait_if_capped(poll_at);
             if own.pins == 0 {
                 own.kept_until = now + LINGER;
             }

@@ -200,3 +200,18 @@ async fn an_idle_limited_queue_costs_few_billed_requests() {
     let claims = rig.faults.calls(Op::Claim) - before;
     assert!((1..=5 * 12).contains(&claims), "{claims}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_reserved_and_cannot_start_does_not_make_its_worker_spin() {
+    let (rig, meter) = limited(|limit| limit.rate("12/h".parse().unwrap())).await;
+    let jobs = rig.queue.enqueue_all(vec![Call(0); 10]).group("tenant");
+    jobs.group_rate("100/s").await.unwrap();
+    meter.take();
+    let starts = start(&rig, 1);
+    // The rate of the group takes a write before a job starts.
+    rig.faults.slow(Op::StateWrite, SECOND / 4);
+    pass(20).await;
+    let counts = meter.take();
+    assert!(counts.reads <= 120, "{counts:?}");
+    assert_eq!(starts.lock().len(), 10);
+}
