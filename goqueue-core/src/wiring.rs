@@ -74,6 +74,7 @@ impl WorkerBuilder {
                 steps.clone(),
                 Arc::new(Waits),
                 Arc::new(ReceiptKeeper),
+                outcomes.clone(),
             ],
             // A job keeps to an outcome that another worker has stored, so its batch has to record that one.
             recorders: vec![outcomes, Arc::new(MemberEnds), Arc::new(Children)],

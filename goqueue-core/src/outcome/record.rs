@@ -39,7 +39,7 @@ pub(crate) enum Outcome {
         reason: String,
     },
     Cancelled,
-    /// Also has the number of the delivery: if the dead letter is requeued, the job starts over.
+    /// Also has the number of the delivery: if the dead letter is requeued, the job starts over. See `dead.rs`.
     Dead {
         reason: DeadReason,
         error: String,
@@ -166,6 +166,11 @@ impl Tracked {
     /// Notes that the job does not run because of the stored outcome.
     pub(crate) fn keep_outcome(&self) {
         self.report.lock().keeps_outcome = true;
+    }
+
+    /// Returns how long the outcome is kept.
+    pub(super) fn keep(&self) -> Duration {
+        self.keep
     }
 
     /// Returns whether the stored outcome is kept. It must not be written again, since that would replace the output.

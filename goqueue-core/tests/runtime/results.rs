@@ -67,3 +67,26 @@ async fn a_result_takes_one_read_which_may_fail_while_there_is_time_left() {
         assert_eq!(rig.faults.calls(Op::State) - before, 1 + failures);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_retried_dead_letter_runs_although_its_first_delivery_is_lost() {
+    use goqueue_core::{
+        QueueName,
+        driver::{QueueShare, ReserveRequest, Selection},
+    };
+    let (rig, second) = (Rig::new(), Duration::from_secs(1));
+    let job = rig.queue.enqueue(Task("slow".into(), 9)).tracked(HOUR);
+    job.timeout(second).max_attempts(1).await.unwrap();
+    let name = QueueName::new("default").unwrap();
+    for runs in [1, 2] {
+        let worker = rig.start(|worker| worker);
+        pass(15).await;
+        worker.shutdown();
+        worker.ended().await;
+        assert_eq!(rig.runs("slow"), runs);
+        let inspect = rig.queue.inspect().unwrap();
+        inspect.requeue_dead(&name, Selection::All).await.unwrap();
+        let lost = ReserveRequest::new(vec![QueueShare::new(name.clone(), 1)], 1, second);
+        assert_eq!(rig.queue.driver().reserve(lost).await.unwrap().len(), 1);
+    }
+}
