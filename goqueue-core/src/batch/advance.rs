@@ -88,7 +88,9 @@ impl Ledger {
             return Ok(());
         };
         for (at, mark) in dependents {
-            if head.dependents.get(at).has_fanned_out() {
+            // A cancellation may have ended the batch of the job first.
+            let own = head.dependents.get(at);
+            if own.has_fanned_out() || (own == Mark::Cancelled && at >= CALLBACKS) {
                 self.fan(at).record_members(&[(0, mark)], repairs).await?;
             }
         }

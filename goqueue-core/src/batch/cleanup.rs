@@ -32,7 +32,8 @@ impl Ledger {
         let after_waits = progress.max(head.waits_until);
         let long = head.keep.max(KEEP_PENDING);
         // Jobs in queues still need the head: to be dropped, or to read the status.
-        if counts.pending > 0 || has(Mark::Queued) || has(Mark::Released) || has_uncounted {
+        let has_pending = counts.pending > 0 || has(Mark::Queued) || has(Mark::Released);
+        if has_pending || has_uncounted || self.has_pending_fan(head).await? {
             if head.state == BatchState::Cancelled {
                 return kept_until(after_waits.saturating_add(head.keep.max(KEEP_CANCELLED)));
             }
@@ -61,6 +62,23 @@ impl Ledger {
         kept_until(end)
     }
 
+    /// Returns whether a job that has fanned out may still be in its queue, although its batch was cancelled or has expired.
+    async fn has_pending_fan(&self, head: &Head) -> Result<bool> {
+        let was_cut =
+            |at: &usize| matches!(head.dependents.get(*at), Mark::Cancelled | Mark::FanFailed);
+        let cut = (CALLBACKS..head.dependents.0.len()).filter(was_cut);
+        let fans = Vec::from_iter(cut.map(|at| self.fan(at)));
+        let keys = Vec::from_iter(fans.iter().map(Self::head_key));
+        for (fan, head) in fans.iter().zip(self.store()?.get_all(&keys).await?) {
+            if let Some(head) = head
+                && fan.count(&head).await?.0.pending > 0
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     async fn may_have_live_jobs(&self, head: &Head) -> Result<bool> {
         let mut is_found = false;
         let scan = self.scan_queues(Some(head), &LIVE, LONG_SCAN, |job| {
@@ -71,6 +89,12 @@ impl Ledger {
 
     /// Deletes the head and all that only it leads to. Returns false if there is more to delete.
     pub(super) async fn delete_head(&self, head: &Head) -> Result<bool> {
+        if head.succeeded.is_none() && !head.is_deleted {
+            let begin = |current: &mut Head| current.is_deleted |= current == head;
+            if !self.update_head(begin).await?.is_deleted {
+                return Ok(false);
+            }
+        }
         if !self.delete_copies(head).await? {
             return Ok(false);
         }

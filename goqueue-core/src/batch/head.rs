@@ -110,6 +110,9 @@ pub(crate) struct Head {
     /// The tags, which its jobs inherit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tags: Vec<String>,
+    /// Whether its deletion has begun. The marks of its members may be gone, and must not be counted again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_deleted: bool,
 }
 
 impl Head {
@@ -200,7 +203,7 @@ impl Head {
 
     /// Returns whether the state can no longer change.
     pub(super) fn is_final(&self) -> bool {
-        matches!(self.state, BatchState::Succeeded | BatchState::Cancelled)
+        self.is_deleted || matches!(self.state, BatchState::Succeeded | BatchState::Cancelled)
     }
 
     /// Only the latest senders are kept, so that the record stays small while pushes fail.

@@ -14,6 +14,7 @@ use super::{
     head::{Head, Kind},
     ledger::Ledger,
     marks::Mark,
+    removal::Announced,
 };
 use crate::{
     driver::Removal,
@@ -53,6 +54,8 @@ struct Holders {
     /// Those that were in no queue. If one still has its key, that is due to `unique_for`.
     gone: BTreeSet<JobId>,
     removed: BTreeMap<BatchId, Vec<(Role, Mark)>>,
+    /// They let a worker record those removals if this process is lost.
+    timers: Vec<Announced>,
 }
 
 impl Ledger {
@@ -107,6 +110,9 @@ impl Ledger {
             duplicates = again;
             for (batch, ends) in std::mem::take(&mut holders.removed) {
                 self.other(batch).record_removed(ends).await?;
+            }
+            for timer in std::mem::take(&mut holders.timers) {
+                timer.withdraw().await;
             }
         }
         Ok(results)
@@ -173,6 +179,8 @@ impl Ledger {
             return Ok(Next::StayDuplicate);
         }
         holders.vain_lookups -= usize::from(looks_up);
+        let timer = Announced::new(&self.queue, &one.job.queue, [(id, role, one.holder)]);
+        holders.timers.push(timer.await?);
         let job = self.queue.job(one.job.queue.as_str(), one.holder);
         let removal = job.remove_unrecorded(&one.job.queue).await?;
         if let Removal::Removed(_) = removal {

@@ -90,8 +90,14 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
         let mut waiting: Vec<_> = runs
             .extract_if(.., |run| planned_wait(run).is_some())
             .collect();
-        if let Err(error) = record_waits(&ledger, &waiting).await {
+        let mut backoff = TransientBackoff::new();
+        while let Err(error) = record_waits(&ledger, &waiting).await {
             tracing::debug!(%error, batch = %ledger.id, "failed to note the waits of jobs in their batch");
+            // With lookups, the timer of the batch finds the wait.
+            if shared.queue.can_look_up() || !error.is_transient() || shared.must_give_up() {
+                break;
+            }
+            shared.pause_recorder(&mut backoff).await;
         }
         record_or_release(&ledger, &mut runs, shared).await;
         if let Err(error) = delete_payloads(&ledger, &runs).await {

@@ -111,7 +111,7 @@ impl Announced {
         Ok(())
     }
 
-    async fn withdraw(self) {
+    pub(super) async fn withdraw(self) {
         for (ledger, timer, _) in self.0 {
             ledger.stop_timer(timer).await;
         }

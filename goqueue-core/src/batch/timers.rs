@@ -205,6 +205,9 @@ impl Ledger {
 
     /// Ends or deletes the batch if its time has come. Returns when to check again, unless it is deleted.
     async fn check_times(&self, head: &Head, now: u64) -> Result<Option<u64>> {
+        if head.is_deleted {
+            return Ok((!self.delete_head(head).await?).then_some(now));
+        }
         let (counts, progress) = self.count(head).await?;
         // A batch that ends does not move its timer.
         let soon = now + head.keep.max(MINUTE);

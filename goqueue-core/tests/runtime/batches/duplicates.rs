@@ -103,3 +103,28 @@ async fn a_duplicate_of_an_unrelated_job_shows_in_the_status() {
     assert_eq!(flow.status().await.unwrap().duplicates, 2);
     assert!(flow.jobs().await.unwrap()[0].is_duplicate);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_ends_if_the_creator_that_takes_over_its_row_is_killed_at_any_point() {
+    const CALL: Duration = Duration::from_millis(10);
+    for point in 0..16 {
+        let app = App::succeeding();
+        let row = || app.queue.enqueue(tag("row")).unique_key("k").delay(DAY);
+        let [(slow, delays), (fast, faults)] = [app.faulty(), app.faulty()];
+        delays.slow(Op::StateWrite, SECOND);
+        for op in [Op::Push, Op::State, Op::StateWrite] {
+            faults.slow(op, CALL);
+        }
+        let take_over = async {
+            while app.test.enqueued::<Tag>().is_empty() {
+                sleep(CALL).await;
+            }
+            let _ = timeout(CALL * point, fast.batch("b").enqueue_all([row()])).await;
+            faults.cut().await;
+        };
+        let (first, ()) = tokio::join!(slow.batch("a").enqueue_all([row()]), take_over);
+        app.drain_after(2 * DAY).await;
+        let state = first.unwrap().status().await.unwrap().state;
+        assert_ne!(state, Running, "{point}");
+    }
+}

@@ -1,10 +1,11 @@
 //! Planned waits stop the clocks of a batch, and records go when they are no longer needed.
 
+use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
     BatchId,
     BatchState::*,
     JobError,
-    driver::{PageRequest, RecordKey},
+    driver::{Capabilities, Driver, InspectCapability, PageRequest, RecordKey},
 };
 
 use super::*;
@@ -239,4 +240,86 @@ async fn a_retried_dead_letter_still_counts_after_a_long_pause() {
     app.queue.resume("default").await.unwrap();
     app.drain().await;
     assert_eq!(app.notes(), "a a done");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_has_fanned_out_stays_cancelled_after_the_time_to_keep_its_workflow() {
+    let app = App::new(|name, cx| async move {
+        if name == "parent" {
+            cx.batch()?.enqueue(tag("member")).await?;
+            return Err(JobError::snooze(DAY));
+        }
+        Ok(())
+    });
+    let mut flow = app.queue.workflow("w").keep(MINUTE);
+    flow.add("parent", tag("parent"));
+    let flow = flow.enqueue().await.unwrap();
+    app.drain().await;
+    flow.cancel().await.unwrap();
+    for _ in 0..5 {
+        app.drain_after(10 * MINUTE).await;
+    }
+    pass_days(&app, 4).await;
+    assert_eq!(app.notes(), "parent member");
+    assert!(!is_stored(&app, "batchhead", flow.id(), "").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_whose_deletion_is_interrupted_does_not_run_again() {
+    for calls in 0..40 {
+        let app = App::new(|name, _| async move {
+            match &*name {
+                "bad" => Err(JobError::permanent("bad")),
+                _ => Ok(()),
+            }
+        });
+        let batch = app.queue.batch("b").keep(SECOND);
+        let batch = batch.enqueue_all([tag("bad"), tag("good")]).await.unwrap();
+        app.drain().await;
+        app.test.advance(2 * MINUTE);
+        let (queue, faults) = app.faulty();
+        faults.cut_after(calls);
+        let drain = app.worker(&queue).build().unwrap().drain();
+        let _ = tokio::time::timeout(SECOND, drain).await;
+        for _ in 0..3 {
+            app.drain_after(2 * MINUTE).await;
+        }
+        assert!(
+            !is_stored(&app, "batchhead", batch.id(), "").await,
+            "{calls}"
+        );
+    }
+}
+
+/// A backend that cannot look jobs up.
+#[derive(Debug)]
+struct Blind(Arc<dyn Driver>, Capabilities);
+
+impl Around for Blind {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    fn capabilities(&self) -> &Capabilities {
+        &self.1
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_is_noted_after_an_outage_if_jobs_cannot_be_looked_up() {
+    let app = App::new(|_, cx| async move {
+        cx.state::<FaultControl>()?.fail(Op::StateWrite, 3);
+        Err(JobError::snooze(31 * DAY))
+    });
+    let (faulty, faults) = app.faulty();
+    let mut capabilities = faulty.capabilities().clone();
+    capabilities.inspect = InspectCapability::CountsAndDeadLetters;
+    let queue = Queue::new(Wrapped(Blind(Arc::clone(faulty.driver()), capabilities)));
+    let batch = app.queue.batch("b").enqueue_all([tag("a")]).await.unwrap();
+    for days in [0, 20] {
+        app.test.advance(DAY * days);
+        let worker = app.worker(&queue).state(faults.clone());
+        worker.build().unwrap().drain().await.unwrap();
+    }
+    assert_eq!(counts(batch.status().await), (Running, [0, 0, 0, 1]));
 }
