@@ -311,9 +311,10 @@ fn check_attempts(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
         // The letter of an earlier life, whose requeueing has failed.
         _ if life.is_requeued && !matches!(life.told, Some((_, Told::Stored))) => true,
         DeadReason::UnknownJob => life.spec.kind == Kind::Unknown,
-        // A requeued letter of a cancelled batch becomes a letter again.
+        // A requeued letter of a cancelled batch becomes a letter again. So does a job whose death was only recorded in its batch.
         DeadReason::Permanent
-            if life.is_requeued && model.ops.iter().any(|op| cancels_its_batch(&op.call)) =>
+            if (life.is_requeued || (!is_calm && life.runs().count() > 0))
+                && model.ops.iter().any(|op| cancels_its_batch(&op.call)) =>
         {
             true
         }
@@ -367,6 +368,8 @@ fn check_errors(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
         if let Some(Ending::Failed(kind @ (JobErrorKind::Retry | JobErrorKind::Permanent), error)) =
             &run.ending
             && !error.contains(SCRIPTED)
+            // A dead letter may be retried just when the time to keep its batch is over.
+            && !(life.is_requeued && error.contains("no longer kept"))
             && !(life.spec.timeout.is_some() && error.contains("timed out"))
             && (*kind == JobErrorKind::Permanent || !model.is_disturbed(run.pid, run.period()))
         {

@@ -6,13 +6,13 @@ use super::{Found, at, model::Model};
 use crate::history::Event;
 
 /// The most calls for each job, delivery and call of an operator.
-const CALLS_PER_JOB: f64 = 60.0;
+const CALLS_PER_JOB: f64 = 50.0;
 /// The most further calls for each of these and each worker, since a new job wakes all idle workers.
-const CALLS_PER_WAKE: f64 = 6.0;
+const CALLS_PER_WAKE: f64 = 4.0;
 /// The most calls of each worker and mover in each second.
-const CALLS_PER_SECOND: f64 = 30.0;
+const CALLS_PER_SECOND: f64 = 20.0;
 /// The most writes that meet a conflict, for each job and each worker.
-const CONFLICTS_PER_JOB: f64 = 10.0;
+const CONFLICTS_PER_JOB: f64 = 3.0;
 /// The most warnings in a run without faults: for each job, worker, and jump of the clock, which lets leases expire.
 const WARNINGS_PER_JOB: usize = 3;
 /// The most calls of a bulk handler that may fail in a row, without a new delivery.

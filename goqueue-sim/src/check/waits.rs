@@ -191,6 +191,16 @@ impl<'a> Model<'a> {
     }
 }
 
+/// Returns whether the job had been due for two weeks at some time before. SQS would not have kept it, so its records may be gone.
+fn was_overdue(model: &Model<'_>, life: &Life<'_>, time: Time) -> bool {
+    life.passes.windows(2).any(|passes| {
+        let (due, start) = (life.due_after(&passes[0]), passes[1].start);
+        !model.can_remove(due)
+            && start > due + Duration::from_secs(14 * 24 * 3_600)
+            && start <= time
+    })
+}
+
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {
     for (&(id, number), wait) in &model.waits.waits {
         let Some(life) = model.keys.get(&id).and_then(|key| model.first(*key)) else {
@@ -215,7 +225,8 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
         let mut later = wait
             .returned
             .iter()
-            .filter(|(time, _)| !may_have_ended(model, life.key, *time));
+            .filter(|(time, _)| !may_have_ended(model, life.key, *time))
+            .filter(|(time, _)| !was_overdue(model, life, *time));
         if let Some((then, other)) = later.find(|(_, other)| *other != result) {
             report(
                 "two results",

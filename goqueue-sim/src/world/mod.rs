@@ -177,7 +177,7 @@ impl World {
                 store,
                 outbox,
             }),
-            network: network::Network::new(program.seed),
+            network: network::Network::new(program.seed, program.workers()),
             fleet: fleet::Fleet::default(),
             steps: TaskTracker::new(),
             pids: AtomicU32::new(OBSERVER + 1),

@@ -18,8 +18,8 @@ use crate::{
     program::{Effect, Outage},
 };
 
-/// The number of calls after which a run is ended, since something spins.
-const MOST_CALLS: u64 = 2_000_000;
+/// The number of calls after which a run is ended, since something spins, and the further ones for each worker.
+const MOST_CALLS: (u64, u64) = (2_000_000, 60_000);
 /// A real call that takes longer counts as a fault.
 const SLOW: Duration = Duration::from_millis(700);
 
@@ -30,18 +30,20 @@ pub(super) struct Network {
     /// Lets calls take no time, so that none is in progress when the clock jumps.
     pub(super) is_instant: AtomicBool,
     calls: AtomicU64,
+    most_calls: u64,
     pub(super) conflicts: AtomicU64,
     /// The keys of all records that were written.
     pub(super) written: Mutex<BTreeSet<(Site, RecordKey)>>,
 }
 
 impl Network {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, workers: usize) -> Self {
         Self {
             rng: Mutex::new(Rng::with_seed(seed)),
             outages: Mutex::default(),
             is_instant: AtomicBool::new(false),
             calls: AtomicU64::new(0),
+            most_calls: MOST_CALLS.0 + MOST_CALLS.1 * workers as u64,
             conflicts: AtomicU64::new(0),
             written: Mutex::default(),
         }
@@ -61,7 +63,7 @@ impl Network {
     }
 
     pub(super) fn is_spent(&self) -> bool {
-        self.calls.load(Relaxed) > MOST_CALLS
+        self.calls.load(Relaxed) > self.most_calls
     }
 }
 
