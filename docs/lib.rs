@@ -52,6 +52,9 @@ mod guides {
     #[doc = include_str!("src/schedules.md")]
     mod schedules {}
 
+    #[doc = include_str!("src/finished-jobs.md")]
+    mod finished_jobs {}
+
     #[doc = include_str!("src/results.md")]
     mod results {}
 

@@ -217,6 +217,10 @@ impl Driver for MysqlDriver {
         Some(self)
     }
 
+    fn finished(&self) -> Option<&dyn goqueue_core::driver::FinishedStore> {
+        Some(self)
+    }
+
     fn transfer(&self) -> Option<&dyn Transfer> {
         Some(self)
     }

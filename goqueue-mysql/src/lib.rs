@@ -23,6 +23,7 @@ mod diagnose;
 mod dial;
 mod driver;
 mod error;
+mod finished;
 mod groups;
 mod id_index;
 mod inspect;

@@ -51,6 +51,7 @@ const STEPS: &[Step] = steps! {
     7 "0007_lost_deliveries" understood_from 1
     8 "0008_records" understood_from 1
     10 "0010_groups" understood_from 1
+    11 "0011_finished" understood_from 1
 };
 
 /// The schema version of this program.

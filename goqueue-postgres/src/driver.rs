@@ -274,6 +274,10 @@ impl Driver for PostgresDriver {
         Some(self)
     }
 
+    fn finished(&self) -> Option<&dyn goqueue_core::driver::FinishedStore> {
+        Some(self)
+    }
+
     fn transfer(&self) -> Option<&dyn Transfer> {
         Some(self)
     }

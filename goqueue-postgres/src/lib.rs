@@ -24,6 +24,7 @@ mod diagnose;
 mod driver;
 mod error;
 mod estimate;
+mod finished;
 mod groups;
 mod id_index;
 mod inspect;

@@ -20,13 +20,14 @@ use crate::{
 /// Each migration sets `version` in `goqueue_schema`. It raises `compatible_with` only if older programs
 /// cannot use the tables any more. From the third on, each must tolerate its own result: see
 /// `restore_version.sql`.
-const MIGRATIONS: [&str; 6] = [
+const MIGRATIONS: [&str; 7] = [
     include_str!("../migrations/0001_jobs.sql"),
     include_str!("../migrations/0002_records.sql"),
     include_str!("../migrations/0003_unblock.sql"),
     include_str!("../migrations/0004_functions.sql"),
     include_str!("../migrations/0005_commits.sql"),
     include_str!("../migrations/0006_routes.sql"),
+    include_str!("../migrations/0007_finished.sql"),
 ];
 
 /// The schema version of this release.

@@ -47,6 +47,13 @@ pub(crate) const SORT: &str = sql!("sort", priority = PRIORITY, has_priority = H
 pub(crate) const JOIN_CLAIMED: &str = sql!("join_claimed", has_group = HAS_GROUP);
 pub(crate) const PRIORITY_INDEX: &str = sql!("parts/priority_index", has_priority = HAS_PRIORITY);
 
+const RUN_HEAD: &str = sql!("parts/run_head");
+pub(crate) const RUNS: &str = sql!("runs", head = RUN_HEAD);
+pub(crate) const RUNS_WITH_TAG: &str = sql!("runs_with_tag", head = RUN_HEAD);
+pub(crate) const RUNS_OF_JOBS: &str = sql!("runs_of_jobs", head = RUN_HEAD);
+/// Its other slots are filled for each call.
+pub(crate) const RUNS_WITH: &str = sql!("runs_with", head = RUN_HEAD);
+
 // How statements read the route of a job. `goqueue_core::job::Route` describes its bytes.
 /// The letter of the priority, if [`HAS_PRIORITY`] holds.
 const PRIORITY: &str = "substring(body FROM 11 FOR 1)";

@@ -242,6 +242,10 @@ impl Driver for RedisDriver {
         Some(self)
     }
 
+    fn finished(&self) -> Option<&dyn goqueue_core::driver::FinishedStore> {
+        Some(self)
+    }
+
     fn transfer(&self) -> Option<&dyn Transfer> {
         Some(self)
     }

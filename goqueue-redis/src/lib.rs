@@ -29,6 +29,7 @@ mod diagnose;
 mod driver;
 mod error;
 mod eviction;
+mod finished;
 mod full;
 mod info;
 mod inspect;

@@ -109,6 +109,12 @@ scripts! {
     UNIQUE_KEY:
         "unique, unique_held, old_unique, old_unique_held",
         "record" "route" "priority" "keys" "old_keys" "unique_key";
+    // These take the keys of the finished jobs.
+    RUNS_ADD: "runs, run_index", "runs" "runs_add";
+    RUNS_LIST: "runs, run_index", "runs" "runs_list";
+    RUNS_READ: "runs, run_index", "runs" "runs_read";
+    RUNS_OLD: "runs, run_index", "runs" "runs_old";
+    RUNS_DELETE: "runs, run_index", "runs" "runs_delete";
     // These take the keys of several queues.
     POLL: "_", "existing" "poll";
     IN_USE: "_", "existing" "in_use";

@@ -201,6 +201,10 @@ impl Driver for SqliteDriver {
         Some(self)
     }
 
+    fn finished(&self) -> Option<&dyn goqueue_core::driver::FinishedStore> {
+        Some(self)
+    }
+
     fn transfer(&self) -> Option<&dyn Transfer> {
         Some(self)
     }

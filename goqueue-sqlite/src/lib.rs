@@ -30,6 +30,7 @@ mod driver;
 mod error;
 mod estimate;
 mod file;
+mod finished;
 mod folder;
 mod groups;
 #[cfg(test)]

@@ -18,12 +18,13 @@ use crate::{
     file, folder,
 };
 
-const MIGRATIONS: [&str; 5] = [
+const MIGRATIONS: [&str; 6] = [
     include_str!("../migrations/0001_jobs.sql"),
     include_str!("../migrations/0002_records.sql"),
     include_str!("../migrations/0003_format.sql"),
     include_str!("../migrations/0004_ids.sql"),
     include_str!("../migrations/0005_routes.sql"),
+    include_str!("../migrations/0006_finished.sql"),
 ];
 
 /// The schema version of this release.

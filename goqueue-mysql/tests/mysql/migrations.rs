@@ -21,21 +21,21 @@ async fn any_number_of_programs_may_migrate_at_once() {
             if n % 2 == 0 {
                 migrate(&config).await.map(|migrated| migrated.to)
             } else {
-                MysqlDriver::connect(&config).await.map(|_| 10)
+                MysqlDriver::connect(&config).await.map(|_| 11)
             }
         });
     }
     while let Some(done) = tasks.join_next().await {
-        assert_eq!(done.unwrap().unwrap(), 10);
+        assert_eq!(done.unwrap().unwrap(), 11);
     }
     assert_eq!(
         database
             .number("SELECT COUNT(*) FROM goqueue_migrations")
             .await,
-        9
+        10
     );
     let again = migrate(&database.config()).await.unwrap();
-    assert_eq!((again.from, again.to), (10, 10));
+    assert_eq!((again.from, again.to), (11, 11));
     push(&database.driver().await, vec![job("q", "x")]).await;
     database.drop().await;
 }
@@ -74,7 +74,7 @@ async fn a_migration_does_not_hold_up_those_who_work() {
     assert_eq!((bodies_of(&taken), taken[0].lost), (vec!["old".into()], 0));
     // As after restoring a dump without data.
     database.run("DELETE FROM goqueue_migrations").await;
-    assert_eq!(migrate(&database.config()).await.unwrap().to, 10);
+    assert_eq!(migrate(&database.config()).await.unwrap().to, 11);
     database.drop().await;
 }
 
@@ -83,7 +83,7 @@ async fn a_newer_program_may_share_its_tables_until_it_says_otherwise() {
     let database = Database::new().await;
     let driver = database.driver().await;
     database
-        .run("INSERT INTO goqueue_migrations (version, understood_from) VALUES (11, 1)")
+        .run("INSERT INTO goqueue_migrations (version, understood_from) VALUES (12, 1)")
         .await;
     database
         .run("ALTER TABLE goqueue_jobs ADD COLUMN added INT NOT NULL DEFAULT 7")
@@ -92,7 +92,7 @@ async fn a_newer_program_may_share_its_tables_until_it_says_otherwise() {
     push(&newer, vec![job("q", "x")]).await;
     ack(&driver, &take(&driver, 1).await[0]).await;
     database
-        .run("INSERT INTO goqueue_migrations (version, understood_from) VALUES (12, 12)")
+        .run("INSERT INTO goqueue_migrations (version, understood_from) VALUES (13, 13)")
         .await;
     let error = MysqlDriver::connect(&database.config()).await.unwrap_err();
     assert_eq!(
@@ -100,9 +100,9 @@ async fn a_newer_program_may_share_its_tables_until_it_says_otherwise() {
         error.to_string()
     );
     assert!(matches!(error, Error::Config(_)), "{error:?}");
-    assert!(error.to_string().contains("version 12"), "{error}");
+    assert!(error.to_string().contains("version 13"), "{error}");
     assert!(
-        error.to_string().contains("supports up to 10: upgrade it"),
+        error.to_string().contains("supports up to 11: upgrade it"),
         "{error}"
     );
     database.drop().await;

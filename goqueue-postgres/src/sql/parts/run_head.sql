@@ -1,0 +1,1 @@
+(extract(epoch FROM run.ended_at) * 1000)::bigint AS millis, run.seq, uuid_send(run.id) AS job, name, queue, outcome
