@@ -59,6 +59,7 @@ impl<'a> Filter<'a> {
         [id, error, name]
             .into_iter()
             .chain(others.into_iter().flatten())
+            .chain(content.tags.iter().map(String::as_str))
             .any(|text| text.to_lowercase().contains(&search))
     }
 }

@@ -34,7 +34,6 @@ pub(super) struct Content {
     timeout_ms: Option<u64>,
     ordering_key: Option<String>,
     unique_key: Option<String>,
-    #[schema(required = false)]
     tags: Vec<String>,
     headers: BTreeMap<String, String>,
     payload: Value,
@@ -218,7 +217,6 @@ pub(super) struct Batch {
     id: String,
     name: String,
     key: Option<String>,
-    #[schema(required = false)]
     tags: Vec<String>,
     /// `running`, `succeeded`, `failed`, `cancelled` or `expired`.
     state: String,

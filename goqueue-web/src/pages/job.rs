@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::{
-    parts::{age, button, count, meter, state, time},
-    steps,
+    finished,
+    parts::{age, button, count, meter, state, tags, time},
+    steps, timeline,
 };
 use crate::{
     dashboard::{Reply, RequestContext},
@@ -35,7 +36,12 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
     let (queue, reference) = (cx.queue(), cx.queue().job(queue, id));
     if let Some(letter) = queue.inspect()?.dead_letter(&name, id).await? {
         let stored = async { Ok((details(cx, &reference).await?, steps::read(cx, id).await?)) };
-        return Ok(dead(cx, &letter, stored.await));
+        return Ok(dead(
+            cx,
+            &letter,
+            stored.await,
+            timeline::of_job(cx, id).await,
+        ));
     }
     let status = reference.status().await?;
     let info = if can_page(queue) {
@@ -63,6 +69,13 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
     if cx.wants_json {
         return Ok(Reply::json(&all));
     }
+    if info.is_none()
+        && status != JobStatus::Waiting
+        && let Ok([job]) = finished::find(cx, &[id]).await.as_deref()
+    {
+        return Ok(finished::one(cx, job));
+    }
+    let timeline = timeline::of_job(cx, id).await;
     let live = info.as_ref().zip(all.shown.job.as_ref());
     let now = live.map(|(info, job)| State::of(info.state, job));
     let jobs = format!("{name} {id}");
@@ -80,7 +93,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
         }
         (steps::table(cx, &all.steps, None))
         (steps::signal_forms(cx, &all.steps))
-        (attempts(&all.errors))
+        (history(timeline, &all.errors))
     };
     // A job that has died since the first lookup gets its buttons with the next refresh.
     let may_change = !status.has_ended() || matches!(status, JobStatus::Dead { .. });
@@ -113,6 +126,7 @@ fn dead(
     cx: &RequestContext<'_>,
     letter: &DeadLetterInfo,
     stored: Result<(JobDetails, Vec<Step>)>,
+    timeline: Result<Option<Markup>>,
 ) -> Reply {
     #[derive(Serialize)]
     struct WithErrors {
@@ -140,7 +154,7 @@ fn dead(
         html! { (button("Run again", "retry", &fields)) (button("Delete", "delete", &fields)) };
     let results = match stored {
         Ok((errors, steps)) => {
-            html! { (steps::table(cx, &steps, Some(fields))) (attempts(&errors)) }
+            html! { (steps::table(cx, &steps, Some(fields))) (history(timeline, &errors)) }
         }
         Err(error) => {
             html! { p.notice { "Earlier attempts cannot be read: " (plain(&error.to_string())) } }
@@ -188,7 +202,7 @@ fn summary(
     html! {
         p.lead { @match (status, now.zip(all.shown.job.as_ref())) {
             (JobStatus::Gone, _) => {
-                "Job not found. It may have finished or been cancelled: only jobs enqueued with `tracked` keep their outcome."
+                "Job not found. It may have finished or been cancelled: only jobs enqueued with `tracked` keep their outcome, unless `finished.keep` is set."
             }
             (JobStatus::Unknown, _) => {
                 "Driver `" (cx.queue().capabilities().driver) "` does not support looking up a job, and this "
@@ -209,6 +223,14 @@ fn summary(
             @let separator = if progress.text.is_empty() { "" } else { " · " };
             (meter(progress.done, progress.total, &(count(progress.total) + separator + &plain(&progress.text))))
         }
+    }
+}
+
+/// Shows the timeline, or else the errors that the state store has.
+fn history(timeline: Result<Option<Markup>>, errors: &[FailedAttempt]) -> Markup {
+    match timeline {
+        Ok(timeline) => timeline.unwrap_or_else(|| attempts(errors)),
+        Err(error) => html! { (finished::unreadable(&error)) (attempts(errors)) },
     }
 }
 
@@ -247,6 +269,7 @@ fn place(queue: &str, id: JobId, body: &[u8]) -> Markup {
 /// What both live jobs and dead letters have.
 fn facts(cx: &RequestContext<'_>, content: &Content) -> Markup {
     html! {
+        @if !content.tags.is_empty() { dt { "Tags" } dd { (tags(&content.tags)) } }
         @if let Some(at) = content.enqueued_at { dt { "Enqueued" } dd { (time(at, cx.now)) } }
         @if let Some(most) = content.max_attempts { dt { "Maximum attempts" } dd { (most) } }
         @if let Some(timeout) = content.timeout_ms { dt { "Timeout" } dd { (age(timeout)) } }

@@ -6,7 +6,9 @@
 mod backend;
 pub(crate) mod batches;
 mod chart;
+mod ended;
 mod failures;
+pub(crate) mod finished;
 mod history;
 mod job;
 mod jobs;
@@ -19,6 +21,7 @@ mod rows;
 mod schedules;
 mod search;
 pub(crate) mod steps;
+mod timeline;
 mod workers;
 
 use goqueue_core::{Error, Result};
@@ -36,6 +39,7 @@ const VIEWS: &[(&str, &str)] = &[
     ("", "Queues"),
     ("failures", "Failures"),
     ("retries", "Retries"),
+    ("finished", "Finished"),
     ("schedules", "Schedules"),
     ("batches", "Batches"),
     ("workflows", "Workflows"),
@@ -54,6 +58,7 @@ pub(crate) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         (None, _, None) => queues::show(cx).await,
         (None, _, Some("failures")) => failures::show(cx).await,
         (None, _, Some("retries")) => retries::show(cx).await,
+        (None, _, Some("finished")) => finished::list(cx).await,
         (None, _, Some("search")) => search::show(cx).await,
         (None, _, Some("schedules")) => schedules::show(cx).await,
         (None, _, Some(view @ ("batches" | "workflows"))) => batches::show(cx, view).await,
@@ -64,7 +69,7 @@ pub(crate) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         (None, _, view) => Err(invalid(
             "view",
             view,
-            "`failures`, `retries`, `search`, `schedules`, `batches`, `workflows`, `limits`, `history`, `workers` or `backend`",
+            "`failures`, `retries`, `finished`, `search`, `schedules`, `batches`, `workflows`, `limits`, `history`, `workers` or `backend`",
         )),
     }
 }
@@ -105,7 +110,7 @@ pub(crate) fn layout(
                     }
                     @if !has_own_search { form method="get" role="search" {
                         input type="hidden" name="view" value="search";
-                        input type="search" name="search" aria-label="Search all queues" placeholder="Search jobs";
+                        input type="search" name="search" aria-label="Search all queues" placeholder="Search by id, tag or text";
                     } }
                 }
                 nav {

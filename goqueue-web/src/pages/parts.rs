@@ -47,7 +47,7 @@ pub(crate) fn mark(state: &str) -> &'static str {
         "ready" | "pending" | "waiting" => "○",
         "scheduled" | "retrying" => "◔",
         "succeeded" => "✓",
-        "cancelled" | "skipped" => "⊘",
+        "cancelled" | "discarded" | "skipped" => "⊘",
         _ => "✕",
     }
 }
@@ -55,6 +55,13 @@ pub(crate) fn mark(state: &str) -> &'static str {
 /// Shows a state with its mark and its colour.
 pub(crate) fn state(state: &str) -> Markup {
     html! { span.state.(state) { (mark(state)) " " (state) } }
+}
+
+/// Shows tags, each as a link to all that has it.
+pub(crate) fn tags(tags: &[String]) -> Markup {
+    html! { @for tag in tags {
+        a.tag href=(crate::link::link(&[("view", "search"), ("search", tag)])) { (plain(tag)) } " "
+    } }
 }
 
 /// Shows how much of a capacity is used. `of` describes the capacity.

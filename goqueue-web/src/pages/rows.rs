@@ -91,7 +91,7 @@ pub(super) fn search_form(cx: &RequestContext<'_>, view: &str, label: &str) -> M
         form.actions method="get" {
             input type="hidden" name="view" value=(view);
             input type="search" name="search" aria-label=(label) value=[cx.params.get("search")]
-                placeholder="id, text or payload.user_id=42";
+                placeholder="id, tag, text or payload.user_id=42";
             button { (label) }
         }
     }

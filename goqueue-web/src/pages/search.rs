@@ -1,4 +1,4 @@
-//! The search in all queues.
+//! The search in all queues, and in what has [ended](super::ended).
 
 use goqueue_core::{JobId, Result};
 use maud::{Markup, html};
@@ -6,6 +6,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::{
+    ended::Ended,
     parts::{cell, count, time},
     rows::{coverage, job_name, payload, search_form, table},
 };
@@ -26,6 +27,8 @@ struct Search {
     tracked: Option<Tracked>,
     /// The number of queues in which the id was looked up.
     looked_up: u64,
+    #[serde(flatten)]
+    ended: Ended,
 }
 
 #[derive(Serialize)]
@@ -40,33 +43,47 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     if let Some(Ok(id)) = text.map(str::parse) {
         search = by_id(cx, id).await?;
     }
-    let is_by_id = search.found.matches() > 0 || search.tracked.is_some();
+    if search.found.matches() == 0 {
+        search.ended = Ended::by_id(cx, text.unwrap_or_default()).await;
+    }
+    let is_by_id =
+        search.found.matches() > 0 || search.tracked.is_some() || !search.ended.is_empty();
     search.found.complete = is_by_id;
     // An id that no job has may be part of a payload.
-    if text.is_some() && !is_by_id {
+    if let Some(text) = text.filter(|_| !is_by_id) {
         let states = [State::Dead, State::Running, State::Scheduled, State::Ready];
         search.found = scan(cx, Source::all(cx, &states).await?, Limits::PAGE).await?;
+        search.ended = Ended::by_text(cx, text).await;
+        let Found {
+            jobs, dead_letters, ..
+        } = &search.found;
+        search.ended.without(|id| {
+            jobs.iter().any(|row| row.job.id == id) || dead_letters.iter().any(|one| one.id == id)
+        });
     }
     if cx.wants_json {
         return Ok(Reply::json(&search));
     }
-    let found = &search.found;
+    let (found, ended) = (&search.found, &search.ended);
     let content = html! {
         (search_form(cx, "search", "Search"))
-        @if let Some(job) = &search.tracked {
+        @if let Some(job) = &search.tracked && ended.is_empty() {
             p.lead {
                 "Found the tracked job " a href=(link(&[("queue", &job.queue), ("job", &job.id)])) { (cell(&job.name)) }
                 " of queue " (job.queue) "."
             }
         }
-        @else if text.is_none() { p.empty { "Finds jobs of all queues by id, name, error, key or payload." } }
-        @else { p.lead { "Found " (counted(found.matches() as u64, "job")) @if !found.complete { " so far" } "." } }
-        @if !found.jobs.is_empty() { (table(cx, &found.jobs, None)) }
+        @else if text.is_none() { p.empty { "Finds jobs of all queues, finished jobs, batches and workflows by id, tag, name, error, key or payload." } }
+        @else { p.lead { "Found " (counted((found.matches() + ended.jobs()) as u64, "job")) (ended.others()) @if !found.complete { " so far" } "." } }
+        (ended.batch_tables(cx))
+        @if !found.jobs.is_empty() { @if !ended.is_empty() { h2 { "Waiting and running jobs" } } (table(cx, &found.jobs, None)) }
         @if !found.dead_letters.is_empty() { (dead_letters(cx, &found.dead_letters)) }
+        (ended.job_table(cx, text.unwrap_or_default()))
         @if text.is_some() && !is_by_id {
             @if search.looked_up > 0 {
-                p { "Looked up this id in " (counted(search.looked_up, "queue")) ": no job has it. Only tracked jobs are found after their end." }
+                p { "Looked up this id in " (counted(search.looked_up, "queue")) ": no job has it. A job is found after its end if it is tracked, or finished jobs are kept." }
             }
+            (ended.coverage())
             (coverage(cx, found, "job"))
         }
     };

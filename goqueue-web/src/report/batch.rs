@@ -18,6 +18,7 @@ pub fn status_json(status: &BatchStatus) -> Value {
         "id": status.id,
         "name": status.name,
         "key": status.key,
+        "tags": status.tags,
         "state": status.state,
         "incomplete": status.is_incomplete,
         "total": status.total,

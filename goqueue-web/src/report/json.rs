@@ -89,6 +89,7 @@ pub struct Content {
     pub timeout_ms: Option<u64>,
     pub ordering_key: Option<String>,
     pub unique_key: Option<String>,
+    pub tags: Vec<String>,
     pub headers: BTreeMap<String, String>,
     pub payload: Option<Box<RawValue>>,
     pub unreadable: Option<String>,

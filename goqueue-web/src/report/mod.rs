@@ -61,12 +61,23 @@ pub fn state_config(config: &Config) -> Option<Config> {
     Some(config.clone().with_driver(url))
 }
 
-/// Checks the backend of the jobs, and that of `state.url`.
+/// Returns the configuration of the backend that `finished.url` names, unless another setting names it too.
+pub fn finished_config(config: &Config) -> Option<Config> {
+    let is_other = |url: &_| *url != config.driver && config.state.as_ref() != Some(url);
+    let url = config.finished.url.clone().filter(is_other)?;
+    Some(config.clone().with_driver(url))
+}
+
+/// Checks the backend of the jobs, and those of `state.url` and `finished.url`.
 pub async fn findings(config: &Config) -> Vec<Finding> {
     let mut findings = findings_of(config).await;
-    if let Some(state) = state_config(config) {
-        for mut finding in findings_of(&state).await {
-            finding.found = format!("`state.url`: {}", finding.found);
+    for (key, other) in [
+        ("state.url", state_config(config)),
+        ("finished.url", finished_config(config)),
+    ] {
+        let Some(other) = other else { continue };
+        for mut finding in findings_of(&other).await {
+            finding.found = format!("`{key}`: {}", finding.found);
             findings.push(finding);
         }
     }

@@ -5,6 +5,7 @@
     reason = "all of this is test code, the helpers as well"
 )]
 
+mod finished;
 mod guards;
 mod hidden;
 mod job_page;

@@ -2,4 +2,5 @@
 
 mod browser;
 mod dashboard;
+mod orders;
 mod shop;

@@ -89,7 +89,10 @@ impl Layers {
 }
 
 /// Draws from left to right, and for narrow screens from top to bottom. Returns `None` if the workflow is too large.
-pub(super) fn draw(jobs: &[NodeStatus], link: fn(&NodeStatus) -> Option<String>) -> Option<Markup> {
+pub(super) fn draw(
+    jobs: &[NodeStatus],
+    link: &dyn Fn(&NodeStatus) -> Option<String>,
+) -> Option<Markup> {
     let edges: usize = jobs
         .iter()
         .map(|job| job.after.len() + job.after_end.len())
@@ -118,7 +121,7 @@ pub(super) fn draw(jobs: &[NodeStatus], link: fn(&NodeStatus) -> Option<String>)
 fn drawing(
     jobs: &[NodeStatus],
     layers: &Layers,
-    link: fn(&NodeStatus) -> Option<String>,
+    link: &dyn Fn(&NodeStatus) -> Option<String>,
     is_wide: bool,
 ) -> Markup {
     let (width, between) = if is_wide { (160, 56) } else { (100, 36) };

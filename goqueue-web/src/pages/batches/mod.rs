@@ -10,7 +10,7 @@ use goqueue_core::{
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::parts::{age, ago, button, cell, count, state, time};
+use super::parts::{age, ago, button, cell, count, state, tags, time};
 use crate::{
     dashboard::{Reply, RequestContext},
     link::link,
@@ -21,7 +21,7 @@ use crate::{
 const ROWS: usize = 25;
 
 /// Returns the status of a batch or workflow, and the workflow if it is one.
-async fn find(queue: &Queue, id: BatchId) -> Result<(BatchStatus, Option<Workflow>)> {
+pub(super) async fn find(queue: &Queue, id: BatchId) -> Result<(BatchStatus, Option<Workflow>)> {
     let flow = queue.workflow_by_id(id);
     match flow.status().await {
         Err(Error::UnknownBatch { .. }) => match queue.batch_by_id(id).status().await {
@@ -61,19 +61,24 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
     Ok(cx.page(title, &format!("goqueue {kind} list"), &html! {
         @if page.items.is_empty() {
             p.empty { "No " (view) " here. " code { "queue." (kind) "(\"name\")" } " begins one." }
-        } @else { div.scroll { table.stack {
-            tr { th { "Name" } th { "State" } th { "Ended jobs" } th.number { "Dead" } th.number { "Took" } th.number { "Created" } }
-            @for status in &page.items { tr data-row {
-                td.text.name { a href=(link(&[("view", view), ("id", &status.id.to_string())])) { (cell(&status.name)) } }
-                td { (state(status.state.as_str())) @if status.is_incomplete { " " (state("incomplete")) } }
-                td.fill { (progress(status)) }
-                td.number.bad data-label="Dead" { @if status.dead > 0 { (count(status.dead)) } }
-                td.number data-label="Took" { @if let Some(at) = ended_at(status) { (age(at.saturating_sub(status.created_at))) } }
-                td.number data-label="Created" { (ago(status.created_at, cx.now)) }
-            } }
-        } } }
+        } @else { (table(cx, view, &page.items)) }
         @if let Some(next) = &page.next { p { a href=(cx.params.with(&[("after", Some(next))])) { "Older " (view) } } }
     }))
+}
+
+/// Lists batches or workflows. `view` says which.
+pub(super) fn table(cx: &RequestContext<'_>, view: &str, all: &[BatchStatus]) -> Markup {
+    html! { div.scroll { table.stack {
+        tr { th { "Name" } th { "State" } th { "Ended jobs" } th.number { "Dead" } th.number { "Took" } th.number { "Created" } }
+        @for status in all { tr data-row {
+            td.text.name { a href=(link(&[("view", view), ("id", &status.id.to_string())])) { (cell(&status.name)) } }
+            td { (state(status.state.as_str())) @if status.is_incomplete { " " (state("incomplete")) } }
+            td.fill { (progress(status)) }
+            td.number.bad data-label="Dead" { @if status.dead > 0 { (count(status.dead)) } }
+            td.number data-label="Took" { @if let Some(at) = ended_at(status) { (age(at.saturating_sub(status.created_at))) } }
+            td.number data-label="Created" { (ago(status.created_at, cx.now)) }
+        } }
+    } } }
 }
 
 async fn one(cx: &RequestContext<'_>, id: BatchId) -> Result<Reply> {
@@ -92,6 +97,10 @@ async fn one(cx: &RequestContext<'_>, id: BatchId) -> Result<Reply> {
             .as_ref()
             .is_none_or(|jobs| jobs.len() <= workflow::ROWS);
     let errors = workflow::errors(cx, jobs.as_deref().unwrap_or_default()).await?;
+    let table = match &jobs {
+        Some(jobs) => Some(workflow::jobs(cx, jobs).await),
+        None => None,
+    };
     let again = if jobs.is_some() {
         "Continue"
     } else {
@@ -119,9 +128,10 @@ async fn one(cx: &RequestContext<'_>, id: BatchId) -> Result<Reply> {
             @if status.dead > 0 { (button(again, "continue", &[("batch", &id)])) }
             @if status.pending > 0 || status.is_incomplete { (button(&format!("Cancel {kind}"), "cancel", &[("batch", &id)])) }
         } }
-        @if let Some(jobs) = &jobs { div #jobs data-live[is_live] { (workflow::jobs(jobs)) } }
+        @if let Some(table) = table { div #jobs data-live[is_live] { (table) } }
         dl #facts data-live[is_live] {
             @if let Some(key) = &status.key { dt { "Key" } dd { (cell(key)) } }
+            @if !status.tags.is_empty() { dt { "Tags" } dd { (tags(&status.tags)) } }
             dt { "Created" } dd { (time(status.created_at, cx.now)) }
             @if let Some(at) = ended_at(&status) { dt { "Ended" } dd { (time(at, cx.now)) } }
         }

@@ -6,7 +6,10 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use {goqueue_postgres as _, goqueue_sqlite as _};
 
 use super::*;
-use crate::shop::{fail, hostile, order, work};
+use crate::{
+    orders,
+    shop::{fail, hostile, order, work},
+};
 
 /// Settings with which a stalled machine fails no call.
 const PATIENT: &str = "enqueue_timeout = '2m'\nworker.lease = '10m'\n\
@@ -30,9 +33,87 @@ async fn chromium_on_postgres() {
     sqlx::raw_sql(drop).execute(&mut server).await.unwrap();
 }
 
+#[tokio::test]
+async fn chromium_leads_from_an_order_to_its_failed_attempt_and_runs_the_job_again() {
+    let (queue, _logs) = orders::keeping();
+    for number in [7004710, 7004711] {
+        orders::order(&queue, number).await;
+    }
+    let visit = Visit {
+        queue,
+        client: phone().await,
+    };
+    let url = visit.open(Access::local()).await;
+    let search = visit
+        .client
+        .find(Locator::Css("input[type=search]"))
+        .await
+        .unwrap();
+    search.send_keys("7004711\u{e007}").await.unwrap();
+    visit.see("Found 2 jobs, 1 workflow").await;
+    visit.click("order 7004711", "ship did not succeed").await;
+    let charge = visit
+        .client
+        .find(Locator::XPath("//td/a[.='charge']"))
+        .await
+        .unwrap();
+    charge.click().await.unwrap();
+    visit.see("succeeded after 2 attempts").await;
+    let failed = visit
+        .value("document.querySelector('.timeline .failed').innerText")
+        .await
+        .to_string();
+    for text in [
+        "Attempt 1",
+        "gateway timeout",
+        "asking the bank order=7004711",
+        "the bank is busy",
+    ] {
+        assert!(failed.contains(text), "{failed}");
+    }
+    visit.click("Run again", "ready, attempt 1").await;
+    orders::work(&visit.queue).await;
+    // The page refreshes by itself.
+    visit.see("receipt-7004711").await;
+    assert_eq!(
+        visit
+            .queue
+            .finished()
+            .tag("order:7004711")
+            .await
+            .unwrap()
+            .items
+            .len(),
+        3
+    );
+
+    for link in orders::hostile(&visit.queue).await {
+        visit.client.goto(&format!("{url}{link}")).await.unwrap();
+        visit.see("<img").await;
+        visit.holds(&link, 0).await;
+    }
+    visit.client.close().await.unwrap();
+}
+
 async fn visit(settings: &str) {
     let config = Config::from_toml(&format!("{settings}\n{PATIENT}")).unwrap();
     let queue = Queue::connect(&config).await.unwrap();
+    let visit = Visit {
+        queue,
+        client: phone().await,
+    };
+    visit
+        .an_alarm_leads_to_its_cause_and_the_jobs_run_again()
+        .await;
+    visit.a_failed_workflow_is_continued().await;
+    let links = hostile(&visit.queue).await;
+    visit.hostile_text_stays_text(&links).await;
+    visit.read_only_access_changes_nothing(&links).await;
+    visit.client.close().await.unwrap();
+    visit.queue.close().await.unwrap();
+}
+
+async fn phone() -> Client {
     let options = json!({
         "args": ["--headless=new", "--no-sandbox", "--disable-dev-shm-usage"],
         "mobileEmulation": { "deviceMetrics": { "width": 390, "height": 800, "touch": false } },
@@ -44,17 +125,7 @@ async fn visit(settings: &str) {
             .collect(),
     );
     let driver = std::env::var("GOQUEUE_TEST_CHROMIUM_URL").unwrap();
-    let client = builder.connect(&driver).await.unwrap();
-    let visit = Visit { queue, client };
-    visit
-        .an_alarm_leads_to_its_cause_and_the_jobs_run_again()
-        .await;
-    visit.a_failed_workflow_is_continued().await;
-    let links = hostile(&visit.queue).await;
-    visit.hostile_text_stays_text(&links).await;
-    visit.read_only_access_changes_nothing(&links).await;
-    visit.client.close().await.unwrap();
-    visit.queue.close().await.unwrap();
+    builder.connect(&driver).await.unwrap()
 }
 
 struct Visit {
