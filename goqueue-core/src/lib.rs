@@ -7,6 +7,7 @@
 //! [`Verdict`](driver::Verdict), which the driver stores.
 
 mod attempts;
+pub mod backlog;
 pub mod batch;
 pub mod bulk;
 pub mod codec;
@@ -19,6 +20,7 @@ pub mod driver;
 mod erase;
 pub mod error;
 pub mod finished;
+mod group_hold;
 mod group_rate;
 pub mod history;
 pub mod job;

@@ -14,6 +14,7 @@ use crate::{
     control::{replaced::Replaced, watch::Controls},
     error::Result,
     finished::recorder::FinishedJobs,
+    group_hold::HeldGroups,
     group_rate::admission::GroupRates,
     history::reporter::Reporter,
     limit::Limits,
@@ -44,6 +45,8 @@ impl WorkerBuilder {
         let attempts = Arc::new(AttemptWriter::new(&self.queue));
         let controls = Arc::new(Controls::default());
         let outcomes = Arc::new(Outcomes::default());
+        let held_groups = Arc::new(HeldGroups::default());
+        self.state.insert_unlisted(held_groups.clone());
         let read_ahead = Arc::new(ReadAhead::default());
         let (replaced, steps) = (Arc::new(Replaced), Arc::new(StepKeeper));
         self.state.insert_unlisted(Gatherer::new(&self.settings));
@@ -58,6 +61,7 @@ impl WorkerBuilder {
                 Arc::new(Children),
                 batches.clone(),
                 controls.clone(),
+                held_groups.clone(),
                 Arc::new(Starts(batches.clone())),
             ],
             before_own_run: vec![
@@ -73,16 +77,23 @@ impl WorkerBuilder {
                 history.clone(),
                 steps.clone(),
                 Arc::new(Waits),
+                held_groups.clone(),
                 Arc::new(ReceiptKeeper),
                 outcomes.clone(),
             ],
             // A job keeps to an outcome that another worker has stored, so its batch has to record that one.
             recorders: vec![outcomes, Arc::new(MemberEnds), Arc::new(Children)],
-            watches: vec![limits.clone(), controls.clone(), batches.clone()],
+            watches: vec![
+                limits.clone(),
+                controls.clone(),
+                batches.clone(),
+                held_groups.clone(),
+            ],
             background: vec![
                 scheduler,
                 limits,
                 controls,
+                held_groups,
                 steps,
                 Arc::new(Waits),
                 batches,

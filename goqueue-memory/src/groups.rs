@@ -9,7 +9,7 @@ use crate::queue::{Job, Queue, Rank};
 #[derive(Debug, Default)]
 pub(crate) struct Group {
     /// The number of jobs that have a place.
-    places: u32,
+    pub(crate) places: u32,
     pub(crate) blocked: BTreeSet<Rank>,
 }
 

@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use goqueue_core::{
     Error, JobId, QueueName, Result,
     driver::{
-        DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, Removal,
-        Selection,
+        Blocking, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats,
+        Removal, Selection,
     },
 };
 
@@ -108,7 +108,7 @@ impl Queue {
     }
 
     /// Makes a job due now. Returns false if it is not scheduled.
-    fn run_now(&mut self, id: JobId) -> bool {
+    pub(crate) fn run_now(&mut self, id: JobId) -> bool {
         let now = self.last_due();
         for jobs in [&mut self.waiting, &mut self.blocked] {
             let later = jobs.rank_of(id).filter(|rank| *rank > now);
@@ -296,6 +296,10 @@ fn parse_cursor(text: &str) -> Result<Rank> {
 
 #[async_trait]
 impl Inspect for MemoryDriver {
+    fn blocking(&self) -> Option<&dyn Blocking> {
+        Some(self)
+    }
+
     async fn queues(&self) -> Result<Vec<QueueName>> {
         Ok(self.store()?.queues())
     }

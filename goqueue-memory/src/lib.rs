@@ -59,6 +59,7 @@
 //! [`Error::QueueFull`](goqueue_core::Error::QueueFull). Maintenance frees unused memory after a burst.
 
 mod announcements;
+mod blocking;
 mod config;
 mod dead_letters;
 mod driver;

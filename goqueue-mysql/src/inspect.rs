@@ -1,5 +1,6 @@
 //! Administrative calls.
 
+mod blocking;
 mod estimate;
 mod jobs;
 mod letters;
@@ -11,7 +12,7 @@ use bytes::Bytes;
 use goqueue_core::{
     JobId, QueueName, Result,
     driver::{
-        ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest,
+        Blocking, ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest,
         QueueStats, QuickStats, Removal, Selection,
     },
 };
@@ -34,6 +35,10 @@ const WINDOW: i64 = 10_000;
 
 #[async_trait]
 impl Inspect for MysqlDriver {
+    fn blocking(&self) -> Option<&dyn Blocking> {
+        Some(self)
+    }
+
     async fn connection_limits(&self) -> Result<Option<ConnectionLimits>> {
         let shared = self.shared();
         let read = async {

@@ -6,7 +6,7 @@ use goqueue_core::{
     Error, JobId, QueueName, Result,
     dead_letter::DeadReason,
     driver::{
-        ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest,
+        Blocking, ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest,
         QueueStats, QuickStats, Removal, Selection,
     },
 };
@@ -28,6 +28,10 @@ const LAST_ID: &str = "ffffffff-ffff-ffff-ffff-ffffffffffff";
 
 #[async_trait]
 impl Inspect for PostgresDriver {
+    fn blocking(&self) -> Option<&dyn Blocking> {
+        Some(self)
+    }
+
     async fn connection_limits(&self) -> Result<Option<ConnectionLimits>> {
         if self.settings().pooler {
             return Ok(None);

@@ -16,6 +16,7 @@ mod sql;
 
 mod announcements;
 mod backlogs;
+mod blocking;
 mod claim;
 mod config;
 mod connections;

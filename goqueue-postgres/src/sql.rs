@@ -31,6 +31,7 @@ pub(crate) const CLAIM: &str = sql!(
 );
 pub(crate) const CLAIM_PRIORITY: &str =
     sql!("claim", range = sql!("parts/priority_range"), take_key = "");
+pub(crate) const STANDING: &str = sql!("standing", first_of_key = sql!("parts/first_of_key"));
 pub(crate) const TAKE_KEYS: &str = sql!("take_keys", first_of_key = sql!("parts/first_of_key"));
 
 pub(crate) const SETTLE: &str = sql!(

@@ -84,8 +84,8 @@ mod tests {
 
     #[test]
     fn each_command_of_the_scripts_is_tried() {
-        // Only moves to another layout or backend use these.
-        let others = ["LMOVE", "LPOP", "LPOS", "LSET"];
+        // Only moves to another layout or backend, and the list of groups, use these.
+        let others = ["HSCAN", "LMOVE", "LPOP", "LPOS", "LSET"];
         let tried = CALLS.split(", ").filter_map(|call| call.split(' ').next());
         let known = Vec::from_iter(tried.chain(others));
         for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/lua")).unwrap() {

@@ -6,8 +6,8 @@ use goqueue_core::{
     Error, JobId, QueueName, Result,
     dead_letter::DeadReason,
     driver::{
-        DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, Removal,
-        Selection,
+        Blocking, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats,
+        Removal, Selection, Standing,
     },
 };
 use redis::cmd;
@@ -26,7 +26,7 @@ const PAGE: usize = 500;
 
 /// What `find.lua` does with a job that is not running.
 #[derive(Clone, Copy)]
-enum Action {
+pub(crate) enum Action {
     Read = 0,
     Delete = 1,
     RunNow = 2,
@@ -34,6 +34,10 @@ enum Action {
 
 #[async_trait]
 impl Inspect for RedisDriver {
+    fn blocking(&self) -> Option<&dyn Blocking> {
+        Some(self)
+    }
+
     async fn queues(&self) -> Result<Vec<QueueName>> {
         let mut smembers = cmd("SMEMBERS");
         smembers.arg(self.0.queues_key());
@@ -171,6 +175,16 @@ impl Inner {
 
     /// Returns a live job as it was before the action.
     async fn find(&self, queue: &QueueName, id: JobId, action: Action) -> Result<Option<JobInfo>> {
+        Ok(self.locate(queue, id, action).await?.map(|(job, _)| job))
+    }
+
+    /// Like [`find`](Self::find), and also returns where the job stood.
+    pub(crate) async fn locate(
+        &self,
+        queue: &QueueName,
+        id: JobId,
+        action: Action,
+    ) -> Result<Option<(JobInfo, Standing)>> {
         let (mut part, mut cursor) = (1_i8, 0_u64);
         let mut has_built = false;
         while part > 0 {
@@ -178,13 +192,13 @@ impl Inner {
             command.arg(id.as_uuid()).arg(action as u8);
             command.arg(part).arg(cursor);
             let reply = self.connection.run("find a job", &FIND, &command).await?;
-            let found: Option<(u64, Option<u64>, Record)>;
+            let found: Option<(u64, Option<u64>, Record, bool)>;
             (part, cursor, found) = reply;
             if part < 0 {
                 self.move_all(queue).await?;
                 part = 1;
             }
-            if let Some((now, lease, mut record)) = found {
+            if let Some((now, lease, mut record, is_blocked)) = found {
                 // A job whose lease has expired is ready, after one more attempt.
                 record.due = lease.unwrap_or(record.due);
                 let state = match lease {
@@ -193,7 +207,13 @@ impl Inner {
                     None => JobState::Scheduled,
                 };
                 let attempts = record.attempts + u32::from(lease.is_some());
-                return Ok(Some(job_info(record, state, attempts, now)));
+                let standing = match (is_blocked, record.ordering_key.starts_with('\u{1}')) {
+                    (false, false) => Standing::Free,
+                    (false, true) => Standing::Placed,
+                    (true, true) => Standing::BehindGroup,
+                    (true, false) => Standing::BehindKey(None),
+                };
+                return Ok(Some((job_info(record, state, attempts, now), standing)));
             }
             if part > 0 && !has_built {
                 has_built = true;

@@ -18,6 +18,7 @@
 //! ```
 
 mod announcements;
+mod blocking;
 mod claim;
 mod cluster;
 mod commands;

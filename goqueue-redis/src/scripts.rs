@@ -109,6 +109,16 @@ scripts! {
     UNIQUE_KEY:
         "unique, unique_held, old_unique, old_unique_held",
         "record" "route" "priority" "keys" "old_keys" "unique_key";
+    READY_COUNTS:
+        "ready, scheduled, running, leases, blocked, blocked_due, old_ready, old_scheduled, \
+         old_leases, old_blocked, old_blocked_due",
+        "groups" "ready_counts";
+    GROUP_IDS: "ordering, blocked", "groups" "group_ids";
+    GROUP_COUNTS: "ordering, blocked", "group_counts";
+    GROUP_JOBS: "ready, scheduled, running, leases, ordering, blocked", "groups" "group_jobs";
+    WAKE_GROUP:
+        "ready, scheduled, waiting, ordering, ids",
+        "record" "route" "priority" "groups" "wake_group";
     // These take the keys of the finished jobs.
     RUNS_ADD: "runs, run_index", "runs" "runs_add";
     RUNS_LIST: "runs, run_index", "runs" "runs_list";

@@ -77,6 +77,9 @@ fn verdict_args(lease: &Lease, verdict: &Verdict) -> (&'static str, Duration, St
         Verdict::Release { delay } if lease.is_without_place() && !delay.is_zero() => {
             ("snooze", *delay, String::new())
         }
+        Verdict::Release { delay } if lease.is_with_place() && !delay.is_zero() => {
+            ("wait", *delay, String::new())
+        }
         Verdict::Release { delay } => ("release", *delay, String::new()),
         Verdict::Dead { reason, error } => ("dead", Duration::ZERO, dead_error(*reason, error)),
     }

@@ -4,8 +4,8 @@ use goqueue_core::{
     Error, JobId, QueueName, Result,
     dead_letter::DeadReason,
     driver::{
-        DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, QuickStats,
-        Removal, Selection,
+        Blocking, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats,
+        QuickStats, Removal, Selection,
     },
 };
 use rusqlite::{Connection, OptionalExtension, Row, params, types::Type};
@@ -26,6 +26,10 @@ const WINDOW: i64 = 10_000;
 
 #[async_trait]
 impl Inspect for SqliteDriver {
+    fn blocking(&self) -> Option<&dyn Blocking> {
+        Some(self)
+    }
+
     async fn queues(&self) -> Result<Vec<QueueName>> {
         self.read("list queues", queues).await
     }

@@ -20,6 +20,7 @@ macro_rules! sql {
     };
 }
 
+mod blocking;
 mod claim;
 mod client;
 mod column;

@@ -109,6 +109,7 @@ pub use goqueue_core::{
 ///
 pub use goqueue_macros::Job;
 
+pub use goqueue_core::backlog;
 #[cfg(feature = "job-logs")]
 pub use goqueue_core::finished::JobLogs;
 pub use goqueue_core::history;

@@ -37,6 +37,7 @@ pub(crate) mod c20_repeated;
 pub(crate) mod c21_workflows;
 pub(crate) mod c22_limits;
 pub(crate) mod c23_groups;
+pub(crate) mod c23_held_groups;
 pub(crate) mod c24_priorities;
 pub(crate) mod c26_waits;
 pub(crate) mod finished_jobs;

@@ -259,6 +259,10 @@ impl StateStore for Mutated {
 
 #[async_trait]
 impl Inspect for Mutated {
+    fn blocking(&self) -> Option<&dyn goqueue_core::driver::Blocking> {
+        self.admin().blocking()
+    }
+
     async fn queues(&self) -> Result<Vec<QueueName>> {
         self.admin().queues().await
     }

@@ -63,6 +63,20 @@ pub const ROUTING_MUTANTS: &[Mutant] = &[
         },
     },
     Mutant {
+        name: "takes_the_place_of_a_parked_job",
+        cases: &[
+            (C13, "a_parked_job_keeps_its_place_until_its_group_is_woken"),
+            (C13, "a_held_group_waits_while_the_others_run"),
+        ],
+        fault: |_, step| {
+            if let Settle(all) = step {
+                for one in all {
+                    one.lease = one.lease.clone().without_place();
+                }
+            }
+        },
+    },
+    Mutant {
         name: "forgets_the_starts_of_a_group",
         cases: &[(C13, "a_rate_holds_over_all_workers_and_only_for_its_group")],
         fault: |_, step| {

@@ -238,6 +238,14 @@ macro_rules! for_each_case {
                 workers_and_producers_together_keep_the_concurrency,
                 a_rate_holds_over_all_workers_and_only_for_its_group,
             }
+            C13 c23_held_groups {
+                ready_jobs_are_counted_by_what_blocks_them,
+                a_waiting_job_has_its_reason,
+                the_largest_groups_are_listed,
+                a_large_group_is_counted_and_found_among_many,
+                a_parked_job_keeps_its_place_until_its_group_is_woken,
+                a_held_group_waits_while_the_others_run,
+            }
             C13 c24_priorities {
                 priorities_are_served_16_to_4_to_1,
                 strict_priorities_are_served_in_order,

@@ -47,7 +47,7 @@ impl Ledger {
         let is_healing = head.state == BatchState::Failed && counts.dead > 0;
         let end = if is_healing { after_waits } else { progress }.saturating_add(head.keep);
         if let Some(queues) = head.queues.as_ref().filter(|_| is_healing && now >= end)
-            && self.is_any_paused(queues).await?
+            && (self.is_any_paused(queues).await? || self.has_held_groups(Some(queues)).await?)
         {
             return Ok(Some(soon));
         }

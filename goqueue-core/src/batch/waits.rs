@@ -85,9 +85,11 @@ impl Ledger {
     pub(super) async fn find_waits(&self, head: &Head, progress: u64, now: u64) -> Result<u64> {
         let (mut until, mut queues, mut ordering) =
             (head.waits_until, BTreeSet::new(), BTreeSet::new());
+        let (mut groups, mut is_held) = (BTreeSet::new(), false);
         let mut see = |info: &JobInfo, job: &Envelope| {
             until = until.max(due_at(head, progress, now, info, job));
             queues.insert(job.queue.clone());
+            groups.extend((job.group.as_ref()).map(|group| (job.queue.clone(), group.key.clone())));
             ordering.extend(job.ordering_key.clone().map(|key| (job.queue.clone(), key)));
         };
         let mut unseen = Vec::new();
@@ -107,18 +109,20 @@ impl Ledger {
         }
         if head.initial + head.added > 0 && !head.is_final() {
             // Ready jobs only matter if they may be blocked, or an earlier release has not noted their waits.
-            let states = &LIVE[..if head.queues.is_none() || head.has_keys {
+            let has_holds = self.has_held_groups(head.queues.as_ref()).await?;
+            let states = &LIVE[..if head.queues.is_none() || head.has_keys || has_holds {
                 3
             } else {
                 1
             }];
-            self.scan_queues(Some(head), states, LONG_SCAN / 2, |job| {
+            let scan = self.scan_queues(Some(head), states, LONG_SCAN / 2, |job| {
                 let is_parent = |(id, at)| job.role_in(id) == Some(Role::Dependent(at));
                 if job.role_in(self.id).is_some() || head.parent.is_some_and(is_parent) {
                     see(job.info, job.envelope);
                 }
-            })
-            .await?;
+            });
+            // A member that the scan has not reached may be in a held group.
+            is_held = !scan.await? && has_holds;
             queues.extend(head.queues.iter().flatten().cloned());
         }
         for (queue, delay) in unseen {
@@ -139,7 +143,11 @@ impl Ledger {
             })
             .await?;
         }
-        let is_paused = self.is_any_paused(&queues).await?;
+        for queue in BTreeSet::from_iter(groups.iter().map(|(queue, _)| queue)) {
+            let mut held = self.queue.group_holds(queue).await?.into_keys();
+            is_held |= held.any(|key| groups.contains(&(queue.clone(), key)));
+        }
+        let is_paused = is_held || self.is_any_paused(&queues).await?;
         // Nothing tells when a pause has ended, so the time starts over when that is noticed.
         if is_paused || head.was_paused {
             until = until.max(now);
@@ -152,6 +160,18 @@ impl Ledger {
             self.update_head(note).await?;
         }
         Ok(until)
+    }
+
+    pub(super) async fn has_held_groups(
+        &self,
+        queues: Option<&BTreeSet<QueueName>>,
+    ) -> Result<bool> {
+        for queue in queues.unwrap_or(&BTreeSet::new()) {
+            if !self.queue.group_holds(queue).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     pub(super) async fn is_any_paused(&self, queues: &BTreeSet<QueueName>) -> Result<bool> {

@@ -8,7 +8,7 @@ use super::requeue;
 use crate::{
     batch::{purge::purge, removal},
     driver::{
-        ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest,
+        Blocking, ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest,
         QueueStats, QuickStats, Removal, Selection,
     },
     error::{Error, Result},
@@ -58,6 +58,10 @@ impl Inspect for Inner {
 
     async fn connection_limits(&self) -> Result<Option<ConnectionLimits>> {
         self.of_driver()?.connection_limits().await
+    }
+
+    fn blocking(&self) -> Option<&dyn Blocking> {
+        self.driver.inspect()?.blocking()
     }
 
     async fn stats(&self, queue: &QueueName) -> Result<QueueStats> {

@@ -3,7 +3,7 @@ use std::{fmt, str::FromStr, time::Duration};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::QuickStats;
+use super::{Blocking, QuickStats};
 use crate::{
     dead_letter::DeadReason,
     error::{Error, Result},
@@ -110,6 +110,12 @@ pub trait Inspect: Send + Sync {
     /// If the backend cannot be reached.
     async fn connection_limits(&self) -> Result<Option<ConnectionLimits>> {
         Ok(None)
+    }
+
+    /// Returns the calls that show blocked jobs and groups. Without them, all ready jobs count as startable, and groups can
+    /// neither be listed nor held.
+    fn blocking(&self) -> Option<&dyn Blocking> {
+        None
     }
 }
 

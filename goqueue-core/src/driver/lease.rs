@@ -39,10 +39,13 @@ pub struct Lease {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct LeaseToken(Token, Place);
 
-/// Whether the holder has given up the job's place in its group. It does not tell deliveries apart.
+/// What the holder wants for the job's place in its group. It does not tell deliveries apart.
 #[derive(Clone, Default)]
-struct Place {
-    is_given_up: bool,
+enum Place {
+    #[default]
+    KeptWithRate,
+    Kept,
+    GivenUp,
 }
 
 impl PartialEq for Place {
@@ -59,17 +62,31 @@ impl Hash for Place {
 
 impl Lease {
     /// Returns an equal lease, under which a job that is released with a delay loses its place in its group, even if the
-    /// group has a rate. Workers use it for every job that does not wait for that rate.
+    /// group has a rate. Workers use it for every job that does not wait for its group.
     #[must_use]
     pub fn without_place(mut self) -> Self {
-        self.token.1.is_given_up = true;
+        self.token.1 = Place::GivenUp;
         self
     }
 
     /// Returns whether the lease comes from [`without_place`](Self::without_place).
     #[must_use]
     pub fn is_without_place(&self) -> bool {
-        self.token.1.is_given_up
+        matches!(self.token.1, Place::GivenUp)
+    }
+
+    /// Returns an equal lease, under which a job that is released with a delay keeps its place in its group, even if the
+    /// group has no rate. Workers use it for jobs that wait for the rate or the hold of their group.
+    #[must_use]
+    pub fn with_place(mut self) -> Self {
+        self.token.1 = Place::Kept;
+        self
+    }
+
+    /// Returns whether the lease comes from [`with_place`](Self::with_place).
+    #[must_use]
+    pub fn is_with_place(&self) -> bool {
+        matches!(self.token.1, Place::Kept)
     }
 }
 

@@ -5,6 +5,7 @@
 //! it. The contract lists the guarantees of a driver, and the conformance suite checks all of them.
 
 mod administer;
+mod blocking;
 mod calls;
 mod capabilities;
 mod finished;
@@ -29,6 +30,7 @@ pub use administer::{
     DiagnoseFuture, Finding, FindingStatus, MigrateFuture, SchemaChange, check, check_exists,
     diagnose, migrate, unsupported,
 };
+pub use blocking::{Blocking, GroupCounts, ReadyCounts, Standing};
 pub use calls::{
     Claim, ClaimRequest, LeaseOutcome, Maintenance, NewJob, PushOutcome, QueueShare, Settlement,
     UniqueKey, Verdict,

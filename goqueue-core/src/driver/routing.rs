@@ -83,10 +83,10 @@ impl ReadyPriorities {
 
 impl GroupRoute {
     /// Returns whether a job keeps its place in the group after a settlement: if it is ready again at once, or waits
-    /// for the rate, as the next job would.
+    /// for the rate or a hold, as the next job would.
     #[must_use]
     pub fn keeps_place_under(&self, lease: &Lease, verdict: &Verdict) -> bool {
-        let has_rate = self.has_rate && !lease.is_without_place();
+        let has_rate = lease.is_with_place() || (self.has_rate && !lease.is_without_place());
         Self { has_rate, ..*self }.keeps_place(verdict)
     }
 

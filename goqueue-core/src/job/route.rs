@@ -42,6 +42,21 @@ pub struct GroupRoute {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct GroupId(u128);
 
+impl GroupId {
+    /// Returns the id of the group with this key.
+    #[must_use]
+    pub fn of(key: &str) -> Self {
+        Self(hash_key(key))
+    }
+
+    /// Reads an id as it is displayed.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let id = u128::from_str_radix(text, 16).ok();
+        id.filter(|_| text.len() == 32).map(Self)
+    }
+}
+
 impl fmt::Display for GroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", self.0)
@@ -80,7 +95,7 @@ impl Route {
             let kind = if group.rate.is_some() { 'r' } else { 'c' };
             let concurrency = group.concurrency.unwrap_or(DEFAULT_GROUP_CONCURRENCY);
             let concurrency = concurrency.min(MAX_GROUP_CONCURRENCY);
-            format!("{kind}{concurrency:04}{}", GroupId(hash_key(&group.key)))
+            format!("{kind}{concurrency:04}{}", GroupId::of(&group.key))
         });
         format!("{START}{priority:.1}{}\",", group.unwrap_or_default())
     }

@@ -11,6 +11,7 @@ use super::{Mover, batches::Batches};
 use crate::{
     driver::{RecordKey, RecordWrite, WriteCondition},
     error::{Error, Result},
+    group_hold::GROUP_HOLDS,
     job::{Envelope, JobId, QueueName},
     once::RECEIPT,
     schedule::run_time,
@@ -68,7 +69,7 @@ pub(super) fn json(write: &RecordWrite) -> Value {
 fn classify(write: &RecordWrite, scope: &Scope) -> Class {
     let RecordKey { kind, id } = &write.key;
     let is_copied = match *kind {
-        "pause" | "cancelled" | "permits" | "schedule" => return Class::Setting,
+        "pause" | "cancelled" | "permits" | "schedule" | GROUP_HOLDS => return Class::Setting,
         run_time::SCHEDULE => return Class::Schedule,
         // The schedule gets a new one.
         run_time::TIMER => false,

@@ -140,6 +140,19 @@ impl Mover {
                 self.once(format!("the pause of queue `{name}`"), &version, pause)
                     .await
             }
+            crate::group_hold::GROUP_HOLDS if scope.has(&name) => {
+                let holds = async {
+                    let can_hold = self.target.with_groups("holding a group").is_ok();
+                    Ok(match can_hold && self.copy(vec![write]).await? {
+                        true => Carried::Yes,
+                        false => {
+                            Carried::No("the target has its own, or cannot hold groups".into())
+                        }
+                    })
+                };
+                let what = format!("the held groups of queue `{name}`");
+                self.once(what, &version, holds).await
+            }
             // The mover drops the jobs that are cancelled by their id.
             "cancelled"
                 if scope.has(&name)

@@ -25,6 +25,7 @@
 
 mod call;
 mod child;
+mod counts;
 pub(crate) mod family;
 mod hooks;
 mod inspect;
@@ -45,6 +46,7 @@ pub use self::{
 };
 pub(crate) use self::{
     child::{Children, StoredEndings},
+    counts::WaitCounts,
     hooks::Waits,
 };
 use self::{

@@ -15,6 +15,7 @@ mod finished;
 mod fleet;
 mod floors;
 mod formats;
+mod held_groups;
 mod history;
 mod hooks;
 mod idle;

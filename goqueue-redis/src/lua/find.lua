@@ -4,7 +4,8 @@
 -- ARGV: the id, 1 to delete the job or 2 to make it due, and where to continue: the number of a part, from 1, and
 -- its cursor.
 -- Returns where to continue, or part 0 at the end, and, if the job was found, the time, the end of its lease if it
--- has one, and its record. Part -1 means that the job has to be moved from layout 1 before it can be changed.
+-- has one, its record, and whether it is blocked. Part -1 means that the job has to be moved from layout 1 before it
+-- can be changed.
 local id, delete, part, cursor = ARGV[1], ARGV[2] == '1', tonumber(ARGV[3]), ARGV[4]
 local now = clock()
 local size = 0
@@ -153,4 +154,4 @@ elseif delete then
   end
   notify(first_due)
 end
-return { 0, 0, { now, expiry, record } }
+return { 0, 0, { now, expiry, record, key == blocked or key == old_blocked } }

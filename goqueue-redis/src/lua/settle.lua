@@ -1,7 +1,7 @@
 -- Ends leases, each with its own verdict.
 --
--- ARGV: for each lease the lease, `ack`, `retry`, `release`, `snooze` or `dead`, the delay in milliseconds,
--- and the error. For `dead` the error begins with the reason, in a line of its own.
+-- ARGV: for each lease the lease, `ack`, `retry`, `release`, `snooze`, `wait` or `dead`, the delay in
+-- milliseconds, and the error. For `dead` the error begins with the reason, in a line of its own.
 -- Returns the positions, from 1, of leases that were lost.
 local now = clock()
 -- Permits the writes on a server that is out of memory; see claim.lua.
@@ -32,6 +32,11 @@ local verdicts = {
   snooze = function(job, due)
     job.due = due
     leave_group(job, now)
+    store(job, now)
+  end,
+  -- One that keeps the place in a group without a rate as well.
+  wait = function(job, due)
+    job.due = due
     store(job, now)
   end,
   dead = function(job, _, error)

@@ -75,7 +75,7 @@ impl Run {
         let lease = self.running.lease().clone();
         Settlement {
             lease: if self.keeps_place {
-                lease
+                lease.with_place()
             } else {
                 lease.without_place()
             },

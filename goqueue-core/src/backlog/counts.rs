@@ -1,0 +1,196 @@
+//! Counts the jobs that could start, and those that wait for something else than a worker.
+
+use serde::Serialize;
+
+use crate::{
+    driver::{QuickStats, ReadyCounts},
+    error::Result,
+    job::{GroupId, QueueName},
+    limit::LimitInfo,
+    queue::Queue,
+    wait::WaitCounts,
+};
+
+/// The jobs of a queue by what they wait for, from [`Queue::backlog`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// The name of the queue.
+    pub queue: QueueName,
+    /// The counts by state, from a call just before.
+    #[serde(skip)]
+    pub counts: QuickStats,
+    /// The ready jobs that free workers could start now. A job that has just become due counts until a worker has looked at
+    /// its key or group.
+    pub startable: u64,
+    /// The running jobs.
+    pub running: u64,
+    /// The jobs that more workers would not start.
+    pub waiting: Waiting,
+    /// Whether `startable` or a count of ready jobs in `waiting` is an estimate: beside 10,000 or more jobs, and if the backend
+    /// cannot tell which jobs are blocked.
+    pub is_estimate: bool,
+}
+
+/// The jobs of a queue that wait for something else than a worker.
+///
+/// Each ready job is [startable](Backlog::startable), or counts in the first of `key`, `group`, `pause` and `limit` that applies.
+/// The jobs in `signal` and `child` are scheduled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Waiting {
+    /// An earlier job has their ordering key.
+    pub key: u64,
+    /// Their group has no free place, or is held.
+    pub group: u64,
+    /// The queue is paused.
+    pub pause: u64,
+    /// A limit is held, or has no room for them. Each queue of a limit counts all of its room as its own.
+    pub limit: u64,
+    /// Their handlers wait for a signal.
+    pub signal: u64,
+    /// Their handlers wait for a child job.
+    pub child: u64,
+    /// Whether `signal` and `child` may be too low. At most 2,000 waits of each kind are read, over all queues.
+    pub has_more_waits: bool,
+}
+
+impl Waiting {
+    /// Returns the counts with the names of their fields.
+    #[must_use]
+    pub fn by_reason(&self) -> [(&'static str, u64); 6] {
+        [
+            ("key", self.key),
+            ("group", self.group),
+            ("pause", self.pause),
+            ("limit", self.limit),
+            ("signal", self.signal),
+            ("child", self.child),
+        ]
+    }
+}
+
+/// Gives the ready jobs that the driver has not read to the counts that stopped early.
+fn complete(mut counts: ReadyCounts, ready: u64) -> ReadyCounts {
+    let blocked = counts.by_key + counts.by_group;
+    let unread = ready.saturating_sub(counts.free + blocked);
+    if !counts.is_exact && blocked == QuickStats::LIMIT {
+        let by_key = unread * counts.by_key / blocked;
+        counts.by_key += by_key;
+        counts.by_group += unread - by_key;
+    } else if !counts.is_exact && counts.free == QuickStats::LIMIT {
+        counts.free += unread;
+    }
+    counts
+}
+
+/// Returns how many more jobs a limit lets start now.
+fn room(info: &LimitInfo) -> u64 {
+    if info.held_until.is_some() {
+        return 0;
+    }
+    let permits = (info.limit.concurrency).map(|most| most.saturating_sub(info.permits));
+    let starts = (info.limit.rate).map(|rate| rate.count().saturating_sub(info.starts));
+    let room = permits.into_iter().chain(starts).min();
+    room.map_or(u64::MAX, u64::from)
+}
+
+impl Queue {
+    /// Counts the jobs of a queue that could start now, and those that wait for a key, a group, a pause, a limit, a signal or a
+    /// child. It is meant to be polled: it reads a bounded number of jobs, and estimates the rest.
+    ///
+    /// # Errors
+    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) if the driver cannot count jobs, or the error of
+    /// the backend.
+    pub async fn backlog(&self, queue: &str) -> Result<Backlog> {
+        let queues = [QueueName::new(queue)?];
+        Ok(self.backlogs(&queues).await?.remove(0))
+    }
+
+    /// Like [`backlog`](Queue::backlog), for several queues in their order. Reads the limits and the waits once.
+    ///
+    /// # Errors
+    /// As for [`backlog`](Queue::backlog).
+    pub async fn backlogs(&self, queues: &[QueueName]) -> Result<Vec<Backlog>> {
+        let (mut all, mut limits, mut waits) = (Vec::new(), None, None);
+        for queue in queues {
+            let mut one = self.ready_backlog(queue).await?;
+            if one.startable > 0 {
+                let limits = match &limits {
+                    Some(known) => known,
+                    None => limits.insert(super::limits(self).await?),
+                };
+                let own = limits.iter().filter(|info| info.limit.covers(queue));
+                let room = own.map(room).min().unwrap_or(u64::MAX);
+                one.waiting.limit = one.startable.saturating_sub(room);
+                one.startable -= one.waiting.limit;
+            }
+            let scheduled = one.counts.stats.scheduled;
+            if let Some(store) = self.optional_store().filter(|_| scheduled > 0) {
+                let waits = match &waits {
+                    Some(known) => known,
+                    None => waits.insert(WaitCounts::read(store).await?),
+                };
+                // A job that was woken stays a waiter until it runs.
+                let (signal, child) = waits.of(queue);
+                one.waiting.signal = signal.min(scheduled);
+                one.waiting.child = child.min(scheduled - one.waiting.signal);
+                one.waiting.has_more_waits = waits.has_more;
+            }
+            all.push(one);
+        }
+        Ok(all)
+    }
+
+    /// Counts the jobs of a queue without regard to limits and waits.
+    async fn ready_backlog(&self, queue: &QueueName) -> Result<Backlog> {
+        let inspect = self.inspect()?;
+        let counts = inspect.quick_stats(queue).await?;
+        let ready = counts.stats.ready;
+        let parts = match inspect.blocking() {
+            Some(_) if ready == 0 => ReadyCounts::new([0; 4], true),
+            Some(driver) => {
+                let holds = self.group_holds(queue).await?;
+                let held = Vec::from_iter(holds.keys().map(|key| GroupId::of(key)));
+                complete(driver.ready_counts(queue, &held).await?, ready)
+            }
+            None => ReadyCounts::new([ready, 0, 0, 0], false),
+        };
+        let free = parts.free.saturating_sub(parts.held);
+        let is_paused = free > 0 && super::pause(self, queue.as_str()).await?.is_some();
+        let pause = if is_paused { free } else { 0 };
+        Ok(Backlog {
+            queue: queue.clone(),
+            startable: free - pause,
+            running: counts.stats.running,
+            waiting: Waiting {
+                key: parts.by_key,
+                group: parts.by_group + parts.held,
+                pause,
+                ..Waiting::default()
+            },
+            is_estimate: !parts.is_exact,
+            counts,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jobs_that_were_not_read_go_to_the_counts_that_stopped() {
+        let completed = |read| {
+            let all = complete(ReadyCounts::limited(read), 1_000_000);
+            ([all.free, all.by_key, all.by_group], all.is_exact)
+        };
+        assert_eq!(completed([5, 0, 1, 2]), ([5, 1, 2], true));
+        assert_eq!(completed([2, 0, 0, 10_000]), ([2, 0, 999_998], false));
+        assert_eq!(completed([10_000, 0, 3, 0]), ([999_997, 3, 0], false));
+        assert_eq!(
+            completed([10_000, 0, 1_000, 9_000]),
+            ([10_000, 99_000, 891_000], false)
+        );
+    }
+}

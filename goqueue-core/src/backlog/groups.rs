@@ -1,0 +1,175 @@
+//! Lists the largest groups of a queue.
+//!
+//! No backend keeps a count for each group, which would cost every job a write. So many groups are counted up to a small bound,
+//! and those of the largest that reach it once more, up to a larger one.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    iter,
+};
+
+use serde::Serialize;
+
+use super::GroupHold;
+use crate::{
+    driver::{Blocking, GroupCounts},
+    error::Result,
+    job::{DEFAULT_GROUP_CONCURRENCY, Envelope, Group, GroupId, QueueName, check_key},
+    queue::Queue,
+};
+
+/// The most groups that [`Queue::groups`] returns for their size.
+pub const MAX_GROUPS: usize = 100;
+/// The number of groups after which a driver may stop looking for more.
+const COMPARED: usize = 500;
+/// The most blocked jobs that one call counts, over all groups.
+const COUNTED: u64 = 200_000;
+/// The name of this feature in errors.
+const LISTING: &str = "listing groups";
+
+/// The result of [`Queue::groups`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Groups {
+    /// The largest groups and the held ones, largest first.
+    pub groups: Vec<GroupInfo>,
+    /// False if a group that is not listed may be larger than one that is, which takes hundreds of groups.
+    pub is_complete: bool,
+}
+
+/// A group and its jobs. Those that are delayed, snoozed or wait for a retry do not count, since they have no place and need none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct GroupInfo {
+    /// The key of the group.
+    pub key: String,
+    /// The jobs that have a place: they are ready or running, or wait for the rate or the hold.
+    pub places: u64,
+    /// The jobs that wait for a place.
+    pub blocked: u64,
+    /// Whether there are more jobs than were counted.
+    pub has_more: bool,
+    /// The `group_concurrency` of its next job. `None` if no job was found.
+    pub concurrency: Option<u32>,
+    /// The `group_rate` of that job.
+    pub rate: Option<String>,
+    /// The hold, if there is one.
+    pub hold: Option<GroupHold>,
+}
+
+impl GroupInfo {
+    /// Returns the number of its jobs, with and without a place.
+    #[must_use]
+    pub fn jobs(&self) -> u64 {
+        self.places + self.blocked
+    }
+
+    fn new(key: String, counts: GroupCounts, of: Option<Group>, hold: Option<GroupHold>) -> Self {
+        let concurrency = |group: &Group| group.concurrency.unwrap_or(DEFAULT_GROUP_CONCURRENCY);
+        Self {
+            key,
+            places: counts.places,
+            blocked: counts.blocked,
+            has_more: !counts.is_exact,
+            concurrency: of.as_ref().map(concurrency),
+            rate: of.and_then(|group| group.rate),
+            hold,
+        }
+    }
+}
+
+/// Counts the jobs of groups, which share the bound.
+async fn count(
+    driver: &dyn Blocking,
+    queue: &QueueName,
+    ids: Vec<GroupId>,
+) -> Result<BTreeMap<GroupId, GroupCounts>> {
+    if ids.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let most = COUNTED / ids.len() as u64;
+    let counts = driver.group_counts(queue, &ids, most).await?;
+    Ok(iter::zip(ids, counts).collect())
+}
+
+/// Returns the keys and limits of groups, which only their jobs have.
+async fn describe(
+    driver: &dyn Blocking,
+    queue: &QueueName,
+    ids: &[GroupId],
+) -> Result<BTreeMap<GroupId, Group>> {
+    let mut groups = BTreeMap::new();
+    // Few at a time, since jobs may be large.
+    for ids in ids.chunks(MAX_GROUPS) {
+        for (id, body) in iter::zip(ids, driver.group_jobs(queue, ids).await?) {
+            let job = body.and_then(|body| Envelope::decode(&body).ok());
+            groups.extend(job.and_then(|job| Some((*id, *job.group?))));
+        }
+    }
+    Ok(groups)
+}
+
+impl Queue {
+    /// Returns the `most` largest groups of a queue, at most [`MAX_GROUPS`], and all held ones. It counts a bounded number of jobs,
+    /// but some hundred thousand beside a large backlog.
+    ///
+    /// # Errors
+    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, or the error of the backend.
+    pub async fn groups(&self, queue: &str, most: usize) -> Result<Groups> {
+        let (queue, driver) = (&QueueName::new(queue)?, self.with_groups(LISTING)?);
+        let holds = self.group_holds(queue).await?.into_iter();
+        let mut holds = BTreeMap::from_iter(holds.map(|one| (GroupId::of(&one.0), one)));
+        let (ids, mut is_complete) = driver.group_ids(queue, COMPARED).await?;
+        let ids = BTreeSet::from_iter(ids.into_iter().chain(holds.keys().copied()));
+        let mut all = Vec::from_iter(count(driver, queue, Vec::from_iter(ids)).await?);
+        all.sort_by_key(|(_, counts)| Reverse(counts.places + counts.blocked));
+
+        let mut listed = BTreeMap::new();
+        for (rank, (id, counts)) in all.into_iter().enumerate() {
+            let is_large = rank < most.min(MAX_GROUPS) && counts.places + counts.blocked > 0;
+            if is_large || holds.contains_key(&id) {
+                listed.insert(id, counts);
+            } else {
+                is_complete &= counts.is_exact;
+            }
+        }
+        let stopped = listed.iter().filter(|(_, counts)| !counts.is_exact);
+        let stopped = Vec::from_iter(stopped.map(|(id, _)| *id));
+        listed.extend(count(driver, queue, stopped).await?);
+        let with_jobs = listed
+            .iter()
+            .filter(|(_, one)| one.places + one.blocked > 0);
+        let with_jobs = Vec::from_iter(with_jobs.map(|(id, _)| *id));
+        let mut described = describe(driver, queue, &with_jobs).await?;
+
+        let mut groups = Vec::new();
+        for (id, counts) in listed {
+            let (group, (held, hold)) = (described.remove(&id), holds.remove(&id).unzip());
+            match held.or_else(|| Some(group.as_ref()?.key.clone())) {
+                Some(key) => groups.push(GroupInfo::new(key, counts, group, hold)),
+                None => is_complete = false,
+            }
+        }
+        groups.sort_by(|a, b| (b.jobs(), &a.key).cmp(&(a.jobs(), &b.key)));
+        Ok(Groups {
+            groups,
+            is_complete,
+        })
+    }
+
+    /// Returns one group of a queue. A key that no job has gives a group without jobs.
+    ///
+    /// # Errors
+    /// An invalid key. Otherwise as for [`groups`](Queue::groups).
+    pub async fn group(&self, queue: &str, key: &str) -> Result<GroupInfo> {
+        check_key("group", key)?;
+        let (queue, driver) = (&QueueName::new(queue)?, self.with_groups(LISTING)?);
+        let id = GroupId::of(key);
+        let counts = count(driver, queue, vec![id]).await?.remove(&id);
+        let group = describe(driver, queue, &[id]).await?.remove(&id);
+        let hold = self.group_holds(queue).await?.remove(key);
+        let counts = counts.unwrap_or_default();
+        Ok(GroupInfo::new(key.into(), counts, group, hold))
+    }
+}

@@ -1,0 +1,35 @@
+//! What the jobs of a queue wait for.
+//!
+//! | question | call |
+//! | --- | --- |
+//! | Would more workers help? | [`Queue::backlog`](crate::Queue::backlog) |
+//! | Whose jobs are these? | [`Queue::groups`](crate::Queue::groups) |
+//! | Why does this job not run? | [`Queue::why_waiting`](crate::Queue::why_waiting) |
+
+mod counts;
+mod groups;
+mod reason;
+mod why;
+
+pub use crate::group_hold::GroupHold;
+pub use counts::{Backlog, Waiting};
+pub use groups::{GroupInfo, Groups, MAX_GROUPS};
+pub use reason::Reason;
+
+use crate::{control::PauseInfo, error::Result, limit::LimitInfo, queue::Queue};
+
+/// Returns the limits of all queues. Without a state store there are none.
+async fn limits(queue: &Queue) -> Result<Vec<LimitInfo>> {
+    match queue.optional_store() {
+        Some(_) => queue.limits().await,
+        None => Ok(Vec::new()),
+    }
+}
+
+/// Returns the pause of a queue. Without a state store there is none.
+async fn pause(queue: &Queue, name: &str) -> Result<Option<PauseInfo>> {
+    match queue.optional_store() {
+        Some(_) => queue.paused(name).await,
+        None => Ok(None),
+    }
+}

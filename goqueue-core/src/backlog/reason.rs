@@ -1,0 +1,199 @@
+//! The reasons why a job is not running, and their sentences.
+
+use std::{
+    fmt,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use serde::Serialize;
+
+use crate::job::{JobId, QueueName};
+
+/// A reason why a job is not running, from [`Queue::why_waiting`](crate::Queue::why_waiting).
+///
+/// It is displayed as a sentence, which contains names and keys as they are. Times are in milliseconds since the Unix epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "reason", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Reason {
+    /// It waits for other jobs of its workflow or batch, and is in no queue yet.
+    Dependencies,
+    /// It was delayed or snoozed.
+    #[non_exhaustive]
+    Scheduled {
+        /// The time until it is due, in milliseconds.
+        due_in_ms: u64,
+    },
+    /// It has failed, and is not due again yet.
+    #[non_exhaustive]
+    Retry {
+        /// The time until it is due, in milliseconds.
+        due_in_ms: u64,
+    },
+    /// Its handler sleeps.
+    #[non_exhaustive]
+    Sleep {
+        /// The end of the sleep.
+        until: u64,
+    },
+    /// Its handler waits for a signal.
+    #[non_exhaustive]
+    Signal {
+        /// The key of the signal.
+        key: String,
+        /// When the wait times out.
+        until: u64,
+    },
+    /// Its handler waits for a child job.
+    #[non_exhaustive]
+    Child {
+        /// The id of the child.
+        job: JobId,
+        /// Its queue.
+        queue: QueueName,
+    },
+    /// An earlier job has its ordering key.
+    #[non_exhaustive]
+    OrderingKey {
+        /// The key.
+        key: String,
+        /// The job whose turn it is. Redis does not tell.
+        job: Option<JobId>,
+    },
+    /// Its group is held.
+    #[non_exhaustive]
+    GroupHeld {
+        /// The key of the group.
+        group: String,
+        /// When the hold ends by itself.
+        until: Option<u64>,
+    },
+    /// Its group has no free place.
+    #[non_exhaustive]
+    GroupFull {
+        /// The key of the group.
+        group: String,
+        /// The job's `group_concurrency`.
+        concurrency: u32,
+    },
+    /// Its group has used up its rate.
+    #[non_exhaustive]
+    GroupRate {
+        /// The key of the group.
+        group: String,
+        /// The job's `group_rate`.
+        rate: String,
+    },
+    /// Its queue is paused.
+    #[non_exhaustive]
+    Paused {
+        /// When the pause ends by itself.
+        until: Option<u64>,
+    },
+    /// A limit of its queue is held.
+    #[non_exhaustive]
+    LimitHeld {
+        /// The name of the limit.
+        limit: String,
+        /// When the hold ends.
+        until: u64,
+    },
+    /// Workers hold all permits of a limit of its queue.
+    #[non_exhaustive]
+    LimitFull {
+        /// The name of the limit.
+        limit: String,
+        /// The number of permits.
+        concurrency: u32,
+    },
+    /// A limit of its queue has used up its rate.
+    #[non_exhaustive]
+    LimitRate {
+        /// The name of the limit.
+        limit: String,
+        /// When it allows the next start.
+        until: u64,
+    },
+    /// No worker has reported that it serves the queue. A new one takes five seconds to do so.
+    NoWorker,
+    /// All workers of the queue were fully loaded at their last reports.
+    WorkersBusy,
+    /// Nothing holds it back but the jobs before it.
+    Turn,
+}
+
+/// Formats a time. The format ends with the year 9999.
+fn time(millis: u64) -> impl fmt::Display {
+    let since = Duration::from_millis(millis.min(253_402_300_799_000));
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + since)
+}
+
+/// Formats a duration, rounded up to seconds, or to minutes from an hour on.
+fn duration(millis: u64) -> impl fmt::Display {
+    let step = if millis < 3_600_000 { 1 } else { 60 };
+    humantime::format_duration(Duration::from_secs(millis.div_ceil(step * 1_000) * step))
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let end =
+            |until: &Option<u64>| until.map_or("it is resumed".into(), |at| time(at).to_string());
+        match self {
+            Self::Dependencies => write!(f, "It waits for other jobs of its workflow or batch."),
+            Self::Scheduled { due_in_ms } => {
+                write!(f, "It is not due for {}.", duration(*due_in_ms))
+            }
+            Self::Retry { due_in_ms } => {
+                write!(
+                    f,
+                    "It has failed, and is due again in {}.",
+                    duration(*due_in_ms)
+                )
+            }
+            Self::Sleep { until } => write!(f, "Its handler sleeps until {}.", time(*until)),
+            Self::Signal { key, until } => {
+                write!(f, "It waits for the signal `{key}` until {}.", time(*until))
+            }
+            Self::Child { job, queue } => write!(f, "It waits for its child {job} in `{queue}`."),
+            Self::OrderingKey {
+                key,
+                job: Some(job),
+            } => {
+                write!(f, "The earlier job {job} has its ordering key `{key}`.")
+            }
+            Self::OrderingKey { key, job: None } => {
+                write!(f, "An earlier job has its ordering key `{key}`.")
+            }
+            Self::GroupHeld { group, until } => {
+                write!(f, "Its group `{group}` is held until {}.", end(until))
+            }
+            Self::GroupFull { group, concurrency } => write!(
+                f,
+                "Its group `{group}` has no free place at a concurrency of {concurrency}."
+            ),
+            Self::GroupRate { group, rate } => {
+                write!(f, "Its group `{group}` has used up its rate of {rate}.")
+            }
+            Self::Paused { until } => write!(f, "Its queue is paused until {}.", end(until)),
+            Self::LimitHeld { limit, until } => {
+                write!(f, "The limit `{limit}` is held until {}.", time(*until))
+            }
+            Self::LimitFull { limit, concurrency } => {
+                write!(
+                    f,
+                    "The limit `{limit}` is full at a concurrency of {concurrency}."
+                )
+            }
+            Self::LimitRate { limit, until } => {
+                write!(
+                    f,
+                    "The limit `{limit}` allows no start until {}.",
+                    time(*until)
+                )
+            }
+            Self::NoWorker => write!(f, "No worker has reported that it serves its queue."),
+            Self::WorkersBusy => write!(f, "All workers of its queue are busy."),
+            Self::Turn => write!(f, "It is ready, and waits for its turn."),
+        }
+    }
+}

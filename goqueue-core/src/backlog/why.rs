@@ -1,0 +1,152 @@
+//! Finds out why a job is not running.
+
+use super::Reason;
+use crate::{
+    driver::{JobInfo, JobState, Standing},
+    error::Result,
+    job::{DEFAULT_GROUP_CONCURRENCY, Envelope, Group, JobId, QueueName},
+    limit::LimitInfo,
+    outcome::JobStatus,
+    queue::Queue,
+    store::millis,
+    system::unix_millis,
+    wait::{StepInfo, StepKind, StepState},
+    worker::{OVERLOADED, monitor::info::WorkerInfo},
+};
+
+fn of_step(step: StepInfo) -> Option<Reason> {
+    match step.kind {
+        _ if !matches!(step.state, StepState::Waiting) => None,
+        StepKind::Step => None,
+        StepKind::Sleep { until } => Some(Reason::Sleep {
+            until: unix_millis(until),
+        }),
+        StepKind::Signal { key, until } => Some(Reason::Signal {
+            key,
+            until: unix_millis(until),
+        }),
+        StepKind::Call { id, queue, .. } => Some(Reason::Child { job: id, queue }),
+    }
+}
+
+fn of_limit(info: LimitInfo) -> Option<Reason> {
+    let limit = info.name;
+    if let Some(until) = info.held_until {
+        return Some(Reason::LimitHeld { limit, until });
+    }
+    if let Some(until) = info.next_start_at {
+        return Some(Reason::LimitRate { limit, until });
+    }
+    let concurrency = (info.limit.concurrency).filter(|most| info.permits >= *most)?;
+    Some(Reason::LimitFull { limit, concurrency })
+}
+
+fn is_busy(worker: &WorkerInfo) -> bool {
+    worker.running >= worker.concurrency || worker.saturation >= OVERLOADED
+}
+
+impl Queue {
+    /// Returns all reasons why a job is not running: first its own, then those of its group, its queue and the workers. The list
+    /// is empty if the job is running. Returns `None` if it has ended or does not exist.
+    ///
+    /// # Errors
+    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, which cannot look up a job, or the error
+    /// of the backend.
+    pub async fn why_waiting(&self, queue: &str, id: JobId) -> Result<Option<Vec<Reason>>> {
+        let (name, reference) = (&QueueName::new(queue)?, self.job(queue, id));
+        let Some(info) = reference.info().await? else {
+            let is_waiting = reference.status().await? == JobStatus::Waiting;
+            return Ok(is_waiting.then(|| vec![Reason::Dependencies]));
+        };
+        if info.state == JobState::Running {
+            return Ok(Some(Vec::new()));
+        }
+        let job = Envelope::decode(&info.body).ok();
+        let (key, group) = job.map_or((None, None), |job| (job.ordering_key, job.group));
+        let standing = match self.inspect()?.blocking() {
+            Some(driver) if key.is_some() || group.is_some() => driver.standing(name, id).await?,
+            _ => None,
+        };
+
+        let mut reasons = Vec::new();
+        let is_scheduled = info.state == JobState::Scheduled;
+        // A scheduled job with a place was due already, and is put off by its group.
+        let is_put_off = is_scheduled && standing == Some(Standing::Placed);
+        if is_scheduled && !is_put_off {
+            reasons.extend(self.why_scheduled(&info).await?);
+        }
+        if let (Some(key), Some(Standing::BehindKey(job))) = (key, standing) {
+            reasons.push(Reason::OrderingKey { key, job });
+        }
+        if let Some(group) = group {
+            reasons.extend(
+                self.why_in_group(name, *group, standing, is_put_off)
+                    .await?,
+            );
+        }
+        if let Some(pause) = super::pause(self, queue).await? {
+            reasons.push(Reason::Paused { until: pause.until });
+        }
+        if is_scheduled && reasons.is_empty() {
+            let due_in_ms = millis(info.due_in);
+            reasons.push(Reason::Scheduled { due_in_ms });
+        }
+        if !is_scheduled {
+            let limits = super::limits(self).await?.into_iter();
+            let own = limits.filter(|info| info.limit.covers(name));
+            reasons.extend(own.filter_map(of_limit));
+            reasons.extend(self.why_unserved(name, reasons.is_empty()).await?);
+        }
+        Ok(Some(reasons))
+    }
+
+    async fn why_scheduled(&self, info: &JobInfo) -> Result<Vec<Reason>> {
+        let steps = self.steps(info.id).await?.into_iter();
+        let (waits, due_in_ms) = (
+            Vec::from_iter(steps.filter_map(of_step)),
+            millis(info.due_in),
+        );
+        Ok(match info.last_error {
+            _ if !waits.is_empty() => waits,
+            Some(_) => vec![Reason::Retry { due_in_ms }],
+            None => vec![Reason::Scheduled { due_in_ms }],
+        })
+    }
+
+    async fn why_in_group(
+        &self,
+        queue: &QueueName,
+        of: Group,
+        standing: Option<Standing>,
+        is_put_off: bool,
+    ) -> Result<Option<Reason>> {
+        let (hold, group) = (self.group_holds(queue).await?.remove(&of.key), of.key);
+        Ok(match (hold, of.rate) {
+            (Some(hold), _) => Some(Reason::GroupHeld {
+                group,
+                until: hold.until,
+            }),
+            (None, Some(rate)) if is_put_off => Some(Reason::GroupRate { group, rate }),
+            _ if standing == Some(Standing::BehindGroup) => Some(Reason::GroupFull {
+                group,
+                concurrency: of.concurrency.unwrap_or(DEFAULT_GROUP_CONCURRENCY),
+            }),
+            _ => None,
+        })
+    }
+
+    /// Returns what the workers have to do with the wait of a ready job. `is_free` says that nothing else holds it back.
+    async fn why_unserved(&self, queue: &QueueName, is_free: bool) -> Result<Option<Reason>> {
+        if self.optional_store().is_none() {
+            return Ok(is_free.then_some(Reason::Turn));
+        }
+        let mut workers = self.workers().await?;
+        workers.retain(|worker| worker.queues.contains(queue));
+        Ok(match is_free {
+            _ if workers.is_empty() => Some(Reason::NoWorker),
+            true if workers.iter().all(is_busy) => Some(Reason::WorkersBusy),
+            true => Some(Reason::Turn),
+            false => None,
+        })
+    }
+}

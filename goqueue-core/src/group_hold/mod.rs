@@ -1,0 +1,183 @@
+//! Holds of groups: one record for each queue, which workers read with their poll.
+//!
+//! A worker *parks* a job of a held group: it releases the job with a delay, and the job keeps its place. So the backlog behind
+//! it stays blocked, and no claim has to know of holds. A resume makes the parked jobs due. If that is lost, they come back by
+//! themselves after [`LONGEST_PARKING`].
+
+mod worker;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+pub(crate) use worker::HeldGroups;
+
+use crate::{
+    config::rate::LONGEST,
+    driver::{Blocking, Feature, MAX_RECORD, RecordKey},
+    error::{Error, Result},
+    job::{GroupId, QueueName, check_key},
+    queue::Queue,
+    store::{Entry, Store, Write, encode, millis},
+};
+
+/// The kind of the records.
+pub(crate) const GROUP_HOLDS: &str = "grouphold";
+/// A parked job is delivered again after at most this time.
+const LONGEST_PARKING: Duration = Duration::from_secs(60);
+
+/// The hold of a group. Times are in milliseconds since the Unix epoch, by the clock of the state store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GroupHold {
+    /// When it began.
+    pub since: u64,
+    /// When it ends. `None` if only [`resume_group`](Queue::resume_group) ends it.
+    pub until: Option<u64>,
+}
+
+impl GroupHold {
+    fn end(&self) -> u64 {
+        self.until.unwrap_or(u64::MAX)
+    }
+}
+
+/// The holds of a queue, by the key of the group. Some may have ended.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Holds {
+    groups: BTreeMap<String, GroupHold>,
+}
+
+impl Holds {
+    fn expire(&mut self, now: u64) {
+        self.groups.retain(|_, hold| hold.end() > now);
+    }
+}
+
+fn holds_key(queue: &QueueName) -> RecordKey {
+    RecordKey::new(GROUP_HOLDS, queue.as_str())
+}
+
+/// Returns the write that keeps a record for as long as its holds last.
+fn write(entry: &Entry<Holds>, now: u64) -> Write {
+    match entry.value.groups.values().map(GroupHold::end).max() {
+        Some(u64::MAX) => entry.write().listed(),
+        Some(end) => entry.write().expires_in(Duration::from_millis(end - now)),
+        None => (entry.deletion()).unwrap_or_else(|| entry.write().expires_in(LONGEST_PARKING)),
+    }
+}
+
+impl Queue {
+    /// Keeps all workers from starting the jobs of a group for this long, at most 366 days, or with `None` until
+    /// [`resume_group`](Queue::resume_group). They follow within two seconds. Running jobs and other groups continue, and no job
+    /// spends an attempt. A longer hold is not shortened.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a name or key, and if the holds of the queue would take more than 60 KiB, which are about 900 with
+    /// short keys. [`Error::Unsupported`] on SQS. Otherwise the error of the backend.
+    pub async fn hold_group(
+        &self,
+        queue: &str,
+        key: &str,
+        duration: impl Into<Option<Duration>>,
+    ) -> Result<()> {
+        let (queue, duration) = (QueueName::new(queue)?, duration.into());
+        self.store_hold(&queue, key, duration).await.map(drop)
+    }
+
+    /// Ends the hold of a group, and returns whether it had one. Workers start its jobs within a few seconds.
+    ///
+    /// # Errors
+    /// As for [`hold_group`](Queue::hold_group). The hold may have ended nevertheless, and its jobs then start within a minute.
+    pub async fn resume_group(&self, queue: &str, key: &str) -> Result<bool> {
+        let (queue, store) = (QueueName::new(queue)?, self.store_of_holds(key)?);
+        let resume = async {
+            let now = store.now().await?;
+            let end = |mut entry: Entry<Holds>| async move {
+                entry.value.expire(now);
+                let was_held = entry.value.groups.remove(key).is_some();
+                Ok((was_held.then(|| write(&entry, now)), was_held))
+            };
+            store.update(holds_key(&queue), end).await
+        };
+        let was_held = self.within_deadline("resume a group", Box::pin(resume));
+        let was_held = was_held.await?;
+        // Also without a hold, so that a call that has failed can be repeated.
+        self.wake_group(&queue, key).await?;
+        Ok(was_held)
+    }
+
+    async fn store_hold(
+        &self,
+        queue: &QueueName,
+        key: &str,
+        duration: Option<Duration>,
+    ) -> Result<GroupHold> {
+        let (store, called) = (self.store_of_holds(key)?, Instant::now());
+        let hold = async {
+            let clock = store.read_clock().await?;
+            let now = clock.time;
+            // Rounded up, so that many jobs that fail together need few writes.
+            let end = |time: Duration| clock.latest(called).max(now) + millis(time.min(LONGEST));
+            let until = duration.map(|time| (end(time) + 1).next_multiple_of(100));
+            let hold = |mut entry: Entry<Holds>| async move {
+                entry.value.expire(now);
+                let before = entry.value.groups.get(key).copied();
+                let since = before.map_or(now, |before| before.since);
+                let hold = GroupHold { since, until };
+                if let Some(longer) = before.filter(|before| before.end() >= hold.end()) {
+                    return Ok((None, longer));
+                }
+                entry.value.groups.insert(key.into(), hold);
+                // The rest is room for the fields of later releases.
+                if encode(&entry.value).value.len() > MAX_RECORD - 4_096 {
+                    return Err(Error::Invalid {
+                        what: "number of held groups",
+                        given: entry.value.groups.len().to_string(),
+                        allowed: "as many as fit into 60 KiB with their keys; pause the queue instead",
+                    });
+                }
+                Ok((Some(write(&entry, now)), hold))
+            };
+            store.update(holds_key(queue), hold).await
+        };
+        self.within_deadline("hold a group", Box::pin(hold)).await
+    }
+
+    fn store_of_holds(&self, key: &str) -> Result<Store<'_>> {
+        check_key("group", key)?;
+        self.with_groups("holding a group")?;
+        self.store("holding a group")
+    }
+
+    async fn wake_group(&self, queue: &QueueName, key: &str) -> Result<()> {
+        let driver = self.with_groups("holding a group")?;
+        let wake = driver.wake_group(queue, GroupId::of(key), LONGEST_PARKING);
+        self.within_deadline("resume a group", wake).await
+    }
+
+    /// Returns the calls of a driver whose groups have places, or an error that names the feature which needs them.
+    pub(crate) fn with_groups(&self, feature: &'static str) -> Result<&dyn Blocking> {
+        let has_places = self.driver().routing_for(Feature::GroupLimits).is_some();
+        let blocking = self.driver().inspect().and_then(|all| all.blocking());
+        blocking
+            .filter(|_| has_places)
+            .ok_or_else(|| self.unsupported(feature))
+    }
+
+    /// Returns the held groups of a queue by their keys.
+    pub(crate) async fn group_holds(
+        &self,
+        queue: &QueueName,
+    ) -> Result<BTreeMap<String, GroupHold>> {
+        let (Some(store), Ok(_)) = (self.optional_store(), self.with_groups("groups")) else {
+            return Ok(BTreeMap::new());
+        };
+        let mut holds: Holds = store.get(&holds_key(queue)).await?.unwrap_or_default();
+        if holds.groups.values().any(|hold| hold.until.is_some()) {
+            holds.expire(store.now().await?);
+        }
+        Ok(holds.groups)
+    }
+}
