@@ -7,7 +7,7 @@ use crate::{
     bulk,
     dashboard::{Reply, RequestContext, invalid},
     link::{Params, link},
-    pages::steps,
+    pages::{groups, steps},
     report::human::counted,
     selection::{self, Action},
 };
@@ -27,6 +27,7 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
     }
     match action {
         "signal" => return steps::send_signal(cx, form, by).await,
+        "hold-group" | "resume-group" => return groups::change(cx, form, action, by).await,
         "retry-from" => return steps::retry_from(cx, form, by).await,
         "run-again" => return crate::pages::finished::run_again(cx, form, by).await,
         _ => {}

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use goqueue_core::{Queue, Result};
+use goqueue_core::{Queue, QueueName, Result, backlog::Backlog};
 use parking_lot::RwLock;
 use tokio::{
     sync::Mutex,
@@ -46,6 +46,8 @@ pub(crate) struct Sample {
     pub(crate) stats: StatsUpdate,
     /// The number of ready jobs of each queue in the last 15 minutes, oldest first.
     pub(crate) lines: BTreeMap<String, VecDeque<u64>>,
+    /// What the jobs of each queue wait for. Empty if that could not be read.
+    pub(crate) backlogs: BTreeMap<String, Backlog>,
 }
 
 impl Sample {
@@ -117,7 +119,7 @@ impl Sampler {
 
     async fn read(&self, reading: &mut Reading, mut sample: Sample) -> Sample {
         let started = Instant::now();
-        let result: Result<_, String> = async {
+        let result: Result<Vec<WatchedQueue>, String> = async {
             let mut lines = Vec::new();
             for name in in_time(async { self.queue.inspect()?.queues().await }).await? {
                 lines.extend(in_time(quick_counts(&self.queue, &[name])).await?);
@@ -125,6 +127,14 @@ impl Sampler {
             Ok(lines)
         }
         .await;
+        let lines = result.iter().flatten().map(|queue| &queue.line);
+        let waiting = lines.filter(|line| line.ready + line.scheduled > 0);
+        let names = Vec::from_iter(waiting.flat_map(|line| QueueName::new(&line.queue)));
+        let backlogs = in_time(self.queue.backlogs(&names))
+            .await
+            .unwrap_or_default();
+        let by_name = backlogs.into_iter().map(|one| (one.queue.to_string(), one));
+        sample.backlogs = by_name.collect();
         let ended = Instant::now();
         let rest = if result.is_ok() {
             REST

@@ -3,6 +3,7 @@
 pub(crate) mod batch;
 pub(crate) mod control;
 pub(crate) mod dead;
+pub(crate) mod group;
 pub(crate) mod history;
 pub(crate) mod limit;
 pub(crate) mod log;
@@ -77,6 +78,7 @@ pub(crate) enum Command {
   goqueue queues --json | jq -r '.queues[] | select(.dead > 0).queue'")]
     Queues(Output),
     Stats(Stats),
+    Backlog(group::Backlog),
     History(history::History),
     Web(web::Web),
     Serve(serve::Serve),
@@ -107,6 +109,9 @@ pub(crate) enum Command {
     /// List, show and cancel workflows
     #[command(subcommand, after_help = batch::WORKFLOWS)]
     Workflow(batch::Workflow),
+    /// List, hold and resume the groups of queues, such as tenants
+    #[command(subcommand, after_help = group::EXAMPLES)]
+    Group(group::Group),
     /// List, change and hold the limits over all workers
     #[command(subcommand, after_help = limit::EXAMPLES)]
     Limit(limit::Limit),

@@ -1,5 +1,6 @@
 //! The commands.
 
+mod backlog;
 mod batch;
 mod config;
 mod control;
@@ -7,6 +8,7 @@ mod dead;
 mod doctor;
 mod enqueue;
 mod fleet;
+mod group;
 mod history;
 mod keys;
 mod limit;
@@ -73,6 +75,7 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
     match command {
         Command::Queues(output) => queues::run(backend, output).await,
         Command::Stats(args) => stats::run(backend, &args).await,
+        Command::Backlog(args) => backlog::run(backend, &args).await,
         Command::History(args) => history::run(backend, &args).await,
         Command::Web(args) => web::run(backend, args).await,
         Command::Serve(args) => serve::run(backend, &args).await,
@@ -90,6 +93,7 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
         Command::Schedule(command) => schedule::run(backend, command).await,
         Command::Batch(command) => batch::batch(backend, command).await,
         Command::Workflow(command) => batch::workflow(backend, command).await,
+        Command::Group(command) => group::run(backend, command).await,
         Command::Limit(command) => limit::run(backend, command).await,
         Command::Dead(Dead::List(args)) => dead::list::run(backend, &args).await,
         Command::Dead(Dead::Show(args)) => dead::show::run(backend, &args).await,

@@ -18,7 +18,7 @@ pub(super) async fn run(backend: &Backend, output: Output) -> Result {
     if names.is_empty() && !output.json {
         say!("note: no queue has been used yet");
     }
-    print(queues, output)
+    print(backend, queues, output).await
 }
 
 /// Returns the counts of each queue.
@@ -28,10 +28,11 @@ pub(super) async fn counts(backend: &Backend, names: &[QueueName]) -> Result<Vec
     Ok(report::counts(backend.queue(), names).await?)
 }
 
-pub(super) fn print(queues: Vec<QueueLine>, output: Output) -> Result {
+pub(super) async fn print(backend: &Backend, queues: Vec<QueueLine>, output: Output) -> Result {
     if output.json {
         return output::json(&Queues { queues });
     }
+    let notes = super::backlog::notes(backend, &queues).await;
     let mut table = Table::new(&[
         "QUEUE",
         ">READY",
@@ -56,6 +57,8 @@ pub(super) fn print(queues: Vec<QueueLine>, output: Output) -> Result {
         ]);
         if let Some(pause) = &line.paused {
             table.note(&paused(pause));
+        } else if let Some((_, note)) = notes.iter().find(|(name, _)| name.as_str() == line.queue) {
+            table.note(note);
         }
     }
     table.print()

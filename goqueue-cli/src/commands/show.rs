@@ -31,14 +31,15 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         true => Vec::new(),
         false => waits::steps(backend, id).await?,
     };
+    let shown = json::Shown {
+        id: id.to_string(),
+        queue: queue.to_string(),
+        status: status.to_string(),
+        job: info.as_ref().map(|info| job_in(backend.queue(), info)),
+    };
+    let mut all = json::Detailed::new(shown, &status, details.clone());
+    all.explain(backend.queue(), info.as_ref()).await?;
     if args.output.json {
-        let shown = json::Shown {
-            id: id.to_string(),
-            queue: queue.to_string(),
-            status: status.to_string(),
-            job: info.as_ref().map(|info| job_in(backend.queue(), info)),
-        };
-        let mut all = json::Detailed::new(shown, &status, details);
         all.steps = steps;
         return output::json(&all);
     }
@@ -46,6 +47,13 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         "id            {id}\nqueue         {queue}\nstatus        {}\n",
         plain(&status.to_string())
     );
+    for (at, reason) in all.reasons.iter().enumerate() {
+        let label = if at == 0 { "why" } else { "" };
+        text += &format!("{label:<14}{}\n", plain(&reason.to_string()));
+    }
+    if let Some(group) = &all.group {
+        text += &format!("group         {}\n", plain(group));
+    }
     if let JobStatus::Running(Some(progress)) = &status {
         let (done, total, what) = (progress.done, progress.total, plain(&progress.text));
         text += &format!("progress      {done} of {total}  {what}\n");

@@ -18,6 +18,7 @@ mod escapes;
 mod fleet;
 mod gate;
 mod golden;
+mod groups;
 mod history;
 mod input;
 #[cfg(unix)]

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use super::{
     finished,
     parts::{age, button, count, meter, state, tags, time},
-    steps, timeline,
+    steps, timeline, why,
 };
 use crate::{
     dashboard::{Reply, RequestContext},
@@ -66,6 +66,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
             false => hide_text(&progress.text).into(),
         };
     }
+    let why = why::job(cx, &mut all, info.as_ref()).await;
     if cx.wants_json {
         return Ok(Reply::json(&all));
     }
@@ -85,6 +86,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
         @if !status.has_ended() && can_cancel { (button("Cancel", "cancel-jobs", &[("jobs", &jobs)])) }
     };
     let results = html! {
+        (why)
         @if let Some(output) = &all.output { h2 { "Output" } pre { (long(&pretty(output.get()))) } }
         @if let Some(reason) = &all.unreadable_output { h2 { "Output" } p.notice { (plain(reason)) } }
         @let last = live.and_then(|(_, job)| job.last_error.as_ref());
@@ -262,6 +264,7 @@ fn place(queue: &str, id: JobId, body: &[u8]) -> Markup {
     html! {
         dt { "Id" } dd { (id) }
         dt { "Queue" } dd { a href=(link(&[("queue", queue)])) { (queue) } }
+        (why::group(queue, body))
         @if let Ok(batch) = batch { dt { "Part of" } dd { a href=(link(&[("view", "batches"), ("id", &batch)])) { (batch) } } }
     }
 }

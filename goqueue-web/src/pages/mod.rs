@@ -9,6 +9,7 @@ mod chart;
 mod ended;
 mod failures;
 pub(crate) mod finished;
+pub(crate) mod groups;
 mod history;
 mod job;
 mod jobs;
@@ -22,6 +23,7 @@ mod schedules;
 mod search;
 pub(crate) mod steps;
 mod timeline;
+mod why;
 mod workers;
 
 use goqueue_core::{Error, Result};
@@ -43,6 +45,7 @@ const VIEWS: &[(&str, &str)] = &[
     ("schedules", "Schedules"),
     ("batches", "Batches"),
     ("workflows", "Workflows"),
+    ("groups", "Groups"),
     ("limits", "Limits"),
     ("history", "History"),
     ("workers", "Workers"),
@@ -62,6 +65,7 @@ pub(crate) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         (None, _, Some("search")) => search::show(cx).await,
         (None, _, Some("schedules")) => schedules::show(cx).await,
         (None, _, Some(view @ ("batches" | "workflows"))) => batches::show(cx, view).await,
+        (None, _, Some("groups")) => groups::show(cx).await,
         (None, _, Some("limits")) => limits::show(cx).await,
         (None, _, Some("history")) => history::show(cx).await,
         (None, _, Some("workers")) => workers::show(cx).await,
@@ -69,7 +73,7 @@ pub(crate) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         (None, _, view) => Err(invalid(
             "view",
             view,
-            "`failures`, `retries`, `finished`, `search`, `schedules`, `batches`, `workflows`, `limits`, `history`, `workers` or `backend`",
+            "`failures`, `retries`, `finished`, `search`, `schedules`, `batches`, `workflows`, `groups`, `limits`, `history`, `workers` or `backend`",
         )),
     }
 }

@@ -39,6 +39,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str) -> Result<Reply> 
     Ok(cx.page(queue, &list.command, &html! {
         (pause(cx, queue))
         (trend(cx, queue))
+        (super::why::queue(cx, queue))
         div.wide { (last_hour) }
         (tabs(cx, queue, state))
         form.actions method="get" {

@@ -90,6 +90,7 @@ fn table(cx: &RequestContext<'_>, queues: &[&WatchedQueue]) -> Markup {
                         @if let Some(pause) = &counts.paused {
                             " " span.faint { "paused" @if let Some(reason) = &pause.reason { ": " (cell(reason)) } }
                         }
+                        div.faint { (super::why::blockers(cx, name)) }
                     }
                     (number(queue, "ready", counts.ready, &open("ready")))
                     td.wide { (line(cx.sample.lines.get(name).unwrap_or(&none))) }
@@ -167,6 +168,9 @@ async fn waiting(cx: &RequestContext<'_>) -> Vec<Markup> {
             @if !is_served(&line.queue) { ". " a href="?view=workers" { "No worker" } " has this queue." }
             @else if let Some(limit) = limits.iter().find(|limit| limit.queues.contains(&line.queue) && limit.state() != "open") {
                 ". Limit " a href="?view=limits" { (cell(&limit.name)) } ": " (limit.state()) "."
+            }
+            @else if cx.sample.backlogs.get(&line.queue).is_some_and(|backlog| backlog.waiting.key + backlog.waiting.group > 0) {
+                ". Of these: " (super::why::blockers(cx, &line.queue)) "."
             }
         }
     };

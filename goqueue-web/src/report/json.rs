@@ -136,6 +136,8 @@ pub struct Detailed {
     pub unreadable_output: Option<String>,
     pub errors: Vec<FailedAttempt>,
     pub steps: Vec<super::steps::Step>,
+    pub group: Option<String>,
+    pub reasons: Vec<goqueue_core::backlog::Reason>,
 }
 
 impl Detailed {
@@ -154,6 +156,8 @@ impl Detailed {
                 .map(|error| format!("failed to decode output: {error}")),
             errors: details.errors,
             steps: Vec::new(),
+            group: None,
+            reasons: Vec::new(),
         }
     }
 }

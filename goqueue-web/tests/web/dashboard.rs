@@ -6,6 +6,7 @@
 )]
 
 mod finished;
+mod groups;
 mod guards;
 mod hidden;
 mod job_page;

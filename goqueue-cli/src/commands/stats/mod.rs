@@ -24,5 +24,5 @@ pub(super) async fn run(backend: &Backend, args: &Stats) -> Result {
             backend.note_unknown(name, Guess::Nearest).await?;
         }
     }
-    queues::print(lines, args.output)
+    queues::print(backend, lines, args.output).await
 }

@@ -1,0 +1,120 @@
+//! What jobs wait for, and their groups, as JSON and in words.
+
+use goqueue_core::{
+    Envelope, Queue, QueueName, Result,
+    backlog::{Backlog, GroupInfo},
+    driver::JobInfo,
+};
+use serde::Serialize;
+
+use super::{
+    can_page,
+    human::{count, time},
+    json::Detailed,
+};
+
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Backlogs {
+    pub queues: Vec<Backlog>,
+}
+
+impl Backlogs {
+    pub async fn read(queue: &Queue, names: &[QueueName]) -> Result<Self> {
+        let queues = queue.backlogs(names).await?;
+        Ok(Self { queues })
+    }
+}
+
+/// Formats a count of ready jobs, with `~` for an estimate.
+pub fn ready(backlog: &Backlog, jobs: u64) -> String {
+    let is_estimate = backlog.is_estimate && jobs > 0;
+    format!("{}{}", if is_estimate { "~" } else { "" }, count(jobs))
+}
+
+/// Returns what ready jobs are blocked by, each with its number: `key`, `group` or `limit`.
+pub fn blocked(backlog: &Backlog) -> Vec<(&'static str, String)> {
+    let all = backlog.waiting.by_reason().into_iter();
+    let blocked = all.filter(|(by, jobs)| matches!(*by, "key" | "group" | "limit") && *jobs > 0);
+    Vec::from_iter(blocked.map(|(by, jobs)| (by, ready(backlog, jobs))))
+}
+
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct GroupLines {
+    pub groups: Vec<GroupLine>,
+    pub is_complete: bool,
+}
+
+impl GroupLines {
+    /// Reads the `most` largest groups of each queue, and the held ones.
+    pub async fn read(queue: &Queue, names: &[QueueName], most: usize) -> Result<Self> {
+        let (mut groups, mut is_complete) = (Vec::new(), true);
+        for name in names {
+            let found = queue.groups(name.as_str(), most).await?;
+            is_complete &= found.is_complete;
+            groups.extend(found.groups.into_iter().map(|group| GroupLine {
+                queue: name.clone(),
+                group,
+            }));
+        }
+        Ok(Self {
+            groups,
+            is_complete,
+        })
+    }
+}
+
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct GroupLine {
+    pub queue: QueueName,
+    #[serde(flatten)]
+    pub group: GroupInfo,
+}
+
+impl GroupLine {
+    pub async fn read(queue: &Queue, name: &QueueName, key: &str) -> Result<Self> {
+        Ok(Self {
+            queue: name.clone(),
+            group: queue.group(name.as_str(), key).await?,
+        })
+    }
+
+    /// Formats the number of blocked jobs, with `+` if counting has stopped.
+    pub fn blocked(&self) -> String {
+        count(self.group.blocked) + if self.group.has_more { "+" } else { "" }
+    }
+
+    /// `2 of 5`
+    pub fn places(&self) -> String {
+        let most = self.group.concurrency.map(|most| count(most.into()));
+        count(self.group.places) + &most.map(|most| format!(" of {most}")).unwrap_or_default()
+    }
+
+    pub fn state(&self) -> String {
+        match self.group.hold.map(|hold| hold.until) {
+            Some(Some(until)) => format!("held until {}", time(until)),
+            Some(None) => "held until resumed".into(),
+            None if self.group.blocked > 0 => "full".into(),
+            None => "open".into(),
+        }
+    }
+}
+
+/// Returns the key of a stored job's group.
+pub fn group_of(body: &[u8]) -> Option<String> {
+    Some(Envelope::decode(body).ok()?.group?.key)
+}
+
+impl Detailed {
+    /// Adds the group of a job, and the reasons why it is not running.
+    pub async fn explain(&mut self, queue: &Queue, info: Option<&JobInfo>) -> Result<()> {
+        self.group = info.and_then(|info| group_of(&info.body));
+        if self.shown.status == "waiting" && can_page(queue) {
+            let reasons = queue.why_waiting(&self.shown.queue, self.shown.id.parse()?);
+            self.reasons = reasons.await?.unwrap_or_default();
+        }
+        Ok(())
+    }
+}
