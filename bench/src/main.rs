@@ -10,6 +10,7 @@ mod compare;
 mod contest;
 mod encryption;
 mod fleet;
+mod forward;
 mod groups;
 mod idle_schedules;
 mod limits;
@@ -81,6 +82,8 @@ enum What {
     Encryption(encryption::Options),
     /// Count what idle and busy workers cost a server, with many queues and over a slow network
     Fleet(fleet::Options),
+    /// Forward jobs to an HTTP endpoint that does nothing, on Redis and PostgreSQL
+    Forward(forward::Options),
     /// Compare jobs in groups and with priorities with plain jobs
     Groups(groups::Options),
     /// Move mixed jobs from SQLite to PostgreSQL to Redis while the mover is killed, and verify them
@@ -208,6 +211,7 @@ impl What {
             Self::Mysql { server, .. } | Self::Log { server, .. } => vec![server.service()],
             Self::Workload(workload) => workload.services(),
             Self::Move { .. } | Self::Waits(_) => vec!["redis", "postgres"],
+            Self::Forward(_) => vec!["redis", "postgres"],
             Self::Groups(options) => options.services(),
             Self::Encryption(_) => vec!["redis", "postgres"],
             Self::Fleet(options) => options.services(),
@@ -275,6 +279,7 @@ async fn run(what: What) -> Result<(), Failure> {
         What::Move { jobs, kills } => return moving::run(jobs, kills).await,
         What::Encryption(options) => encryption::run(options).await?,
         What::Fleet(options) => fleet::run(&options).await?,
+        What::Forward(options) => forward::run(options).await?,
         What::Groups(options) => groups::run(options).await?,
         What::Mover { source, target } => return moving::mover(&source, &target).await,
         What::RedisUpgrade { jobs } => return redis::upgrade::run(jobs).await,
