@@ -243,6 +243,13 @@ pub(crate) const ALL: &[Service] = &[
         ),
         variables: &[("GOQUEUE_TEST_CHROMIUM_URL", "http://127.0.0.1:{port}")],
     },
+    Service {
+        name: "languages",
+        crates: &["goqueue-cli"],
+        install: &["languages"],
+        ready: NO_SERVER,
+        variables: &[("GOQUEUE_TEST_LANGUAGES", "{cache}/languages")],
+    },
 ];
 
 /// Returns the services with these names.

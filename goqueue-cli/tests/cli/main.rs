@@ -24,6 +24,8 @@ mod input;
 #[cfg(unix)]
 mod interrupt;
 mod jobs;
+#[cfg(unix)]
+mod languages;
 mod limits;
 mod log;
 mod moving;

@@ -21,6 +21,8 @@ const EXTRAS: &[&str] = &[
     "schemathesis",
     "pgbouncer",
     "sentinel",
+    // They run the examples in Python and Node.
+    "cli languages::",
     // trybuild compiles the dependencies again.
     "compile_errors",
     // Cases that have run on their driver in the first tier, in another set-up.
@@ -49,6 +51,7 @@ pub(super) const PASSES: [Pass; 4] = [
             "sqs",
             "sqs-strict",
             "chromium",
+            "languages",
         ],
         aliases: &[],
         runs: |test| is_extra(test) && !needs_mysql9(test),

@@ -1,0 +1,19 @@
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: goqueue
+data:
+  goqueue.toml: |
+    [postgres]
+    auto_migrate = false
+
+    [worker]
+    concurrency = 32
+    shutdown_grace = "30s"
+    timeout = "10m"
+
+    [serve]
+    listen = "0.0.0.0:8080"
+    public_url = "http://goqueue.default.svc:8080"
+    tokens.enqueue = "/etc/secrets/enqueue-token"
+    tokens.read = "/etc/secrets/read-token"
