@@ -46,6 +46,12 @@ mod guides {
     #[doc = include_str!("src/other-languages.md")]
     mod other_languages {}
 
+    #[doc = include_str!("src/envelope.md")]
+    mod envelope {}
+
+    #[doc = include_str!("src/containers.md")]
+    mod containers {}
+
     #[doc = include_str!("src/http-api.md")]
     mod http_api {}
 

@@ -1,4 +1,4 @@
-//! Runs the Python and the SQL of the guide "Enqueue from other languages".
+//! Runs the Python and the SQL of the guide "Enqueue with SQL or SQS".
 
 use std::{process::Command, time::Duration};
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-const PAGE: &str = include_str!("../../../docs/src/other-languages.md");
+const PAGE: &str = include_str!("../../../docs/src/envelope.md");
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// Returns the first block of code in a language after a heading.
