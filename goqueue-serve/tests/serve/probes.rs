@@ -213,3 +213,30 @@ async fn metrics_count_the_runs_of_the_process() {
         types.len()
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn metrics_tell_the_jobs_that_can_start_from_those_that_wait() {
+    let (queue, _) = backend();
+    for group in ["acme", "acme", "acme", "a \"b\""] {
+        let job = queue.enqueue_raw("job", "1").group(group);
+        job.group_concurrency(2).await.unwrap();
+    }
+    let probes = Probes::new(&queue);
+    let lines = [
+        r#"goqueue_queue_startable{queue="default"} 3"#,
+        r#"goqueue_queue_waiting{queue="default",reason="group"} 1"#,
+        r#"goqueue_group_jobs{queue="default",group="acme"} 3"#,
+        r#"goqueue_group_blocked{queue="default",group="acme"} 1"#,
+        r#"goqueue_group_jobs{queue="default",group="a \"b\""} 1"#,
+        "goqueue_sample_complete 1",
+    ];
+    assert_metrics(&probes, &lines).await;
+
+    queue.hold_group("default", "acme", None).await.unwrap();
+    pass(5).await;
+    let lines = [
+        r#"goqueue_queue_startable{queue="default"} 1"#,
+        r#"goqueue_group_held{queue="default",group="acme"} 1"#,
+    ];
+    assert_metrics(&probes, &lines).await;
+}
