@@ -5,7 +5,7 @@
 //! ```
 //!
 //! It keeps its jobs in the file `jobs.db`, and continues with them after a restart. Without the variable, they are
-//! in memory. A service sets the URL in a file `goqueue.toml` in its directory (`examples/goqueue.toml` has every
+//! in memory. A service sets the URL in a file `goqueue.toml` in its directory (`docs/src/settings.md` has every
 //! key).
 
 use std::{

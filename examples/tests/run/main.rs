@@ -12,4 +12,3 @@ mod mysql;
 mod others;
 mod process;
 mod quickstart;
-mod settings;

@@ -44,6 +44,7 @@ struct Loaded {
 
 fn load(file: &str) -> goqueue::Result<Loaded> {
     let config = Config::from_toml(file)?;
+    // The values of `[serve]` and `[forward]` are private, so only their keys are compared.
     Server::check(&Queue::new(MemoryDriver::new()).with_config(config.clone()))?;
     Ok(Loaded {
         runtime: format!("{config:?}"),
