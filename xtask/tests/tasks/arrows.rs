@@ -60,6 +60,7 @@ const RULES: &[Rule] = &[
     ),
     ("goqueue-compat", &["goqueue"]),
     ("goqueue-shop", &["goqueue"]),
+    ("goqueue-documents", &["goqueue"]),
     ("goqueue-examples", &["goqueue"]),
     ("goqueue-examples-observability", &["goqueue"]),
     ("goqueue-guides", &["goqueue"]),
