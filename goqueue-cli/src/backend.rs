@@ -3,7 +3,7 @@
 use goqueue::{
     Config, Queue, QueueName,
     driver::{self, Inspect},
-    web::report::{can_page, state_config},
+    web::report::{can_page, finished_config, state_config},
 };
 
 use crate::{
@@ -25,12 +25,22 @@ pub(crate) fn config(global: &Global) -> Result<Config> {
     })
 }
 
+/// Returns the further backends, each with the setting that names it.
+pub(crate) fn others(config: &Config) -> impl Iterator<Item = (&'static str, Config)> + use<> {
+    let all = [
+        ("state.url", state_config(config)),
+        ("finished.url", finished_config(config)),
+    ];
+    all.into_iter()
+        .filter_map(|(key, other)| Some((key, other?)))
+}
+
 /// Checks that connecting creates no database, as it would in the wrong directory. Only prints a note if the command
-/// may create one, or if it is that of `state.url`.
+/// may create one, or if it is one of the [`others`].
 pub(crate) fn check_exists(global: &Global, may_create: bool) -> Result {
     let config = config(global)?;
-    let state = state_config(&config).map(|state| (state, true));
-    for (config, may_create) in [(config, may_create)].into_iter().chain(state) {
+    let others = others(&config).map(|(_, other)| (other, true));
+    for (config, may_create) in [(config, may_create)].into_iter().chain(others) {
         // Connecting reports invalid settings.
         let (Ok(()), Err(missing)) = (driver::check(&config), driver::check_exists(&config)) else {
             continue;

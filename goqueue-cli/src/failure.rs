@@ -52,10 +52,10 @@ impl Failure {
         self
     }
 
-    /// Marks a failure of the backend that `state.url` names.
-    pub(crate) fn of_state(mut self) -> Self {
+    /// Marks a failure of the backend that a setting such as `state.url` names.
+    pub(crate) fn of_backend(mut self, key: &str) -> Self {
         if !self.message.is_empty() {
-            self.message.insert_str(0, "`state.url`: ");
+            self.message.insert_str(0, &format!("`{key}`: "));
         }
         self
     }

@@ -3,6 +3,7 @@
 pub(crate) mod batch;
 pub(crate) mod control;
 pub(crate) mod dead;
+pub(crate) mod finished;
 pub(crate) mod group;
 pub(crate) mod history;
 pub(crate) mod limit;
@@ -94,6 +95,9 @@ pub(crate) enum Command {
     /// List, retry and delete dead letters: jobs that failed for good
     #[command(subcommand, after_help = dead::EXAMPLES)]
     Dead(dead::Dead),
+    /// List and show finished jobs, with their attempts and logs
+    #[command(subcommand, after_help = finished::EXAMPLES)]
+    Finished(finished::Finished),
     Show(control::Show),
     Pause(control::Pause),
     Resume(control::Resume),
@@ -116,6 +120,7 @@ pub(crate) enum Command {
     #[command(subcommand, after_help = limit::EXAMPLES)]
     Limit(limit::Limit),
     Purge(Purge),
+    Erase(finished::Erase),
     Move(moving::Move),
     /// Inspect and manage the message log: topics, messages, groups, dead letters, leases
     #[command(subcommand, after_help = log::EXAMPLES)]
@@ -277,6 +282,9 @@ pub(crate) struct Enqueue {
     /// Time limit of each attempt
     #[arg(long, value_parser = duration)]
     pub(crate) timeout: Option<Duration>,
+    /// Tag by which the job is found and erased; may be repeated
+    #[arg(long = "tag", value_name = "TAG")]
+    pub(crate) tags: Vec<String>,
     /// Header of the job; may be repeated
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = header)]
     pub(crate) headers: Vec<(String, String)>,

@@ -128,6 +128,9 @@ fn show(args: &One, status: &BatchStatus, jobs: Option<&[NodeStatus]>) -> Result
     if let Some(key) = &status.key {
         output::text(&format!("key        {key}\n"))?;
     }
+    if !status.tags.is_empty() {
+        output::text(&format!("tags       {}\n", status.tags.join(" ")))?;
+    }
     if status.duplicates > 0 {
         output::text(&format!("duplicates {}\n", count(status.duplicates)))?;
     }

@@ -9,8 +9,8 @@ use crate::{
 pub(super) fn check(global: &Global, output: Output) -> Result {
     let config = backend::config(global)?;
     goqueue::driver::check(&config)?;
-    if let Some(state) = goqueue::web::report::state_config(&config) {
-        goqueue::driver::check(&state).map_err(|error| Failure::from(error).of_state())?;
+    for (key, other) in backend::others(&config) {
+        goqueue::driver::check(&other).map_err(|error| Failure::from(error).of_backend(key))?;
     }
     let unconnected = goqueue::Queue::new(goqueue::memory::MemoryDriver::new());
     goqueue::serve::Server::check(&unconnected.with_config(config.clone()))?;

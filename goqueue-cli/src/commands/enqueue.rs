@@ -35,6 +35,9 @@ macro_rules! with_options {
         if let Some(timeout) = $args.timeout {
             enqueue = enqueue.timeout(timeout);
         }
+        for tag in &$args.tags {
+            enqueue = enqueue.tag(tag);
+        }
         for (name, value) in &$args.headers {
             enqueue = enqueue.header(name, value);
         }

@@ -7,6 +7,8 @@ mod control;
 mod dead;
 mod doctor;
 mod enqueue;
+mod erase;
+mod finished;
 mod fleet;
 mod group;
 mod history;
@@ -31,7 +33,7 @@ use clap::CommandFactory;
 use crate::{
     args::{Cli, Command, ConfigCommand, Global, dead::Dead, limit::Limit},
     backend::{self, Backend},
-    failure::{Failure, Result},
+    failure::Result,
     output,
 };
 
@@ -83,6 +85,8 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
         Command::Peek(args) => peek::run(backend, &args).await,
         Command::Enqueue(args) => enqueue::run(backend, args).await,
         Command::Purge(args) => purge::run(backend, &args).await,
+        Command::Erase(args) => erase::run(backend, &args).await,
+        Command::Finished(command) => finished::run(backend, command).await,
         Command::Move(args) => moving::run(backend, &args).await,
         Command::Show(args) => show::run(backend, &args).await,
         Command::Pause(args) => control::pause(backend, args).await,
@@ -115,12 +119,11 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
 async fn migrate(global: &Global) -> Result {
     let config = backend::config(global)?;
     migrate_backend(&config, "").await?;
-    match goqueue::web::report::state_config(&config) {
-        Some(state) => migrate_backend(&state, "`state.url`: ")
-            .await
-            .map_err(Failure::of_state),
-        None => Ok(()),
+    for (key, other) in backend::others(&config) {
+        let migrated = migrate_backend(&other, &format!("`{key}`: ")).await;
+        migrated.map_err(|failure| failure.of_backend(key))?;
     }
+    Ok(())
 }
 
 async fn migrate_backend(config: &goqueue::Config, label: &str) -> Result {

@@ -19,8 +19,16 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
     let status = reference.status().await?;
     if status == JobStatus::Gone {
         let message = format!("queue `{queue}` has no job `{id}`");
-        let advice =
-            "it has ended, or never existed; outcomes are kept for jobs enqueued with `tracked`";
+        let advice = match backend.queue().finished_job(id).await {
+            Ok(Some(job)) => format!(
+                "it has ended as {}; see `goqueue finished show {id}`",
+                job.outcome
+            ),
+            _ => {
+                "it has ended, or never existed; outcomes are kept for jobs enqueued with `tracked`"
+                    .into()
+            }
+        };
         return Err(Failure::new(message).help(advice));
     }
     // Not all backends can look up jobs; then the status is all there is.
@@ -64,6 +72,9 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
             "name          {}\n",
             plain(content.name.as_deref().unwrap_or("(unreadable)"))
         );
+        if !content.tags.is_empty() {
+            text += &format!("tags          {}\n", plain(&content.tags.join(" ")));
+        }
         text += &format!("attempts      {}\n", info.attempts);
         if let Some(at) = content.enqueued_at {
             text += &format!("enqueued      {}\n", time(at));

@@ -14,6 +14,7 @@ mod dead;
 mod doctor;
 mod encryption;
 mod escapes;
+mod finished;
 #[cfg(unix)]
 mod fleet;
 mod gate;

@@ -52,6 +52,9 @@ fn page(backend: &Backend, letter: &DeadLetterInfo, now: u64) -> String {
             page.line(name, key);
         }
     }
+    if !content.tags.is_empty() {
+        page.line("tags", &content.tags.join(" "));
+    }
     page.block("error", &plain_lines(&letter.error));
     page.block("history", &history(letter, &content, now));
     if !content.headers.is_empty() {
