@@ -1,11 +1,12 @@
 //! Runs the web server and the worker in one process, until Ctrl-C.
 
-use std::{error::Error, net::Ipv4Addr, process::ExitCode};
+use std::{error::Error, net::Ipv4Addr, process::ExitCode, time::Duration};
 
 use clap::Parser;
-use goqueue::{middleware::default_stack, prelude::*, shutdown_signal};
+use goqueue::{JobLogs, middleware::default_stack, prelude::*, shutdown_signal};
 use goqueue_shop::{demo, http, services::Services};
 use tokio::net::TcpListener;
+use tracing_subscriber::{filter::LevelFilter, prelude::*};
 
 /// An example application of goqueue.
 #[derive(Parser)]
@@ -23,9 +24,11 @@ struct Args {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    tracing_subscriber::fmt()
-        .with_max_level(tracing::Level::WARN)
-        .with_writer(std::io::stderr)
+    // The terminal gets only warnings. Each finished job keeps what its handler has logged.
+    let terminal = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    tracing_subscriber::registry()
+        .with(terminal.with_filter(LevelFilter::WARN))
+        .with(JobLogs::new().with_filter(LevelFilter::INFO))
         .init();
     if let Err(error) = run(Args::parse()).await {
         eprintln!("error: {error}");
@@ -45,7 +48,12 @@ async fn run(args: Args) -> Result<(), Box<dyn Error>> {
         })?;
     let address = listener.local_addr()?;
 
-    let queue = Queue::connect(&Config::load()?.with_driver(args.driver.as_str())).await?;
+    let mut config = Config::load()?.with_driver(args.driver.as_str());
+    config
+        .finished
+        .keep
+        .get_or_insert(Duration::from_secs(7 * 24 * 3600));
+    let queue = Queue::connect(&config).await?;
     let services = Services::default();
     let worker = default_stack(Worker::builder(&queue))
         .state(services.clone())

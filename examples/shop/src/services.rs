@@ -34,6 +34,7 @@ impl Services {
         idempotency_key: impl std::fmt::Display,
         request: &str,
     ) -> Result<String, Unavailable> {
+        tracing::info!(service, "{request}");
         tokio::time::sleep(Duration::from_millis(fastrand::u64(100..900))).await;
         if self.down.lock().contains(service) {
             return Err(Unavailable(service.to_owned()));

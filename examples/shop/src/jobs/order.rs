@@ -18,7 +18,11 @@ pub async fn place(queue: &Queue, tenant: &str, order: u64) -> goqueue::Result<B
         event: format!("order {order} shipped"),
     };
 
-    let mut flow = queue.workflow(format!("order {order} of {tenant}"));
+    // Its jobs inherit the tags, so a search for `order:7` finds them all.
+    let flow = queue.workflow(format!("order {order} of {tenant}"));
+    let mut flow = flow
+        .tag(format!("order:{order}"))
+        .tag(format!("tenant:{tenant}"));
     let paid = flow.add("charge", Charge { order }).id();
     let packed = flow.add("pack", Pack { order }).id();
     flow.add("invoice", Invoice { order }).after(paid);

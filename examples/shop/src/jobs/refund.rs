@@ -37,6 +37,7 @@ fn approval_key(tenant: &str, order: u64) -> String {
 
 #[derive(Serialize, Deserialize, Job)]
 #[job(name = "order.refund", queue = "orders")]
+#[job(tag = "order:{self.order}", tag = "tenant:{self.tenant}")]
 struct Refund {
     tenant: String,
     order: u64,
@@ -75,6 +76,7 @@ impl Handler for Refund {
 // A job of its own, with its own attempts and timeout.
 #[derive(Serialize, Deserialize, Job)]
 #[job(name = "order.pay_back", queue = "orders", timeout = "30s")]
+#[job(tag = "order:{self.order}")]
 struct PayBack {
     order: u64,
 }
