@@ -19,6 +19,7 @@ pub enum Feature {
     Concurrency,
     Rates,
     Tracking,
+    Finished,
     Steps,
     Waits,
     Once,

@@ -213,6 +213,8 @@ pub(crate) enum Event {
         progress: Option<Progress>,
     },
     LetterSeen(Letter),
+    /// The observer has read all finished jobs.
+    FinishedSeen(Vec<crate::world::finished::Entry>),
     /// The state store has the payload of a job.
     PayloadSeen(Key),
     /// The world has seen a violation by itself.

@@ -64,6 +64,8 @@ spec! {
         separate_store: bool,
         outbox: bool,
         round_trip: Span,
+        /// Keeps finished jobs, tags all jobs and batches, and erases one tag in the end.
+        finished: bool,
         workers: Vec<WorkerSpec>,
         /// Adds the included layers that snooze jobs.
         layers: bool,

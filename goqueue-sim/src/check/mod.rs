@@ -3,6 +3,7 @@
 mod accounted;
 mod budgets;
 mod fates;
+mod finished;
 mod limits;
 mod model;
 mod once;
@@ -77,6 +78,7 @@ pub fn check(program: &Program, history: &History) -> Vec<Violation> {
         truth::check(&model, &mut found);
         waits::check(&model, &mut found);
         once::check(&model, &mut found);
+        finished::check(&model, &mut found);
         schedules::check(&model, &mut found);
         budgets::check(&model, &mut found);
     }

@@ -237,6 +237,7 @@ impl Generator {
     fn set_up(&mut self) {
         self.used.extend(self.setup.imitates.map(|_| Sqs));
         self.setup.separate_store = self.uses(SeparateStore, 100);
+        self.setup.finished = self.uses(Finished, 100);
         self.setup.outbox = self.on.contains(&Outbox);
         self.setup.layers = self.uses(Layers, 100);
         self.setup.encrypts = self.uses(Encryption, 100);

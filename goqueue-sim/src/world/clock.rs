@@ -245,6 +245,7 @@ impl World {
         self.run_empty().await;
         self.use_keys_again().await;
         self.run_empty().await;
+        self.audit_finished().await;
         if !self.host.is_real() {
             if self.program.workers() > 1 {
                 self.stop_fleet().await;
@@ -256,6 +257,7 @@ impl World {
                 self.run_empty().await;
             }
             self.find_leftovers().await;
+            self.find_finished_leftovers().await;
         }
         if self.network.is_spent() {
             self.observer()

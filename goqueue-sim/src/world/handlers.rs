@@ -62,6 +62,7 @@ impl World {
         options.unique_key = spec.unique.map(|key| format!("unique-{key}"));
         options.unique_for = spec.unique.and(spec.unique_for).map(|span| span.0);
         options.tracked_for = spec.tracked.map(|span| span.0);
+        options.tags.extend(self.tag(job).map(Into::into));
         options.priority = match spec.priority {
             0 => None,
             1.. => Some(Priority::High),

@@ -11,10 +11,11 @@ use goqueue::{
     DeadLetters, Envelope, Error, JobId, QueueName, Result,
     driver::{
         Announcements, AttemptsById, Capabilities, Claim, ClaimRequest, DeadLetterInfo, Dispatcher,
-        Driver, DueRecords, Export, ExportedJob, Feature, Inspect, JobInfo, JobState, Lease,
-        LeaseOutcome, LongPoll, Maintenance, NewJob, Page, PageRequest, Polling, PushOutcome,
-        QueueStats, ReadyPriorities, Record, RecordKey, RecordPatch, RecordWrite, Removal,
-        Reserved, Routing, Selection, Settlement, StateStore, Transfer, WriteOutcome,
+        Driver, DueRecords, Export, ExportedJob, Feature, FinishedStore, Inspect, JobInfo,
+        JobState, Lease, LeaseOutcome, LongPoll, Maintenance, NewJob, Page, PageRequest, Polling,
+        PushOutcome, QueueStats, ReadyPriorities, Record, RecordKey, RecordPatch, RecordWrite,
+        Removal, Reserved, Routing, RunField, RunHead, RunPosition, Selection, Settlement,
+        StateStore, StoredRun, Transfer, WriteOutcome,
     },
     transaction::Connection,
 };
@@ -64,6 +65,12 @@ impl Line {
         self.inner
             .state()
             .ok_or_else(|| self.lacks("a state store"))
+    }
+
+    fn runs(&self) -> Result<&dyn FinishedStore> {
+        self.inner
+            .finished()
+            .ok_or_else(|| self.lacks("finished jobs"))
     }
 
     fn routes(&self) -> Result<&dyn Routing> {
@@ -219,6 +226,10 @@ impl Driver for Line {
             .map(|_| self as _)
     }
 
+    fn finished(&self) -> Option<&dyn FinishedStore> {
+        self.inner.finished().map(|_| self as _)
+    }
+
     fn transfer(&self) -> Option<&dyn Transfer> {
         self.inner.transfer().map(|_| self as _)
     }
@@ -288,6 +299,16 @@ forward! {
         inspects.requeue_dead(queue: &QueueName, which: Selection) -> u64;
         inspects.delete_dead(queue: &QueueName, which: Selection) -> u64;
         inspects.purge(queue: &QueueName) -> u64;
+    }
+}
+
+forward! {
+    impl FinishedStore, is_store: true {
+        runs.add_runs(runs: &[StoredRun]) -> ();
+        runs.list_runs(with: Option<(RunField, &str)>, before: RunPosition, limit: usize) -> Vec<RunHead>;
+        runs.read_runs(jobs: &[JobId], most: usize) -> Vec<StoredRun>;
+        runs.old_runs(ended_before: u64, keep: u64, limit: usize) -> Vec<RunPosition>;
+        runs.delete_runs(runs: &[RunPosition]) -> u64;
     }
 }
 

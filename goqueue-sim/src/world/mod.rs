@@ -3,6 +3,7 @@
 mod audit;
 mod clock;
 mod codecs;
+pub(crate) mod finished;
 mod fleet;
 mod handlers;
 mod host;
@@ -373,6 +374,7 @@ impl Process {
         config
             .limits
             .extend(limit.map(|limit| (LIMIT.into(), limit)));
+        let queue = self.with_finished(queue, &mut config, server);
         self.with_codecs(queue.with_config(config).with_hook(self.clone()))
     }
 

@@ -43,6 +43,9 @@ macro_rules! with_options {
         if spec.has_key {
             builder = builder.key(format!("{:?}", $key));
         }
+        if let Some(tag) = $world.tag($key) {
+            builder = builder.tag(tag);
+        }
         if let Some(keep) = spec.keep {
             builder = builder.keep(keep.0);
         }
