@@ -150,6 +150,8 @@ enum What {
     Waits(waits::Options),
     /// Run the benchmarks of the docs, and write the benchmark page and the README's table
     Compare(compare::Options),
+    /// Benchmark PostgreSQL with finished jobs kept: the drain beside River, searches, and the size of the tables
+    Finished(contest::finished::Options),
     /// Measure the processor time of a steady load under an open PostgreSQL transaction
     OpenTransaction(contest::open_transaction::Options),
     /// Run goqueue's process of a comparison with other queues
@@ -222,7 +224,7 @@ impl What {
             Self::Limits(options) => options.services(),
             Self::IdleSchedules(options) => options.services(),
             Self::Compare(options) => vec!["redis", options.server.service(), "postgres"],
-            Self::OpenTransaction(_) => vec!["postgres"],
+            Self::OpenTransaction(_) | Self::Finished(_) => vec!["postgres"],
             Self::Contend { .. } => vec![],
         }
     }
@@ -274,6 +276,7 @@ async fn run(what: What) -> Result<(), Failure> {
         }
         What::Sqs { jobs } => sqs::run(jobs).await?,
         What::Compare(options) => return compare::run(&options).await,
+        What::Finished(options) => contest::finished::run(options).await?,
         What::OpenTransaction(options) => contest::open_transaction::run(options).await?,
         What::Workload(workload) => workload.run().await?,
         What::Move { jobs, kills } => return moving::run(jobs, kills).await,

@@ -1,6 +1,7 @@
 //! Interleaved rounds of goqueue, the baseline and the peers, so that other load on the machine affects all
 //! of them.
 
+pub(crate) mod finished;
 #[path = "../../peers/harness.rs"]
 pub(crate) mod harness;
 pub(crate) mod open_transaction;

@@ -11,6 +11,7 @@ use super::harness::{self, CONCURRENCY, Contender, Outcome, Task};
 pub(super) const PLAIN: &str = "goqueue";
 pub(super) const PREFETCH: &str = "goqueue with prefetch";
 pub(super) const TRACKED: &str = "goqueue with tracked jobs";
+pub(super) const KEPT: &str = "goqueue with finished jobs";
 pub(super) const NO_DISK: &str = "goqueue without waits for the disk";
 
 #[derive(Serialize, Deserialize, Job)]
@@ -31,6 +32,8 @@ struct Ours {
     queue: Queue,
     /// Whether the jobs of bulk calls are tracked.
     is_tracked: bool,
+    /// Whether they have a tag.
+    is_tagged: bool,
     postgres: Option<PgPool>,
 }
 
@@ -43,6 +46,7 @@ async fn connect(task: &Task) -> Outcome<Queue> {
     let config = Config::from_toml(match task.queue.as_str() {
         PREFETCH => "worker.prefetch = 2000",
         NO_DISK => "sqlite.synchronous = 'normal'",
+        KEPT => "finished.keep = '7d'",
         _ => "",
     })?;
     Ok(Queue::connect(&config.with_driver(task.url.as_str())).await?)
@@ -55,6 +59,7 @@ impl Contender for Ours {
         Ok(Self {
             queue: connect(task).await?,
             is_tracked: task.queue == TRACKED,
+            is_tagged: task.queue == KEPT,
             postgres: is_postgres
                 .then(|| pool.connect_lazy(&task.url))
                 .transpose()?,
@@ -79,6 +84,9 @@ impl Contender for Ours {
         let mut call = self.queue.enqueue_all(jobs);
         if self.is_tracked {
             call = call.tracked(Duration::from_secs(3_600));
+        }
+        if self.is_tagged {
+            call = call.tag("tenant:acme");
         }
         call.await?;
         Ok(())

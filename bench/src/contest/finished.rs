@@ -1,0 +1,234 @@
+//! PostgreSQL with finished jobs kept: the drain beside River and beside millions of entries, searches among those, and the
+//! size of the tables at their retention.
+
+use goqueue::{
+    JobId,
+    prelude::*,
+    web::{Access, Dashboard, Right},
+};
+use sqlx::{Connection, Executor, PgConnection};
+use tokio::time::Instant;
+use tower::Service;
+
+use super::{
+    Place,
+    harness::{CONCURRENCY, Measure, Task},
+    ours::KEPT,
+    programs::{self, Running},
+};
+use crate::{
+    report::{self, Figure, Target},
+    sample::{Failure, percentile},
+    servers,
+    work::Noop,
+};
+
+const PAYLOAD: usize = 100;
+const RIVER: &str = "River";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The number of finished jobs that are there before
+    #[arg(long, default_value_t = 5_000_000, value_parser = clap::value_parser!(u32).range(1_000..))]
+    entries: u32,
+    /// The number of jobs per drain
+    #[arg(long, default_value_t = 30_000, value_parser = clap::value_parser!(u32).range(100..))]
+    jobs: u32,
+    /// The number of rounds; the result is their median
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    rounds: u8,
+    /// The number of searches of each kind; a tenth of it for each page
+    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(10..))]
+    samples: u32,
+    /// Skip River
+    #[arg(long)]
+    no_peers: bool,
+}
+
+pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
+    let (url, began) = (servers::postgres().await?, Instant::now());
+    let queue = Queue::connect_url(&url).await?;
+    let mut connection = PgConnection::connect(&url).await?;
+    let fill = sqlx::query(include_str!("fill_finished.sql")).bind(i64::from(options.entries));
+    fill.execute(&mut connection).await?;
+    // What the server would otherwise do during the first rounds.
+    for statement in ["VACUUM ANALYZE", "CHECKPOINT"] {
+        connection.execute(statement).await?;
+    }
+    let entries = report::count(options.entries as usize);
+    report::note(&format!(
+        "Stored {entries} finished jobs in {:.0?}.",
+        began.elapsed()
+    ));
+    let mut figures = searches(&queue, &options).await?;
+    figures.extend(drains(&url, &options).await?);
+    figures.push(growth(&url, options.jobs as usize / 6).await?);
+    Ok(figures)
+}
+
+async fn drain(name: &str, url: &str, jobs: usize) -> Result<f64, Failure> {
+    let (program, backlog) = (programs::program(name).await?, jobs + jobs / 5);
+    let work = Measure::Work {
+        backlog,
+        jobs,
+        pick_ups: 0,
+        transactions: 0,
+    };
+    let mut rate = 0.0;
+    for measure in [Measure::Bulk { jobs: backlog - 1 }, work] {
+        let task = Task {
+            queue: name.into(),
+            url: url.into(),
+            payload: PAYLOAD,
+            measure,
+        };
+        Place::Postgres.analyze(url).await?;
+        let mut running = Running::start(&program, &task)?;
+        rate = running.answer().await?;
+        running.child.kill().await?;
+    }
+    Ok(rate)
+}
+
+/// `full` is the URL of the database with the entries.
+async fn drains(full: &str, options: &Options) -> Result<[Figure; 2], Failure> {
+    let mut turns = vec![(0, KEPT), (1, KEPT)];
+    turns.extend((!options.no_peers).then_some((2, RIVER)));
+    let mut rates: [Vec<f64>; 3] = Default::default();
+    for _ in 0..options.rounds {
+        for &(at, name) in &turns {
+            let url = match at {
+                1 => {
+                    PgConnection::connect(full)
+                        .await?
+                        .execute("TRUNCATE goqueue_jobs")
+                        .await?;
+                    full.into()
+                }
+                _ => Place::Postgres.empty(full).await?,
+            };
+            rates[at].push(drain(name, &url, options.jobs as usize).await?);
+        }
+        turns.rotate_left(1);
+    }
+    let [empty, beside, river] = rates;
+    let figure = |name: &str, rates: &[f64], baseline| {
+        let mut figure = Figure::plain(name, "jobs/s", percentile(rates, 0.5));
+        (figure.low, figure.high) = (percentile(rates, 0.0), percentile(rates, 1.0));
+        figure.baseline = baseline;
+        figure
+            .peers
+            .extend((!river.is_empty()).then(|| (RIVER.into(), percentile(&river, 0.5))));
+        // Rounds differ by more than the rest.
+        figure.judge(&[Target::TimesPeer(RIVER, 1.5), Target::OfBaseline(0.95)]);
+        report::print(&figure);
+        figure
+    };
+    Ok([
+        figure("drain, finished jobs kept", &empty, None),
+        figure(
+            "the same beside the entries (baseline: beside none)",
+            &beside,
+            Some(percentile(&empty, 0.5)),
+        ),
+    ])
+}
+
+/// Returns the id of an entry of `fill_finished.sql`.
+fn id_of(number: u64) -> Result<JobId, Failure> {
+    Ok(format!("{number:032x}").parse()?)
+}
+
+async fn searches(queue: &Queue, options: &Options) -> Result<Vec<Figure>, Failure> {
+    // Spread over all entries.
+    let numbers = (1..=u64::from(options.samples))
+        .map(|n| 1 + n * 2_654_435_761 % u64::from(options.entries));
+    let figure = |name: &str, times: &[f64], most| {
+        Figure::with_target(
+            format!("{name}, p99"),
+            "ms",
+            percentile(times, 0.99),
+            Target::AtMost(most),
+        )
+    };
+    let mut figures = Vec::new();
+    for by in ["id", "tag", "a rare name"] {
+        let mut times = Vec::new();
+        for number in numbers.clone() {
+            let query = match by {
+                "id" => queue.finished().id(id_of(number)?),
+                "tag" => queue.finished().tag(format!("order:{}", number / 5)),
+                _ => queue.finished().name("rare"),
+            };
+            let began = Instant::now();
+            if query.await?.items.is_empty() {
+                return Err(format!("found nothing by {by} for entry {number}").into());
+            }
+            times.push(began.elapsed().as_secs_f64() * 1e3);
+        }
+        figures.push(figure(&format!("search by {by}"), &times, 20.0));
+    }
+    let mut dashboard = Dashboard::new(queue, Access::by(|_| Right::Read));
+    for page in [
+        "view=finished",
+        "view=finished&outcome=dead",
+        "view=search&search=order:TAG",
+        "view=search&search=missing",
+        "queue=default&job=ID",
+    ] {
+        let mut times = Vec::new();
+        for number in numbers.clone().step_by(10) {
+            let link = page
+                .replace("TAG", &(number / 5).to_string())
+                .replace("ID", &id_of(number)?.to_string());
+            let (request, began) = (
+                http::Request::get(format!("/?{link}")).body(String::new())?,
+                Instant::now(),
+            );
+            let status = dashboard.call(request).await?.status();
+            if !status.is_success() {
+                return Err(format!("?{link}: {status}").into());
+            }
+            times.push(began.elapsed().as_secs_f64() * 1e3);
+        }
+        figures.push(figure(&format!("page ?{page}"), &times, 300.0));
+    }
+    Ok(figures)
+}
+
+/// Keeps `jobs` finished jobs while twelve times as many run. Vacuums in place of the server, which does so once a minute.
+async fn growth(beside: &str, jobs: usize) -> Result<Figure, Failure> {
+    const SIZE: &str = "SELECT pg_total_relation_size('goqueue_finished') + pg_total_relation_size('goqueue_finished_tags')";
+    let url = Place::Postgres.empty(beside).await?;
+    let config = Config::from_toml(&format!("finished = {{ keep = '7d', max_jobs = {jobs} }}"))?;
+    let queue = Queue::connect(&config.with_driver(url.as_str())).await?;
+    let (mut connection, mut sizes) = (PgConnection::connect(&url).await?, Vec::new());
+    for round in 0..12 {
+        queue
+            .enqueue_all((0..jobs).map(|_| Noop::of(PAYLOAD)))
+            .tag(round)
+            .await?;
+        Worker::builder(&queue)
+            .concurrency(CONCURRENCY)
+            .build()?
+            .drain()
+            .await?;
+        connection.execute("VACUUM").await?;
+        sizes.push(
+            sqlx::query_scalar::<_, i64>(SIZE)
+                .fetch_one(&mut connection)
+                .await? as f64,
+        );
+    }
+    report::note(&format!(
+        "The tables' bytes after each {jobs} jobs: {sizes:?}."
+    ));
+    let [first, second] = [&sizes[..6], &sizes[6..]].map(|half| percentile(half, 1.0));
+    let name = "size at the retention, second half of the run by first half";
+    Ok(Figure::with_target(
+        name,
+        "x",
+        second / first,
+        Target::AtMost(1.1),
+    ))
+}
