@@ -142,7 +142,7 @@ pub(super) fn table(cx: &RequestContext<'_>, jobs: &[Finished]) -> Markup {
             th { "Tags" } th { "Error or output" }
         }
         @for job in jobs { tr data-row {
-            td.name { a href=(job_link(job)) { (name(job)) } }
+            td.text.name { a href=(job_link(job)) { (name(job)) } }
             td { (state(job.outcome)) }
             td.wide { (job.queue) }
             td.number data-label="Attempts" { @if !job.attempts.is_empty() { (job.attempts.len()) } }

@@ -114,7 +114,7 @@ pub(crate) fn layout(
                     }
                     @if !has_own_search { form method="get" role="search" {
                         input type="hidden" name="view" value="search";
-                        input type="search" name="search" aria-label="Search all queues" placeholder="Search by id, tag or text";
+                        input type="search" name="search" aria-label="Search all queues" placeholder="Id, tag or text";
                     } }
                 }
                 nav {
