@@ -25,6 +25,7 @@ mod redis;
 mod report;
 mod sample;
 mod series;
+mod serve;
 mod servers;
 mod sql;
 mod sqlite;
@@ -148,6 +149,11 @@ enum What {
     IdleSchedules(idle_schedules::Options),
     /// Measure signals, child calls and an idle worker beside many waiting jobs, on PostgreSQL and Redis
     Waits(waits::Options),
+    /// Measure enqueueing over HTTP and the memory of open streams, on Redis and PostgreSQL
+    Serve(serve::Options),
+    /// Run the server process of `serve`
+    #[command(hide = true)]
+    ApiServer { url: String },
     /// Run the benchmarks of the docs, and write the benchmark page and the README's table
     Compare(compare::Options),
     /// Benchmark PostgreSQL with finished jobs kept: the drain beside River, searches, and the size of the tables
@@ -219,6 +225,8 @@ impl What {
             Self::Fleet(options) => options.services(),
             Self::Mover { .. } => vec![],
             Self::Postgres { .. } => vec!["postgres"],
+            Self::Serve(_) => vec!["redis", "postgres"],
+            Self::ApiServer { .. } => vec![],
             Self::Sqs { .. } => vec!["sqs"],
             Self::Batches(options) => vec![options.service()],
             Self::Limits(options) => options.services(),
@@ -247,6 +255,9 @@ async fn run(what: What) -> Result<(), Failure> {
     if let What::Work { url, concurrency } = &what {
         return child::work(url, *concurrency).await;
     }
+    if let What::ApiServer { url } = &what {
+        return serve::server(url).await;
+    }
     println!("{}\n", process::machine());
     let figures = match what {
         What::Redis { jobs, only, how } => {
@@ -274,6 +285,7 @@ async fn run(what: What) -> Result<(), Failure> {
             let sqlite = Sqlite::start(how.field.clone()).await?;
             sql::run(&sqlite, how.amount(jobs), &only).await?
         }
+        What::Serve(options) => serve::run(options).await?,
         What::Sqs { jobs } => sqs::run(jobs).await?,
         What::Compare(options) => return compare::run(&options).await,
         What::Finished(options) => contest::finished::run(options).await?,
@@ -296,7 +308,7 @@ async fn run(what: What) -> Result<(), Failure> {
             let url = servers::mysql(server).await?;
             return log::run(&url, messages, rounds, &only).await;
         }
-        What::Work { .. } | What::Contend { .. } => return Ok(()),
+        What::Work { .. } | What::Contend { .. } | What::ApiServer { .. } => return Ok(()),
     };
     report::summary(&figures);
     Ok(())
