@@ -28,6 +28,9 @@ macro_rules! definition {
             jobs: Vec<$job>,
             /// While one with this key is kept, the request returns that one, and completes it if it is incomplete.
             key: Option<String>,
+            /// Tags that all its jobs inherit.
+            #[serde(default)]
+            tags: Vec<String>,
             /// Is enqueued when all jobs have succeeded.
             on_success: Option<NewJob>,
             /// Is enqueued at the first end, of any kind.
@@ -51,6 +54,7 @@ macro_rules! builder {
         let callback = |job: Option<NewJob>| job.map(|job| job.traced(&$call)).transpose();
         let key = $given.key.as_deref().or($call.idempotency_key()?);
         let mut builder = $call.backend().$begin($given.name);
+        builder = $given.tags.into_iter().fold(builder, |to, tag| to.tag(tag));
         builder = set(builder, key, |to, key| to.key(key));
         builder = set(builder, callback($given.on_success)?, |to, job| {
             to.on_success(job)

@@ -5,6 +5,7 @@ mod call;
 mod dead;
 mod description;
 mod events;
+mod finished;
 mod jobs;
 mod new_job;
 mod queues;

@@ -63,6 +63,9 @@ pub(super) struct NewJob {
     group_concurrency: Option<u32>,
     /// How many jobs of the group may start in a time, such as `10/s`.
     group_rate: Option<String>,
+    /// Up to 8 texts, such as `order:4711`, by which the job is found and erased.
+    #[serde(default)]
+    tags: Vec<String>,
     /// Texts that are stored beside the payload.
     #[serde(default)]
     headers: BTreeMap<String, String>,
@@ -154,6 +157,7 @@ impl NewJob {
         job = set(job, self.group, Enqueue::group);
         job = set(job, self.group_concurrency, Enqueue::group_concurrency);
         job = set(job, self.group_rate, Enqueue::group_rate);
+        job = self.tags.into_iter().fold(job, Enqueue::tag);
         for (name, value) in self.headers {
             job = job.header(name, value);
         }

@@ -302,3 +302,58 @@ pub(super) struct Schedule {
     job_name: Option<String>,
     queue: Option<String>,
 }
+
+#[derive(ToSchema)]
+pub(super) struct FinishedJobs {
+    jobs: Vec<FinishedJob>,
+    next: Option<String>,
+}
+
+#[derive(ToSchema)]
+pub(super) struct FinishedJob {
+    id: String,
+    name: String,
+    queue: String,
+    tags: Vec<String>,
+    /// `succeeded`, `discarded`, `cancelled` or `dead`.
+    outcome: String,
+    /// The reason of a dead letter.
+    reason: Option<String>,
+    error: Option<String>,
+    /// The id of its batch or workflow.
+    batch: Option<String>,
+    enqueued_at: Option<u64>,
+    ended_at: u64,
+    attempts: Vec<Attempt>,
+    /// The payload, if it is kept whole.
+    payload: Value,
+    /// Otherwise the beginning of its text.
+    payload_start: Option<String>,
+    /// The size of the whole payload in bytes.
+    payload_size: u64,
+    output: Value,
+    /// Why the payload or the output cannot be decoded.
+    unreadable: Option<String>,
+    can_run_again: bool,
+}
+
+/// One run of a finished job.
+#[derive(ToSchema)]
+pub(super) struct Attempt {
+    attempt: u32,
+    outcome: String,
+    worker: String,
+    started_at: u64,
+    ended_at: u64,
+    error: Option<String>,
+    log: Vec<LogLine>,
+    /// How many lines of the log were left out.
+    log_cut: u64,
+}
+
+#[derive(ToSchema)]
+pub(super) struct LogLine {
+    at: u64,
+    level: String,
+    text: String,
+}

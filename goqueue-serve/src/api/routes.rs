@@ -17,8 +17,8 @@ use tokio::time::timeout;
 use utoipa::OpenApi;
 
 use super::{
-    Call, Reply, Shared, batches, dead, description::Description, events, jobs, queues, schedules,
-    signals,
+    Call, Reply, Shared, batches, dead, description::Description, events, finished, jobs, queues,
+    schedules, signals,
 };
 use crate::{problem::Problem, tokens::Right};
 
@@ -43,6 +43,7 @@ routes! {
     Enqueue: jobs::enqueue, signals::send_signal, batches::create_batch, batches::create_workflow;
     Read: jobs::list_jobs, jobs::get_job, events::watch_job, queues::list_queues, queues::get_queue,
         dead::list_dead_letters, dead::get_dead_letter, schedules::list_schedules, schedules::get_schedule,
+        finished::list_finished_jobs, finished::get_finished_job,
         batches::list_batches, batches::get_batch, events::watch_batch,
         batches::list_workflows, batches::get_workflow, events::watch_workflow;
     Admin: jobs::cancel_job, jobs::run_job_now, queues::cancel_jobs, queues::pause_queue, queues::resume_queue,

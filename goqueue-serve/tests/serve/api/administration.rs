@@ -139,3 +139,53 @@ async fn dead_letters_are_read_retried_and_deleted() {
             .await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn finished_jobs_are_found_by_the_tags_of_the_request() {
+    let mut client = Client::new();
+    let config = goqueue_core::Config::from_toml("finished.keep = '1d'").unwrap();
+    client.queue = client.queue.with_config(config);
+    client.start_worker();
+    let id = client
+        .expect(
+            201,
+            JOBS,
+            json!({ "name": "echo", "payload": 1, "tags": ["a:1"] }),
+        )
+        .await["id"]
+        .take();
+    let batch =
+        json!({ "name": "b", "tags": ["b:1"], "jobs": [{ "name": "echo", "payload": "fail" }] });
+    client.expect(201, "POST /v1/batches", batch).await;
+    pass(20).await;
+    for (query, expected) in [
+        ("name=echo&queue=default&since=1", json!([1, "fail"])),
+        ("tag=a:1", json!([1])),
+        ("tag=b:1", json!(["fail"])),
+        ("outcome=dead", json!(["fail"])),
+        ("name=other", json!([])),
+        ("queue=other", json!([])),
+        ("until=1", json!([])),
+    ] {
+        let page = client.get(&format!("/v1/finished-jobs?{query}")).await;
+        let jobs = page["jobs"].as_array().unwrap().iter();
+        let mut payloads = Vec::from_iter(jobs.map(|job| &job["payload"]));
+        payloads.sort_by_key(|payload| payload.is_string());
+        assert_eq!(json!(payloads), expected, "{query}");
+    }
+    let job = client
+        .get(&format!("/v1/finished-jobs/{}", id.as_str().unwrap()))
+        .await;
+    assert_eq!(job["outcome"], "succeeded");
+    client
+        .refused(
+            404,
+            &format!("GET /v1/finished-jobs/{NO_ID}"),
+            "",
+            "no finished job",
+        )
+        .await;
+    client
+        .refused(400, "GET /v1/finished-jobs?outcome=fine", "", "fine")
+        .await;
+}
