@@ -33,6 +33,18 @@ pub(super) async fn get_queue(call: Call) -> Reply {
         .pop())
 }
 
+/// Get the numbers to scale workers on
+#[utoipa::path(get, path = "/v1/queues/{queue}/scale",
+    responses((status = 200, description = "The counts; those of a large backlog are estimates", body = replies::Scale)))]
+pub(super) async fn get_scale(call: Call) -> Reply {
+    let backlog = call.backend().backlog(call.param("queue")).await?;
+    ok(replies::Scale {
+        queue: backlog.queue.to_string(),
+        startable: backlog.startable,
+        running: backlog.running,
+    })
+}
+
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct NewPause {

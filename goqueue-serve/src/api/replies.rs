@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
@@ -170,6 +171,14 @@ pub(super) struct Queue {
     /// How long the oldest ready job has been due.
     oldest_ready_ms: Option<u64>,
     paused: Option<Pause>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct Scale {
+    pub(super) queue: String,
+    /// Ready jobs that a free worker could start now: no pause, limit, group or ordering key holds them back.
+    pub(super) startable: u64,
+    pub(super) running: u64,
 }
 
 #[derive(ToSchema)]

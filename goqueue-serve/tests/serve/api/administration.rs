@@ -189,3 +189,25 @@ async fn finished_jobs_are_found_by_the_tags_of_the_request() {
         .refused(400, "GET /v1/finished-jobs?outcome=fine", "", "fine")
         .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_jobs_that_could_start_count_for_scaling() {
+    let (client, scale) = (Client::new(), "/v1/queues/default/scale");
+    let in_order = json!({ "name": "echo", "ordering_key": "k" });
+    let jobs = client
+        .expect(201, JOBS, json!([in_order, in_order, { "name": "echo" }]))
+        .await;
+    let counts = |startable, running| json!({ "queue": "default", "startable": startable, "running": running });
+    assert_eq!(client.get(scale).await, counts(2, 0));
+    let blocked = format!(
+        "/v1/queues/default/jobs/{}",
+        jobs[1]["id"].as_str().unwrap()
+    );
+    assert_eq!(
+        client.get(&blocked).await["reasons"][0]["reason"],
+        "ordering_key"
+    );
+    client.start_worker();
+    pass(2).await;
+    assert_eq!(client.get(scale).await, counts(0, 2));
+}
