@@ -15,6 +15,7 @@ pub enum Feature {
     Replace,
     Groups,
     GroupRates,
+    HoldGroups,
     Priorities,
     Concurrency,
     Rates,

@@ -80,6 +80,10 @@ pub(crate) enum Call {
     RunNow(Key),
     SetConcurrency(u32),
     HoldLimit(Duration),
+    HoldGroup(usize, u8, Duration),
+    ResumeGroup(usize, u8),
+    Backlog(usize),
+    Why(Key),
     Move,
 }
 
@@ -91,6 +95,8 @@ pub(crate) enum Reply {
     Nothing,
     Status(JobStatus),
     Cancelled(Cancelled),
+    Backlog(Box<goqueue::backlog::Backlog>),
+    Reasons(Option<Vec<goqueue::backlog::Reason>>),
     Failed(String),
 }
 

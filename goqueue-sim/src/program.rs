@@ -228,6 +228,8 @@ pub(crate) enum Answer {
     Hang,
     /// Holds the limit, and snoozes for as long.
     HoldLimit(Span),
+    /// Likewise for the job's group.
+    HoldGroup(Span),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -285,6 +287,11 @@ pub(crate) enum Action {
     /// Changes the run-time schedule with this number.
     Schedule(u8, crate::world::schedules::Change),
     HoldLimit(Span),
+    /// The queue, the group and the time.
+    HoldGroup(usize, u8, Span),
+    ResumeGroup(usize, u8),
+    Backlog(usize),
+    Why(Label),
     Move {
         keeps_store: bool,
     },

@@ -187,7 +187,7 @@ fn check_rate(
 }
 
 /// Checks that no job starts in a period, once workers have noticed it.
-fn check_stop(
+pub(super) fn check_stop(
     model: &Model<'_>,
     runs: &[&Pass],
     (from, to): Period,

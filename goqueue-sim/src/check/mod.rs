@@ -4,6 +4,7 @@ mod accounted;
 mod budgets;
 mod fates;
 mod finished;
+mod groups;
 mod limits;
 mod model;
 mod once;
@@ -74,6 +75,7 @@ pub fn check(program: &Program, history: &History) -> Vec<Violation> {
         surprises::check(&model, &mut found);
         order::check(&model, &mut found);
         limits::check(&model, &mut found);
+        groups::check(&model, &mut found);
         progress::check(&model, &mut found);
         truth::check(&model, &mut found);
         waits::check(&model, &mut found);

@@ -67,7 +67,8 @@ impl Model<'_> {
 
     /// Returns whether a job that is delivered again after a fault, to finish its batch, may have to wait at a time.
     pub(super) fn may_hold_back_repair(&self, time: Time) -> bool {
-        let mut reasons = (0..QUEUES.len()).flat_map(|queue| self.reasons_of_queue(queue));
+        let reasons = (0..QUEUES.len()).flat_map(|queue| self.reasons_of_queue(queue));
+        let mut reasons = reasons.chain(self.held_back(|_, _| true));
         !self.is_calm((Time::ZERO, time)) && reasons.any(|(from, to)| (from..=to).contains(&time))
     }
 
@@ -203,6 +204,9 @@ impl Reasons<'_> {
             periods.extend(ahead.map(|other| (other.offered.0, model.alive_until(other))));
         }
         if life.spec.group.is_some() {
+            periods.extend(model.held_back(|queue, group| {
+                (queue, Some(group)) == (life.spec.queue, life.spec.group)
+            }));
             let is_of_group = |other: &&Life<'_>| {
                 (other.spec.queue, other.spec.group) == (life.spec.queue, life.spec.group)
             };
@@ -301,7 +305,7 @@ impl Reasons<'_> {
         let of_start = || {
             // After a fault, a job that is delivered again finishes the work.
             if (is_packed && is_first) || !model.is_calm((ready, ready)) {
-                self.of_queue.concat()
+                [self.of_queue.concat(), model.held_back(|_, _| true)].concat()
             } else {
                 Vec::new()
             }

@@ -88,7 +88,7 @@ impl Generator {
         let has_limits = self.setup.group_concurrency.is_some() || self.setup.group_rate.is_some();
         let is_free = job.order.is_none() && !job.replace;
         if allows(self, is_free && (can.all || !(can.ordering || has_limits)))
-            && (self.uses(Groups, 60) | self.uses(GroupRates, 60))
+            && (self.uses(Groups, 60) | self.uses(GroupRates, 60) | self.uses(HoldGroups, 60))
         {
             job.group = Some(self.rng.u8(..self.keys));
         }
@@ -135,6 +135,8 @@ impl Generator {
                 job.script.push(Answer::Snooze(self.wait()));
             } else if self.uses(ChangeLimits, 8) {
                 job.script.push(Answer::HoldLimit(self.wait()));
+            } else if self.uses(HoldGroups, 12) {
+                job.script.push(Answer::HoldGroup(self.hold()));
             } else if self.uses(LongJobs, 10) {
                 job.timeout = Some(self.span(&[400, SECOND]));
                 job.script.push(Answer::Hang);

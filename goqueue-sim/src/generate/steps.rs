@@ -3,7 +3,7 @@
 use super::{Generator, SECOND, jobs::Place};
 use crate::{
     Feature::{self, *},
-    program::{Action, Effect, Kind, Label, Outage, Route, Step},
+    program::{Action, Effect, Kind, Label, Outage, Route, Span, Step},
 };
 
 /// The features that are actions, each with its weight. Producers have a weight of [`PRODUCING`].
@@ -16,6 +16,7 @@ const ACTIONS: &[(Feature, u32)] = &[
     (RetryDead, 4),
     (RunNow, 3),
     (ChangeLimits, 2),
+    (HoldGroups, 10),
     (SetSchedules, 8),
     (Move, 2),
     (Restarts, 3),
@@ -60,6 +61,14 @@ impl Generator {
             wait,
             action,
             dies_after,
+        }
+    }
+
+    /// Returns how long a group is held. Its jobs come back every minute, so the clock could not jump over months.
+    pub(super) fn hold(&mut self) -> Span {
+        match self.is_real {
+            true => self.span(&[200, SECOND, 3 * SECOND]),
+            false => self.span(&[200, 3 * SECOND, 20 * SECOND, 150 * SECOND]),
         }
     }
 
@@ -146,6 +155,12 @@ impl Generator {
             ChangeLimits => {
                 Action::SetConcurrency(self.rng.u32(1..6) + u32::from(self.is_real) * 3)
             }
+            HoldGroups => match (self.rng.u8(..10), self.rng.u8(..self.keys)) {
+                (0..3, group) => Action::HoldGroup(queue, group, self.hold()),
+                (3..5, group) => Action::ResumeGroup(queue, group),
+                (5..7, _) => Action::Backlog(queue),
+                _ => Action::Why(self.recent(false)),
+            },
             SetSchedules => self.change_schedule(),
             Move => Action::Move {
                 keeps_store: self.has_batches() || self.chance(50),

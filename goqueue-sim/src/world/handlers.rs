@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::{LIMIT, Process, World};
 use crate::{
-    history::{Ending, Event, Key, Time},
+    history::{Call, Ending, Event, Key, Time},
     program::{Answer, JobSpec, Kind, QUEUES, Route},
 };
 
@@ -69,7 +69,7 @@ impl World {
             _ => Some(Priority::Low),
         };
         if let Some(group) = spec.group {
-            options.group = Some(format!("group-{group}"));
+            options.group = Some(group_key(group));
             options.group_concurrency = setup.group_concurrency;
             options.group_rate = setup
                 .group_rate
@@ -259,12 +259,24 @@ impl Process {
                 sleep(spec.timeout.unwrap_or_default().0 * 2).await;
                 SCRIPTED.into()
             }
+            Answer::HoldGroup(time) => {
+                if let Some(group) = spec.group {
+                    let call = Call::HoldGroup(spec.queue, group, time.0);
+                    self.hold(call, cx.hold_group(time.0)).await;
+                }
+                JobError::snooze(time.0)
+            }
             Answer::HoldLimit(time) => {
                 if self.world.program.setup.limit().is_some() {
-                    self.hold(time.0, cx.hold_limit(LIMIT, time.0)).await;
+                    self.hold(Call::HoldLimit(time.0), cx.hold_limit(LIMIT, time.0))
+                        .await;
                 }
                 JobError::snooze(time.0)
             }
         })
     }
+}
+
+pub(super) fn group_key(group: u8) -> String {
+    format!("group-{group}")
 }

@@ -7,16 +7,19 @@ use std::{
 };
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use goqueue::{
     DeadLetters, Envelope, Error, JobId, QueueName, Result,
     driver::{
-        Announcements, AttemptsById, Capabilities, Claim, ClaimRequest, DeadLetterInfo, Dispatcher,
-        Driver, DueRecords, Export, ExportedJob, Feature, FinishedStore, Inspect, JobInfo,
-        JobState, Lease, LeaseOutcome, LongPoll, Maintenance, NewJob, Page, PageRequest, Polling,
-        PushOutcome, QueueStats, ReadyPriorities, Record, RecordKey, RecordPatch, RecordWrite,
-        Removal, Reserved, Routing, RunField, RunHead, RunPosition, Selection, Settlement,
-        StateStore, StoredRun, Transfer, WriteOutcome,
+        Announcements, AttemptsById, Blocking, Capabilities, Claim, ClaimRequest, DeadLetterInfo,
+        Dispatcher, Driver, DueRecords, Export, ExportedJob, Feature, FinishedStore, GroupCounts,
+        Inspect, JobInfo, JobState, Lease, LeaseOutcome, LongPoll, Maintenance, NewJob, Page,
+        PageRequest, Polling, PushOutcome, QueueStats, ReadyCounts, ReadyPriorities, Record,
+        RecordKey, RecordPatch, RecordWrite, Removal, Reserved, Routing, RunField, RunHead,
+        RunPosition, Selection, Settlement, Standing, StateStore, StoredRun, Transfer,
+        WriteOutcome,
     },
+    job::GroupId,
     transaction::Connection,
 };
 
@@ -83,6 +86,10 @@ impl Line {
 
     fn inspects(&self) -> Result<&dyn Inspect> {
         self.inner.inspect().ok_or_else(|| self.lacks("inspection"))
+    }
+
+    fn blocks(&self) -> Result<&dyn Blocking> {
+        (self.looks_up()?.blocking()).ok_or_else(|| self.lacks("groups"))
     }
 
     fn looks_up(&self) -> Result<&dyn Inspect> {
@@ -299,6 +306,21 @@ forward! {
         inspects.requeue_dead(queue: &QueueName, which: Selection) -> u64;
         inspects.delete_dead(queue: &QueueName, which: Selection) -> u64;
         inspects.purge(queue: &QueueName) -> u64;
+    }
+
+    fn blocking(&self) -> Option<&dyn Blocking> {
+        self.blocks().ok().map(|_| self as _)
+    }
+}
+
+forward! {
+    impl Blocking, is_store: false {
+        blocks.ready_counts(queue: &QueueName, held: &[GroupId]) -> ReadyCounts;
+        blocks.standing(queue: &QueueName, id: JobId) -> Option<Standing>;
+        blocks.group_ids(queue: &QueueName, most: usize) -> (Vec<GroupId>, bool);
+        blocks.group_counts(queue: &QueueName, groups: &[GroupId], most: u64) -> Vec<GroupCounts>;
+        blocks.group_jobs(queue: &QueueName, groups: &[GroupId]) -> Vec<Option<Bytes>>;
+        blocks.wake_group(queue: &QueueName, group: GroupId, within: Duration) -> ();
     }
 }
 

@@ -8,7 +8,10 @@ use goqueue::{
 };
 use tokio::time::sleep;
 
-use super::{Client, LIMIT, Process, Site, World, handlers::NAMES};
+use super::{
+    Client, LIMIT, Process, Site, World,
+    handlers::{NAMES, group_key},
+};
 use crate::{
     history::{Call, Event, Key, Reply},
     program::{Action, Label, QUEUES},
@@ -34,15 +37,13 @@ impl Process {
         self.note(Event::Answered(reply));
     }
 
-    pub(super) async fn hold(&self, time: Duration, call: impl Future<Output = Result<()>>) {
+    pub(super) async fn hold(&self, asked: Call, call: impl Future<Output = Result<()>>) {
         // A process of its own in the history, since several handlers of a worker may ask at once.
         let asker = Self {
             pid: self.world.process(Client::Producers, None).pid,
             ..self.clone()
         };
-        asker
-            .ask(Call::HoldLimit(time), async { call.await.map(done) })
-            .await;
+        asker.ask(asked, async { call.await.map(done) }).await;
     }
 
     /// Returns the latest job with this label whose id is known.
@@ -161,6 +162,28 @@ impl Process {
                     queue.hold_limit(LIMIT, time.0).await.map(done)
                 })
                 .await;
+            }
+            Action::HoldGroup(number, group, time) => {
+                let key = group_key(group);
+                let hold = queue.hold_group(QUEUES[number], &key, time.0);
+                let call = Call::HoldGroup(number, group, time.0);
+                self.ask(call, async { hold.await.map(done) }).await;
+            }
+            Action::ResumeGroup(number, group) => {
+                let key = group_key(group);
+                let resume = async { queue.resume_group(QUEUES[number], &key).await.map(done) };
+                self.ask(Call::ResumeGroup(number, group), resume).await;
+            }
+            Action::Backlog(number) => {
+                let count =
+                    async { Ok(Reply::Backlog(queue.backlog(QUEUES[number]).await?.into())) };
+                self.ask(Call::Backlog(number), count).await;
+            }
+            Action::Why(label) => {
+                let (key, job) = self.find(label)?;
+                let why = queue.why_waiting(QUEUES[world.spec(key).queue], job.id());
+                self.ask(Call::Why(key), async { why.await.map(Reply::Reasons) })
+                    .await;
             }
             _ => return None,
         }
