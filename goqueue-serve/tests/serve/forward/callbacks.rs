@@ -24,7 +24,7 @@ async fn post(queue: &Queue, url: &str, body: &str) -> u16 {
 }
 
 impl Rig {
-    /// Answers the next request with 202, and returns its callback once the job is parked.
+    /// Replies to the next request with 202, and returns its callback once the job is parked.
     async fn park(&mut self, attempt: u32) -> String {
         let call = self.call().await;
         assert_eq!(call.json()["attempt"], attempt);

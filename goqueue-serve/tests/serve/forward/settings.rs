@@ -132,7 +132,7 @@ async fn an_invalid_setting_is_named_and_no_secret_is_shown() {
     );
 }
 
-/// Answers requests over TLS with 200, and returns its port.
+/// Replies to requests over TLS with 200, and returns its port.
 fn serve_tls(certificates: &Certificates) -> u16 {
     let chain = vec![CertificateDer::from_pem_file(certificates.cert()).unwrap()];
     let key = PrivateKeyDer::from_pem_file(certificates.key()).unwrap();
