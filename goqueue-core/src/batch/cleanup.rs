@@ -87,14 +87,21 @@ impl Ledger {
         Ok(!scan.await? || is_found)
     }
 
+    /// Notes that the deletion begins, so that it cannot revive the batch. Returns false if the batch has changed since `head`.
+    pub(super) async fn begin_deletion(&self, head: &Head) -> Result<bool> {
+        // A batch that has succeeded has its counts in the head.
+        if head.succeeded.is_some() || head.is_deleted {
+            return Ok(true);
+        }
+        let begin = |current: &mut Head| {
+            current.is_deleted |=
+                (current.state, current.changed_at) == (head.state, head.changed_at);
+        };
+        Ok(self.update_head(begin).await?.is_deleted)
+    }
+
     /// Deletes the head and all that only it leads to. Returns false if there is more to delete.
     pub(super) async fn delete_head(&self, head: &Head) -> Result<bool> {
-        if head.succeeded.is_none() && !head.is_deleted {
-            let begin = |current: &mut Head| current.is_deleted |= current == head;
-            if !self.update_head(begin).await?.is_deleted {
-                return Ok(false);
-            }
-        }
         if !self.delete_copies(head).await? {
             return Ok(false);
         }

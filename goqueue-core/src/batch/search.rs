@@ -129,16 +129,16 @@ impl Ledger {
         };
         let (counts, progress) = self.count(&head).await?;
         let now = self.now().await?.max(progress);
-        if self
-            .next_check(&head, counts, progress, now, now)
-            .await?
-            .is_some()
-        {
+        let next = self.next_check(&head, counts, progress, now, now);
+        if !head.is_deleted && next.await?.is_some() {
             return Ok(false);
         }
         if let Some((workflow, _)) = head.parent
             && self.other(workflow).head().await?.is_some()
         {
+            return Ok(false);
+        }
+        if !self.begin_deletion(&head).await? {
             return Ok(false);
         }
         while !self.delete_head(&head).await? {}

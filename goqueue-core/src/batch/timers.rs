@@ -246,6 +246,7 @@ impl Ledger {
         {
             return Ok(Some(soon));
         }
-        Ok((!self.delete_head(head).await?).then_some(now))
+        let is_gone = self.begin_deletion(head).await? && self.delete_head(head).await?;
+        Ok((!is_gone).then_some(now))
     }
 }
