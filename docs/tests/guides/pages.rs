@@ -152,5 +152,7 @@ fn dependency(line: &str) -> Option<(&str, &str)> {
     let (name, rest) = line.split_once(" = ")?;
     let rest = rest.strip_prefix("{ version = ").unwrap_or(rest);
     let (version, _) = rest.strip_prefix('"')?.split_once('"')?;
-    Some((name, version))
+    // A setting may have the name of a crate.
+    let is_number = version.starts_with(|c: char| c.is_ascii_digit() || "<>=".contains(c));
+    is_number.then_some((name, version))
 }

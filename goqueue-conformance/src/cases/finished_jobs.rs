@@ -11,7 +11,7 @@ use goqueue_core::{
 
 use super::finished_store::keeper;
 use crate::{
-    check::promise,
+    check::{not_applicable, promise},
     harness::Harness,
     tools::{
         Act, FAR, Probe, QUEUE, TestWorker,
@@ -197,6 +197,9 @@ pub(crate) async fn each_kind_of_end_is_found_by_id_tag_name_and_time(harness: &
 
 pub(crate) async fn a_job_that_has_ended_twice_is_listed_once(harness: &dyn Harness) {
     let k = Kept::new(harness, None).await;
+    if k.queue.inspect().is_err() {
+        return not_applicable("the backend cannot list dead letters");
+    }
     let id = k
         .enqueue("twice", [Act::Permanent("broken".into()), Act::Succeed])
         .await;
@@ -223,6 +226,9 @@ pub(crate) async fn erasing_a_tag_deletes_what_has_ended_and_reports_the_rest(
     harness: &dyn Harness,
 ) {
     let k = Kept::new(harness, None).await;
+    if k.queue.inspect().is_err() {
+        return not_applicable("the backend cannot list dead letters");
+    }
     let (queue, mut made) = (&k.queue, Vec::new());
     for tag in ["customer:7", "customer:77"] {
         let tracked = queue

@@ -122,6 +122,10 @@ impl Driver for FaultyDriver {
         self.inner.inspect()
     }
 
+    fn finished(&self) -> Option<&dyn goqueue_core::driver::FinishedStore> {
+        self.inner.finished()
+    }
+
     fn routing(&self) -> Option<&dyn goqueue_core::driver::Routing> {
         self.inner.routing()
     }

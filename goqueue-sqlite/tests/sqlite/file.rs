@@ -129,7 +129,7 @@ async fn a_file_of_an_older_version_is_migrated() {
     let old = Connection::open(folder.file()).unwrap();
     old.execute_batch(first).unwrap();
     let change = migrate(&folder.config()).await.unwrap();
-    assert_eq!((change.from, change.to), (1, 5));
+    assert_eq!((change.from, change.to), (1, 6));
 }
 
 #[tokio::test]

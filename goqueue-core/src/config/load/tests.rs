@@ -115,7 +115,7 @@ fn an_unknown_key_names_itself_and_what_is_allowed() {
     assert_eq!(
         message("[redsi]\nprefix = \"app\""),
         "config key `redsi`: unknown table, expected one of `worker`, `worker.queues`, `retry`, \
-         `dead_letter`, `state`, `limits`, `encryption`, `encryption.keys`, `serve`, `forward`, `memory`, `redis`"
+         `dead_letter`, `state`, `finished`, `limits`, `encryption`, `encryption.keys`, `serve`, `forward`, `memory`, `redis`"
     );
     // Also when the key looks like a secret.
     let text = message("drivers = \"mysql://u:hunter2@db\"");
