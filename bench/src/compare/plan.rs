@@ -63,7 +63,7 @@ impl Part {
             ..
         } = *options;
         let server = options.server.service();
-        // Slow peers get as many jobs as goqueue, which limits the sizes.
+        // A contest begins with these sizes, and raises them until a round is long enough.
         let backends = [
             (Self::Postgres, "postgres", "postgres".to_owned(), jobs),
             (
