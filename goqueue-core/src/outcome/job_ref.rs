@@ -176,7 +176,7 @@ impl JobRef {
     pub async fn status(&self) -> Result<JobStatus> {
         let name = QueueName::new(&self.name)?;
         let in_workflow = WorkflowJob::find(&self.queue, &name, self.id, false).await?;
-        if in_workflow.is_some_and(|job| job.is_waiting) {
+        if in_workflow.as_ref().is_some_and(|job| job.is_waiting) {
             return Ok(JobStatus::Waiting);
         }
         if !self.queue.can_look_up() {
@@ -200,10 +200,20 @@ impl JobRef {
         }
         let dead = self.queue.inspect()?.dead_letter(&name, self.id);
         let dead = self.queue.within_deadline("read the status", dead).await?;
-        Ok(dead.map_or(JobStatus::Gone, |dead| JobStatus::Dead {
-            reason: dead.reason,
-            error: dead.error,
-        }))
+        if let Some(dead) = dead {
+            return Ok(JobStatus::Dead {
+                reason: dead.reason,
+                error: dead.error,
+            });
+        }
+        // A job of a workflow is in no queue between its release and its push. Read again, since it may have ended by now.
+        if in_workflow.is_some()
+            && let Some(job) = WorkflowJob::find(&self.queue, &name, self.id, false).await?
+            && job.is_enqueued
+        {
+            return Ok(JobStatus::Waiting);
+        }
+        Ok(JobStatus::Gone)
     }
 
     pub(super) async fn record(&self) -> Result<Option<JobRecord>> {

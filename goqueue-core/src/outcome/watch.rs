@@ -2,10 +2,8 @@
 
 use super::{JobRef, JobStatus, outcome_key};
 use crate::{
-    batch::cancel::WorkflowJob,
     driver::RecordKey,
     error::Result,
-    job::QueueName,
     queue::{Queue, Updates, Watched},
 };
 
@@ -45,14 +43,6 @@ impl Watched for JobRef {
         match self.status().await? {
             // Without a store, it would never be known.
             JobStatus::Unknown => self.queue.store("results").map(|_| JobStatus::Unknown),
-            JobStatus::Gone => {
-                // A job of a workflow is in no queue between its release and its push.
-                let queue = QueueName::new(&self.name)?;
-                match WorkflowJob::find(&self.queue, &queue, self.id(), false).await? {
-                    Some(job) if job.is_enqueued => Ok(JobStatus::Waiting),
-                    _ => Ok(JobStatus::Gone),
-                }
-            }
             status => Ok(status),
         }
     }

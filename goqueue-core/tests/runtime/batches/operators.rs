@@ -121,3 +121,21 @@ async fn a_schedule_runs_one_batch_at_a_time() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_job_of_a_workflow_is_waiting_until_its_push_succeeds() {
+    let app = App::succeeding();
+    let (queue, faults) = app.faulty();
+    faults.fail(goqueue_conformance::wrap::Op::Push, 1);
+    let mut flow = queue.workflow("w");
+    flow.add("a", tag("a"));
+    let flow = flow.enqueue().await.unwrap();
+    let job = app.queue.job("default", flow.jobs().await.unwrap()[0].id);
+    assert!(job.info().await.unwrap().is_none());
+    assert_eq!(
+        job.status().await.unwrap(),
+        goqueue_core::JobStatus::Waiting
+    );
+    app.drain_after(2 * MINUTE).await;
+    assert_eq!(job.status().await.unwrap(), goqueue_core::JobStatus::Gone);
+}
