@@ -134,7 +134,6 @@ pub(super) async fn get_job(call: Call) -> Reply {
     };
     let mut all = json::Detailed::new(shown, &status, job.details().await?);
     all.explain(call.backend(), info.as_ref()).await?;
-    all.explain(call.backend(), info.as_ref()).await?;
     if !status.has_ended() || matches!(status, JobStatus::Dead { .. }) {
         let steps = call.backend().steps(job.id()).await?;
         all.steps = steps.into_iter().map(Into::into).collect();
