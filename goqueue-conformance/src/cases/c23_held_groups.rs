@@ -208,7 +208,7 @@ pub(crate) async fn a_parked_job_keeps_its_place_until_its_group_is_woken(h: &dy
     client.finds_nothing("parked jobs keep their places").await;
     b.queue().resume_group(QUEUE, "a").await.expect("resume");
     for job in client.take(2).await {
-        promise!(job.attempt == 1, "parking is no attempt"; "{job:?}");
+        promise!(job.attempt == 1, "waiting for a hold does not count as an attempt"; "{job:?}");
     }
     client
         .holds(

@@ -1,4 +1,4 @@
-//! Finds and erases batches and workflows by what their heads say. There is no index, so the heads are read, many per call.
+//! Finds and erases batches and workflows by tag, key or name. These have no index, so it reads the heads in chunks.
 
 use super::{
     BatchId, BatchState, BatchStatus,

@@ -20,7 +20,7 @@ use crate::{job::QueueName, system};
 const MAX_PEERS: usize = 1_024;
 /// The most marks that are remembered.
 const MAX_MARKS: usize = 16;
-/// The least time of a step for each process. A server sends the notification and the notice to one after the other, and
+/// A step lasts at least this long for each known process. A server sends the notification and the notice to one after the other, and
 /// PostgreSQL wakes a process of its own for each.
 const FAN_OUT: Duration = Duration::from_micros(400);
 

@@ -58,7 +58,7 @@ impl Attachment for Trace {
 }
 
 impl JobContext {
-    /// Keeps an output for the finished job. One that cannot be kept is no error, since the job does not depend on it.
+    /// Keeps an output for the finished job. Ignores one that cannot be kept, since the job does not depend on it.
     pub(crate) fn keep_output(&self, output: &impl Serialize) {
         if let Some(trace) = self.running().attachments.get::<Trace>() {
             *trace.output.lock() =

@@ -258,7 +258,7 @@ impl Allowance {
         self.starts.active -= 1;
     }
 
-    /// After a request in vain, waits until a reserved job starts, or until `retry_at`. Before that, the answer stays the same.
+    /// Delays the next request until a reserved job starts, or until `retry_at`. An earlier one would get no further start.
     pub(super) fn wait_if_capped(&mut self, retry_at: Instant) {
         if self.starts.is_capped() && self.starts.taken >= self.most_in_advance() {
             self.starts.full_until = retry_at;
