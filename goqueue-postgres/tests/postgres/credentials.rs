@@ -46,15 +46,21 @@ fn config(database: &Database, login: &str, toml: &str) -> Config {
 /// Runs a statement, and ends the connections of all drivers.
 async fn change(database: &Database, statement: &str) {
     database.run(statement).await;
+    disconnect(database).await;
+}
+
+async fn disconnect(database: &Database) {
     let end = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity \
                WHERE application_name = 'goqueue'";
     database.run(end).await;
 }
 
 /// Waits for an error that contains `text`. All errors must be transient, and show no password.
-async fn fails_with(driver: &dyn Driver, text: &str) {
+async fn fails_with(database: &Database, driver: &dyn Driver, text: &str) {
     until(text, async || {
         let Err(error) = driver.ping().await else {
+            // The server does not list a connection that is logging in, such as that for a notification.
+            disconnect(database).await;
             return false;
         };
         let said = format!("{error} {error:?}");
@@ -90,9 +96,14 @@ async fn a_password_file_is_read_for_each_connection() {
     works(&driver).await;
 
     change(&database, "ALTER ROLE app PASSWORD 'hunter2-2'").await;
-    fails_with(&driver, "came from the file in `postgres.password_file`").await;
+    fails_with(
+        &database,
+        &driver,
+        "came from the file in `postgres.password_file`",
+    )
+    .await;
     fs::write(&file, "").unwrap();
-    fails_with(&driver, "it is empty").await;
+    fails_with(&database, &driver, "it is empty").await;
     fs::write(&file, "hunter2-2").unwrap();
     works(&driver).await;
 
@@ -136,9 +147,9 @@ async fn each_server_gets_the_tokens_of_its_own_callback() {
     let driver = &**queue.driver();
 
     change(&database, "ALTER ROLE app VALID UNTIL '2000-01-01'").await;
-    fails_with(driver, "came from the callback").await;
+    fails_with(&database, driver, "came from the callback").await;
     *token.lock().unwrap() = None;
-    fails_with(driver, "the callback: the issuer is down").await;
+    fails_with(&database, driver, "the callback: the issuer is down").await;
     // As Vault does it.
     database
         .run("CREATE ROLE app2 LOGIN SUPERUSER PASSWORD 'hunter2-2'")
@@ -182,7 +193,7 @@ async fn pgpass_is_read_for_each_connection() {
         let driver = PostgresDriver::connect(&config(&database, "app", "")).await;
         let driver = driver.unwrap();
         change(&database, "ALTER ROLE app PASSWORD 'hunter2-2'").await;
-        fails_with(&driver, "password authentication failed").await;
+        fails_with(&database, &driver, "password authentication failed").await;
         write(file.as_ref(), "hunter2-2");
         return works(&driver).await;
     }
@@ -227,7 +238,7 @@ async fn a_renewed_client_certificate_is_used() {
     .await;
     fs::remove_file(&cert).unwrap();
     change(&database, "SELECT").await;
-    fails_with(&driver, "not found").await;
+    fails_with(&database, &driver, "not found").await;
     fs::copy(new.cert(), cert).unwrap();
     fs::copy(new.key(), key).unwrap();
     works(&driver).await;
