@@ -54,6 +54,8 @@ impl Session {
         let mut settings = vec![
             // Compiling a plan takes longer than running it.
             ("jit", "off".into()),
+            // Until the statistics know of a backlog, each claim would otherwise read and sort all of it.
+            ("enable_bitmapscan", "off".into()),
             ("goqueue.notify", "off".into()),
             ("lock_timeout", config.lock_timeout().to_string()),
         ];

@@ -1,6 +1,7 @@
 -- Returns the records with these keys, in order.
 SELECT version, value
-FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS asked (kind, id, place)
+-- Subqueries, for the reason given in next_due.sql.
+FROM unnest((SELECT $1::text[]), (SELECT $2::text[])) WITH ORDINALITY AS asked (kind, id, place)
 LEFT JOIN LATERAL (
     SELECT version, value FROM goqueue_records AS record
     WHERE record.kind = asked.kind AND record.id = asked.id

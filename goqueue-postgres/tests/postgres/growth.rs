@@ -4,10 +4,11 @@
 
 use goqueue_core::{
     JobId,
-    driver::{Inspect, JobState, PageRequest, Verdict},
+    driver::{Driver, Inspect, JobState, PageRequest, Verdict},
 };
-use goqueue_postgres::sqlx::{
-    self, Executor, PgConnection, Postgres, postgres::PgArguments, query::Query,
+use goqueue_postgres::{
+    PostgresDriver,
+    sqlx::{self, Executor, PgConnection, Postgres, postgres::PgArguments, query::Query},
 };
 
 use crate::support::*;
@@ -22,7 +23,8 @@ macro_rules! query {
 }
 
 const NO_AUTOVACUUM: &str = "ALTER TABLE goqueue_jobs SET (autovacuum_enabled = off)";
-const BEGIN: &str = "BEGIN; SET LOCAL enable_seqscan = off; SET LOCAL jit = off";
+const BEGIN: &str =
+    "BEGIN; SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off";
 
 /// Returns how many rows a statement returns, and how many rows and index entries of jobs it reads.
 async fn reading(tx: &mut PgConnection, query: Query<'_, Postgres, PgArguments>) -> (usize, i64) {
@@ -97,6 +99,30 @@ async fn ordered_jobs_and_lookups_read_few_rows_with_any_statistics() {
         tx.execute("ROLLBACK").await.unwrap();
     }
     database.drop().await;
+}
+
+#[tokio::test]
+async fn a_claim_reads_few_rows_of_a_backlog_that_the_statistics_lack() {
+    for settings in ["", "pooler = true"] {
+        let database = Database::new().await;
+        let config = database.config_with(settings);
+        let driver = PostgresDriver::connect(&config).await.unwrap();
+        database.run(NO_AUTOVACUUM).await;
+        let fill = "SET goqueue.notify = off;
+            INSERT INTO goqueue_jobs (queue, body) SELECT 'q', repeat('x', 250)::bytea FROM generate_series(1, 90000)";
+        database.run(fill).await;
+        assert_eq!(take(&driver, 50).await.len(), 50);
+        // A connection reports its counts when it ends.
+        driver.close().await.unwrap();
+        let read = "SELECT pg_stat_get_tuples_returned('goqueue_jobs_ready'::regclass)";
+        until("its reads are counted", async || {
+            database.number(read).await >= 50
+        })
+        .await;
+        let read = database.number(read).await;
+        assert!(read < 200, "{settings}: {read}");
+        database.drop().await;
+    }
 }
 
 #[tokio::test]
