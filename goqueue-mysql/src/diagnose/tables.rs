@@ -58,6 +58,14 @@ const OF_GROUPS: Tables = Tables {
 };
 const GROUPS_SINCE: u32 = 10;
 
+const OF_FINISHED: Tables = Tables {
+    names: &["finished", "finished_tags"],
+    column: "ended_at",
+    engine: "finished tables",
+    rights: "finished permissions",
+};
+const FINISHED_SINCE: u32 = 11;
+
 pub(super) async fn look(
     connection: &mut MySqlConnection,
     settings: &MysqlConfig,
@@ -80,13 +88,15 @@ pub(super) async fn look(
             ));
         }
     }
-    if state.version >= RECORDS_SINCE {
-        findings.push(engine(connection, settings, &OF_RECORDS).await?);
-        findings.push(rights(connection, settings, &OF_RECORDS).await?);
-    }
-    if state.version >= GROUPS_SINCE {
-        findings.push(engine(connection, settings, &OF_GROUPS).await?);
-        findings.push(rights(connection, settings, &OF_GROUPS).await?);
+    for (since, tables) in [
+        (RECORDS_SINCE, &OF_RECORDS),
+        (GROUPS_SINCE, &OF_GROUPS),
+        (FINISHED_SINCE, &OF_FINISHED),
+    ] {
+        if state.version >= since {
+            findings.push(engine(connection, settings, tables).await?);
+            findings.push(rights(connection, settings, tables).await?);
+        }
     }
     if state.version >= log::SINCE {
         findings.extend(log::look(connection, settings).await?);

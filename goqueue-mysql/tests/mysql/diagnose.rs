@@ -69,6 +69,20 @@ async fn a_server_that_is_well_has_nothing_to_mend_and_is_left_as_it_was() {
 }
 
 #[tokio::test]
+async fn a_missing_table_of_finished_jobs_is_named() {
+    let server = Server::with(FLUSHING).await;
+    let database = Database::on(&server.url()).await;
+    goqueue_mysql::migrate(&database.config()).await.unwrap();
+    database.run("DROP TABLE goqueue_finished_tags").await;
+    let findings = diagnose(&database.config()).await;
+    assert_eq!(
+        of(&findings, "finished tables").found,
+        "the table `goqueue_finished_tags` is missing"
+    );
+    database.drop().await;
+}
+
+#[tokio::test]
 async fn a_user_without_rights_is_told_which_are_missing() {
     let server = Server::with(FLUSHING).await;
     let database = Database::on(&server.url()).await;
