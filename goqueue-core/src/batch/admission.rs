@@ -9,7 +9,10 @@ use std::{
 
 use futures_util::future::try_join4;
 
-use super::{copies::Chosen, head::Head, ledger::Ledger, marks::Mark, pages::Page, timers::DAY};
+use super::{
+    cleanup::KEEP_CANCELLED, copies::Chosen, head::Head, ledger::Ledger, marks::Mark, pages::Page,
+    timers::DAY,
+};
 use crate::{
     error::Result,
     job::{
@@ -20,7 +23,7 @@ use crate::{
 };
 
 /// For how long a choice is kept at first if the head has not been read. Enough for the default settings.
-const KEEP_AT_FIRST: Duration = Duration::from_millis(30 * DAY);
+const KEEP_AT_FIRST: Duration = Duration::from_millis(KEEP_CANCELLED + 30 * DAY);
 /// With more dependents, a head is not read again for each of them.
 const LARGE_HEAD: usize = 256;
 

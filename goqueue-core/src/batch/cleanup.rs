@@ -12,7 +12,7 @@ use crate::error::Result;
 
 /// How long a batch that has ended is kept at least while jobs of it are in queues.
 pub(super) const KEEP_PENDING: u64 = 14 * DAY;
-/// How long a cancelled batch is kept while jobs of it are in queues. They can be delayed by a year.
+/// How long a batch is kept at most while jobs of it that must not run are in queues. They can be delayed by a year.
 pub(super) const KEEP_CANCELLED: u64 = 400 * DAY;
 
 impl Ledger {
@@ -54,10 +54,17 @@ impl Ledger {
         // Without the head, a surplus copy would run. Each one that a member has added leaves a number unused.
         let may_have_copies =
             head.has_copies || (head.added > 0 && counts.total() < head.initial + head.added);
-        let last = after_waits.saturating_add(long);
-        if may_have_copies && (end..last).contains(&now) && self.may_have_live_jobs(head).await? {
+        if may_have_copies && now >= end {
+            let keep = match self.has_live_jobs(head).await? {
+                // A pause or an ordering key may hold it for longer than any planned wait.
+                Some(true) => head.keep.max(KEEP_CANCELLED),
+                Some(false) => 0,
+                None => long,
+            };
+            let last = after_waits.saturating_add(keep);
             // The pauses double, since the check reads queues.
-            return Ok(Some(last.min(soon.max(now + (now - progress)))));
+            let next = soon.max(now + (now - progress));
+            return Ok((now < last).then(|| last.min(next)));
         }
         kept_until(end)
     }
@@ -79,12 +86,13 @@ impl Ledger {
         Ok(false)
     }
 
-    async fn may_have_live_jobs(&self, head: &Head) -> Result<bool> {
+    /// Returns whether a job of the batch is in a queue, or `None` if that is unknown.
+    async fn has_live_jobs(&self, head: &Head) -> Result<Option<bool>> {
         let mut is_found = false;
         let scan = self.scan_queues(Some(head), &LIVE, LONG_SCAN, |job| {
             is_found |= job.role_in(self.id).is_some();
         });
-        Ok(!scan.await? || is_found)
+        Ok((scan.await? || is_found).then_some(is_found))
     }
 
     /// Notes that the deletion begins, so that it cannot revive the batch. Returns false if the batch has changed since `head`.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     BatchId,
     add::CREATOR,
-    cleanup::KEEP_PENDING,
+    cleanup::KEEP_CANCELLED,
     head::Head,
     ledger::{CHUNK, Ledger},
     marks::Mark,
@@ -45,9 +45,10 @@ impl JobCopy {
 }
 
 impl Head {
-    /// Returns for how long a choice is kept that is not listed. As a rule it is deleted with the batch before.
+    /// Returns for how long a choice is kept that is not listed. As a rule it is deleted with the batch before. Until then
+    /// it has to outlast any surplus copy.
     pub(super) fn keeps_choices(&self) -> Duration {
-        Duration::from_millis(self.deadline.saturating_add(self.keep.max(KEEP_PENDING)))
+        Duration::from_millis(self.deadline.saturating_add(self.keep.max(KEEP_CANCELLED)))
     }
 }
 

@@ -16,14 +16,17 @@ use super::{
 use crate::{
     driver::JobInfo,
     error::Result,
-    job::{Envelope, QueueName, membership::Role},
+    job::{Envelope, JobId, QueueName, membership::Role},
     retry::whole_millis,
+    wait::StepState,
 };
 
 /// A wait is not noted if it ends at most this much later than the last one, or a sixteenth of the deadline. In milliseconds.
 const SLACK: u64 = 60_000;
 /// A worker that only passes a job on releases it for less than this.
 const PASSED_ON: Duration = Duration::from_secs(3600);
+/// The most blocking jobs whose steps are read.
+const MAX_BLOCKERS: usize = 16;
 
 /// Returns whether a job is not due yet because of a delay, a retry or a long snooze.
 fn is_planned(info: &JobInfo, job: &Envelope) -> bool {
@@ -133,15 +136,22 @@ impl Ledger {
         }
         if !ordering.is_empty() {
             // A job also waits for as long as an earlier one with its ordering key does.
+            let mut due = Vec::new();
             self.scan_queues(Some(head), &LIVE, LONG_SCAN / 2, |job| {
                 let key = job.envelope.ordering_key.clone();
                 if key.is_some_and(|key| ordering.contains(&(job.queue.clone(), key)))
                     && job.role_in(self.id).is_none()
                 {
                     until = until.max(blocks_until(now, job.info, job.envelope));
+                    if job.info.due_in.is_zero() {
+                        due.push(job.envelope.id);
+                    }
                 }
             })
             .await?;
+            if self.is_any_in_wait(&due).await? {
+                until = until.max(now);
+            }
         }
         for queue in BTreeSet::from_iter(groups.iter().map(|(queue, _)| queue)) {
             let mut held = self.queue.group_holds(queue).await?.into_keys();
@@ -160,6 +170,17 @@ impl Ledger {
             self.update_head(note).await?;
         }
         Ok(until)
+    }
+
+    /// Returns whether one of the first of these jobs is in a wait. Such a job is due now and then, to check the wait.
+    async fn is_any_in_wait(&self, jobs: &[JobId]) -> Result<bool> {
+        for job in jobs.iter().take(MAX_BLOCKERS) {
+            let steps = self.queue.steps(*job).await?;
+            if (steps.iter()).any(|step| matches!(step.state, StepState::Waiting)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     pub(super) async fn has_held_groups(

@@ -177,6 +177,29 @@ async fn a_batch_is_kept_while_a_surplus_copy_waits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_batch_is_kept_while_a_surplus_copy_is_held_for_weeks() {
+    // The mark of a member that has succeeded would stop the copy too.
+    let app = App::new(|name, _| async move {
+        match name == "a" {
+            true => Err(JobError::permanent("no")),
+            false => Ok(()),
+        }
+    });
+    let (queue, faults) = app.faulty();
+    let batch = |queue: &Queue| queue.batch("b").key("k").keep(SECOND);
+    let ahead = app.queue.enqueue(tag("ahead")).ordering_key("o");
+    ahead.delay(40 * DAY).await.unwrap();
+    faults.lose(goqueue_conformance::wrap::Op::Push, 1);
+    let held = queue.enqueue(tag("a")).ordering_key("o");
+    batch(&queue).enqueue_all([held]).await.unwrap_err();
+    batch(&app.queue).enqueue_all([tag("a")]).await.unwrap();
+    app.drain().await;
+    pass_days(&app, 90).await;
+    assert_eq!(app.notes(), "a ahead");
+    assert!(app.queue.batch_by_key("k").await.unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_job_that_is_blocked_by_a_delayed_one_waits_as_planned() {
     let app = App::succeeding();
     let job = |name| app.queue.enqueue(tag(name)).ordering_key("k");
@@ -185,6 +208,24 @@ async fn a_job_that_is_blocked_by_a_delayed_one_waits_as_planned() {
     batch.enqueue_all([job("member")]).await.unwrap();
     pass_days(&app, 41).await;
     assert_eq!(app.notes(), "first member end");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_waits_for_a_sleep_of_its_key_although_that_job_is_due_at_the_deadline() {
+    let app = App::new(|name, cx| async move {
+        if name == "first" {
+            cx.sleep("nap", 15 * DAY).await?;
+        }
+        Ok(())
+    });
+    let job = |name| app.queue.enqueue(tag(name)).ordering_key("k");
+    job("first").await.unwrap();
+    let batch = app.queue.batch("b").on_end(tag("end"));
+    batch.enqueue_all([job("member")]).await.unwrap();
+    for wait in [SECOND, 15 * DAY + MINUTE] {
+        app.drain_after(wait).await;
+    }
+    assert_eq!(app.notes(), "first first member end");
 }
 
 #[tokio::test(start_paused = true)]
