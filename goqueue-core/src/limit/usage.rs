@@ -98,9 +98,11 @@ impl Usage {
     /// Adds starts, and removes what no longer counts.
     pub(super) fn advance(&mut self, limit: &Limit, now: u64, started: &[(u64, u32)]) {
         self.started.extend(started);
+        let window = window(limit);
         for holder in &mut self.holders {
-            // A lost worker may have used its starts at the last moment.
-            if holder.starts > 0 && holder.starts_until <= now {
+            // A lost worker may have used its starts at the last moment. One that is only late can still return them.
+            let held_until = holder.until.min(holder.starts_until.saturating_add(window));
+            if holder.starts > 0 && held_until <= now {
                 let starts = std::mem::take(&mut holder.starts);
                 self.started.push((holder.starts_until, starts));
             }
@@ -110,7 +112,6 @@ impl Usage {
         self.shares.retain(|share| share.until > now);
         self.held_until.take_if(|until| *until <= now);
 
-        let window = window(limit);
         let part = window.div_ceil(PARTS.into()).max(1);
         self.started
             .retain(|(at, _)| at.saturating_add(window) > now);
@@ -236,6 +237,31 @@ impl Amount {
 mod tests {
     use super::*;
     use crate::{driver::MAX_RECORD, store::encode};
+
+    #[test]
+    fn a_worker_that_is_late_can_return_its_starts_but_a_lost_one_has_used_them() {
+        let limit = Limit::new(["a"]).rate("12/1h".parse().unwrap());
+        let holder = |id| Holder {
+            id,
+            until: 30_000,
+            starts: 1,
+            starts_until: 4_000,
+            ..Holder::default()
+        };
+        let mut usage = Usage::default();
+        usage.holders.extend([holder(1), holder(2)]);
+        let taken_at = |usage: &mut Usage, now| {
+            usage.advance(&limit, now, &[]);
+            usage.taken(None).starts
+        };
+        assert_eq!(taken_at(&mut usage, 9_000), 2);
+        usage.set_holder(Holder {
+            starts: 0,
+            ..holder(1)
+        });
+        let taken = [9_000, 3_603_999, 3_604_000].map(|now| taken_at(&mut usage, now));
+        assert_eq!(taken, [1, 1, 0]);
+    }
 
     #[test]
     fn the_largest_record_fits_the_store() {
