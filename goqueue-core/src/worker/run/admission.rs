@@ -136,10 +136,12 @@ pub(crate) async fn ask_store<F: Future<Output = Result<Admission>>>(
 
 /// Leaves a job to workers that can store its outcome.
 fn without_store(shared: &Shared, running: &RunningJob, error: &Error) -> Refusal {
-    let seen = shared
-        .run
-        .unknown
-        .see("tracked jobs", Duration::MAX, Duration::ZERO);
+    let seen = shared.run.unknown.see(
+        "tracked jobs",
+        running.lease().id,
+        Duration::MAX,
+        Duration::ZERO,
+    );
     if seen.is_news {
         tracing::warn!(
             %error, job = %running.lease().id,
@@ -154,6 +156,7 @@ fn leave_to_newer(shared: &Shared, running: &RunningJob, requires: &str) -> Refu
     // No job name contains a space.
     let seen = shared.run.unknown.see(
         &format!("requires {requires}"),
+        running.lease().id,
         Duration::MAX,
         Duration::ZERO,
     );
@@ -172,7 +175,7 @@ fn without_key(shared: &Shared, running: &RunningJob, label: &str) -> Refusal {
     let seen = shared
         .run
         .unknown
-        .see(&lacks, Duration::MAX, Duration::ZERO);
+        .see(&lacks, running.lease().id, Duration::MAX, Duration::ZERO);
     if seen.is_news {
         tracing::warn!(
             needs = label, job = %running.lease().id, queue = %running.lease().queue,
@@ -205,7 +208,7 @@ fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) 
     // Where pauses grow without a limit, a job that comes back may have been away for most of its life.
     let is_back = spends_attempt(shared) && running.attempt() > 1;
     let away = if is_back { age } else { Duration::ZERO };
-    let seen = shared.run.unknown.see(name, age, away);
+    let seen = shared.run.unknown.see(name, context.id(), age, away);
     let patience = shared.settings.unknown_job_timeout;
     if seen.waited >= patience {
         let known = shared.run.job_names.join("`, `");

@@ -1,7 +1,12 @@
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{HashMap, VecDeque},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+use crate::job::JobId;
 
 /// The minimum and maximum delay of a released job. During a deployment, a worker with the handler
 /// is often available within a second.
@@ -12,6 +17,10 @@ const REMIND: Duration = Duration::from_secs(60);
 /// Names that were not seen for this long are forgotten, unless a job was released for longer. Usually their jobs are
 /// redelivered once a minute, to any worker.
 const FORGET: Duration = Duration::from_secs(3600);
+/// The same for a job that this worker has seen before. Among hundreds of workers, a single job takes hours to come back.
+const FORGET_JOB: Duration = Duration::from_secs(12 * 3600);
+/// The number of jobs to remember for each name. With more of them, a worker sees the name often enough.
+const JOBS: usize = 8;
 /// The maximum number of names to remember. Jobs with other names are treated as seen for the first
 /// time.
 const MOST: usize = 1_000;
@@ -21,11 +30,13 @@ const MOST: usize = 1_000;
 #[derive(Debug, Default)]
 pub(crate) struct Unknown(Mutex<HashMap<Box<str>, Name>>);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Name {
     since: Instant,
     seen: Instant,
     logged: Instant,
+    /// The oldest first.
+    jobs: VecDeque<JobId>,
 }
 
 /// What to do about a job without a handler.
@@ -42,22 +53,20 @@ impl Unknown {
     ///
     /// The waiting time starts when the worker first sees the name, since a job may be old before
     /// it is due. `away` is for how long the job may have been released beyond the usual minute.
-    pub(crate) fn see(&self, name: &str, age: Duration, away: Duration) -> Seen {
+    pub(crate) fn see(&self, name: &str, job: JobId, age: Duration, away: Duration) -> Seen {
         let now = Instant::now();
         let mut names = self.0.lock();
         if names.len() >= MOST {
             names.retain(|_, name| now - name.seen < FORGET);
         }
-        let known = names
-            .get_mut(name)
-            .filter(|name| now - name.seen < FORGET.saturating_add(away));
-        let Some(known) = known else {
+        let Some(known) = names.get_mut(name) else {
             let is_news = names.len() < MOST;
             if is_news {
                 let name_now = Name {
                     since: now,
                     seen: now,
                     logged: now,
+                    jobs: VecDeque::from([job]),
                 };
                 names.insert(name.into(), name_now);
             }
@@ -66,6 +75,17 @@ impl Unknown {
                 is_news,
             };
         };
+        let is_back = known.jobs.contains(&job);
+        let remembered = if is_back { FORGET_JOB } else { FORGET };
+        if now - known.seen >= remembered.saturating_add(away) {
+            known.since = now;
+        }
+        if !is_back {
+            if known.jobs.len() == JOBS {
+                known.jobs.pop_front();
+            }
+            known.jobs.push_back(job);
+        }
         known.seen = now;
         let is_news = now - known.logged >= REMIND;
         if is_news {
@@ -99,10 +119,27 @@ mod tests {
         let (unknown, began) = (Unknown::default(), Instant::now());
         while began.elapsed() < FORGET * 24 {
             let age = began.elapsed();
-            assert_eq!(unknown.see("job", age, age).waited, age);
+            assert_eq!(unknown.see("job", JobId::new(), age, age).waited, age);
             tokio::time::sleep(pause(age, true)).await;
         }
-        let first_delivery = unknown.see("job", began.elapsed(), Duration::ZERO);
+        let first_delivery = unknown.see("job", JobId::new(), began.elapsed(), Duration::ZERO);
         assert_eq!(first_delivery.waited, Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_waiting_time_continues_while_jobs_pass_a_hundred_other_workers() {
+        let (unknown, jobs) = (Unknown::default(), [JobId::new(), JobId::new()]);
+        let waited = |job| {
+            unknown
+                .see("job", job, Duration::MAX, Duration::ZERO)
+                .waited
+        };
+        assert_eq!(jobs.map(waited), [Duration::ZERO; 2]);
+        for turn in 1..=20 {
+            tokio::time::sleep(LONGEST * 100).await;
+            assert_eq!(waited(jobs[turn as usize % 2]), LONGEST * 100 * turn);
+        }
+        tokio::time::sleep(FORGET_JOB).await;
+        assert_eq!(waited(jobs[0]), Duration::ZERO);
     }
 }
