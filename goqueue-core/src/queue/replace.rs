@@ -11,7 +11,7 @@ use crate::{
     driver::{Feature, NewJob},
     error::{Error, Result},
     job::{Envelope, JobId, JobOptions, hash_key},
-    store::millis,
+    system::now_millis,
 };
 
 impl Enqueue {
@@ -114,12 +114,13 @@ async fn overtaken(queue: &Queue, job: &NewJob, holder: JobId) -> Result<Option<
     let Some(other) = found.and_then(|info| Envelope::decode(&info.body).ok()) else {
         return Ok(None);
     };
-    // An older one is from no concurrent call, but a dead letter that was retried or a job that was moved.
-    let latest = other
-        .enqueued_at
-        .saturating_add(millis(queue.config().enqueue_timeout));
+    // Concurrent calls take about equally long. A job from before that is a dead letter that was retried, or one that was moved.
+    let is_concurrent = |own: &Envelope| {
+        let taken = now_millis().saturating_sub(own.enqueued_at);
+        own.enqueued_at <= other.enqueued_at.saturating_add(taken)
+    };
     let own = Envelope::decode(&job.body).ok();
-    Ok(own.filter(|own| other.is_debounced && own.enqueued_at <= latest))
+    Ok(own.filter(|own| other.is_debounced && is_concurrent(own)))
 }
 
 impl Queue {

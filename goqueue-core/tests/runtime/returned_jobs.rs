@@ -6,7 +6,8 @@ use std::time::Duration;
 use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     Handler, Job, JobContext, JobError, JobResult, QueueName,
-    driver::{Lease, QueueShare, ReserveRequest, Settlement, Verdict},
+    dead_letter::DeadReason,
+    driver::{Lease, QueueShare, ReserveRequest, Selection, Settlement, Verdict},
     queue::Enqueue,
     state::Cancelled,
 };
@@ -165,6 +166,35 @@ async fn a_replaced_job_is_removed_although_its_key_was_free_when_it_went_back()
     next(&rig).replace().await.unwrap();
     pass(4).await;
     assert_eq!(rig.runs("next"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replacement_does_not_yield_to_an_older_dead_letter_that_is_retried_meanwhile() {
+    let (rig, name) = (Rig::new(), QueueName::new("default").unwrap());
+    let (driver, inspect) = (rig.queue.driver(), rig.queue.inspect().unwrap());
+    keyed(&rig, Waits::Retry).replace().await.unwrap();
+    let request = ReserveRequest::new(vec![QueueShare::new(name.clone(), 1)], 1, HOUR);
+    let lease = driver.reserve(request).await.unwrap().remove(0).lease;
+    let (reason, error) = (DeadReason::Permanent, "no".into());
+    let verdict = Verdict::Dead { reason, error };
+    let settled = driver.settle(vec![Settlement { lease, verdict }]);
+    settled.await.unwrap();
+    pass(8).await;
+    keyed(&rig, Waits::Snooze).await.unwrap();
+
+    let distant = Rig::on(std::sync::Arc::clone(driver));
+    distant.faults.slow(Op::Push, Duration::from_secs(2));
+    let retry = async {
+        // Between the two pushes, while the key is free.
+        pass(3).await;
+        assert_eq!(
+            inspect.requeue_dead(&name, Selection::All).await.unwrap(),
+            1
+        );
+    };
+    let (new, ()) = tokio::join!(next(&distant).replace().into_future(), retry);
+    let new = rig.queue.job("default", new.unwrap().id());
+    assert!(new.info().await.unwrap().is_some());
 }
 
 #[tokio::test(start_paused = true)]
