@@ -2,6 +2,7 @@
 
 use super::Reason;
 use crate::{
+    batch::cancel::WorkflowJob,
     driver::{JobInfo, JobState, Standing},
     error::Result,
     job::{DEFAULT_GROUP_CONCURRENCY, Envelope, Group, JobId, QueueName},
@@ -55,7 +56,9 @@ impl Queue {
     pub async fn why_waiting(&self, queue: &str, id: JobId) -> Result<Option<Vec<Reason>>> {
         let (name, reference) = (&QueueName::new(queue)?, self.job(queue, id));
         let Some(info) = reference.info().await? else {
-            let is_waiting = reference.status().await? == JobStatus::Waiting;
+            // Any other job that is waiting by now has only just arrived.
+            let is_waiting = WorkflowJob::find(self, name, id, false).await?.is_some()
+                && reference.status().await? == JobStatus::Waiting;
             return Ok(is_waiting.then(|| vec![Reason::Dependencies]));
         };
         if info.state == JobState::Running {
