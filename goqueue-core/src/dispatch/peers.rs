@@ -6,7 +6,8 @@
 //!
 //! Processes only know each other from these notices. Each has an id, which grows with the time at which it began to wait.
 //! The order is that of falling ids, in a circle, and begins after the process that last took a job. So jobs are spread
-//! evenly, and a new process is first without knowing any other. A process that knows too few others only claims early.
+//! evenly, and a new process is first without knowing any other. They introduce themselves at their next poll. Until then it
+//! only claims early.
 
 use std::{
     collections::BTreeSet,
@@ -69,6 +70,8 @@ pub(super) struct Peers {
     /// Chosen with the first notice.
     own: Option<u64>,
     others: BTreeSet<u64>,
+    /// The highest id so far.
+    newest: u64,
     /// The id at which the order begins.
     first: u64,
     /// The marks of the last notification, and of the notices since. A *mark* names a message, and all processes compute
@@ -83,6 +86,7 @@ impl Default for Peers {
         Self {
             own: None,
             others: BTreeSet::new(),
+            newest: 0,
             first: 0,
             marks: vec![system::random_number()],
             must_announce: true,
@@ -106,7 +110,10 @@ impl Peers {
     pub(super) fn receive(&mut self, notice: &Notice) -> bool {
         if self.own != Some(notice.sender) {
             self.others.insert(notice.sender);
+            // A process that has just begun does not know this one yet.
+            self.must_announce |= notice.sender > self.newest;
         }
+        self.newest = self.newest.max(notice.sender);
         if self.others.len() > MAX_PEERS {
             self.others.pop_first();
         }

@@ -67,6 +67,14 @@ impl Entry {
         since.map(|since| since + self.peers.patience(step))
     }
 
+    /// Returns when to poll. While it is the turn of others, a poll would only race them for the job, and repeat their notice.
+    fn polls_at(&self, step: Duration) -> Option<Instant> {
+        match self.notified_at {
+            Some(_) => self.reacts_at(self.poll_at, step),
+            None => self.poll_at,
+        }
+    }
+
     fn needs_claim(&self, now: Instant, step: Duration) -> bool {
         self.poll_at.is_none() || has_come(self.reacts_at(self.notified_at, step), now)
     }
@@ -135,14 +143,15 @@ impl Queues {
         let patience = if is_busy { Duration::ZERO } else { step };
         let needs_poll = |entry: &Entry| {
             let is_due = has_come(entry.reacts_at(entry.due_at, patience), now);
-            !entry.needs_claim(now, step) && (is_due || has_come(entry.poll_at, now))
+            !entry.needs_claim(now, step) && (is_due || has_come(entry.polls_at(patience), now))
         };
         if !self.of(shares).any(needs_poll) {
             return Default::default();
         }
         let ask = |from: &QueueShare| {
             let entry = self.entries.get_mut(&from.queue)?;
-            (!entry.needs_claim(now, step)).then(|| {
+            let is_left = !is_busy && entry.notified_at.is_some() && !needs_poll(entry);
+            (!is_left && !entry.needs_claim(now, step)).then(|| {
                 entry.poll_at = Some(now);
                 (from.queue.clone(), entry.ask(now, step))
             })
@@ -214,7 +223,7 @@ impl Queues {
         let (now, step) = (Instant::now(), self.step());
         let next = |entry: &Entry| {
             let since = entry.notified_at.into_iter().chain(entry.due_at).min();
-            let poll_at = entry.poll_at.unwrap_or(now);
+            let poll_at = entry.polls_at(step).unwrap_or(now);
             entry.reacts_at(since, step).unwrap_or(poll_at).min(poll_at)
         };
         self.of(shares).map(next).min().map(|at| at - now)
@@ -258,5 +267,38 @@ impl Queues {
             entry.due_at = entry.due_at.into_iter().chain(due_at).min();
         }
         entry.notified_at.or(entry.due_at).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_poll_waits_for_the_turn_of_another_process_and_repeats_no_notice() {
+        let (name, interval) = (QueueName::new("q").unwrap(), Duration::from_secs(1));
+        let (shares, mut queues) = ([QueueShare::new(name.clone(), 1)], Queues::default());
+        let poll = |queues: &mut Queues| {
+            let question = queues.begin_poll(&shares).1.pop()?;
+            let (next, notified_for) = (interval, Some(interval));
+            Some(queues.found_empty(&name, question, Empty { next, notified_for }))
+        };
+        let notice_of_other = |queues: &Queues| {
+            let mark = queues.entries[&name].peers.mark();
+            Notice::parse(&format!("q 1 {mark:x} 0 0")).unwrap()
+        };
+        queues.begin(&shares, true);
+        let own = poll(&mut queues).unwrap().unwrap();
+        queues.receive(&own);
+        queues.receive(&notice_of_other(&queues));
+
+        sleep(interval).await;
+        queues.notify(&name);
+        assert_eq!(poll(&mut queues), None);
+        assert_eq!(queues.next(&shares), Some(STEP.0));
+        queues.receive(&notice_of_other(&queues));
+        assert_eq!(poll(&mut queues), Some(None));
     }
 }
