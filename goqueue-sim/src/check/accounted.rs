@@ -109,11 +109,12 @@ impl Model<'_> {
     }
 
     pub(super) fn has_all_done(&self, batch: Key) -> bool {
-        self.batches[&batch]
-            .spec
-            .jobs
-            .iter()
-            .all(|job| self.counts_as_done(batch.with(job.label)))
+        // The first end counts, also if a fault lets the job run again.
+        let discards =
+            |pass: &Pass| matches!(pass.ending, Some(Ending::Failed(JobErrorKind::Discard, _)));
+        let mut jobs = self.batches[&batch].spec.jobs.iter();
+        jobs.all(|job| self.counts_as_done(batch.with(job.label)))
+            && !self.members(batch).flat_map(Life::runs).any(discards)
     }
 
     /// Returns why it is wrong that a job was dropped as a duplicate.

@@ -21,7 +21,7 @@ pub(super) const TICK: Duration = Duration::from_millis(2);
 /// How long a batch may take to end after it was cancelled.
 pub(super) const BATCH_NOTICE: Duration = Duration::from_secs(12);
 /// How long a batch is certainly kept by default.
-const KEPT: Duration = Duration::from_secs(13 * 24 * 3_600);
+pub(super) const KEPT: Duration = Duration::from_secs(13 * 24 * 3_600);
 
 /// An ordering key, with its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,7 +6,7 @@ use goqueue::{JobErrorKind, JobOutcome};
 
 use super::{
     Found, at,
-    fates::TICK,
+    fates::{KEPT, TICK},
     model::{Life, Model, Pass, Place},
 };
 use crate::{
@@ -156,7 +156,17 @@ fn check_dependencies(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
         }
     }
     // Jobs that were skipped run after a dead letter is requeued, and an expired batch does not wait.
-    if model.has_expired(batch) || model.members(batch).any(|member| member.is_requeued) {
+    // It may expire unobserved if it cannot see that a member is blocked.
+    let began = model.batches[&batch].offered;
+    let may_have_expired = run.start > began + KEPT
+        && !model.can_remove(began)
+        && model
+            .members(batch)
+            .any(|member| member.spec.order.is_some());
+    if model.has_expired(batch)
+        || may_have_expired
+        || model.members(batch).any(|member| member.is_requeued)
+    {
         return;
     }
     for other in ended

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     history::{Call, Event, Key, Line, Progress, Reply, Time},
-    program::SCHEDULED,
+    program::{Kind, SCHEDULED},
 };
 
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {
@@ -89,6 +89,11 @@ fn wrong_status(model: &Model<'_>, key: Key, op: &Op, status: &JobStatus) -> Opt
         .spec
         .tracked
         .zip(has_succeeded.filter(|run| run.outcome() == Some(JobOutcome::Succeeded)));
+    let heals = |other: &Life<'_>| {
+        other.batch == life.batch
+            && other.is_requeued
+            && other.stored_by().is_none_or(|at| at >= op.from)
+    };
     match status {
         JobStatus::Done if has_succeeded.is_none() => Some("no run had succeeded"),
         JobStatus::Done => None,
@@ -109,6 +114,8 @@ fn wrong_status(model: &Model<'_>, key: Key, op: &Op, status: &JobStatus) -> Opt
         }
         // The target of an outbox knows a job once it has arrived.
         JobStatus::Gone if life.outbox => None,
+        // A job that was skipped runs after all if a dead letter of its workflow is retried.
+        JobStatus::Gone if life.batch.is_some() && model.lives.iter().any(heals) => None,
         status if status.has_ended() && starts_later => Some("it started later"),
         _ => None,
     }
@@ -150,6 +157,11 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
     // Where jobs cannot be looked up, a batch cannot know that one is blocked by another's delay.
     let may_be_blocked = !model.can_remove(batch.offered)
         && model.members(key).any(|member| member.spec.order.is_some());
+    // Workers forget a job without a handler when the clock jumps, so it may wait for any time.
+    let may_be_blocked = may_be_blocked
+        || model
+            .members(key)
+            .any(|member| member.spec.kind == Kind::Unknown);
     let is_untouched = model.accepted(key).is_some()
         && model.batch_removals(key).next().is_none()
         && model
