@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use goqueue::{BatchState, prelude::*};
-use tokio::{sync::mpsc, time::Instant};
+use tokio::sync::mpsc;
 
 use crate::{
     child, measures,
     process::peak_resident_mb,
     report::{self, Figure, Target},
-    sample::{Failure, percentile},
+    sample::{Failure, Meter, SAMPLES, percentile, round},
     servers,
     work::{Noop, Timed, Told},
 };
@@ -59,7 +59,7 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
     };
     let queue = Queue::connect_url(&url).await?;
     let (mut links, mut plains, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
-    for _ in 0..rounds {
+    for _ in 0..SAMPLES.div_ceil(LINKS as usize) {
         links.push(link(&queue).await?);
     }
     for _ in 0..rounds {
@@ -68,10 +68,10 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
             members(&queue, &url, jobs).await?,
         );
         println!(
-            "{jobs} jobs, enqueued and drained: {plain:.2} s plain, {members:.2} s as a batch"
+            "{jobs} jobs, enqueued and drained: {plain:.0} jobs/s plain, {members:.0} as a batch"
         );
         plains.push(plain);
-        ratios.push(members / plain);
+        ratios.push(plain / members);
     }
     let mut figures = vec![
         Figure::with_target(
@@ -107,7 +107,7 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
         .map_ok(drop)
         .try_collect::<()>()
         .await?;
-    let beside = plain(&queue, &url, jobs).await? / percentile(&plains, 0.5);
+    let beside = percentile(&plains, 0.5) / plain(&queue, &url, jobs).await?;
     figures.push(Figure::plain(
         format!("{backend}: time of plain jobs beside {waiting} workflows"),
         "x before",
@@ -124,24 +124,30 @@ async fn batch(queue: &Queue, jobs: usize) -> goqueue::Result<goqueue::Batch> {
         .await
 }
 
-/// Returns the seconds for enqueueing and draining plain jobs.
+/// Returns the rate of enqueueing and draining plain jobs.
 async fn plain(queue: &Queue, url: &str, jobs: usize) -> Result<f64, Failure> {
-    let began = Instant::now();
-    measures::bulk(queue, jobs, PAYLOAD).await?;
-    child::drain(url, PROCESSES).await?;
-    Ok(began.elapsed().as_secs_f64())
+    let part = || async {
+        let meter = Meter::start();
+        measures::bulk(queue, jobs, PAYLOAD).await?;
+        child::drain(url, PROCESSES).await?;
+        Ok::<_, Failure>(meter.stop(jobs))
+    };
+    Ok(round(part).await?.rate())
 }
 
-/// Returns the seconds for enqueueing and draining a batch.
+/// Returns the rate of enqueueing and draining the members of a batch.
 async fn members(queue: &Queue, url: &str, jobs: usize) -> Result<f64, Failure> {
-    let began = Instant::now();
-    let batch = batch(queue, jobs).await?;
-    child::drain(url, PROCESSES).await?;
-    let (took, status) = (began.elapsed(), batch.status().await?);
-    if (status.state, status.succeeded) != (BatchState::Succeeded, jobs as u64) {
-        return Err(format!("expected {jobs} members to succeed, got {status:?}").into());
-    }
-    Ok(took.as_secs_f64())
+    let part = || async {
+        let meter = Meter::start();
+        let batch = batch(queue, jobs).await?;
+        child::drain(url, PROCESSES).await?;
+        let (sample, status) = (meter.stop(jobs), batch.status().await?);
+        if (status.state, status.succeeded) != (BatchState::Succeeded, jobs as u64) {
+            return Err(format!("expected {jobs} members to succeed, got {status:?}").into());
+        }
+        Ok::<_, Failure>(sample)
+    };
+    Ok(round(part).await?.rate())
 }
 
 /// Returns the milliseconds from the start of one job of a chain to that of the next.

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::{
     measures::{self, CONCURRENCY},
-    report::{Figure, Target},
+    report::{self, Figure, Target},
     sample::{Failure, percentile},
     servers,
 };
@@ -21,7 +21,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 20_000)]
     jobs: usize,
     /// The least time of a round, in seconds
-    #[arg(long, default_value_t = 3)]
+    #[arg(long, default_value_t = 2)]
     seconds: u64,
     /// The number of rounds of each kind; the result is their median
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
@@ -36,15 +36,22 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
     ];
     for (backend, url) in backends {
         let plain = Queue::connect_url(url).await?;
-        let queues = [plain.with_codec(Keys::new("2026-12", [7; 32])), plain];
-        let mut ratios = [Vec::new(), Vec::new(), Vec::new()];
+        let encrypting = plain.with_codec(Keys::new("2026-12", [7; 32]));
+        let kinds = [
+            (&encrypting, options.payload),
+            (&plain, options.payload),
+            (&plain, stored_size(options.payload)),
+        ];
+        let (mut ratios, mut of_size) = ([Vec::new(), Vec::new(), Vec::new()], Vec::new());
         for number in 0..usize::from(options.rounds) {
-            let mut rates = [[0.0; 3]; 2];
+            let mut rates = [[0.0; 3]; 3];
             // Each goes first in turn.
-            for at in [number % 2, (number + 1) % 2] {
-                rates[at] = round(&queues[at], &options).await?;
+            for at in (number..number + 3).map(|at| at % 3) {
+                let (queue, payload) = kinds[at];
+                rates[at] = round(queue, payload, &options).await?;
             }
-            let [encrypted, plain] = rates;
+            let [encrypted, plain, larger] = rates;
+            of_size.push(larger[2] / plain[2]);
             println!(
                 "{backend}: jobs/s of enqueueing, draining and both: plain {plain:.0?}, encrypted {encrypted:.0?}"
             );
@@ -64,15 +71,26 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
                 Target::AtLeast(0.9),
             ));
         }
+        let name = format!("{backend}: plain, but as large as encrypted, both");
+        report::print(&Figure::plain(
+            name,
+            "x plain jobs",
+            percentile(&of_size, 0.5),
+        ));
     }
     Ok(figures)
 }
 
+/// Returns the size of an encrypted payload: its label, and the base64 of the ciphertext, the tag and the nonce.
+fn stored_size(payload: usize) -> usize {
+    r#""key.2026-12.00000000:""#.len() + ((payload + 40) * 4).div_ceil(3)
+}
+
 /// Returns the jobs per second of enqueueing, of draining, and of both.
-async fn round(queue: &Queue, options: &Options) -> Result<[f64; 3], Failure> {
+async fn round(queue: &Queue, payload: usize, options: &Options) -> Result<[f64; 3], Failure> {
     let (began, mut jobs, mut seconds) = (Instant::now(), 0.0, [0.0; 2]);
     while jobs == 0.0 || began.elapsed() < Duration::from_secs(options.seconds) {
-        let enqueued = measures::bulk(queue, options.jobs, options.payload).await?;
+        let enqueued = measures::bulk(queue, options.jobs, payload).await?;
         let drained = measures::drain(queue, CONCURRENCY).await?;
         if drained.jobs() != options.jobs {
             return Err(format!(

@@ -7,7 +7,7 @@ use goqueue::{Priority, Queue, queue::Enqueue};
 use crate::{
     measures,
     report::{self, Figure, Target},
-    sample::{Failure, percentile},
+    sample::{Failure, Sample, percentile, round},
     servers,
     work::Noop,
 };
@@ -74,20 +74,8 @@ pub(crate) async fn run(
     for _ in 0..rounds {
         let mut plain = None;
         for ((name, options, _), ratios) in KINDS.iter().zip(&mut ratios) {
-            for first in (0..jobs).step_by(500) {
-                let job = |n| options(queue.enqueue(Noop::of(PAYLOAD)), n).into_new_job();
-                let chunk = (first..jobs.min(first + 500))
-                    .map(job)
-                    .collect::<Result<_, _>>()?;
-                queue.driver().push(chunk).await?;
-            }
-            let sample = measures::drain(&queue, CONCURRENCY).await?;
-            if sample.jobs() != jobs {
-                return Err(
-                    format!("{name}: expected {jobs} jobs to run, got {}", sample.jobs()).into(),
-                );
-            }
-            let rate = sample.rate();
+            let rate = round(|| drain(&queue, *options, jobs)).await;
+            let rate = rate.map_err(|error| format!("{name}: {error}"))?.rate();
             println!("{name}: {rate:.0} jobs/s");
             ratios.push(rate / *plain.get_or_insert(rate));
         }
@@ -110,6 +98,26 @@ pub(crate) async fn run(
             }
         });
     Ok(figures.collect())
+}
+
+/// Enqueues jobs with these options, and drains them.
+async fn drain(
+    queue: &Queue,
+    options: fn(Enqueue, usize) -> Enqueue,
+    jobs: usize,
+) -> Result<Sample, Failure> {
+    for first in (0..jobs).step_by(500) {
+        let job = |n| options(queue.enqueue(Noop::of(PAYLOAD)), n).into_new_job();
+        let chunk = (first..jobs.min(first + 500))
+            .map(job)
+            .collect::<Result<_, _>>()?;
+        queue.driver().push(chunk).await?;
+    }
+    let sample = measures::drain(queue, CONCURRENCY).await?;
+    if sample.jobs() != jobs {
+        return Err(format!("expected {jobs} jobs to run, got {}", sample.jobs()).into());
+    }
+    Ok(sample)
 }
 
 async fn url(backend: &str) -> Result<String, Failure> {

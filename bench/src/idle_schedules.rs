@@ -12,8 +12,8 @@ use tokio::{
 use crate::{
     limits::counting::Counting,
     process::resident_mb,
-    report::{Figure, Target},
-    sample::Failure,
+    report::{self, Figure, Target},
+    sample::{Failure, SAMPLES, percentile},
     servers,
 };
 
@@ -65,11 +65,14 @@ async fn measure(backend: &str, url: &str, options: &Options) -> Result<Vec<Figu
     set(&queue, FEW..many).await?;
     let rate = many.saturating_sub(FEW) as f64 / began.elapsed().as_secs_f64();
     let (calls, mb) = idle_worker(url, options.seconds).await?;
-    let began = Instant::now();
-    queue
-        .schedules_page("digest:5", PageRequest::first(100))
-        .await?;
-    let page = began.elapsed().as_secs_f64() * 1e3;
+    let mut pages = Vec::new();
+    for _ in 0..SAMPLES {
+        let began = Instant::now();
+        queue
+            .schedules_page("digest:5", PageRequest::first(100))
+            .await?;
+        pages.push(began.elapsed().as_secs_f64() * 1e3);
+    }
     let began = Instant::now();
     if queue.schedules().await?.len() != many.max(FEW) {
         return Err("schedules are missing from the list".into());
@@ -79,15 +82,21 @@ async fn measure(backend: &str, url: &str, options: &Options) -> Result<Vec<Figu
     // A poll may fall on either side of the end of the count, and memory is allocated in pages.
     let most_calls = Target::AtMost(few_calls + 2.0 / options.seconds as f64);
     let most_mb = Target::AtMost(few_mb * 1.05);
-    Ok(vec![
+    let figures = vec![
         Figure::plain(name("idle calls beside", FEW), "/s", few_calls),
-        Figure::with_target(name("idle calls beside", many), "/s", calls, most_calls),
+        Figure::judged(name("idle calls beside", many), "/s", calls, most_calls),
         Figure::plain(name("worker memory beside", FEW), "MB", few_mb),
-        Figure::with_target(name("worker memory beside", many), "MB", mb, most_mb),
+        Figure::judged(name("worker memory beside", many), "MB", mb, most_mb),
         Figure::plain(name("setting", many), "/s", rate),
-        Figure::plain(name("a page of 100 among", many), "ms", page),
+        Figure::plain(
+            name("a page of 100 among", many),
+            "ms",
+            percentile(&pages, 0.5),
+        ),
         Figure::plain(name("listing", many), "s", all),
-    ])
+    ];
+    figures.iter().for_each(report::print);
+    Ok(figures)
 }
 
 async fn set(queue: &Queue, users: Range<usize>) -> Result<(), Failure> {

@@ -1,6 +1,6 @@
 //! The benchmark of the partitioned log on MySQL, compared with bare statements on the same server.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use goqueue::{
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     backend::is_in,
     report::{self, Figure, Runs, Target},
-    sample::{RoundSize, SAMPLES},
+    sample::{Meter, ROUND, RoundSize, SAMPLES, Sample, round},
 };
 
 /// The number of pending acks per consumer.
@@ -43,7 +43,7 @@ pub(crate) enum Part {
 pub(crate) async fn run(url: &str, messages: usize, rounds: usize, only: &[Part]) -> Outcome {
     println!("log on MySQL, messages of 100 bytes, {messages} messages, median of {rounds}\n");
     if is_in(Part::Publish, only) {
-        publishing(url, messages, rounds).await?;
+        publishing(url, rounds).await?;
     }
     if is_in(Part::Consume, only) {
         consuming(url, messages, rounds).await?;
@@ -109,16 +109,19 @@ fn message(n: usize, partitions: usize) -> NewMessage {
     )
 }
 
-async fn publishing(url: &str, messages: usize, rounds: usize) -> Outcome {
+async fn publishing(url: &str, rounds: usize) -> Outcome {
     for batch in [1, 100] {
-        let count = if batch == 1 { messages / 20 } else { messages };
         let (mut bare, mut own) = (Runs::default(), Runs::default());
         for _ in 0..rounds {
             let mut place = Place::new(url).await?;
-            bare.add_rate(count, bare_inserts(&mut place, count, batch).await?);
+            bare.add(bare_inserts(&mut place, batch).await?);
             place.drop().await?;
-            let place = Place::new(url).await?;
-            own.add_rate(count, publish(&place.log, count, batch, 8).await?);
+            let (place, mut sent) = (Place::new(url).await?, 0);
+            let part = || {
+                sent += batch;
+                publish(&place.log, sent - batch..sent, batch, 8)
+            };
+            own.add(round(part).await?);
             place.drop().await?;
         }
         report::rate(&format!("bare INSERT, {batch} per statement"), &bare, None);
@@ -137,16 +140,16 @@ async fn publishing(url: &str, messages: usize, rounds: usize) -> Outcome {
     Ok(())
 }
 
-/// Inserts the same rows into the same table with a prepared statement.
-async fn bare_inserts(place: &mut Place, messages: usize, batch: usize) -> Outcome<Duration> {
+/// Inserts the same rows into the same table with a prepared statement, for a round.
+async fn bare_inserts(place: &mut Place, batch: usize) -> Outcome<Sample> {
     let row = "(?, ?, ?, ?, ?, 0, NULL, ?)";
     let text = format!(
         "INSERT INTO goqueue_queue_messages (topic, partition_key, `offset`, id, published_at, \
          visible_after, metadata, payload) VALUES {}",
         vec![row; batch].join(", ")
     );
-    let since = Instant::now();
-    for first in (0..messages).step_by(batch) {
+    let (meter, since, mut first) = (Meter::start(), Instant::now(), 0);
+    while since.elapsed() < ROUND {
         let mut query = sqlx::query(AssertSqlSafe(text.clone()));
         for n in first..first + batch {
             query = query
@@ -158,29 +161,37 @@ async fn bare_inserts(place: &mut Place, messages: usize, batch: usize) -> Outco
                 .bind(vec![b'x'; 100]);
         }
         query.execute(&mut place.bare).await?;
+        first += batch;
     }
-    Ok(since.elapsed())
+    Ok(meter.stop(first))
 }
 
-async fn publish(log: &Log, messages: usize, batch: usize, partitions: usize) -> Outcome<Duration> {
-    let since = Instant::now();
-    for first in (0..messages).step_by(batch) {
-        let batch = (first..messages.min(first + batch)).map(|n| message(n, partitions));
+async fn publish(
+    log: &Log,
+    messages: Range<usize>,
+    batch: usize,
+    partitions: usize,
+) -> Outcome<Sample> {
+    let meter = Meter::start();
+    for first in messages.clone().step_by(batch) {
+        let batch = (first..messages.end.min(first + batch)).map(|n| message(n, partitions));
         log.publish("bench", batch).await?;
     }
-    Ok(since.elapsed())
+    Ok(meter.stop(messages.len()))
 }
 
 /// The partitions and subscribers of each measurement of consuming.
 const SHAPES: [(usize, usize); 5] = [(1, 1), (8, 1), (8, 4), (64, 1), (64, 4)];
 
 async fn consuming(url: &str, messages: usize, rounds: usize) -> Outcome {
-    let (mut runs, mut size) = (SHAPES.map(|_| Runs::default()), RoundSize::new(messages));
+    let mut runs = SHAPES.map(|_| Runs::default());
+    let mut sizes = SHAPES.map(|_| RoundSize::new(messages));
     for _ in 0..rounds {
-        for ((partitions, subscribers), runs) in SHAPES.into_iter().zip(&mut runs) {
+        let each = runs.iter_mut().zip(&mut sizes);
+        for ((partitions, subscribers), (runs, size)) in SHAPES.into_iter().zip(each) {
             loop {
                 let (place, messages) = (Place::new(url).await?, size.jobs());
-                publish(&place.log, messages, 1_000, partitions).await?;
+                publish(&place.log, 0..messages, 1_000, partitions).await?;
                 let took = consume(&place, messages, subscribers).await?;
                 place.drop().await?;
                 if size.was_enough(messages as f64 / took.as_secs_f64()) {

@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use crate::{
-    sample::{Failure, Meter, Sample},
+    sample::{Failure, Meter, Sample, round},
     work::{FailOnce, Noop, Timed, Told, have_run, ran},
 };
 
@@ -75,6 +75,15 @@ pub(crate) async fn drain(queue: &Queue, concurrency: usize) -> Result<Sample, F
     let meter = Meter::start();
     let report = worker.drain().await?;
     Ok(meter.stop(usize::try_from(report.finished)?))
+}
+
+/// Returns the rate of a round in which one worker drains backlogs of this size.
+pub(crate) async fn drain_rate(queue: &Queue, jobs: usize, payload: usize) -> Result<f64, Failure> {
+    let part = || async {
+        bulk(queue, jobs, payload).await?;
+        drain(queue, CONCURRENCY).await
+    };
+    Ok(round(part).await?.rate())
 }
 
 /// Runs a worker until it has completed at least `jobs` of a longer queue.

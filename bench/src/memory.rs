@@ -9,11 +9,11 @@ use goqueue::{
     prelude::*,
 };
 use metrics_exporter_prometheus::PrometheusBuilder;
-use tokio::time::Instant;
 
 use crate::{
     process::{cpu_time, peak_resident_mb},
     report::{self, Runs},
+    sample::{Meter, Sample, round},
     work::Noop,
 };
 
@@ -77,21 +77,13 @@ async fn enqueueing(jobs: usize, rounds: usize) -> goqueue::Result<()> {
     let mut bulk = Runs::default();
     for _ in 0..rounds {
         for (callers, runs) in &mut by_callers {
-            let queue = Queue::new(MemoryDriver::new());
-            let start = Instant::now();
-            let tasks: Vec<_> = (0..*callers)
-                .map(|_| tokio::spawn(enqueue_one_by_one(queue.clone(), jobs / *callers)))
-                .collect();
-            for task in tasks {
-                #[expect(clippy::expect_used, reason = "a panic in a task is a bug to see")]
-                task.await.expect("the task ends")?;
-            }
-            runs.add_rate(jobs, start.elapsed());
+            runs.add(round(|| by_callers_of(*callers, jobs)).await?);
         }
-        let queue = Queue::new(MemoryDriver::new());
-        let start = Instant::now();
-        fill(&queue, jobs).await?;
-        bulk.add_rate(jobs, start.elapsed());
+        let part = || async {
+            let (queue, meter) = (Queue::new(MemoryDriver::new()), Meter::start());
+            fill(&queue, jobs).await.map(|()| meter.stop(jobs))
+        };
+        bulk.add(round(part).await?);
     }
     for (callers, runs) in &by_callers {
         report::rate(
@@ -102,6 +94,18 @@ async fn enqueueing(jobs: usize, rounds: usize) -> goqueue::Result<()> {
     }
     report::rate("enqueue_all in thousands", &bulk, None);
     Ok(())
+}
+
+async fn by_callers_of(callers: usize, jobs: usize) -> goqueue::Result<Sample> {
+    let (queue, meter) = (Queue::new(MemoryDriver::new()), Meter::start());
+    let tasks: Vec<_> = (0..callers)
+        .map(|_| tokio::spawn(enqueue_one_by_one(queue.clone(), jobs / callers)))
+        .collect();
+    for task in tasks {
+        #[expect(clippy::expect_used, reason = "a panic in a task is a bug to see")]
+        task.await.expect("the task ends")?;
+    }
+    Ok(meter.stop(jobs))
 }
 
 async fn enqueue_one_by_one(queue: Queue, jobs: usize) -> goqueue::Result<()> {
@@ -118,10 +122,7 @@ async fn draining(jobs: usize, rounds: usize) -> goqueue::Result<()> {
         .collect();
     for _ in 0..rounds {
         for (concurrency, runs) in &mut by_concurrency {
-            runs.add_rate(
-                jobs,
-                drain(jobs, |queue| worker(queue, *concurrency)).await?,
-            );
+            runs.add(drain(jobs, |queue| worker(queue, *concurrency)).await?);
         }
     }
     for (concurrency, runs) in &by_concurrency {
@@ -134,13 +135,13 @@ async fn draining(jobs: usize, rounds: usize) -> goqueue::Result<()> {
 async fn layers(jobs: usize, rounds: usize) -> goqueue::Result<()> {
     let (mut bare, mut layered) = (Runs::default(), Runs::default());
     for _ in 0..rounds {
-        bare.add_rate(jobs, drain(jobs, |queue| worker(queue, 100)).await?);
+        bare.add(drain(jobs, |queue| worker(queue, 100)).await?);
         let with_layers = |queue: &Queue| {
             (0..LAYERS).fold(worker(queue, 100), |worker, _| {
                 worker.layer(from_fn(pass_on))
             })
         };
-        layered.add_rate(jobs, drain(jobs, with_layers).await?);
+        layered.add(drain(jobs, with_layers).await?);
     }
     let per_job = |runs: &Runs| 1e6 / runs.median();
     let cost = (per_job(&layered) - per_job(&bare)) / LAYERS as f64;
@@ -159,14 +160,16 @@ async fn default_stack(jobs: usize, rounds: usize) -> goqueue::Result<()> {
         && metrics::set_global_recorder(recorder).is_ok();
     assert!(is_listening, "this process has no other subscriber");
 
-    let (mut bare, mut full) = (Runs::default(), Runs::default());
+    let (mut bare, mut full, mut counted) = (Runs::default(), Runs::default(), 0);
     for _ in 0..rounds {
-        bare.add_rate(jobs, drain(jobs, |queue| worker(queue, 100)).await?);
+        bare.add(drain(jobs, |queue| worker(queue, 100)).await?);
         let stack = |queue: &Queue| middleware::default_stack(worker(queue, 100));
-        full.add_rate(jobs, drain(jobs, stack).await?);
+        let sample = drain(jobs, stack).await?;
+        full.add(sample);
+        counted += sample.jobs();
         figures.run_upkeep();
     }
-    let runs = format!("outcome=\"succeeded\"}} {}", jobs * rounds);
+    let runs = format!("outcome=\"succeeded\"}} {counted}");
     assert!(
         figures.render().contains(&runs),
         "the metrics count every run"
@@ -181,18 +184,17 @@ async fn pass_on(request: JobRequest, next: Next) -> JobResult {
     next.run(request).await
 }
 
-async fn drain(
-    jobs: usize,
-    worker: impl FnOnce(&Queue) -> WorkerBuilder,
-) -> goqueue::Result<Duration> {
-    let queue = Queue::new(MemoryDriver::new());
-    fill(&queue, jobs).await?;
-    let worker = worker(&queue).build()?;
-    let start = Instant::now();
-    let report = worker.drain().await?;
-    let took = start.elapsed();
-    assert_eq!(report.finished, jobs as u64, "every job runs once");
-    Ok(took)
+/// Returns a round of drains.
+async fn drain(jobs: usize, worker: impl Fn(&Queue) -> WorkerBuilder) -> goqueue::Result<Sample> {
+    round(|| async {
+        let queue = Queue::new(MemoryDriver::new());
+        fill(&queue, jobs).await?;
+        let (worker, meter) = (worker(&queue).build()?, Meter::start());
+        let report = worker.drain().await?;
+        assert_eq!(report.finished, jobs as u64, "every job runs once");
+        Ok(meter.stop(jobs))
+    })
+    .await
 }
 
 fn worker(queue: &Queue, concurrency: usize) -> WorkerBuilder {

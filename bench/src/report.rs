@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{process, sample::percentile, series::Plot};
+use crate::{
+    process,
+    sample::{Sample, percentile},
+    series::Plot,
+};
 
 /// If this variable is set, each [`Record`] is printed as JSON, on a line that starts with its name.
 pub(crate) const RECORDS: &str = "GOQUEUE_BENCH_RECORDS";
@@ -44,6 +48,10 @@ pub(crate) struct Runs(Vec<f64>);
 impl Runs {
     pub(crate) fn add_rate(&mut self, jobs: usize, took: Duration) {
         self.0.push(jobs as f64 / took.as_secs_f64());
+    }
+
+    pub(crate) fn add(&mut self, round: Sample) {
+        self.0.push(round.rate());
     }
 
     pub(crate) fn median(&self) -> f64 {
@@ -115,9 +123,20 @@ impl Figure {
         value: f64,
         target: Target,
     ) -> Self {
+        let figure = Self::judged(name, unit, value, target);
+        print(&figure);
+        figure
+    }
+
+    /// Returns a result with a target.
+    pub(crate) fn judged(
+        name: impl Into<String>,
+        unit: &'static str,
+        value: f64,
+        target: Target,
+    ) -> Self {
         let mut figure = Self::plain(name, unit, value);
         figure.judge(&[target]);
-        print(&figure);
         figure
     }
 

@@ -39,6 +39,19 @@ impl RoundSize {
     }
 }
 
+/// Repeats a measurement until its timed parts add up to [`ROUND`], and returns their sum.
+pub(crate) async fn round<E, F>(mut part: impl FnMut() -> F) -> Result<Sample, E>
+where
+    F: Future<Output = Result<Sample, E>>,
+{
+    let mut sum = part().await?;
+    while sum.took < ROUND {
+        let Sample { jobs, took, cpu } = part().await?;
+        sum = Sample::new(sum.jobs + jobs, sum.took + took, sum.cpu + cpu);
+    }
+    Ok(sum)
+}
+
 /// A number of jobs, with their duration and processor time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sample {

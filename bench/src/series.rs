@@ -7,7 +7,7 @@ use crate::{
     child,
     measures::{self, BULK, CONCURRENCY},
     report::{self, Record, number},
-    sample::{Failure, Sample},
+    sample::{Failure, Sample, round},
 };
 
 /// The payload sizes, in bytes of JSON.
@@ -80,8 +80,11 @@ async fn processes(backend: &Backend<impl Baseline>, amount: Amount) -> Result<S
     let mut points = Vec::new();
     for processes in PROCESSES {
         backend.baseline.empty().await?;
-        measures::bulk(&backend.queue, amount.jobs, amount.payload).await?;
-        let sample = child::drain(&backend.url, processes).await?;
+        let sample = round(|| async {
+            measures::bulk(&backend.queue, amount.jobs * 4, amount.payload).await?;
+            child::drain(&backend.url, processes).await
+        })
+        .await?;
         points.push(point("worker processes", processes, &sample));
     }
     backend.baseline.empty().await?;
@@ -100,13 +103,19 @@ async fn payloads(
             .max(1);
         backend.baseline.empty().await?;
         let batch = BULK.min(BYTES_PER_CALL / payload).max(1);
-        measures::bulk_in(&backend.queue, jobs, payload, batch).await?;
-        let sample = measures::drain(&backend.queue, CONCURRENCY).await?;
+        let sample = round(|| async {
+            measures::bulk_in(&backend.queue, jobs, payload, batch).await?;
+            measures::drain(&backend.queue, CONCURRENCY).await
+        })
+        .await?;
         ours.push(point("bytes of payload", payload, &sample));
         if payload < PAYLOADS[2] {
             backend.baseline.empty().await?;
-            backend.baseline.bulk(jobs, payload).await?;
-            let sample = backend.baseline.drain().await?;
+            let sample = round(|| async {
+                backend.baseline.bulk(jobs, payload).await?;
+                backend.baseline.drain().await
+            })
+            .await?;
             baseline.push((payload, sample.rate()));
         }
     }
@@ -122,8 +131,12 @@ async fn backlogs(backend: &Backend<impl Baseline>, amount: Amount) -> Result<Se
     {
         backend.baseline.empty().await?;
         let run = amount.jobs.min(20_000);
-        measures::bulk(&backend.queue, backlog + run, amount.payload).await?;
-        let sample = measures::run_some(&backend.queue, run).await?;
+        measures::bulk(&backend.queue, backlog, amount.payload).await?;
+        let sample = round(|| async {
+            measures::bulk(&backend.queue, run, amount.payload).await?;
+            measures::run_some(&backend.queue, run).await
+        })
+        .await?;
         points.push(point("jobs waiting", backlog, &sample));
     }
     backend.baseline.empty().await?;

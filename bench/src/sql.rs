@@ -9,7 +9,7 @@ use crate::{
     child, contest,
     measures::{self, CONCURRENCY, REST, SHORT_REST},
     report::{self, Figure, Target},
-    sample::{Failure, percentile},
+    sample::{Failure, percentile, round},
     series,
 };
 
@@ -135,8 +135,8 @@ async fn fail_once<D: Sql>(database: &Backend<D>, amount: Amount) -> Result<Figu
     let mut rates = Vec::new();
     for _ in 0..amount.rounds {
         database.baseline.empty().await?;
-        let sample = measures::fail_once(&database.queue, amount.jobs / 4, amount.payload).await?;
-        rates.push(sample.rate());
+        let part = || measures::fail_once(&database.queue, amount.jobs, amount.payload);
+        rates.push(round(part).await?.rate());
     }
     database.baseline.empty().await?;
     Ok(Figure::with_target(

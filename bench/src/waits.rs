@@ -18,7 +18,7 @@ use tokio::{
 
 use crate::{
     idle_schedules::idle_worker,
-    report::{Figure, Target},
+    report::{self, Figure, Target},
     sample::{Failure, percentile},
     servers,
 };
@@ -39,7 +39,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 1_000_000)]
     waiting: usize,
     /// The number of signals, and of plain jobs, whose median latency is the result
-    #[arg(long, default_value_t = 101)]
+    #[arg(long, default_value_t = 501)]
     signals: usize,
     /// For how many seconds to count the calls of an idle worker
     #[arg(long, default_value_t = 4)]
@@ -127,8 +127,10 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
         let mut own = latency(&queue, &url, options.signals).await?;
         own.push(round_trips(&queue, &url).await?);
         own.extend(idle(&queue, &url, &options).await?);
-        own.iter_mut()
-            .for_each(|figure| figure.name.insert_str(0, &format!("{backend}: ")));
+        for figure in &mut own {
+            figure.name.insert_str(0, &format!("{backend}: "));
+            report::print(figure);
+        }
         figures.extend(own);
     }
     Ok(figures)
@@ -156,9 +158,9 @@ async fn latency(queue: &Queue, url: &str, signals: usize) -> Result<Vec<Figure>
     Ok(vec![
         Figure::plain("pick-up of a plain job", "ms", plain),
         Figure::plain("from signal to handler", "ms", handler),
-        Figure::with_target(
-            "that, by the pick-up",
-            "x",
+        Figure::judged(
+            "from signal to handler",
+            "x the pick-up",
             handler / plain,
             Target::AtMost(3.0),
         ),
@@ -194,10 +196,10 @@ async fn round_trips(queue: &Queue, url: &str) -> Result<Figure, Failure> {
     }
     running.stop().await;
     proxy.abort();
-    let name = "round trips in series of a child call";
-    Ok(Figure::with_target(
+    let name = "a child call";
+    Ok(Figure::judged(
         name,
-        "",
+        "round trips in series",
         percentile(&trips, 0.5),
         Target::AtMost(8.0),
     ))
@@ -247,10 +249,10 @@ async fn idle(queue: &Queue, url: &str, options: &Options) -> Result<Vec<Figure>
     let most_calls = Target::AtMost(few_calls + 2.0 / options.seconds as f64);
     Ok(vec![
         Figure::plain(name("idle calls", FEW), "/s", few_calls),
-        Figure::with_target(name("idle calls", many), "/s", calls, most_calls),
+        Figure::judged(name("idle calls", many), "/s", calls, most_calls),
         Figure::plain(name("calls of the daily pass", many), "/s", first_calls),
         Figure::plain(name("worker memory", FEW), "MB", few_mb),
-        Figure::with_target(
+        Figure::judged(
             name("worker memory", many),
             "MB",
             mb,

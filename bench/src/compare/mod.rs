@@ -43,7 +43,7 @@ pub(crate) struct Options {
     /// The number of jobs per round on PostgreSQL; the other sizes follow from it
     #[arg(long, alias = "sql-jobs", default_value_t = 10_000)]
     jobs: usize,
-    /// The number of jobs per round on Redis [default: 5,000 beside other queues, otherwise twice as many]
+    /// The number of jobs per round on Redis [default: twice as many]
     #[arg(long)]
     redis_jobs: Option<usize>,
     /// The number of jobs that wait beside lookups and counts
@@ -53,7 +53,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// How long the open transaction lasts
-    #[arg(long, default_value_t = 300)]
+    #[arg(long, default_value_t = 180)]
     open_seconds: u16,
     /// The number of jobs per second under the open transaction
     #[arg(long, default_value_t = 2_000)]

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Options;
 
+/// The column of a step that measures several backends. Each figure then names its own.
+pub(super) const ANY: &str = "";
+
 /// A section of the page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -17,6 +20,10 @@ pub(super) enum Part {
     Options,
     Limits,
     Batches,
+    Waits,
+    Finished,
+    Encryption,
+    Http,
     Backlog,
     Resources,
     Memory,
@@ -35,6 +42,10 @@ impl Part {
             Self::Options => "The price of each option",
             Self::Limits => "Limits, groups and priorities",
             Self::Batches => "Batches and workflows",
+            Self::Waits => "Jobs that wait, and schedules set at run time",
+            Self::Finished => "Finished jobs",
+            Self::Encryption => "Encryption",
+            Self::Http => "HTTP",
             Self::Backlog => "Lookups, counts and keys beside a backlog",
             Self::Resources => "Retries, storage and memory",
             Self::Memory => "The memory driver",
@@ -70,12 +81,7 @@ impl Part {
                 Self::Redis,
                 "redis",
                 "redis".into(),
-                // With more, the worker of apalis-redis can stop with a script error.
-                options.redis_jobs.unwrap_or(if self.is_contest() {
-                    jobs.min(5_000)
-                } else {
-                    jobs * 2
-                }),
+                options.redis_jobs.unwrap_or(jobs * 2),
             ),
             (
                 Self::Mysql,
@@ -92,9 +98,9 @@ impl Part {
             let workload = |command, jobs| sized(&format!("{command} --backend {name}"), jobs);
             let mut commands = match self {
                 _ if self == backend => vec![only("rates")],
-                Self::Options => vec![workload("tracked", size * 2), workload("ordered", size)],
+                Self::Options => vec![workload("ordered", size)],
                 Self::Limits => vec![
-                    sized(&format!("limits {name}"), size / 2),
+                    sized(&format!("limits {name}"), size * 2),
                     sized(&format!("groups {name}"), size),
                 ],
                 Self::Batches if backend <= Self::Redis => vec![sized(
@@ -125,6 +131,19 @@ impl Part {
                 let load = format!("--seconds {open_seconds} --rate {}", options.open_rate);
                 (queue, format!("open-transaction --queue {queue} {load}"))
             })),
+            Self::Waits => {
+                steps.push((ANY, format!("waits --waiting {backlog}")));
+                steps.push((ANY, format!("idle-schedules --schedules {}", backlog / 10)));
+            }
+            Self::Finished => {
+                let size = format!("--entries {} --jobs {}", backlog * 5, jobs * 6);
+                let command = format!("finished {size} --rounds {rounds}");
+                steps.push((Self::Postgres.title(), command));
+            }
+            Self::Encryption => steps.push((ANY, sized("encryption", jobs * 2))),
+            Self::Http => steps.extend(
+                ["serve", "forward"].map(|command| (ANY, format!("{command} --rounds {rounds}"))),
+            ),
             Self::Memory => steps.push(("memory", sized("memory", jobs * 5))),
             Self::Log => {
                 let size = format!("--messages {} --rounds {rounds}", jobs / 5);

@@ -22,11 +22,11 @@ fn the_readme_quotes_the_strongest_peer_also_where_it_wins() {
     });
     let text = page::summary(&results(figures.into()));
     assert!(
-        text.contains("| drain (jobs/s) | 200<br>0.50 × high |"),
+        text.contains("100 jobs at a time | **200**<br>high: 400 |"),
         "{text}"
     );
     assert!(
-        text.contains("| pick-up (ms) | 200<br>0.25 × low |"),
+        text.contains("(less is better) | **200**<br>low: 50 |"),
         "{text}"
     );
 }
@@ -41,8 +41,8 @@ fn a_peer_that_failed_is_named_on_both_pages() {
 
 #[test]
 fn figures_are_rounded() {
-    let texts = [0.456, 12.34, 100.0, 999.7, 29_799.0].map(page::rounded);
-    assert_eq!(texts, ["0.46", "12.3", "100", "1,000", "29,800"]);
+    let texts = [0.456, 0.997, 9.97, 12.34, 999.7, 29_399.0].map(page::rounded);
+    assert_eq!(texts, ["0.46", "1.0", "10", "12", "1,000", "29,000"]);
 }
 
 #[test]

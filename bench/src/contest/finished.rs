@@ -32,12 +32,12 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 5_000_000, value_parser = clap::value_parser!(u32).range(1_000..))]
     entries: u32,
     /// The number of jobs per drain
-    #[arg(long, default_value_t = 30_000, value_parser = clap::value_parser!(u32).range(100..))]
+    #[arg(long, default_value_t = 60_000, value_parser = clap::value_parser!(u32).range(100..))]
     jobs: u32,
     /// The number of rounds; the result is their median
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// The number of searches of each kind; a tenth of it for each page
+    /// The number of searches and pages of each kind
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(10..))]
     samples: u32,
     /// Skip River
@@ -56,13 +56,13 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
         connection.execute(statement).await?;
     }
     let entries = report::count(options.entries as usize);
+    println!("filled in {:.0?}", began.elapsed());
     report::note(&format!(
-        "Stored {entries} finished jobs in {:.0?}.",
-        began.elapsed()
+        "Searches and pages are timed beside {entries} entries."
     ));
     let mut figures = searches(&queue, &options).await?;
     figures.extend(drains(&url, &options).await?);
-    figures.push(growth(&url, options.jobs as usize / 6).await?);
+    figures.push(growth(&url, options.jobs as usize / 8).await?);
     Ok(figures)
 }
 
@@ -127,7 +127,7 @@ async fn drains(full: &str, options: &Options) -> Result<[Figure; 2], Failure> {
     Ok([
         figure("drain, finished jobs kept", &empty, None),
         figure(
-            "the same beside the entries (baseline: beside none)",
+            "the same beside the entries",
             &beside,
             Some(percentile(&empty, 0.5)),
         ),
@@ -177,7 +177,7 @@ async fn searches(queue: &Queue, options: &Options) -> Result<Vec<Figure>, Failu
         "queue=default&job=ID",
     ] {
         let mut times = Vec::new();
-        for number in numbers.clone().step_by(10) {
+        for number in numbers.clone() {
             let link = page
                 .replace("TAG", &(number / 5).to_string())
                 .replace("ID", &id_of(number)?.to_string());
@@ -191,7 +191,7 @@ async fn searches(queue: &Queue, options: &Options) -> Result<Vec<Figure>, Failu
             }
             times.push(began.elapsed().as_secs_f64() * 1e3);
         }
-        figures.push(figure(&format!("page ?{page}"), &times, 300.0));
+        figures.push(figure(&format!("page `?{page}`"), &times, 300.0));
     }
     Ok(figures)
 }
@@ -220,14 +220,12 @@ async fn growth(beside: &str, jobs: usize) -> Result<Figure, Failure> {
                 .await? as f64,
         );
     }
-    report::note(&format!(
-        "The tables' bytes after each {jobs} jobs: {sizes:?}."
-    ));
+    println!("the tables' bytes after each {jobs} jobs: {sizes:?}");
     let [first, second] = [&sizes[..6], &sizes[6..]].map(|half| percentile(half, 1.0));
-    let name = "size at the retention, second half of the run by first half";
+    let name = "size at the retention, second half of a run";
     Ok(Figure::with_target(
         name,
-        "x",
+        "x the first half",
         second / first,
         Target::AtMost(1.1),
     ))

@@ -109,6 +109,8 @@ impl Row {
         let keeps_outcomes = !matches!(peer, "BullMQ" | "graphile_worker" | "rsmq_async");
         match self.terms {
             terms if (terms == Terms::NoDisk) != (peer == "effectum") => None,
+            // Its worker stops with a script error on any backlog that fills a round.
+            _ if peer == "apalis-redis" && self.timed == Timed::Drain => None,
             Terms::OutcomesKept if !keeps_outcomes => None,
             Terms::Best if can_prefetch => Some(format!("{peer}{WITH_PREFETCH}")),
             _ => Some(peer.into()),

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use self::counting::Counting;
 use crate::{
-    measures::{self, CONCURRENCY},
+    measures,
     report::{Figure, Target},
     sample::{Failure, percentile},
     servers::{self, ServerKind},
@@ -63,8 +63,7 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
             if turn == 1 {
                 queue.set_limit("distant", limit("10000000/s")?).await?;
             }
-            measures::bulk(&queue, jobs, PAYLOAD).await?;
-            rates[turn] = measures::drain(&queue, CONCURRENCY).await?.rate();
+            rates[turn] = measures::drain_rate(&queue, jobs, PAYLOAD).await?;
             queue.reset_limit("distant").await?;
         }
         println!(

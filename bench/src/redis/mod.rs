@@ -14,7 +14,7 @@ use crate::{
     contest::{self, Field, Place},
     measures::{self, CONCURRENCY, REST, SHORT_REST},
     report::{self, Figure, Target},
-    sample::{Failure, Watch, percentile},
+    sample::{Failure, Watch, percentile, round},
     series, servers,
 };
 
@@ -130,8 +130,8 @@ async fn fail_once(redis: &Redis, amount: Amount) -> Result<Figure, Failure> {
     let mut rates = Vec::new();
     for _ in 0..amount.rounds {
         redis.baseline.empty().await?;
-        let sample = measures::fail_once(&redis.queue, amount.jobs, amount.payload).await?;
-        rates.push(sample.rate());
+        let part = || measures::fail_once(&redis.queue, amount.jobs, amount.payload);
+        rates.push(round(part).await?.rate());
     }
     let name = "redis: fail once, then succeed";
     Ok(Figure::with_target(

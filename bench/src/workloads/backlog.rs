@@ -12,12 +12,10 @@ use super::{PAYLOAD, Setup};
 use crate::{
     measures::{self, REST},
     report::{Figure, Target, print},
-    sample::{Failure, percentile},
+    sample::{Failure, SAMPLES, percentile},
     work::Noop,
 };
 
-/// The number of calls per round.
-const CALLS: usize = 10;
 /// The number of users who ask for the status of a job once a second.
 const USERS: u32 = 100;
 
@@ -34,10 +32,10 @@ async fn millis<T>(calls: Vec<impl Future<Output = goqueue::Result<T>>>) -> Resu
 
 pub(super) async fn lookups(setup: &Setup) -> Result<Vec<Figure>, Failure> {
     let queue = setup.empty_queue().await?;
-    let short = lookups_beside(&queue, setup.jobs / 10, CALLS * setup.rounds).await?;
+    let short = lookups_beside(&queue, setup.jobs / 10, SAMPLES).await?;
     queue.driver().close().await?;
     let queue = setup.empty_queue().await?;
-    let long = lookups_beside(&queue, setup.jobs, CALLS * setup.rounds).await?;
+    let long = lookups_beside(&queue, setup.jobs, SAMPLES).await?;
     let mut figures = Vec::new();
     for ((name, long), (_, short)) in long.into_iter().zip(short) {
         figures.push(Figure::with_target(&name, "ms", long, Target::AtMost(5.0)));
@@ -49,7 +47,7 @@ pub(super) async fn lookups(setup: &Setup) -> Result<Vec<Figure>, Failure> {
         ));
     }
     figures.push(polling(&queue).await?);
-    figures.push(counts_of(&queue, CALLS * setup.rounds).await?);
+    figures.push(counts_of(&queue, SAMPLES).await?);
     Ok(figures)
 }
 
@@ -86,7 +84,7 @@ async fn lookups_beside(
 }
 
 async fn polling(queue: &Queue) -> Result<Figure, Failure> {
-    let alone = measures::calls(queue, 100, PAYLOAD, REST).await?;
+    let alone = measures::calls(queue, SAMPLES, PAYLOAD, REST / 5).await?;
     let mut users = JoinSet::new();
     for user in 0..USERS {
         let job = queue.job(Noop::QUEUE, queue.enqueue(Noop::of(PAYLOAD)).await?.id());
@@ -100,7 +98,7 @@ async fn polling(queue: &Queue) -> Result<Figure, Failure> {
             }
         });
     }
-    let beside = measures::calls(queue, 100, PAYLOAD, REST).await?;
+    let beside = measures::calls(queue, SAMPLES, PAYLOAD, REST / 5).await?;
     if let Some(error) = users.try_join_next() {
         return Err(error?.into());
     }
@@ -116,7 +114,7 @@ async fn polling(queue: &Queue) -> Result<Figure, Failure> {
 pub(super) async fn counts(setup: &Setup) -> Result<Vec<Figure>, Failure> {
     let queue = setup.empty_queue().await?;
     measures::bulk(&queue, setup.jobs, PAYLOAD).await?;
-    Ok(vec![counts_of(&queue, CALLS * setup.rounds).await?])
+    Ok(vec![counts_of(&queue, SAMPLES).await?])
 }
 
 async fn counts_of(queue: &Queue, calls: usize) -> Result<Figure, Failure> {

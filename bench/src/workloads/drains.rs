@@ -1,6 +1,6 @@
 //! Drains of ordered and tracked jobs, in turns with plain ones.
 
-use std::time::Duration;
+use std::{mem, ops::Range, time::Duration};
 
 use goqueue::{JobOptions, prelude::*};
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use super::{PAYLOAD, Setup};
 use crate::{
     measures::{BULK, CONCURRENCY},
     report::{Figure, Target, print},
-    sample::{Failure, Meter, percentile},
+    sample::{Failure, Meter, Sample, percentile, round},
     work::{Noop, have_run, ran},
 };
 
@@ -67,83 +67,90 @@ impl Drain {
         WithOptions(Noop::of(PAYLOAD), options)
     }
 
-    /// Returns the rate of the first `setup.jobs` of the backlog.
+    /// Returns the rate of a round. Each part runs `setup.jobs` of the backlog, which is filled up before.
     async fn rate(self, setup: &Setup) -> Result<f64, Failure> {
-        let queue = setup.empty_queue().await?;
-        for first in (0..self.backlog).step_by(self.batch) {
-            let batch = first..self.backlog.min(first + self.batch);
+        let (queue, start, mut filled) = (setup.empty_queue().await?, ran(), 0);
+        let part = || {
+            let end = self.backlog + ran() - start;
+            self.part(&queue, mem::replace(&mut filled, end)..end, setup.jobs)
+        };
+        let rate = round(part).await?.rate();
+        queue.driver().close().await?;
+        Ok(rate)
+    }
+
+    /// Enqueues the jobs with these numbers, and times the next `jobs` of the backlog.
+    async fn part(self, queue: &Queue, new: Range<usize>, jobs: usize) -> Result<Sample, Failure> {
+        for first in new.clone().step_by(self.batch) {
+            let batch = first..new.end.min(first + self.batch);
             queue.enqueue_all(batch.map(move |n| self.job(n))).await?;
         }
-        let worker = Worker::builder(&queue)
+        let worker = Worker::builder(queue)
             .concurrency(self.concurrency)
             .prefetch(self.prefetch)
             .build()?;
         let (before, meter) = (ran(), Meter::start());
         worker
-            .run_until(have_run(before, setup.jobs.min(self.backlog)))
+            .run_until(have_run(before, jobs.min(self.backlog)))
             .await?;
-        let rate = meter.stop(ran() - before).rate();
-        queue.driver().close().await?;
-        Ok(rate)
+        Ok(meter.stop(ran() - before))
     }
 
-    /// Reports the rate, and how many times slower it is than that of `base`.
+    /// Reports the rates of the other drains, and how many times slower they are than this one.
     async fn against(
         self,
-        base: Self,
+        others: &[(&str, Self)],
         setup: &Setup,
-        name: &str,
         most: f64,
-    ) -> Result<Figure, Failure> {
-        let (mut rates, mut ratios) = (Vec::new(), Vec::new());
+    ) -> Result<Vec<Figure>, Failure> {
+        let mut results = vec![(Vec::new(), Vec::new()); others.len()];
         for _ in 0..setup.rounds {
-            let (base, rate) = (base.rate(setup).await?, self.rate(setup).await?);
-            rates.push(rate);
-            ratios.push(base / rate);
+            let base = self.rate(setup).await?;
+            for ((_, other), (rates, ratios)) in others.iter().zip(&mut results) {
+                let rate = other.rate(setup).await?;
+                rates.push(rate);
+                ratios.push(base / rate);
+            }
         }
-        print(&Figure::plain(name, "jobs/s", percentile(&rates, 0.5)));
-        Ok(Figure::with_target(
-            name,
-            "x slower",
-            percentile(&ratios, 0.5),
-            Target::AtMost(most),
-        ))
+        let figures = others.iter().zip(results);
+        let figures = figures.map(|((name, _), (rates, ratios))| {
+            print(&Figure::plain(*name, "jobs/s", percentile(&rates, 0.5)));
+            let ratio = percentile(&ratios, 0.5);
+            Figure::with_target(*name, "x slower", ratio, Target::AtMost(most))
+        });
+        Ok(figures.collect())
     }
 }
 
 pub(super) async fn ordered(setup: &Setup, batch: usize) -> Result<Vec<Figure>, Failure> {
-    let (plain, mut figures) = (Drain::plain(setup), Vec::new());
-    // Ten keys allow ten jobs at a time, so the plain jobs get no more.
-    for (name, layout, concurrency) in [
-        ("a key per job", Layout::InARow(1), CONCURRENCY),
-        ("20 jobs per key in a row", Layout::InARow(20), CONCURRENCY),
-        ("1,000 keys in turn", Layout::InTurn(1_000), CONCURRENCY),
-        ("10 keys in turn, against 10 slots", Layout::InTurn(10), 10),
+    let plain = Drain::plain(setup);
+    let with = |layout| Drain {
+        layout,
+        batch,
+        ..plain
+    };
+    let many_keys = [
+        ("a key per job", with(Layout::InARow(1))),
+        ("20 jobs per key in a row", with(Layout::InARow(20))),
+        ("1,000 keys in turn", with(Layout::InTurn(1_000))),
+    ];
+    let mut figures = plain.against(&many_keys, setup, 2.5).await?;
+    let ten_keys = [
+        (
+            "10 keys in turn, against 10 slots",
+            with(Layout::InTurn(10)),
+        ),
         (
             "10 keys in a row, against 10 slots",
-            Layout::InARow(setup.jobs.div_ceil(10)),
-            10,
+            with(Layout::InARow(setup.jobs.div_ceil(10))),
         ),
-    ] {
-        let ordered = Drain {
-            layout,
-            batch,
-            ..plain
-        };
-        figures.push(
-            ordered
-                .against(
-                    Drain {
-                        concurrency,
-                        ..plain
-                    },
-                    setup,
-                    name,
-                    2.5,
-                )
-                .await?,
-        );
-    }
+    ];
+    // Ten keys allow ten jobs at a time, so the plain jobs get no more.
+    let ten_slots = Drain {
+        concurrency: 10,
+        ..plain
+    };
+    figures.extend(ten_slots.against(&ten_keys, setup, 2.5).await?);
     Ok(figures)
 }
 
@@ -159,15 +166,15 @@ pub(super) async fn ordered_backlog(
         ..Drain::plain(setup)
     });
     let name = "10 keys, against a tenth of the backlog";
-    Ok(vec![long.against(short, setup, name, 1.25).await?])
+    short.against(&[(name, long)], setup, 1.25).await
 }
 
 pub(super) async fn tracked(setup: &Setup) -> Result<Vec<Figure>, Failure> {
     let (plain, layout) = (Drain::plain(setup), Layout::Tracked);
     let tracked = Drain { layout, ..plain };
-    Ok(vec![
-        tracked.against(plain, setup, "tracked jobs", 1.7).await?,
-    ])
+    plain
+        .against(&[("tracked jobs", tracked)], setup, 1.7)
+        .await
 }
 
 pub(super) async fn prefetch(setup: &Setup) -> Result<Vec<Figure>, Failure> {
@@ -176,9 +183,6 @@ pub(super) async fn prefetch(setup: &Setup) -> Result<Vec<Figure>, Failure> {
         prefetch: 1_000,
         ..plain
     };
-    Ok(vec![
-        prefetching
-            .against(plain, setup, "a prefetch of 1,000", 1.0)
-            .await?,
-    ])
+    let others = [("a prefetch of 1,000", prefetching)];
+    plain.against(&others, setup, 1.0).await
 }

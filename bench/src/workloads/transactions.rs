@@ -11,7 +11,7 @@ use super::{Kind, PAYLOAD, Setup};
 use crate::{
     measures::{CONCURRENCY, REST, by_callers},
     report::{Figure, Target, print},
-    sample::{Failure, percentile},
+    sample::{Failure, SAMPLES, Sample, percentile, round},
     work::{Noop, Timed, Told, have_run, ran},
 };
 
@@ -34,7 +34,7 @@ pub(super) async fn run(setup: &Setup) -> Result<Vec<Figure>, Failure> {
     let worker = tokio::spawn(worker.run_until(std::future::pending::<()>()));
 
     let (mut connection, mut times) = (PgConnection::connect(&url).await?, Vec::new());
-    for _ in 0..50 * setup.rounds {
+    for _ in 0..SAMPLES {
         sleep(REST).await;
         let mut tx = connection.begin().await?;
         producer.enqueue_in(&mut tx, Timed::of(PAYLOAD)).await?;
@@ -56,7 +56,7 @@ pub(super) async fn run(setup: &Setup) -> Result<Vec<Figure>, Failure> {
         .max_connections(CALLERS);
     let (pool, mut ratios) = (pool.connect(&url).await?, Vec::new());
     // Fills the caches of the connections.
-    commit_rate(&producer, &pool, 5 * CALLERS as usize).await?;
+    commits(&producer, &pool, 5 * CALLERS as usize).await?;
     for _ in 0..setup.rounds {
         connection
             .execute("ALTER TABLE goqueue_jobs DISABLE TRIGGER goqueue_notify")
@@ -81,6 +81,10 @@ pub(super) async fn run(setup: &Setup) -> Result<Vec<Figure>, Failure> {
 }
 
 async fn commit_rate(queue: &Queue, pool: &PgPool, jobs: usize) -> Result<f64, Failure> {
+    Ok(round(|| commits(queue, pool, jobs)).await?.rate())
+}
+
+async fn commits(queue: &Queue, pool: &PgPool, jobs: usize) -> Result<Sample, Failure> {
     let before = ran();
     let sample = by_callers(CALLERS as usize, jobs, |each| {
         let (queue, pool) = (queue.clone(), pool.clone());
@@ -96,5 +100,5 @@ async fn commit_rate(queue: &Queue, pool: &PgPool, jobs: usize) -> Result<f64, F
     })
     .await?;
     have_run(before, sample.jobs()).await;
-    Ok(sample.rate())
+    Ok(sample)
 }
