@@ -64,7 +64,6 @@ const OF_FINISHED: Tables = Tables {
     engine: "finished tables",
     rights: "finished permissions",
 };
-const FINISHED_SINCE: u32 = 11;
 
 pub(super) async fn look(
     connection: &mut MySqlConnection,
@@ -88,12 +87,15 @@ pub(super) async fn look(
             ));
         }
     }
-    for (since, tables) in [
-        (RECORDS_SINCE, &OF_RECORDS),
-        (GROUPS_SINCE, &OF_GROUPS),
-        (FINISHED_SINCE, &OF_FINISHED),
+    // Finished jobs are optional, so a user need not see their tables.
+    let sees_finished =
+        state.version > 0 && !kept(connection, settings, &OF_FINISHED).await?.is_empty();
+    for (is_used, tables) in [
+        (state.version >= RECORDS_SINCE, &OF_RECORDS),
+        (state.version >= GROUPS_SINCE, &OF_GROUPS),
+        (sees_finished, &OF_FINISHED),
     ] {
-        if state.version >= since {
+        if is_used {
             findings.push(engine(connection, settings, tables).await?);
             findings.push(rights(connection, settings, tables).await?);
         }
