@@ -172,14 +172,22 @@ async fn a_replaced_job_is_removed_although_its_key_was_free_when_it_went_back()
 async fn a_replacement_does_not_yield_to_an_older_dead_letter_that_is_retried_meanwhile() {
     let (rig, name) = (Rig::new(), QueueName::new("default").unwrap());
     let (driver, inspect) = (rig.queue.driver(), rig.queue.inspect().unwrap());
-    keyed(&rig, Waits::Retry).replace().await.unwrap();
+    // The wall clock is not paused, so the job is stored again with an earlier time.
+    let id = keyed(&rig, Waits::Retry).replace().await.unwrap().id();
+    let old = rig.queue.job("default", id);
+    let body = old.info().await.unwrap().unwrap().body;
+    let mut envelope = goqueue_core::Envelope::decode(&body).unwrap();
+    envelope.enqueued_at -= 9_000;
+    old.cancel().await.unwrap();
+    let mut old = keyed(&rig, Waits::Retry).into_new_job().unwrap();
+    (old.id, old.body) = (id, envelope.encode());
+    driver.push_one(old).await.unwrap();
     let request = ReserveRequest::new(vec![QueueShare::new(name.clone(), 1)], 1, HOUR);
     let lease = driver.reserve(request).await.unwrap().remove(0).lease;
     let (reason, error) = (DeadReason::Permanent, "no".into());
     let verdict = Verdict::Dead { reason, error };
     let settled = driver.settle(vec![Settlement { lease, verdict }]);
     settled.await.unwrap();
-    pass(8).await;
     keyed(&rig, Waits::Snooze).await.unwrap();
 
     let distant = Rig::on(std::sync::Arc::clone(driver));

@@ -32,7 +32,9 @@ async fn deleted_batches_and_workflows_leave_only_keys_that_expire() {
         for key in keys.extract_if(.., expires) {
             let ttl = server.ask(&format!("TTL {key}")).await;
             let ttl: i64 = redis::from_redis_value(ttl).unwrap();
-            assert!((1..40 * 86_400).contains(&ttl), "{key}: {ttl}");
+            // The choice of a copy outlasts a job that is delayed by a year.
+            let days = if key.ends_with(":history") { 40 } else { 430 };
+            assert!((1..=days * 86_400).contains(&ttl), "{key}: {ttl}");
         }
         keys.retain(|key| key.contains(":state:") && !key.ends_with(":worker"));
         if keys.is_empty() {
