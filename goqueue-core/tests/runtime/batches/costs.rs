@@ -219,6 +219,9 @@ async fn one_read_a_second_follows_all_workflows_of_a_worker() {
 
 #[tokio::test(start_paused = true)]
 async fn concurrent_replacements_take_a_few_calls_each() {
+    // Calls count as concurrent by the wall clock, so that has to be paused too.
+    #[cfg(feature = "simulation")]
+    goqueue_core::system::simulate(1, std::time::SystemTime::now());
     let fleet = Fleet::new();
     let replace = async |n| {
         let job = fleet.far().enqueue(Work(n)).unique_key("k").replace();
