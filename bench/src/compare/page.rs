@@ -137,7 +137,7 @@ fn peer_line(figure: &Figure) -> String {
     line.unwrap_or_default()
 }
 
-/// Formats a value with two significant digits at most, since rounds differ by several percent.
+/// Formats a value with two significant digits at most, since rounds often differ by a third.
 pub(super) fn rounded(value: f64) -> String {
     match value {
         ..0.995 => format!("{value:.2}"),

@@ -67,7 +67,7 @@ impl Drain {
         WithOptions(Noop::of(PAYLOAD), options)
     }
 
-    /// Returns the rate of a round. Each part runs `setup.jobs` of the backlog, which is filled up before.
+    /// Returns the rate of a round. Each part runs `setup.jobs` of the backlog, which is refilled first.
     async fn rate(self, setup: &Setup) -> Result<f64, Failure> {
         let (queue, start, mut filled) = (setup.empty_queue().await?, ran(), 0);
         let part = || {

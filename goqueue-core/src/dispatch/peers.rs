@@ -6,8 +6,8 @@
 //!
 //! Processes only know each other from these notices. Each has an id, which grows with the time at which it began to wait.
 //! The order is that of falling ids, in a circle, and begins after the process that last took a job. So jobs are spread
-//! evenly, and a new process is first without knowing any other. They introduce themselves at their next poll. Until then it
-//! only claims early.
+//! evenly, and a new process is first without knowing any other. Each of the others sends a notice with its next poll, so that
+//! the new process learns of it. A process that knows too few others only claims early.
 
 use std::{
     collections::BTreeSet,
