@@ -298,7 +298,7 @@ async fn run(what: What) -> Result<(), Failure> {
         What::Groups(options) => groups::run(options).await?,
         What::Mover { source, target } => return moving::mover(&source, &target).await,
         What::RedisUpgrade { jobs } => return redis::upgrade::run(jobs).await,
-        What::Memory { jobs, rounds } => return Ok(memory::run(jobs, rounds).await?),
+        What::Memory { jobs, rounds } => return memory::run(jobs, rounds).await,
         What::Log {
             messages,
             server,

@@ -11,9 +11,10 @@ use goqueue::{
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::{
+    measures,
     process::{cpu_time, peak_resident_mb},
     report::{self, Runs},
-    sample::{Meter, Sample, round},
+    sample::{Failure, Meter, Sample, round},
     work::Noop,
 };
 
@@ -27,7 +28,7 @@ const LAYERS: usize = 10;
 /// The size of a payload, in bytes of JSON.
 const PAYLOAD: usize = 100;
 
-pub(crate) async fn run(jobs: usize, rounds: usize) -> goqueue::Result<()> {
+pub(crate) async fn run(jobs: usize, rounds: usize) -> Result<(), Failure> {
     println!(
         "memory driver, no-op jobs with a 100-byte payload, {jobs} jobs, median of {rounds}\n"
     );
@@ -40,10 +41,10 @@ pub(crate) async fn run(jobs: usize, rounds: usize) -> goqueue::Result<()> {
     default_stack(jobs, rounds).await
 }
 
-async fn resident(jobs: usize) -> goqueue::Result<()> {
+async fn resident(jobs: usize) -> Result<(), Failure> {
     let queue = Queue::new(MemoryDriver::new());
     for _ in 0..jobs / SMALL_BACKLOG {
-        fill(&queue, SMALL_BACKLOG).await?;
+        measures::bulk(&queue, SMALL_BACKLOG, PAYLOAD).await?;
         worker(&queue, 100).build()?.drain().await?;
     }
     if let Some(peak) = peak_resident_mb() {
@@ -57,7 +58,7 @@ async fn resident(jobs: usize) -> goqueue::Result<()> {
     Ok(())
 }
 
-async fn idle() -> goqueue::Result<()> {
+async fn idle() -> Result<(), Failure> {
     let queue = Queue::new(MemoryDriver::new());
     let worker = worker(&queue, 100).build()?;
     let before = cpu_time();
@@ -69,7 +70,7 @@ async fn idle() -> goqueue::Result<()> {
     Ok(())
 }
 
-async fn enqueueing(jobs: usize, rounds: usize) -> goqueue::Result<()> {
+async fn enqueueing(jobs: usize, rounds: usize) -> Result<(), Failure> {
     let mut by_callers: Vec<(usize, Runs)> = [1, 10, 100]
         .into_iter()
         .map(|callers| (callers, Runs::default()))
@@ -77,12 +78,10 @@ async fn enqueueing(jobs: usize, rounds: usize) -> goqueue::Result<()> {
     let mut bulk = Runs::default();
     for _ in 0..rounds {
         for (callers, runs) in &mut by_callers {
-            runs.add(round(|| by_callers_of(*callers, jobs)).await?);
+            runs.add(round(|| enqueue_singly(*callers, jobs)).await?);
         }
-        let part = || async {
-            let (queue, meter) = (Queue::new(MemoryDriver::new()), Meter::start());
-            fill(&queue, jobs).await.map(|()| meter.stop(jobs))
-        };
+        let part =
+            || async { measures::bulk(&Queue::new(MemoryDriver::new()), jobs, PAYLOAD).await };
         bulk.add(round(part).await?);
     }
     for (callers, runs) in &by_callers {
@@ -96,26 +95,21 @@ async fn enqueueing(jobs: usize, rounds: usize) -> goqueue::Result<()> {
     Ok(())
 }
 
-async fn by_callers_of(callers: usize, jobs: usize) -> goqueue::Result<Sample> {
-    let (queue, meter) = (Queue::new(MemoryDriver::new()), Meter::start());
-    let tasks: Vec<_> = (0..callers)
-        .map(|_| tokio::spawn(enqueue_one_by_one(queue.clone(), jobs / callers)))
-        .collect();
-    for task in tasks {
-        #[expect(clippy::expect_used, reason = "a panic in a task is a bug to see")]
-        task.await.expect("the task ends")?;
-    }
-    Ok(meter.stop(jobs))
+async fn enqueue_singly(callers: usize, jobs: usize) -> Result<Sample, Failure> {
+    let queue = Queue::new(MemoryDriver::new());
+    let caller = |each| {
+        let queue = queue.clone();
+        async move {
+            for _ in 0..each {
+                queue.enqueue(Noop::of(PAYLOAD)).await?;
+            }
+            Ok(())
+        }
+    };
+    measures::by_callers(callers, jobs, caller).await
 }
 
-async fn enqueue_one_by_one(queue: Queue, jobs: usize) -> goqueue::Result<()> {
-    for _ in 0..jobs {
-        queue.enqueue(Noop::of(PAYLOAD)).await?;
-    }
-    Ok(())
-}
-
-async fn draining(jobs: usize, rounds: usize) -> goqueue::Result<()> {
+async fn draining(jobs: usize, rounds: usize) -> Result<(), Failure> {
     let mut by_concurrency: Vec<(usize, Runs)> = [1, 10, 100]
         .into_iter()
         .map(|concurrency| (concurrency, Runs::default()))
@@ -132,7 +126,7 @@ async fn draining(jobs: usize, rounds: usize) -> goqueue::Result<()> {
     Ok(())
 }
 
-async fn layers(jobs: usize, rounds: usize) -> goqueue::Result<()> {
+async fn layers(jobs: usize, rounds: usize) -> Result<(), Failure> {
     let (mut bare, mut layered) = (Runs::default(), Runs::default());
     for _ in 0..rounds {
         bare.add(drain(jobs, |queue| worker(queue, 100)).await?);
@@ -152,7 +146,7 @@ async fn layers(jobs: usize, rounds: usize) -> goqueue::Result<()> {
 /// Measures the trace, log, metrics, deadline and catch-panic layers together, with a tracing subscriber
 /// that stores its spans and a Prometheus recorder. Runs last, because both are installed for the whole
 /// process.
-async fn default_stack(jobs: usize, rounds: usize) -> goqueue::Result<()> {
+async fn default_stack(jobs: usize, rounds: usize) -> Result<(), Failure> {
     let recorder = PrometheusBuilder::new().build_recorder();
     let figures = recorder.handle();
     let is_listening = tracing::subscriber::set_global_default(tracing_subscriber::registry())
@@ -185,10 +179,10 @@ async fn pass_on(request: JobRequest, next: Next) -> JobResult {
 }
 
 /// Returns a round of drains.
-async fn drain(jobs: usize, worker: impl Fn(&Queue) -> WorkerBuilder) -> goqueue::Result<Sample> {
+async fn drain(jobs: usize, worker: impl Fn(&Queue) -> WorkerBuilder) -> Result<Sample, Failure> {
     round(|| async {
         let queue = Queue::new(MemoryDriver::new());
-        fill(&queue, jobs).await?;
+        measures::bulk(&queue, jobs, PAYLOAD).await?;
         let (worker, meter) = (worker(&queue).build()?, Meter::start());
         let report = worker.drain().await?;
         assert_eq!(report.finished, jobs as u64, "every job runs once");
@@ -199,16 +193,4 @@ async fn drain(jobs: usize, worker: impl Fn(&Queue) -> WorkerBuilder) -> goqueue
 
 fn worker(queue: &Queue, concurrency: usize) -> WorkerBuilder {
     Worker::builder(queue).concurrency(concurrency)
-}
-
-async fn fill(queue: &Queue, jobs: usize) -> goqueue::Result<()> {
-    let mut left = jobs;
-    while left > 0 {
-        let batch = left.min(1000);
-        queue
-            .enqueue_all((0..batch).map(|_| Noop::of(PAYLOAD)))
-            .await?;
-        left -= batch;
-    }
-    Ok(())
 }
