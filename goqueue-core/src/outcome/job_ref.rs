@@ -90,9 +90,11 @@ impl JobRef {
         if can_remove {
             removal = self.remove(&name).await?;
         }
-        if removal == Removal::Missing
-            && let Some(job) = WorkflowJob::find(&self.queue, &name, self.id, true).await?
-        {
+        let in_workflow = match removal {
+            Removal::Missing => WorkflowJob::find(&self.queue, &name, self.id, true).await?,
+            _ => None,
+        };
+        if let Some(job) = &in_workflow {
             if let Some(envelope) = job.cancel().await? {
                 let why = "cancelled while it waited for other jobs";
                 self.queue.finish_waiting(&name, &[&envelope], why).await;
@@ -108,7 +110,8 @@ impl JobRef {
             match removal {
                 Removal::Removed(_) => return Ok(Cancelled::Cancelled),
                 Removal::Missing => {
-                    return Ok(match self.status().await? {
+                    let status = self.status_outside(&name, in_workflow.is_some());
+                    return Ok(match status.await? {
                         JobStatus::Gone => Cancelled::Gone,
                         ended => Cancelled::Ended(ended),
                     });
@@ -194,11 +197,16 @@ impl JobRef {
                 JobState::Ready | JobState::Scheduled => JobStatus::Waiting,
             });
         }
-        // Read again: the outcome of a job that has run is stored before the job leaves its queue.
+        self.status_outside(&name, in_workflow.is_some()).await
+    }
+
+    /// Returns the status of a job that was just found not to be in its queue.
+    async fn status_outside(&self, name: &QueueName, is_in_workflow: bool) -> Result<JobStatus> {
+        // The outcome of a job that has run is stored before the job leaves its queue.
         if let Some(ended) = self.outcome().await? {
             return Ok(ended);
         }
-        let dead = self.queue.inspect()?.dead_letter(&name, self.id);
+        let dead = self.queue.inspect()?.dead_letter(name, self.id);
         let dead = self.queue.within_deadline("read the status", dead).await?;
         if let Some(dead) = dead {
             return Ok(JobStatus::Dead {
@@ -207,8 +215,8 @@ impl JobRef {
             });
         }
         // A job of a workflow is in no queue between its release and its push. Read again, since it may have ended by now.
-        if in_workflow.is_some()
-            && let Some(job) = WorkflowJob::find(&self.queue, &name, self.id, false).await?
+        if is_in_workflow
+            && let Some(job) = WorkflowJob::find(&self.queue, name, self.id, false).await?
             && job.is_enqueued
         {
             return Ok(JobStatus::Waiting);
