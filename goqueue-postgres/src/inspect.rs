@@ -101,8 +101,11 @@ impl Inspect for PostgresDriver {
         for chunk in ids.chunks(CHUNK) {
             let ids: Vec<String> = chunk.iter().map(JobId::to_string).collect();
             let change = || sqlx::query(sql!("run_now")).bind(queue.as_str()).bind(&ids);
-            changed += self.connections().rows("run jobs now", change).await?.len() as u64;
-            self.wake([queue]);
+            let rows = self.connections().rows("run jobs now", change).await?;
+            changed += rows.len() as u64;
+            if !rows.is_empty() {
+                self.wake([queue]);
+            }
         }
         Ok(changed)
     }
