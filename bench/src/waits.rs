@@ -30,6 +30,11 @@ const REST: Duration = Duration::from_millis(10);
 /// The delay of each reply while round trips are counted.
 const TRIP: Duration = Duration::from_millis(20);
 const CALLS: usize = 9;
+/// The first child ends while its parent still runs, and the second when its parent is back in its queue.
+const CHILDREN: [(&str, Duration); 2] = [
+    ("a call of an empty child", Duration::ZERO),
+    ("a call of a child of 200 ms", Duration::from_millis(200)),
+];
 /// The number of waiting jobs that are copied with one call.
 const CHUNK: usize = 500;
 
@@ -46,13 +51,21 @@ pub(crate) struct Options {
     seconds: u64,
 }
 
+/// Where a handler is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Point {
+    Start,
+    AfterWait,
+}
+
 /// Reports the time before and after its wait.
 #[derive(Serialize, Deserialize)]
 enum Probe {
     Plain,
     Listens(String),
-    Calls,
-    Child,
+    /// Calls a child that takes this long.
+    Calls(Duration),
+    Child(Duration),
 }
 
 impl Job for Probe {
@@ -61,28 +74,32 @@ impl Job for Probe {
 
 impl Handler for Probe {
     async fn handle(self, cx: JobContext) -> JobResult {
-        let times = cx.state::<mpsc::UnboundedSender<Instant>>()?;
-        if !matches!(self, Self::Child) {
-            times.send(Instant::now())?;
+        let times = cx.state::<mpsc::UnboundedSender<(Point, Instant)>>()?;
+        if !matches!(self, Self::Child(_)) {
+            times.send((Point::Start, Instant::now()))?;
         }
         match self {
-            Self::Plain | Self::Child => return Ok(()),
+            Self::Plain | Self::Child(Duration::ZERO) => return Ok(()),
+            Self::Child(time) => {
+                sleep(time).await;
+                return Ok(());
+            }
             Self::Listens(key) => cx.wait_for::<()>(key, MONTH).await?.unwrap_or_default(),
-            Self::Calls => cx.call("child", Self::Child).await?,
+            Self::Calls(time) => cx.call("child", Self::Child(time)).await?,
         }
-        Ok(times.send(Instant::now())?)
+        Ok(times.send((Point::AfterWait, Instant::now()))?)
     }
 }
 
 /// A worker with connections of its own, so that no job reaches it without the server.
 struct Running {
     worker: WorkerHandle,
-    times: mpsc::UnboundedReceiver<Instant>,
+    times: mpsc::UnboundedReceiver<(Point, Instant)>,
 }
 
 impl Running {
     async fn start(url: &str) -> Result<Self, Failure> {
-        let (sender, times) = mpsc::unbounded_channel::<Instant>();
+        let (sender, times) = mpsc::unbounded_channel::<(Point, Instant)>();
         let worker = Worker::builder(&Queue::connect_url(url).await?);
         let worker = worker
             .only_registered()
@@ -97,14 +114,20 @@ impl Running {
         })
     }
 
-    async fn next(&mut self) -> Result<Instant, Failure> {
-        Ok(self.times.recv().await.ok_or("the worker has stopped")?)
+    /// Returns when a handler next reaches this point.
+    async fn next(&mut self, point: Point) -> Result<Instant, Failure> {
+        loop {
+            let (reached, time) = self.times.recv().await.ok_or("the worker has stopped")?;
+            if reached == point {
+                return Ok(time);
+            }
+        }
     }
 
     /// Enqueues a job, and returns its id when it waits.
     async fn suspend(&mut self, queue: &Queue, key: &str) -> Result<JobId, Failure> {
         let id = queue.enqueue(Probe::Listens(key.into())).await?.id();
-        self.next().await?;
+        self.next(Point::Start).await?;
         while queue.steps(id).await?.is_empty() {
             sleep(REST).await;
         }
@@ -125,7 +148,7 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
     ] {
         let queue = Queue::connect_url(&url).await?;
         let mut own = latency(&queue, &url, options.signals).await?;
-        own.push(round_trips(&queue, &url).await?);
+        own.extend(round_trips(&queue, &url).await?);
         own.extend(idle(&queue, &url, &options).await?);
         for figure in &mut own {
             figure.name.insert_str(0, &format!("{backend}: "));
@@ -143,15 +166,14 @@ async fn latency(queue: &Queue, url: &str, signals: usize) -> Result<Vec<Figure>
         sleep(REST).await;
         let began = Instant::now();
         queue.enqueue(Probe::Plain).await?;
-        all[0].push(millis(began, running.next().await?));
+        all[0].push(millis(began, running.next(Point::Start).await?));
         let key = format!("paid:{number}");
         running.suspend(queue, &key).await?;
         sleep(REST).await;
         let began = Instant::now();
         queue.signal(key, ()).await?;
-        for times in &mut all[1..] {
-            times.push(millis(began, running.next().await?));
-        }
+        all[1].push(millis(began, running.next(Point::Start).await?));
+        all[2].push(millis(began, running.next(Point::AfterWait).await?));
     }
     running.stop().await;
     let [plain, handler, value] = all.map(|times| percentile(&times, 0.5));
@@ -168,8 +190,8 @@ async fn latency(queue: &Queue, url: &str, signals: usize) -> Result<Vec<Figure>
     ])
 }
 
-/// Times calls whose replies are all delayed alike.
-async fn round_trips(queue: &Queue, url: &str) -> Result<Figure, Failure> {
+/// Times calls whose replies are all delayed alike. The time of the child itself does not count.
+async fn round_trips(queue: &Queue, url: &str) -> Result<Vec<Figure>, Failure> {
     let server = url
         .split('/')
         .nth(2)
@@ -182,27 +204,22 @@ async fn round_trips(queue: &Queue, url: &str) -> Result<Figure, Failure> {
             tokio::spawn(delay(client, server.clone()));
         }
     });
-    let (mut running, mut trips) = (Running::start(&url).await?, Vec::new());
-    for _ in 0..CALLS {
-        queue.enqueue(Probe::Calls).await?;
-        // The start of both runs, and the return of the call.
-        let times = [
-            running.next().await?,
-            running.next().await?,
-            running.next().await?,
-        ];
-        trips.push((times[2] - times[0]).div_duration_f64(TRIP).floor());
-        sleep(TRIP * 10).await;
+    let (mut running, mut figures) = (Running::start(&url).await?, Vec::new());
+    for (name, time) in CHILDREN {
+        let mut trips = Vec::new();
+        for _ in 0..CALLS {
+            queue.enqueue(Probe::Calls(time)).await?;
+            let began = running.next(Point::Start).await?;
+            let took = running.next(Point::AfterWait).await? - began;
+            trips.push(took.saturating_sub(time).div_duration_f64(TRIP).floor());
+            sleep(TRIP * 10).await;
+        }
+        let (unit, trips) = ("round trips in series", percentile(&trips, 0.5));
+        figures.push(Figure::judged(name, unit, trips, Target::AtMost(8.0)));
     }
     running.stop().await;
     proxy.abort();
-    let name = "a child call";
-    Ok(Figure::judged(
-        name,
-        "round trips in series",
-        percentile(&trips, 0.5),
-        Target::AtMost(8.0),
-    ))
+    Ok(figures)
 }
 
 async fn delay(mut client: TcpStream, server: String) -> Result<(), Failure> {

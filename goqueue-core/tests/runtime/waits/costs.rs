@@ -20,9 +20,9 @@ const OPS: [Op; 6] = [
     Op::StateWrite,
 ];
 
-/// Delays `run_now`, which a [`FaultyDriver`] does not.
+/// Delays the calls of [`Inspect`], which a [`FaultyDriver`] does not.
 #[derive(Debug)]
-struct Distant(Arc<dyn Driver>);
+pub(super) struct Distant(pub(super) Arc<dyn Driver>);
 
 impl Around for Distant {
     fn inner(&self) -> &Arc<dyn Driver> {
@@ -66,13 +66,15 @@ fn count_calls(stage: &mut Stage, driver: Arc<dyn Driver>) -> FaultControl {
     faults
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_call_adds_at_most_eight_round_trips_in_series() {
-    let mut stage = Stage::new(async |run: Run| {
+/// Returns the round trips that a call adds to the time of its child.
+async fn call_of(child: Duration) -> f64 {
+    let mut stage = Stage::new(move |run: Run| async move {
         if run.role == "parent" {
             run.note("begins");
             run.cx.call::<()>("child", role("child")).await?;
             run.note("ends");
+        } else if !child.is_zero() {
+            sleep(child).await;
         }
         Ok(())
     });
@@ -89,8 +91,15 @@ async fn a_call_adds_at_most_eight_round_trips_in_series() {
         Instant::now()
     };
     let (began, ended) = (until("begins").await, until("ends").await);
-    let trips = (ended - began).div_duration_f64(TRIP).round();
-    assert!(trips <= 8.0, "{trips} round trips");
+    (ended - began - child).div_duration_f64(TRIP).round()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_adds_at_most_eight_round_trips_in_series() {
+    for child in [Duration::ZERO, TRIP * 10] {
+        let trips = call_of(child).await;
+        assert!(trips <= 8.0, "{trips} round trips beside {child:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
