@@ -6,6 +6,7 @@
 use std::{fmt, time::Duration};
 
 use super::{
+    family::may_be_purged,
     pending::{Progress, Wait},
     record::{Child, Ending, Failure, On, Start, Waiter},
 };
@@ -88,6 +89,10 @@ impl Wait<'_> {
         if let Some(child) = &known
             && caller.is_some_and(|caller| caller.child.as_ref() == Some(child))
         {
+            if may_be_purged(self.cx.queue_handle(), child).await? {
+                let ending = Ending::new(None, Some(Failure::Cancelled));
+                return self.end(ending.of_child(child.id)).await;
+            }
             return Ok(self.until_woken(SNOOZE, child.id.age()));
         }
         let (queue, is_new) = (job.handle().clone(), known.is_none());

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use serde::{Deserialize, Serialize};
 
 use super::{
     child::end_calls,
@@ -13,10 +14,11 @@ use super::{
     wake::{Sleeper, wake, wake_later},
 };
 use crate::{
-    error::Result,
+    driver::RecordKey,
+    error::{Error, Result},
     job::{Envelope, JobId, QueueName, membership::BatchId, parent::Parent},
     queue::Queue,
-    step::{self, index::exists},
+    step::{self, KEEP, index::exists},
     store::{Pages, Write},
 };
 
@@ -57,21 +59,44 @@ pub(crate) async fn purge(
     name: &QueueName,
     purge: impl Future<Output = Result<u64>>,
 ) -> Result<u64> {
-    let (first_later, purged) = (JobId::new(), purge.await);
-    let (first_later, is_done) = (&first_later, purged.is_ok());
-    let check = |caller: Waiter| async move {
-        let child = caller.child.as_ref().filter(|child| child.queue == *name);
-        match child {
-            // Nothing tells which jobs were running, and have stayed.
-            Some(child) if !queue.can_look_up() && is_done && child.id < *first_later => {
-                end(queue, &caller, child, Failure::Cancelled).await
+    let purged = purge.await;
+    if queue.can_look_up() {
+        let check = |caller: Waiter| async move {
+            let has_child = (caller.child.as_ref()).is_some_and(|child| child.queue == *name);
+            match has_child || caller.queue == *name {
+                true => check(queue, &caller).await.map(drop),
+                false => Ok(()),
             }
-            _ if child.is_some() || caller.queue == *name => check(queue, &caller).await.map(drop),
-            _ => Ok(()),
-        }
-    };
-    log(for_callers(queue, String::new(), check).await);
+        };
+        log(for_callers(queue, String::new(), check).await);
+    } else if let Some(store) = queue.optional_store()
+        && !matches!(purged, Err(Error::Unsupported { .. }))
+    {
+        let first_later = JobId::new();
+        let write = Write::set(purge_key(name), &Purge { first_later });
+        log(store.write_one(write.expires_in(KEEP)).await.map(drop));
+    }
     purged
+}
+
+/// The last purge of a queue whose jobs cannot be looked up. Parents read it when they check their calls.
+#[derive(Serialize, Deserialize)]
+struct Purge {
+    /// From the end of the purge, which also removes jobs that arrive while it lasts.
+    first_later: JobId,
+}
+
+fn purge_key(queue: &QueueName) -> RecordKey {
+    RecordKey::new("purged", queue.as_str())
+}
+
+/// Returns whether a purge may have removed a child unseen. Nothing tells which jobs were running, and have stayed.
+pub(super) async fn may_be_purged(queue: &Queue, child: &Child) -> Result<bool> {
+    if queue.can_look_up() {
+        return Ok(false);
+    }
+    let last: Option<Purge> = queue.store("waits")?.get(&purge_key(&child.queue)).await?;
+    Ok(last.is_some_and(|purge| child.id < purge.first_later))
 }
 
 /// Makes the parents with a cancelled name due, so that a worker ends them and their children.

@@ -7,10 +7,11 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use goqueue_conformance::wrap::{FaultControl, FaultyDriver, Op};
+use goqueue_conformance::wrap::{Around, FaultControl, FaultyDriver, Op, Wrapped};
 use goqueue_core::{
     Handler, Job, JobContext, JobResult, Queue, Schedule, Worker, WorkerBuilder, WorkerHandle,
-    driver::Driver, schedule::Overlap,
+    driver::{Capabilities, Driver, InspectCapability},
+    schedule::Overlap,
 };
 use goqueue_memory::MemoryDriver;
 use parking_lot::Mutex;
@@ -128,4 +129,24 @@ impl Rig {
             .filter(|one| one.starts_with(tag))
             .count()
     }
+}
+
+#[derive(Debug)]
+struct Blind(Arc<dyn Driver>, Capabilities);
+
+impl Around for Blind {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    fn capabilities(&self) -> &Capabilities {
+        &self.1
+    }
+}
+
+/// Returns a handle of a backend that cannot look jobs up, like SQS.
+pub(crate) fn without_lookups(driver: Arc<dyn Driver>) -> Queue {
+    let mut capabilities = driver.capabilities().clone();
+    capabilities.inspect = InspectCapability::CountsAndDeadLetters;
+    Queue::new(Wrapped(Blind(driver, capabilities)))
 }

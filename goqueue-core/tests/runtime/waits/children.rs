@@ -1,14 +1,14 @@
 //! Parents and children that end in unusual ways.
 
 use futures_util::{StreamExt, TryStreamExt};
-use goqueue_conformance::wrap::{FaultyDriver, Op};
+use goqueue_conformance::wrap::{FaultyDriver, Op, Wrapped};
 use goqueue_core::{
     Envelope, QueueName,
     driver::{JobState, Selection},
 };
 
-use super::*;
-use crate::rig::pass;
+use super::{costs::Distant, *};
+use crate::rig::{pass, without_lookups};
 
 /// The parent calls a child, which calls a grandchild in a queue that no worker serves.
 async fn family(run: Run) -> JobResult {
@@ -92,6 +92,26 @@ async fn a_review_finds_a_child_that_was_removed_unseen() {
         stage.errors(),
         [format!("child `next` ({id}) was cancelled")]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_ends_a_call_that_began_while_it_lasted() {
+    goqueue_core::system::simulate(1, std::time::SystemTime::now());
+    let mut stage = Stage::new(family);
+    let distant = Wrapped(Distant(Arc::clone(stage.queue.driver())));
+    stage.queue = without_lookups(Arc::new(distant));
+    tokio::spawn(stage.worker().build().unwrap().run());
+    pass(1).await;
+    let (inspect, idle) = (stage.queue.inspect().unwrap(), queue("idle"));
+    let call = async {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        stage.queue.enqueue(role("child")).await
+    };
+    let (purged, called) = tokio::join!(inspect.purge(&idle), call);
+    assert_eq!((purged.unwrap(), called.is_ok()), (1, true));
+    pass(5).await;
+    let errors = stage.errors();
+    assert!(errors[0].ends_with("was cancelled"), "{errors:?}");
 }
 
 #[tokio::test(start_paused = true)]
