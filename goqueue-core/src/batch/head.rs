@@ -228,9 +228,11 @@ impl Head {
         if let (BatchState::Succeeded, Some(counts)) = (self.state, ended) {
             self.succeeded = Some(counts.succeeded);
         }
+        let has_succeeded = self.state == BatchState::Succeeded;
         for (callback, is_due) in [
-            (ON_FIRST_FAILURE, self.has_failure),
-            (ON_SUCCESS, self.state == BatchState::Succeeded),
+            // A late worker may report a death after the job has run again. By then, unused callbacks are deleted.
+            (ON_FIRST_FAILURE, self.has_failure && !has_succeeded),
+            (ON_SUCCESS, has_succeeded),
             (ON_END, self.state != BatchState::Running),
         ] {
             if is_due {
@@ -238,5 +240,22 @@ impl Head {
                     .change(callback, Mark::Unset, Mark::Released);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_death_that_is_reported_after_the_success_releases_no_callback() {
+        let mut head = Head {
+            state: BatchState::Succeeded,
+            has_failure: true,
+            dependents: Marks(vec![Mark::Unset, Mark::Void, Mark::Void]),
+            ..Head::default()
+        };
+        head.conclude(None, 0);
+        assert_eq!(head.dependents.get(ON_FIRST_FAILURE), Mark::Unset);
     }
 }
