@@ -54,7 +54,8 @@ impl Ledger {
         // Without the head, a surplus copy would run. Each one that a member has added leaves a number unused.
         let may_have_copies =
             head.has_copies || (head.added > 0 && counts.total() < head.initial + head.added);
-        if may_have_copies && now >= end {
+        let may_be_blocked = is_healing && head.has_keys;
+        if (may_have_copies || may_be_blocked) && now >= end {
             let keep = match self.has_live_jobs(head).await? {
                 // A pause or an ordering key may hold it for longer than any planned wait.
                 Some(true) => head.keep.max(KEEP_CANCELLED),

@@ -96,7 +96,7 @@ impl Ledger {
             dependents: head.dependents.0.len(),
             created_at: head.created_at,
         };
-        let time = head.created_at + head.deadline.min(head.keep);
+        let time = head.created_at + head.patience().div_ceil(2).min(head.keep);
         Ok(self.timer(time, Some(owned), None).await?.1)
     }
 
@@ -214,18 +214,19 @@ impl Ledger {
         if head.state == BatchState::Running {
             // The batch of a job that has fanned out has its own deadline.
             let has_fan = head.dependents.0.contains(&Mark::FannedOut);
-            let since = if has_fan {
+            let mut since = if has_fan {
                 now
             } else {
                 progress.max(head.waits_until)
             };
-            let mut deadline = since.saturating_add(head.patience());
-            if now >= deadline {
-                let waits_until = self.find_waits(head, progress, now).await?;
-                deadline = waits_until.saturating_add(head.patience());
+            // Also halfway, since a pause that has ended by the deadline leaves no trace.
+            let checks = [head.patience().div_ceil(2), head.patience()];
+            if now >= since.saturating_add(checks[0]) {
+                since = since.max(self.find_waits(head, progress, now).await?);
             }
-            if now < deadline {
-                return Ok(Some(deadline.min(soon)));
+            let mut checks = checks.into_iter().map(|time| since.saturating_add(time));
+            if let Some(next) = checks.find(|time| now < *time) {
+                return Ok(Some(next.min(soon)));
             }
             let expire = |current: &mut Head| {
                 if (current.state, current.changed_at) == (head.state, head.changed_at)

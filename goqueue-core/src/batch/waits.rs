@@ -2,7 +2,7 @@
 //! kept runs during them.
 //!
 //! The process that plans a wait notes its end in the head. Pauses, and waits that an earlier release has planned, are looked up when
-//! the time seems to be over.
+//! half of the time seems to be over, and all of it.
 
 use std::{collections::BTreeSet, time::Duration};
 

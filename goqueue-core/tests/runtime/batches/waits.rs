@@ -1,14 +1,15 @@
 //! Planned waits stop the clocks of a batch, and records go when they are no longer needed.
 
-use goqueue_conformance::wrap::{Around, Op, Wrapped};
+use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     BatchId,
     BatchState::*,
     JobError,
-    driver::{Capabilities, Driver, InspectCapability, PageRequest, RecordKey},
+    driver::{PageRequest, RecordKey},
 };
 
 use super::*;
+use crate::rig::without_lookups;
 
 pub(super) async fn pass_days(app: &App, days: u32) {
     for _ in 0..days {
@@ -80,6 +81,20 @@ async fn a_pause_stops_the_deadline() {
     let job = app.queue.enqueue(tag("a")).queue("slow");
     let batch = app.queue.batch("b").enqueue_all([job]).await.unwrap();
     pass_days(&app, 41).await;
+    app.queue.resume("slow").await.unwrap();
+    pass_days(&app, 13).await;
+    assert_eq!(counts(batch.status().await), (Running, [0, 0, 0, 1]));
+    pass_days(&app, 4).await;
+    assert_eq!(counts(batch.status().await), (Expired, [0, 0, 0, 1]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_that_ends_just_before_the_deadline_stops_it_too() {
+    let app = App::succeeding();
+    app.queue.pause("slow").await.unwrap();
+    let job = app.queue.enqueue(tag("a")).queue("slow");
+    let batch = app.queue.batch("b").enqueue_all([job]).await.unwrap();
+    pass_days(&app, 13).await;
     app.queue.resume("slow").await.unwrap();
     pass_days(&app, 13).await;
     assert_eq!(counts(batch.status().await), (Running, [0, 0, 0, 1]));
@@ -265,13 +280,28 @@ async fn a_member_waits_for_a_job_of_its_key_that_becomes_due_at_the_deadline() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_retried_dead_letter_still_counts_behind_a_delayed_job_with_its_key() {
+    let app = App::new(dies_once);
+    let job = |name| app.queue.enqueue(tag(name)).ordering_key("k");
+    let batch = app.queue.batch("b").on_success(tag("done"));
+    batch.enqueue_all([job("a")]).await.unwrap();
+    app.drain().await;
+    job("first").delay(31 * DAY).await.unwrap();
+    app.retry_dead().await;
+    pass_days(&app, 32).await;
+    assert_eq!(app.notes(), "a first a done");
+}
+
+async fn dies_once(name: String, cx: JobContext) -> JobResult {
+    match name == "a" && cx.state::<App>()?.count("a") == 1 {
+        true => Err(JobError::permanent("bad")),
+        false => Ok(()),
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_retried_dead_letter_still_counts_after_a_long_pause() {
-    let app = App::new(|name, cx| async move {
-        match name == "a" && cx.state::<App>()?.count("a") == 1 {
-            true => Err(goqueue_core::JobError::permanent("bad")),
-            false => Ok(()),
-        }
-    });
+    let app = App::new(dies_once);
     let batch = app.queue.batch("b").on_success(tag("done"));
     batch.enqueue_all([tag("a")]).await.unwrap();
     app.drain().await;
@@ -332,20 +362,6 @@ async fn a_batch_whose_deletion_is_interrupted_does_not_run_again() {
     }
 }
 
-/// A backend that cannot look jobs up.
-#[derive(Debug)]
-struct Blind(Arc<dyn Driver>, Capabilities);
-
-impl Around for Blind {
-    fn inner(&self) -> &Arc<dyn Driver> {
-        &self.0
-    }
-
-    fn capabilities(&self) -> &Capabilities {
-        &self.1
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_wait_is_noted_after_an_outage_if_jobs_cannot_be_looked_up() {
     let app = App::new(|_, cx| async move {
@@ -353,9 +369,7 @@ async fn a_wait_is_noted_after_an_outage_if_jobs_cannot_be_looked_up() {
         Err(JobError::snooze(31 * DAY))
     });
     let (faulty, faults) = app.faulty();
-    let mut capabilities = faulty.capabilities().clone();
-    capabilities.inspect = InspectCapability::CountsAndDeadLetters;
-    let queue = Queue::new(Wrapped(Blind(Arc::clone(faulty.driver()), capabilities)));
+    let queue = without_lookups(Arc::clone(faulty.driver()));
     let batch = app.queue.batch("b").enqueue_all([tag("a")]).await.unwrap();
     for days in [0, 20] {
         app.test.advance(DAY * days);
