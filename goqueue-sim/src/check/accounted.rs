@@ -200,6 +200,11 @@ fn check_end(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
     if life.runs().any(is_last) || life.is_dead() {
         return;
     }
+    // A job with a stored outcome does not run again, and a copy of a dead letter may have stored one.
+    let mut all_runs = model.lives_of(life.key).flat_map(Life::runs);
+    if life.is_requeued && all_runs.any(Pass::has_succeeded) {
+        return;
+    }
     if life.runs().next().is_none()
         && let Some(text) = model.is_false_duplicate(life)
     {

@@ -15,7 +15,7 @@ const CALLS_PER_SECOND: f64 = 20.0;
 const CONFLICTS_PER_JOB: f64 = 3.0;
 /// The most warnings in a run without faults: for each job, worker, and jump of the clock, which lets leases expire.
 const WARNINGS_PER_JOB: usize = 3;
-/// The most calls of a bulk handler that may fail in a row, without a new delivery.
+/// The most calls of a bulk handler that may fail in a row, without a new delivery or the end of one.
 const FAILED_BULK_CALLS: usize = 64;
 
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {
@@ -30,6 +30,11 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
             Event::Logged(text) => warnings.push(text),
             Event::Started { .. } | Event::BulkCall { has_failed: false } => {
                 failed.remove(&line.pid);
+            }
+            // A job in its last attempt gets a call to itself.
+            Event::Ended { .. } => {
+                let count: &mut usize = failed.entry(line.pid).or_default();
+                *count = count.saturating_sub(1);
             }
             Event::BulkCall { has_failed: true } => {
                 let count = failed.entry(line.pid).or_insert(0);

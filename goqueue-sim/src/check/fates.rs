@@ -4,11 +4,7 @@
 
 use std::time::Duration;
 
-use goqueue::{
-    JobErrorKind, JobId, JobOutcome,
-    driver::{InspectCapability, UniqueCapability},
-    state::Cancelled,
-};
+use goqueue::{JobErrorKind, JobId, JobOutcome, driver::InspectCapability, state::Cancelled};
 
 use super::model::{Life, Model, Op, Pass, Place};
 use crate::{
@@ -137,6 +133,22 @@ impl Model<'_> {
         self.history.can.inspect == InspectCapability::Full || self.has_moved((Time::ZERO, at))
     }
 
+    /// Returns whether a job may have run again after its batch had counted it as dead. It has if it was requeued, and
+    /// may have if a fault came before its worker could settle it.
+    pub(super) fn may_be_revived(&self, life: &Life<'_>) -> bool {
+        let mut pairs = life.runs().zip(life.runs().skip(1)).enumerate();
+        life.is_requeued
+            || pairs.any(|(retries, (run, next))| {
+                let is_last = match run.ending {
+                    Some(Ending::Failed(JobErrorKind::Permanent, _)) => true,
+                    Some(Ending::Succeeded | Ending::Failed(JobErrorKind::Snooze(_), _)) => false,
+                    _ => retries >= life.spec.retries as usize,
+                };
+                let is_killed_in_run = self.kills.get(&run.pid) == Some(&run.end);
+                is_last && !is_killed_in_run && self.is_disturbed(run.pid, (run.start, next.start))
+            })
+    }
+
     /// Returns when the creator of a batch was told that it exists.
     pub(super) fn accepted(&self, batch: Key) -> Option<Time> {
         match &self.batches[&batch].told {
@@ -151,16 +163,6 @@ impl Model<'_> {
         let jobs = self.lives.iter().filter(|life| life.batch == Some(batch));
         jobs.filter_map(|life| life.pushes.first().map(|(at, _)| *at).or(life.stored_by()))
             .min()
-    }
-
-    /// Returns the other lives with the unique key of this one.
-    pub(super) fn rivals<'s>(&'s self, life: &'s Life<'_>) -> impl Iterator<Item = &'s Life<'s>> {
-        let key = |life: &Life<'_>| (life.spec.queue, life.spec.unique);
-        let others = self
-            .lives
-            .iter()
-            .filter(move |_| life.spec.unique.is_some());
-        others.filter(move |other| other.key != life.key && key(other) == key(life))
     }
 
     /// Returns the calls that may have cancelled a whole batch, or removed the job that it was packed into.
@@ -203,32 +205,6 @@ impl Model<'_> {
             .filter(|op| op.from < life.until)
     }
 
-    /// Returns the jobs that may have replaced this one.
-    pub(super) fn replacements<'s>(
-        &'s self,
-        life: &'s Life<'_>,
-    ) -> impl Iterator<Item = &'s Life<'s>> {
-        self.rivals(life).filter(|other| {
-            // Jobs in an outbox may arrive at any later time, but in their order.
-            let is_ordered = other.outbox == life.outbox || life.outbox;
-            let is_earlier =
-                matches!(&other.told, Some((at, Told::Stored)) if *at < life.offered.0);
-            let is_void = matches!(other.told, Some((_, Told::Refused(_))));
-            // A requeued job takes the key only from one that it had replaced before.
-            let has_replaced = |other: &Life<'_>| {
-                self.first(other.key)
-                    .zip(self.first(life.key))
-                    .is_some_and(|(other, own)| other.offered.0 > own.offered.0)
-            };
-            let is_later = if other.is_requeued {
-                life.is_requeued && has_replaced(other)
-            } else {
-                !(is_earlier && is_ordered)
-            };
-            other.spec.replace && !is_void && is_later
-        })
-    }
-
     /// Returns whether something may have ended a job without a run of its own doing so.
     pub(super) fn may_be_removed(&self, life: &Life<'_>) -> bool {
         let is_unaccepted = life
@@ -248,23 +224,7 @@ impl Model<'_> {
             || self.may_be_orphan(life)
             || self.removals(life).next().is_some()
             || self.replacements(life).next().is_some()
-    }
-
-    /// Returns whether a job may have been dropped as a duplicate without any caller being told.
-    pub(super) fn may_be_silent_duplicate(&self, life: &Life<'_>) -> bool {
-        let is_hidden = life.outbox || self.history.can.unique != UniqueCapability::Exact;
-        // A new member takes the place of one whose batch is not complete yet.
-        let complete = life
-            .batch
-            .map(|batch| self.accepted(batch).unwrap_or(Time::MAX));
-        let is_displaced = self
-            .rivals(life)
-            .any(|other| other.batch.is_some() && Some(other.offered.0) < complete);
-        let is_unanswered = life.batch.is_some() && !self.is_calm((life.offered.0, self.end));
-        (is_hidden || is_unanswered || is_displaced)
-            && !life.spec.replace
-            && !life.is_requeued
-            && self.rivals(life).next().is_some()
+            || self.may_lack_key(life)
     }
 
     /// Returns whether the backend may have a second copy of a job that workers do not recognize.
@@ -323,24 +283,6 @@ impl Model<'_> {
         by_calls
             .chain(self.replaced_at(life).map(|at| (at, "it was replaced")))
             .min()
-    }
-
-    /// Returns the time by which a job was certainly replaced.
-    fn replaced_at(&self, life: &Life<'_>) -> Option<Time> {
-        let stored = life
-            .stored_by()
-            .filter(|_| life.spec.replace && !life.outbox)?;
-        let later = self.replacements(life).filter(|other| {
-            !other.outbox && other.offered.0 > stored && other.spec.order == life.spec.order
-        });
-        let accepted = later.filter_map(|other| {
-            other
-                .told
-                .as_ref()
-                .filter(|(_, told)| *told == Told::Stored)
-        });
-        let at = accepted.map(|(at, _)| *at).min()?;
-        (at < life.until && self.is_calm((life.offered.0, at))).then(|| at + self.notice())
     }
 
     /// Returns the time by which a job has certainly left its queue, with its keys.

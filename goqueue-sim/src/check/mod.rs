@@ -10,6 +10,7 @@ mod model;
 mod once;
 mod order;
 mod progress;
+mod rivals;
 mod schedules;
 mod spans;
 mod surprises;

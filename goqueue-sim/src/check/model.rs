@@ -344,12 +344,13 @@ impl<'a> Model<'a> {
                 let settled = Some((at, outcome));
                 if let Some((life, pass)) = ended.map(|number| passes.remove(number)) {
                     self.lives[life].passes[pass].settled = settled;
-                } else if let Some(life) = current(&id).map(|life| &mut self.lives[life]) {
+                } else if let Some(life) = current(&id) {
                     // The report of a dead letter may come after it was requeued.
-                    let is_late = life.is_requeued
+                    let before = self.lives_of(self.lives[life].key).nth_back(1);
+                    let is_late = before.is_some_and(|before| before.reported_end().is_none())
                         && matches!(outcome, JobOutcome::Dead(_))
-                        && at < life.offered.0 + Duration::from_secs(1);
-                    life.passes.extend((!is_late).then_some(Pass {
+                        && at < self.lives[life].offered.0 + Duration::from_secs(1);
+                    self.lives[life].passes.extend((!is_late).then_some(Pass {
                         pid,
                         id,
                         start: at,

@@ -14,6 +14,9 @@ use crate::{
     world::{GRACE, PATIENCE, RECOVERY},
 };
 
+/// How long a job may be told to wait for the rate of its group, unless the rate's window is longer.
+const LONGEST_TURN: Duration = Duration::from_secs(600);
+
 /// The periods in which jobs have a reason to wait.
 struct Reasons<'a> {
     model: &'a Model<'a>,
@@ -129,6 +132,12 @@ impl Model<'_> {
             ));
         }
         if let Some(rate) = limit.rate {
+            // Workers take the starts of a small rate one by one, so a backlog takes a few round trips for each job.
+            periods.extend(
+                passes
+                    .clone()
+                    .map(|pass| (self.slot_of(pass).0, pass.start)),
+            );
             // A killed worker may have taken one start more than it used, and any number if its calls have failed.
             let hits = self.hits.iter().filter(|(pid, _)| {
                 self.workers.contains_key(pid) || *pid == crate::world::OBSERVER
@@ -229,10 +238,14 @@ impl Reasons<'_> {
                         .map(|pass| (model.slot_of(pass).0, pass.start)),
                 );
                 // A job that never reaches its handler may have used a start, and so may a worker that a fault has hit.
-                let unseen = others
-                    .filter(is_of_group)
-                    .filter(|other| model.may_be_removed(other))
-                    .filter_map(Life::last_due);
+                let others = others.filter(is_of_group);
+                let removed = others.clone().filter(|other| model.may_be_removed(other));
+                let unseen = removed.clone().filter_map(Life::last_due);
+                // A job keeps its turn if those before it are removed.
+                let turn = rate.window.0 * (others.count() as u32 / rate.count + 1);
+                let turn = turn.min(rate.window.0.max(LONGEST_TURN));
+                let removals = removed.flat_map(|other| model.removals(other));
+                periods.extend(removals.map(|op| (op.from, op.to + turn)));
                 let lost = model
                     .hits
                     .iter()

@@ -165,7 +165,9 @@ fn check_dependencies(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
             .any(|member| member.spec.order.is_some());
     if model.has_expired(batch)
         || may_have_expired
-        || model.members(batch).any(|member| member.is_requeued)
+        || model
+            .members(batch)
+            .any(|member| model.may_be_revived(member))
     {
         return;
     }

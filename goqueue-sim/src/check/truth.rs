@@ -91,8 +91,8 @@ fn wrong_status(model: &Model<'_>, key: Key, op: &Op, status: &JobStatus) -> Opt
         .zip(has_succeeded.filter(|run| run.outcome() == Some(JobOutcome::Succeeded)));
     let heals = |other: &Life<'_>| {
         other.batch == life.batch
-            && other.is_requeued
-            && other.stored_by().is_none_or(|at| at >= op.from)
+            && model.may_be_revived(other)
+            && (!other.is_requeued || other.stored_by().is_none_or(|at| at >= op.from))
     };
     match status {
         JobStatus::Done if has_succeeded.is_none() => Some("no run had succeeded"),

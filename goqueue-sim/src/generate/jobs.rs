@@ -134,7 +134,7 @@ impl Generator {
             } else if self.uses(Snoozes, 45) {
                 job.script.push(Answer::Snooze(self.wait()));
             } else if self.uses(ChangeLimits, 8) {
-                job.script.push(Answer::HoldLimit(self.wait()));
+                job.script.push(Answer::HoldLimit(self.pause()));
             } else if self.uses(HoldGroups, 12) {
                 job.script.push(Answer::HoldGroup(self.hold()));
             } else if self.uses(LongJobs, 10) {

@@ -210,6 +210,15 @@ impl Generator {
         }
     }
 
+    /// Returns the time of a pause or of a limit's hold. SQS deletes a job that has been due for two weeks.
+    fn pause(&mut self) -> Span {
+        let time = self.wait();
+        match self.setup.imitates {
+            Some(_) => Span(time.0.min(Duration::from_millis(6 * HOUR))),
+            None => time,
+        }
+    }
+
     fn rate(&mut self) -> RateSpec {
         let (count, window) = if self.is_real {
             self.one_of(&[(20, SECOND), (60, 2 * SECOND)])

@@ -147,11 +147,11 @@ impl Generator {
             Cancel => Action::Cancel(self.recent(false)),
             Waits => self.signal(),
             Pause if self.chance(30) => Action::Resume(queue),
-            Pause => Action::Pause(queue, self.wait()),
+            Pause => Action::Pause(queue, self.pause()),
             Purge => Action::Purge(queue),
             RetryDead => Action::RetryDead(queue),
             RunNow => Action::RunNow(self.recent(false)),
-            ChangeLimits if self.chance(50) => Action::HoldLimit(self.wait()),
+            ChangeLimits if self.chance(50) => Action::HoldLimit(self.pause()),
             ChangeLimits => {
                 Action::SetConcurrency(self.rng.u32(1..6) + u32::from(self.is_real) * 3)
             }

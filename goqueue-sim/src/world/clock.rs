@@ -132,7 +132,9 @@ impl World {
                 (Event::Asked(Call::Pause(_, time) | Call::HoldLimit(time)), _) => {
                     waits.push((line.at + *time).saturating_sub(now));
                 }
-                (Event::Settled { .. }, Some(rate)) => {
+                (Event::Settled { outcome, .. }, Some(rate))
+                    if *outcome != JobOutcome::Released =>
+                {
                     rate_is_free = Some(line.at + rate.window.0 * 2);
                 }
                 _ => {}
