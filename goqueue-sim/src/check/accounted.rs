@@ -4,7 +4,7 @@ use goqueue::{JobErrorKind, JobOutcome, dead_letter::DeadReason, driver::UniqueC
 
 use super::{
     Found, at,
-    fates::BATCH_NOTICE,
+    fates::{BATCH_NOTICE, KEPT},
     model::{Life, Model, Pass, Place},
 };
 use crate::{
@@ -187,7 +187,9 @@ impl Model<'_> {
 fn check_end(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
     let is_last = |run: &Pass| match (&run.ending, run.outcome()) {
         // Also if it was released, since its end may have been recorded although the call has failed.
-        (Some(Ending::Succeeded), _) if model.is_disturbed(run.pid, (run.start, run.over())) => {
+        (Some(Ending::Succeeded | Ending::Failed(JobErrorKind::Discard, _)), _)
+            if model.is_disturbed(run.pid, (run.start, run.over())) =>
+        {
             true
         }
         (_, Some(outcome)) if outcome != JobOutcome::LeaseLost => {
@@ -370,12 +372,18 @@ fn check_errors(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
     {
         return;
     }
+    let is_batch_over = life.is_requeued
+        && life.batch.is_some_and(|batch| {
+            let batch = &model.batches[&batch];
+            life.offered.0 > batch.offered + batch.spec.keep.map_or(KEPT, |keep| keep.0)
+        });
     for run in life.runs() {
         if let Some(Ending::Failed(kind @ (JobErrorKind::Retry | JobErrorKind::Permanent), error)) =
             &run.ending
             && !error.contains(SCRIPTED)
             // A dead letter may be retried just when the time to keep its batch is over.
             && !(life.is_requeued && error.contains("no longer kept"))
+            && !(is_batch_over && error.contains("until it has ended"))
             && !(life.spec.timeout.is_some() && error.contains("timed out"))
             && (*kind == JobErrorKind::Permanent || !model.is_disturbed(run.pid, run.period()))
         {

@@ -40,7 +40,7 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
 
 fn compare(lines: &[Line], now: Duration, entries: &[Entry], found: &mut Found) {
     let (mut all, mut cancelled) = (BTreeMap::<JobId, Seen<'_>>::new(), Vec::new());
-    let (mut asked, mut hits) = (BTreeMap::new(), Vec::new());
+    let (mut asked, mut hits, mut in_outbox) = (BTreeMap::new(), Vec::new(), BTreeSet::new());
     for line in lines {
         match &line.event {
             Event::Identified { job, id } | Event::Started { job, id } => {
@@ -58,6 +58,9 @@ fn compare(lines: &[Line], now: Duration, entries: &[Entry], found: &mut Found) 
                     seen.end = Some((line, *outcome));
                 }
             }
+            Event::Offered {
+                job, outbox: true, ..
+            } => drop(in_outbox.insert(*job)),
             Event::Asked(call) => drop(asked.insert(line.pid, *call)),
             Event::Answered(Reply::Cancelled(Cancelled::Cancelled)) => {
                 if let Some(Call::Cancel(job)) = asked.get(&line.pid) {
@@ -94,10 +97,12 @@ fn compare(lines: &[Line], now: Duration, entries: &[Entry], found: &mut Found) 
                 )
             };
             // A requeued dead letter may be removed or expire, and after a fault a job may end once more without a report.
+            // So may a job that is replaced in the outbox while it moves.
+            let may_be_removed = matches!(outcome, JobOutcome::Dead(_))
+                || job.is_some_and(|job| in_outbox.contains(&job));
             let may_differ = |entry: &Entry| {
                 !hits.is_empty()
-                    || entry.outcome == FinishedOutcome::Cancelled
-                        && matches!(outcome, JobOutcome::Dead(_))
+                    || entry.outcome == FinishedOutcome::Cancelled && may_be_removed
                     || entry.outcome == FinishedOutcome::Discarded
             };
             match entry {

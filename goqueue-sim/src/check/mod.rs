@@ -5,6 +5,7 @@ mod budgets;
 mod fates;
 mod finished;
 mod groups;
+mod life;
 mod limits;
 mod model;
 mod once;

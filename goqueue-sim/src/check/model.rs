@@ -4,62 +4,14 @@ use std::{collections::BTreeMap, time::Duration};
 
 use goqueue::{JobErrorKind, JobId, JobOutcome};
 
+pub(super) use super::life::{Life, Pass, Place};
 use super::{spans::Period, waits::Waits};
 use crate::{
     History, Program,
-    history::{Call, Ending, Event, Key, Letter, Line, Pid, Progress, Reply, Time, Told},
-    program::{BatchSpec, JobSpec, Label, SCHEDULED, Setup},
+    history::{Call, Ending, Event, Key, Line, Pid, Progress, Reply, Time, Told},
+    program::{BatchSpec, JobSpec, SCHEDULED, Setup},
     world::{LEASE, OBSERVER, RECOVERY},
 };
-
-/// Where a job belongs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
-    Alone,
-    Scheduled,
-    Member,
-    /// A job of a workflow.
-    Node,
-    /// Added to its batch by this job.
-    Added(Label),
-    OnSuccess,
-    OnEnd,
-    OnFirstFailure,
-}
-
-/// A job, from when it is offered or its dead letter is requeued.
-#[derive(Debug)]
-pub(super) struct Life<'a> {
-    pub(super) key: Key,
-    pub(super) spec: &'a JobSpec,
-    pub(super) place: Place,
-    pub(super) batch: Option<Key>,
-    pub(super) is_requeued: bool,
-    pub(super) outbox: bool,
-    pub(super) transaction: bool,
-    /// The first and the last time at which it was offered, and by which process first.
-    pub(super) offered: Period,
-    pub(super) creator: Pid,
-    /// When the next life of the job begins.
-    pub(super) until: Time,
-    /// The first success, or else the last answer.
-    pub(super) told: Option<(Time, Told)>,
-    pub(super) pushes: Vec<(Time, Told)>,
-    pub(super) passes: Vec<Pass>,
-    pub(super) letter: Option<(Time, Letter)>,
-}
-
-/// A delivery that has reached a handler or was reported.
-#[derive(Debug)]
-pub(super) struct Pass {
-    pub(super) pid: Pid,
-    pub(super) id: JobId,
-    pub(super) start: Time,
-    pub(super) end: Time,
-    /// `None` if it has not reached a handler.
-    pub(super) ending: Option<Ending>,
-    pub(super) settled: Option<(Time, JobOutcome)>,
-}
 
 #[derive(Debug)]
 pub(super) struct Batch<'a> {
@@ -338,9 +290,21 @@ impl<'a> Model<'a> {
                         matches!(pass.ending, Some(Ending::Failed(JobErrorKind::Discard, _)));
                     pass.end < at && (is_discard || outcome != JobOutcome::Discarded)
                 };
-                let ended = passes
+                // The report of a run may come after that of the next.
+                let is_snooze = matches!(outcome, JobOutcome::Snoozed(_));
+                let snoozes = |pass: &Pass| {
+                    matches!(
+                        pass.ending,
+                        Some(Ending::Failed(JobErrorKind::Snooze(_), _))
+                    )
+                };
+                let all = passes
                     .iter()
-                    .position(|(life, pass)| fits(&self.lives[*life].passes[*pass]));
+                    .map(|(life, pass)| &self.lives[*life].passes[*pass]);
+                let ended = all.enumerate().filter(|(_, pass)| fits(pass));
+                let ended = ended
+                    .min_by_key(|(_, pass)| snoozes(pass) != is_snooze)
+                    .map(|(number, _)| number);
                 let settled = Some((at, outcome));
                 if let Some((life, pass)) = ended.map(|number| passes.remove(number)) {
                     self.lives[life].passes[pass].settled = settled;
@@ -450,38 +414,5 @@ impl<'a> Model<'a> {
         self.ops
             .iter()
             .any(|op| op.call == Call::Move && op.from <= to && op.to >= from)
-    }
-}
-
-impl Life<'_> {
-    pub(super) fn is_callback(&self) -> bool {
-        matches!(
-            self.place,
-            Place::OnSuccess | Place::OnEnd | Place::OnFirstFailure
-        )
-    }
-
-    /// Returns the passes that have reached a handler.
-    pub(super) fn runs(&self) -> impl DoubleEndedIterator<Item = &Pass> + Clone {
-        self.passes.iter().filter(|pass| pass.ending.is_some())
-    }
-}
-
-impl Pass {
-    pub(super) fn period(&self) -> Period {
-        (self.start, self.end)
-    }
-
-    pub(super) fn outcome(&self) -> Option<JobOutcome> {
-        self.settled.map(|(_, outcome)| outcome)
-    }
-
-    pub(super) fn has_succeeded(&self) -> bool {
-        self.ending == Some(Ending::Succeeded)
-    }
-
-    /// Returns the time of the report, or else the end.
-    pub(super) fn over(&self) -> Time {
-        self.settled.map_or(self.end, |(at, _)| at)
     }
 }

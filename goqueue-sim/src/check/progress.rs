@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use goqueue::JobOutcome;
+
 use super::{
     Found, at,
     fates::BATCH_NOTICE,
@@ -17,10 +19,13 @@ use crate::{
 /// How long a job may be told to wait for the rate of its group, unless the rate's window is longer.
 const LONGEST_TURN: Duration = Duration::from_secs(600);
 
+/// How long after the loss of its creator a workflow may start.
+const LATEST_START: Duration = Duration::from_secs(60);
+
 /// The periods in which jobs have a reason to wait.
 struct Reasons<'a> {
     model: &'a Model<'a>,
-    /// Faults, jumps of the clock, restarts and moves.
+    /// Faults, jumps of the clock, restarts, moves, and deliveries without a run.
     of_all: Vec<Period>,
     /// Those, and busy workers, pauses and limits.
     of_queue: [Vec<Period>; QUEUES.len()],
@@ -52,6 +57,13 @@ impl Model<'_> {
         for line in &self.history.lines {
             match line.event {
                 Event::Jumped { to } => periods.push((line.at, to)),
+                // A delivery that reaches no handler of the program takes a slot as well.
+                Event::Settled { id, outcome }
+                    if !self.keys.contains_key(&id) && outcome.is_final()
+                        || matches!(outcome, JobOutcome::Cancelled | JobOutcome::Discarded) =>
+                {
+                    periods.push((self.before(line.at), line.at));
+                }
                 Event::WorkerStopping => drop(stopping.insert(self.workers[&line.pid], line.at)),
                 Event::WorkerStarted { number } => {
                     periods.extend(stopping.remove(&number).map(|from| (from, line.at)));
@@ -75,12 +87,14 @@ impl Model<'_> {
         !self.is_calm((Time::ZERO, time)) && reasons.any(|(from, to)| (from..=to).contains(&time))
     }
 
-    /// Returns how long a pass takes a slot. Before the handler starts, the worker may make a few calls.
+    /// Returns when a worker may have begun the calls that precede a start or a report.
+    fn before(&self, time: Time) -> Time {
+        time.saturating_sub(self.setup.round_trip.0 * 8)
+    }
+
+    /// Returns how long a pass takes a slot.
     fn slot_of(&self, pass: &Pass) -> Period {
-        (
-            pass.start.saturating_sub(self.setup.round_trip.0 * 8),
-            pass.over(),
-        )
+        (self.before(pass.start), pass.over())
     }
 
     fn reasons_of_queue(&self, queue: usize) -> Vec<Period> {
@@ -136,7 +150,7 @@ impl Model<'_> {
             periods.extend(
                 passes
                     .clone()
-                    .map(|pass| (self.slot_of(pass).0, pass.start)),
+                    .map(|pass| (self.before(pass.start), pass.start)),
             );
             // A killed worker may have taken one start more than it used, and any number if its calls have failed.
             let hits = self.hits.iter().filter(|(pid, _)| {
@@ -235,7 +249,7 @@ impl Reasons<'_> {
                 periods.extend(
                     passes
                         .clone()
-                        .map(|pass| (model.slot_of(pass).0, pass.start)),
+                        .map(|pass| (model.before(pass.start), pass.start)),
                 );
                 // A job that never reaches its handler may have used a start, and so may a worker that a fault has hit.
                 let others = others.filter(is_of_group);
@@ -319,6 +333,9 @@ impl Reasons<'_> {
             // After a fault, a job that is delivered again finishes the work.
             if (is_packed && is_first) || !model.is_calm((ready, ready)) {
                 [self.of_queue.concat(), model.held_back(|_, _| true)].concat()
+            } else if model.accepted(batch).is_none() {
+                // The handler that creates it may have timed out.
+                vec![(life.offered.0, life.offered.1 + LATEST_START)]
             } else {
                 Vec::new()
             }
