@@ -23,6 +23,8 @@ use crate::{
 const START: Duration = Duration::from_secs(1);
 /// By this time a worker has also reported itself.
 const SETTLED: Duration = Duration::from_secs(6);
+/// The same for a fleet that is slow to start, and has a backlog.
+const SETTLED_UNDER_LOAD: Duration = Duration::from_secs(14);
 /// How long a job of the part `load` takes.
 const WORK: Duration = Duration::from_millis(10);
 
@@ -99,6 +101,11 @@ fn shape(workers: u16, queues: u16, millis: u16) -> Shape {
         queues: queues.into(),
         round_trip: Duration::from_millis(millis.into()),
     }
+}
+
+/// Returns whether a fleet opens hundreds of connections to an SQL server, which prepares each statement for each of them.
+fn is_slow_to_start(server: &Server, shape: Shape) -> bool {
+    server.kind != Kind::Redis && shape.workers > 30
 }
 
 /// The results of one fleet.
@@ -211,7 +218,8 @@ async fn one_by_one(
 ) -> Result<(Usage, f64, Option<Usage>), Failure> {
     let fleet = Fleet::start(server, shape).await?;
     // The requests of the start would spoil the comparison with the rest.
-    sleep(if with_rest { SETTLED } else { START } + shape.round_trip * 50).await;
+    let must_settle = with_rest || is_slow_to_start(server, shape);
+    sleep(if must_settle { SETTLED } else { START } + shape.round_trip * 50).await;
     // The first job is slower.
     fleet.run_job().await?;
     let pause = Duration::from_millis(40) + shape.round_trip * 6;
@@ -247,7 +255,7 @@ impl Handler for Waiting {
 
 async fn load(server: &Server, options: &Options) -> Result<Vec<Figure>, Failure> {
     let (producer, mut figures) = (Queue::connect_url(&server.url).await?, Vec::new());
-    let (mut stored, mut backlog) = (0, 50_000);
+    let (mut stored, mut backlog) = (0, 100_000);
     for millis in options.round_trips.iter().copied() {
         for workers in options.workers.iter().copied() {
             let shape = shape(workers, options.queues[0], millis);
@@ -256,8 +264,12 @@ async fn load(server: &Server, options: &Options) -> Result<Vec<Figure>, Failure
                     producer.enqueue_all((0..jobs).map(|_| Waiting)).await?;
                 }
                 let fleet = Fleet::start(server, shape).await?;
-                sleep(START / 2).await;
-                let (used, ()) = fleet.count(sleep(ROUND)).await?;
+                let (start, round) = match is_slow_to_start(server, shape) {
+                    true => (SETTLED_UNDER_LOAD, ROUND * 2),
+                    false => (START / 2, ROUND),
+                };
+                sleep(start).await;
+                let (used, ()) = fleet.count(sleep(round)).await?;
                 let connections = fleet.connections() as f64 / f64::from(workers);
                 stored = backlog.saturating_sub(fleet.stop().await?);
                 if stored > shape.workers * SLOTS {
