@@ -51,13 +51,6 @@ pub(crate) struct Options {
     seconds: u64,
 }
 
-/// Where a handler is.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Point {
-    Start,
-    AfterWait,
-}
-
 /// Reports the time before and after its wait.
 #[derive(Serialize, Deserialize)]
 enum Probe {
@@ -74,9 +67,9 @@ impl Job for Probe {
 
 impl Handler for Probe {
     async fn handle(self, cx: JobContext) -> JobResult {
-        let times = cx.state::<mpsc::UnboundedSender<(Point, Instant)>>()?;
+        let times = cx.state::<mpsc::UnboundedSender<Instant>>()?;
         if !matches!(self, Self::Child(_)) {
-            times.send((Point::Start, Instant::now()))?;
+            times.send(Instant::now())?;
         }
         match self {
             Self::Plain | Self::Child(Duration::ZERO) => return Ok(()),
@@ -87,19 +80,19 @@ impl Handler for Probe {
             Self::Listens(key) => cx.wait_for::<()>(key, MONTH).await?.unwrap_or_default(),
             Self::Calls(time) => cx.call("child", Self::Child(time)).await?,
         }
-        Ok(times.send((Point::AfterWait, Instant::now()))?)
+        Ok(times.send(Instant::now())?)
     }
 }
 
 /// A worker with connections of its own, so that no job reaches it without the server.
 struct Running {
     worker: WorkerHandle,
-    times: mpsc::UnboundedReceiver<(Point, Instant)>,
+    times: mpsc::UnboundedReceiver<Instant>,
 }
 
 impl Running {
     async fn start(url: &str) -> Result<Self, Failure> {
-        let (sender, times) = mpsc::unbounded_channel::<(Point, Instant)>();
+        let (sender, times) = mpsc::unbounded_channel::<Instant>();
         let worker = Worker::builder(&Queue::connect_url(url).await?);
         let worker = worker
             .only_registered()
@@ -114,20 +107,14 @@ impl Running {
         })
     }
 
-    /// Returns when a handler next reaches this point.
-    async fn next(&mut self, point: Point) -> Result<Instant, Failure> {
-        loop {
-            let (reached, time) = self.times.recv().await.ok_or("the worker has stopped")?;
-            if reached == point {
-                return Ok(time);
-            }
-        }
+    async fn next(&mut self) -> Result<Instant, Failure> {
+        Ok(self.times.recv().await.ok_or("the worker has stopped")?)
     }
 
     /// Enqueues a job, and returns its id when it waits.
     async fn suspend(&mut self, queue: &Queue, key: &str) -> Result<JobId, Failure> {
         let id = queue.enqueue(Probe::Listens(key.into())).await?.id();
-        self.next(Point::Start).await?;
+        self.next().await?;
         while queue.steps(id).await?.is_empty() {
             sleep(REST).await;
         }
@@ -166,14 +153,15 @@ async fn latency(queue: &Queue, url: &str, signals: usize) -> Result<Vec<Figure>
         sleep(REST).await;
         let began = Instant::now();
         queue.enqueue(Probe::Plain).await?;
-        all[0].push(millis(began, running.next(Point::Start).await?));
+        all[0].push(millis(began, running.next().await?));
         let key = format!("paid:{number}");
         running.suspend(queue, &key).await?;
         sleep(REST).await;
         let began = Instant::now();
         queue.signal(key, ()).await?;
-        all[1].push(millis(began, running.next(Point::Start).await?));
-        all[2].push(millis(began, running.next(Point::AfterWait).await?));
+        for times in &mut all[1..] {
+            times.push(millis(began, running.next().await?));
+        }
     }
     running.stop().await;
     let [plain, handler, value] = all.map(|times| percentile(&times, 0.5));
@@ -209,8 +197,10 @@ async fn round_trips(queue: &Queue, url: &str) -> Result<Vec<Figure>, Failure> {
         let mut trips = Vec::new();
         for _ in 0..CALLS {
             queue.enqueue(Probe::Calls(time)).await?;
-            let began = running.next(Point::Start).await?;
-            let took = running.next(Point::AfterWait).await? - began;
+            let began = running.next().await?;
+            // The second run starts, and then its call returns.
+            running.next().await?;
+            let took = running.next().await? - began;
             trips.push(took.saturating_sub(time).div_duration_f64(TRIP).floor());
             sleep(TRIP * 10).await;
         }
