@@ -76,30 +76,27 @@ async fn a_snooze_or_retry_delay_is_no_lack_of_progress() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pause_stops_the_deadline() {
-    let app = App::succeeding();
-    app.queue.pause("slow").await.unwrap();
-    let job = app.queue.enqueue(tag("a")).queue("slow");
-    let batch = app.queue.batch("b").enqueue_all([job]).await.unwrap();
-    pass_days(&app, 41).await;
-    app.queue.resume("slow").await.unwrap();
-    pass_days(&app, 13).await;
-    assert_eq!(counts(batch.status().await), (Running, [0, 0, 0, 1]));
-    pass_days(&app, 4).await;
-    assert_eq!(counts(batch.status().await), (Expired, [0, 0, 0, 1]));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_pause_that_ends_just_before_the_deadline_stops_it_too() {
-    let app = App::succeeding();
-    app.queue.pause("slow").await.unwrap();
-    let job = app.queue.enqueue(tag("a")).queue("slow");
-    let batch = app.queue.batch("b").enqueue_all([job]).await.unwrap();
-    pass_days(&app, 13).await;
-    app.queue.resume("slow").await.unwrap();
-    pass_days(&app, 13).await;
-    assert_eq!(counts(batch.status().await), (Running, [0, 0, 0, 1]));
-    pass_days(&app, 4).await;
-    assert_eq!(counts(batch.status().await), (Expired, [0, 0, 0, 1]));
+    // The shorter pause ends a day before the deadline.
+    for days in [41, 13] {
+        let app = App::succeeding();
+        app.queue.pause("slow").await.unwrap();
+        let job = app.queue.enqueue(tag("a")).queue("slow");
+        let batch = app.queue.batch("b").enqueue_all([job]).await.unwrap();
+        pass_days(&app, days).await;
+        app.queue.resume("slow").await.unwrap();
+        pass_days(&app, 13).await;
+        assert_eq!(
+            counts(batch.status().await),
+            (Running, [0, 0, 0, 1]),
+            "{days}"
+        );
+        pass_days(&app, 4).await;
+        assert_eq!(
+            counts(batch.status().await),
+            (Expired, [0, 0, 0, 1]),
+            "{days}"
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]
