@@ -54,6 +54,7 @@ impl Ledger {
         // Without the head, a surplus copy would run. Each one that a member has added leaves a number unused.
         let may_have_copies =
             head.has_copies || (head.added > 0 && counts.total() < head.initial + head.added);
+        // A retried dead letter may wait behind another job with its ordering key.
         let may_be_blocked = is_healing && head.has_keys;
         if (may_have_copies || may_be_blocked) && now >= end {
             let keep = match self.has_live_jobs(head).await? {

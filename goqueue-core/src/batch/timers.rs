@@ -96,6 +96,7 @@ impl Ledger {
             dependents: head.dependents.0.len(),
             created_at: head.created_at,
         };
+        // `check_times` first looks for pauses halfway to the deadline.
         let time = head.created_at + head.patience().div_ceil(2).min(head.keep);
         Ok(self.timer(time, Some(owned), None).await?.1)
     }

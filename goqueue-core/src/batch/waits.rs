@@ -1,8 +1,8 @@
 //! Planned waits: delays, snoozes, retry delays, pauses and holds. Neither the deadline nor the time for which records are
 //! kept runs during them.
 //!
-//! The process that plans a wait notes its end in the head. Pauses, and waits that an earlier release has planned, are looked up when
-//! half of the time seems to be over, and all of it.
+//! The process that plans a wait notes its end in the head. Pauses, and waits that an earlier release has planned, are looked up
+//! halfway to the deadline, and again when the time seems to be over.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -97,7 +97,7 @@ fn compare(lines: &[Line], now: Duration, entries: &[Entry], found: &mut Found) 
                 )
             };
             // A requeued dead letter may be removed or expire, and after a fault a job may end once more without a report.
-            // So may a job that is replaced in the outbox while it moves.
+            // A job that is replaced while it leaves the outbox is cancelled there, and still runs in the target.
             let may_be_removed = matches!(outcome, JobOutcome::Dead(_))
                 || job.is_some_and(|job| in_outbox.contains(&job));
             let may_differ = |entry: &Entry| {

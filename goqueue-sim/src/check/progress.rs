@@ -62,7 +62,7 @@ impl Model<'_> {
                     if !self.keys.contains_key(&id) && outcome.is_final()
                         || matches!(outcome, JobOutcome::Cancelled | JobOutcome::Discarded) =>
                 {
-                    periods.push((self.before(line.at), line.at));
+                    periods.push((self.calls_begin(line.at), line.at));
                 }
                 Event::WorkerStopping => drop(stopping.insert(self.workers[&line.pid], line.at)),
                 Event::WorkerStarted { number } => {
@@ -88,13 +88,13 @@ impl Model<'_> {
     }
 
     /// Returns when a worker may have begun the calls that precede a start or a report.
-    fn before(&self, time: Time) -> Time {
+    fn calls_begin(&self, time: Time) -> Time {
         time.saturating_sub(self.setup.round_trip.0 * 8)
     }
 
     /// Returns how long a pass takes a slot.
     fn slot_of(&self, pass: &Pass) -> Period {
-        (self.before(pass.start), pass.over())
+        (self.calls_begin(pass.start), pass.over())
     }
 
     fn reasons_of_queue(&self, queue: usize) -> Vec<Period> {
@@ -150,7 +150,7 @@ impl Model<'_> {
             periods.extend(
                 passes
                     .clone()
-                    .map(|pass| (self.before(pass.start), pass.start)),
+                    .map(|pass| (self.calls_begin(pass.start), pass.start)),
             );
             // A killed worker may have taken one start more than it used, and any number if its calls have failed.
             let hits = self.hits.iter().filter(|(pid, _)| {
@@ -249,7 +249,7 @@ impl Reasons<'_> {
                 periods.extend(
                     passes
                         .clone()
-                        .map(|pass| (model.before(pass.start), pass.start)),
+                        .map(|pass| (model.calls_begin(pass.start), pass.start)),
                 );
                 // A job that never reaches its handler may have used a start, and so may a worker that a fault has hit.
                 let others = others.filter(is_of_group);

@@ -59,11 +59,11 @@ impl Model<'_> {
         });
         let at = accepted.map(|(at, _)| *at).min()?;
         // A job that was running goes on if the new one is removed first.
-        let was_running = life
+        let has_started = life
             .passes
             .iter()
             .any(|pass| pass.start < at + self.notice());
-        if was_running
+        if has_started
             && self
                 .rivals(life)
                 .any(|other| self.removals(other).next().is_some())
