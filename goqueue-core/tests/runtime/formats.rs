@@ -8,7 +8,8 @@ use std::{
 
 use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
-    Queue, Result, async_trait,
+    Handler, Job, JobContext, JobResult, Queue, QueueName, Result, Worker, async_trait,
+    dead_letter::DeadReason,
     driver::{
         Capabilities, Driver, LeaseOutcome, NewJob, Record, RecordKey, RecordWrite, Settlement,
         Verdict, WriteCondition,
@@ -177,8 +178,22 @@ impl Around for Counting {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn restarts_do_not_use_up_the_deliveries_of_a_newer_job() {
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Other;
+
+impl Job for Other {
+    const NAME: &'static str = "other";
+}
+
+impl Handler for Other {
+    async fn handle(self, _: JobContext) -> JobResult {
+        Ok(())
+    }
+}
+
+fn counting_rig() -> Rig {
     let mut rig = Rig::new();
     let can = Capabilities {
         release_without_attempt: false,
@@ -186,6 +201,31 @@ async fn restarts_do_not_use_up_the_deliveries_of_a_newer_job() {
         ..*rig.queue.capabilities()
     };
     rig.queue = Queue::new(Wrapped(Counting(Arc::clone(rig.queue.driver()), can)));
+    rig
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unknown_job_dies_although_no_worker_sees_it_twice() {
+    goqueue_core::system::simulate(1, std::time::SystemTime::now());
+    let rig = counting_rig();
+    let id = rig.queue.enqueue(Task("job".into(), 0)).await.unwrap().id();
+    let (job, began) = (rig.queue.job("default", id), tokio::time::Instant::now());
+    while let Some(waiting) = job.info().await.unwrap() {
+        assert!(began.elapsed() < 2 * DAY, "{waiting:?}");
+        tokio::time::sleep(waiting.due_in).await;
+        let worker = Worker::builder(&rig.queue).only_registered();
+        let worker = worker.register::<Other>().build().unwrap();
+        worker.drain().await.unwrap();
+    }
+    assert!((DAY..2 * DAY).contains(&began.elapsed()));
+    let name = QueueName::new("default").unwrap();
+    let letter = rig.queue.inspect().unwrap().dead_letter(&name, id).await;
+    assert_eq!(letter.unwrap().unwrap().reason, DeadReason::UnknownJob);
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarts_do_not_use_up_the_deliveries_of_a_newer_job() {
+    let rig = counting_rig();
     // Ages follow the real clock, so the job has its final age from the start.
     let created = UNIX_EPOCH.elapsed().unwrap().as_secs() - 100 * 3600;
     let id = uuid::Builder::from_unix_timestamp_millis(created * 1_000, &[0; 10])

@@ -26,6 +26,9 @@ use crate::{
 /// ones together.
 const GIVEN_BACK: u32 = 20;
 
+/// The deliveries of a job are only taken for a wait of at least this length, since a few may have been failed runs.
+const LEAST_COUNTED_WAIT: Duration = Duration::from_secs(24 * 3600);
+
 /// How often to try to read the state of a job before its slot is left to jobs that need no store.
 const MAX_FAILURES: u32 = 3;
 
@@ -191,10 +194,14 @@ fn pause_of(shared: &Shared, running: &RunningJob, waited: Duration) -> Duration
         return pause(waited, false);
     }
     // Workers forget and restart. The pauses have to double nevertheless, or the job uses up its deliveries.
-    let doubled = Duration::from_secs(2_u64.saturating_pow(running.attempt()) / 2);
-    let waited = waited.max(doubled.min(running.lease().id.age()));
+    let waited = waited.max(doubled(running.attempt()).min(running.lease().id.age()));
     let longest = shared.queue.capabilities().delay.max;
     pause(waited, true).min(longest.unwrap_or(Duration::MAX))
+}
+
+/// Returns the pause after this delivery, if the pauses have doubled from the first one on.
+fn doubled(delivery: u32) -> Duration {
+    Duration::from_secs(2_u64.saturating_pow(delivery) / 2)
 }
 
 fn spends_attempt(shared: &Shared) -> bool {
@@ -210,7 +217,9 @@ fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) 
     let away = if is_back { age } else { Duration::ZERO };
     let seen = shared.run.unknown.see(name, context.id(), age, away);
     let patience = shared.settings.unknown_job_timeout;
-    if seen.waited >= patience {
+    // In a large fleet, each of these few deliveries may go to a worker that has never seen the name.
+    let counted = doubled(running.attempt()).min(away);
+    if seen.waited >= patience || counted >= patience.max(LEAST_COUNTED_WAIT) {
         let known = shared.run.job_names.join("`, `");
         let error = format!(
             "no handler for job `{name}`: this worker only handles `{known}`, and no other worker took \
