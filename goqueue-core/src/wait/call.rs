@@ -6,8 +6,8 @@
 use std::{fmt, time::Duration};
 
 use super::{
-    family::may_be_purged,
     pending::{Progress, Wait},
+    purges::may_be_purged,
     record::{Child, Ending, Failure, On, Start, Waiter},
 };
 use crate::{

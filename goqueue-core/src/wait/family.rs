@@ -6,19 +6,18 @@
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use serde::{Deserialize, Serialize};
 
 use super::{
     child::end_calls,
+    purges,
     record::{CALLER, Child, Ending, Failure, WAITER, Waiter, Waiters, start_key},
     wake::{Sleeper, wake, wake_later},
 };
 use crate::{
-    driver::RecordKey,
-    error::{Error, Result},
+    error::Result,
     job::{Envelope, JobId, QueueName, membership::BatchId, parent::Parent},
     queue::Queue,
-    step::{self, KEEP, index::exists},
+    step::{self, index::exists},
     store::{Pages, Write},
 };
 
@@ -30,7 +29,7 @@ const HOLD: Duration = Duration::from_secs(300);
 const SIGNAL_REVIEWS: Duration = Duration::from_secs(20 * 24 * 3600);
 const CHECK: &str = "check a waiting job";
 
-fn log(result: Result<()>) {
+pub(super) fn log(result: Result<()>) {
     if let Err(error) = result {
         tracing::debug!(%error, "failed to pass an end on to parents or children; a worker does it");
     }
@@ -59,44 +58,19 @@ pub(crate) async fn purge(
     name: &QueueName,
     purge: impl Future<Output = Result<u64>>,
 ) -> Result<u64> {
+    if let Some(store) = queue.optional_store().filter(|_| !queue.can_look_up()) {
+        return purges::noted(store, name, purge).await;
+    }
     let purged = purge.await;
-    if queue.can_look_up() {
-        let check = |caller: Waiter| async move {
-            let has_child = (caller.child.as_ref()).is_some_and(|child| child.queue == *name);
-            match has_child || caller.queue == *name {
-                true => check(queue, &caller).await.map(drop),
-                false => Ok(()),
-            }
-        };
-        log(for_callers(queue, String::new(), check).await);
-    } else if let Some(store) = queue.optional_store()
-        && !matches!(purged, Err(Error::Unsupported { .. }))
-    {
-        let first_later = JobId::new();
-        let write = Write::set(purge_key(name), &Purge { first_later });
-        log(store.write_one(write.expires_in(KEEP)).await.map(drop));
-    }
+    let check = |caller: Waiter| async move {
+        let has_child = (caller.child.as_ref()).is_some_and(|child| child.queue == *name);
+        match has_child || caller.queue == *name {
+            true => check(queue, &caller).await.map(drop),
+            false => Ok(()),
+        }
+    };
+    log(for_callers(queue, String::new(), check).await);
     purged
-}
-
-/// The last purge of a queue whose jobs cannot be looked up. Parents read it when they check their calls.
-#[derive(Serialize, Deserialize)]
-struct Purge {
-    /// From the end of the purge, which also removes jobs that arrive while it lasts.
-    first_later: JobId,
-}
-
-fn purge_key(queue: &QueueName) -> RecordKey {
-    RecordKey::new("purged", queue.as_str())
-}
-
-/// Returns whether a purge may have removed a child unseen. Nothing tells which jobs were running, and have stayed.
-pub(super) async fn may_be_purged(queue: &Queue, child: &Child) -> Result<bool> {
-    if queue.can_look_up() {
-        return Ok(false);
-    }
-    let last: Option<Purge> = queue.store("waits")?.get(&purge_key(&child.queue)).await?;
-    Ok(last.is_some_and(|purge| child.id < purge.first_later))
 }
 
 /// Makes the parents with a cancelled name due, so that a worker ends them and their children.

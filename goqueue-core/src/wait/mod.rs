@@ -30,6 +30,7 @@ pub(crate) mod family;
 mod hooks;
 mod inspect;
 mod pending;
+mod purges;
 mod record;
 mod signal;
 mod transaction;

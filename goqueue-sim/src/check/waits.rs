@@ -318,6 +318,7 @@ fn fault_of(
                 // Without lookups, a purge also ends the calls of running children.
                 Waited::Cancelled => {
                     lives().any(|child| model.removals(child).next().is_some())
+                        || lives().any(|child| follows_broken_purge(model, child))
                         || model
                             .lives_of(life.key)
                             .any(|parent| model.may_be_removed(parent))
@@ -329,6 +330,16 @@ fn fault_of(
         }
         _ => Some("wrong result"),
     }
+}
+
+/// Returns whether a job was offered just after a purge that may have failed to store its end.
+fn follows_broken_purge(model: &Model<'_>, life: &Life<'_>) -> bool {
+    model.ops.iter().any(|op| {
+        op.call == Call::Purge(life.spec.queue)
+            && !model.can_remove(op.from)
+            && !model.is_calm((op.from, op.to))
+            && (op.from..op.to + Duration::from_secs(5)).contains(&life.offered.0)
+    })
 }
 
 /// Returns when a child has started although its parent was cancelled well before.

@@ -115,6 +115,31 @@ async fn a_purge_ends_a_call_that_began_while_it_lasted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_purge_whose_caller_is_lost_ends_earlier_calls_and_no_later_ones() {
+    goqueue_core::system::simulate(1, std::time::SystemTime::now());
+    let mut stage = Stage::new(family);
+    let distant = Wrapped(Distant(Arc::clone(stage.queue.driver())));
+    stage.queue = without_lookups(Arc::new(distant));
+    tokio::spawn(stage.worker().build().unwrap().run());
+    stage.queue.enqueue(role("child")).await.unwrap();
+    pass(1).await;
+    let (inspect, idle) = (stage.queue.inspect().unwrap(), queue("idle"));
+    let lost = tokio::time::timeout(Duration::from_millis(5), inspect.purge(&idle));
+    lost.await.unwrap_err();
+    // The request has reached the backend nevertheless.
+    let backend = stage.queue.driver().inspect().unwrap();
+    assert_eq!(backend.purge(&idle).await.unwrap(), 1);
+    pass(10).await;
+    stage.queue.enqueue(role("child")).await.unwrap();
+    pass(120).await;
+    let errors = stage.errors();
+    assert!(
+        matches!(&errors[..], [error] if error.ends_with("was cancelled")),
+        "{errors:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_retry_from_a_call_has_a_new_child_and_a_plain_retry_has_none() {
     let stage = Stage::new(async |run: Run| match &*run.role {
         "parent" => run.cx.call("child", role("child")).await,

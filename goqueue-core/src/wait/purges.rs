@@ -1,0 +1,93 @@
+//! The purges of queues whose jobs cannot be looked up. Parents read about them when they check their calls.
+//!
+//! A purge also removes jobs that arrive while it lasts, so its end is stored. Its caller may be lost before that. So it also
+//! stores a heartbeat, and one that has stopped without an end counts as the end.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::{family::log, record::Child};
+use crate::{
+    driver::RecordKey,
+    error::{Error, Result},
+    job::{JobId, QueueName},
+    queue::Queue,
+    step::KEEP,
+    store::{Store, Write},
+};
+
+/// The pause between two heartbeats.
+const BEAT: Duration = Duration::from_secs(2);
+/// For how long after its last heartbeat a lost caller may have removed jobs.
+const UNSEEN: Duration = Duration::from_secs(5);
+/// The age of a heartbeat whose caller counts as lost.
+const LOST: Duration = Duration::from_secs(60);
+
+/// The end of a purge, or a heartbeat.
+#[derive(Serialize, Deserialize)]
+struct Moment {
+    /// Sorts after the ids of all earlier jobs.
+    first_later: JobId,
+}
+
+fn end_key(queue: &QueueName) -> RecordKey {
+    RecordKey::new("purged", queue.as_str())
+}
+
+fn beat_key(queue: &QueueName) -> RecordKey {
+    RecordKey::new("purging", queue.as_str())
+}
+
+async fn set(store: Store<'_>, key: RecordKey, moment: Option<Moment>) {
+    let write = match moment {
+        Some(moment) => Write::set(key, &moment).expires_in(KEEP),
+        None => Write::delete(key),
+    };
+    log(store.write_one(write).await.map(drop));
+}
+
+async fn set_now(store: Store<'_>, key: RecordKey) {
+    let first_later = JobId::new();
+    set(store, key, Some(Moment { first_later })).await;
+}
+
+/// Awaits a purge, and stores when it took place.
+pub(super) async fn noted(
+    store: Store<'_>,
+    name: &QueueName,
+    purge: impl Future<Output = Result<u64>>,
+) -> Result<u64> {
+    let earlier = store.get(&beat_key(name)).await.unwrap_or_default();
+    set_now(store, beat_key(name)).await;
+    let beat = async {
+        loop {
+            sleep(BEAT).await;
+            set_now(store, beat_key(name)).await;
+        }
+    };
+    let purged = tokio::select! {
+        biased;
+        purged = purge => purged,
+        never = beat => never,
+    };
+    match purged {
+        // It has removed nothing, but an earlier purge may have lost its caller.
+        Err(Error::Unsupported { .. }) => set(store, beat_key(name), earlier).await,
+        _ => set_now(store, end_key(name)).await,
+    }
+    purged
+}
+
+/// Returns whether a purge may have removed a child unseen. Nothing tells which jobs were running, and have stayed.
+pub(super) async fn may_be_purged(queue: &Queue, child: &Child) -> Result<bool> {
+    if queue.can_look_up() {
+        return Ok(false);
+    }
+    let keys = [end_key(&child.queue), beat_key(&child.queue)];
+    let moments = queue.store("waits")?.get_all::<Moment>(&keys).await?;
+    let [end, beat] = [0, 1].map(|at| moments[at].as_ref().map(|one| one.first_later));
+    let lost = beat.filter(|beat| Some(*beat) > end && beat.age() > LOST);
+    Ok(Some(child.id) < end || lost.is_some_and(|beat| child.id.age() + UNSEEN > beat.age()))
+}
