@@ -27,15 +27,7 @@ pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, shared: &Shared) {
     let mut parts = vec![jobs];
     while let Some(mut jobs) = parts.pop() {
         jobs.retain(|job| {
-            !(job.reply.is_closed()
-                || job.cx.is_cancelled()
-                || job
-                    .cx
-                    .running()
-                    .attachments
-                    .iter()
-                    .any(|value| value.is_held())
-                || !shared.serves(&job.cx.running().lease().queue))
+            !job.reply.is_closed() && !job.cx.is_cancelled() && shared.may_still_start(&job.cx)
         });
         if jobs.is_empty() {
             continue;

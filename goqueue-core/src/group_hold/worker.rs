@@ -79,6 +79,16 @@ impl State {
 }
 
 impl HeldGroups {
+    /// Returns the group of a job and its last known hold, which may be over.
+    fn hold_of<'a>(&self, job: &'a JobContext) -> Option<(&'a str, GroupHold)> {
+        let key = &job.envelope().group.as_ref()?.key;
+        if !self.is_active.load(Ordering::Acquire) {
+            return None;
+        }
+        let hold = self.state.lock().hold(&job.running().lease().queue, key)?;
+        Some((key, hold))
+    }
+
     async fn admit(
         &self,
         shared: &Shared,
@@ -126,16 +136,16 @@ impl HeldGroups {
 
 impl BeforeRun for HeldGroups {
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
-        let key = &job.envelope().group.as_ref()?.key;
-        if !self.is_active.load(Ordering::Acquire) {
-            return None;
-        }
-        let hold = self.state.lock().hold(&job.running().lease().queue, key)?;
+        let (key, hold) = self.hold_of(job)?;
         Some(check_in_turn(
             shared,
             job,
             self.admit(shared, job, key, hold),
         ))
+    }
+
+    fn holds_back(&self, job: &JobContext) -> bool {
+        self.hold_of(job).is_some()
     }
 }
 

@@ -102,6 +102,11 @@ pub(crate) trait BeforeRun: Send + Sync {
     /// Returns `None` if the job may go on at once, which needs no allocation.
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>>;
 
+    /// Returns whether a job that was admitted, and then put off, must no longer start.
+    fn holds_back(&self, _job: &JobContext) -> bool {
+        false
+    }
+
     /// Returns whether the worker is to treat no job as plain, from its start.
     fn sees_plain_jobs(&self) -> bool {
         false

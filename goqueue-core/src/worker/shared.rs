@@ -120,6 +120,14 @@ impl Shared {
             .all(|hook| hook.serves(queue))
     }
 
+    /// Returns whether a job that was admitted may still start, after it has waited in this worker.
+    pub(crate) fn may_still_start(&self, job: &JobContext) -> bool {
+        let running = job.running();
+        self.serves(&running.lease().queue)
+            && !running.attachments.iter().any(|value| value.is_held())
+            && !(self.hooks.before_any_run.iter()).any(|hook| hook.holds_back(job))
+    }
+
     /// Ends a waiting reservation, because the next one would ask for other jobs.
     pub(crate) fn interrupt_claim(&self) {
         mem::replace(&mut *self.claim.lock(), self.stop.child_token()).cancel();

@@ -8,6 +8,7 @@ use goqueue_conformance::wrap::{FaultControl, Faults, FaultyDriver, Op};
 use goqueue_core::{
     Handler, Job, JobContext, JobId, JobResult, Queue, QueueName, Worker, WorkerBuilder,
     driver::{PageRequest, QueueShare, ReserveRequest},
+    limit::Limit,
 };
 use goqueue_memory::MemoryDriver;
 use parking_lot::Mutex;
@@ -267,4 +268,32 @@ async fn a_suspect_waits_a_minute_for_a_long_job() {
         assert_eq!(handle.stats().finished(), 2);
     };
     worker.run_until(checks).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_suspect_obeys_a_hold_that_begins_while_it_waits() {
+    for is_of_group in [false, true] {
+        let queue = Queue::new(MemoryDriver::new());
+        let limit = Limit::new(["default"]).concurrency(9);
+        queue.set_limit("all", limit).await.unwrap();
+        queue.enqueue(healthy(SECOND)).group("g").await.unwrap();
+        lose_all(&queue, 1).await;
+        let request = ReserveRequest::new(vec![QueueShare::new(name(), 1)], 1, LEASE);
+        queue.driver().reserve(request).await.unwrap();
+        queue.enqueue(healthy(SECOND * 20)).await.unwrap();
+        let worker = worker(&queue).concurrency(3).build().unwrap();
+        let handle = worker.handle();
+        let checks = async {
+            sleep(SECOND * 10).await;
+            match is_of_group {
+                true => queue.hold_group("default", "g", SECOND * 30).await.unwrap(),
+                false => queue.hold_limit("all", SECOND * 30).await.unwrap(),
+            }
+            sleep(SECOND * 29).await;
+            assert_eq!(handle.stats().finished(), 1, "{is_of_group}");
+            sleep(SECOND * 5).await;
+            assert_eq!(handle.stats().finished(), 2, "{is_of_group}");
+        };
+        worker.run_until(checks).await.unwrap();
+    }
 }

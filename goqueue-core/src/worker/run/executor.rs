@@ -69,7 +69,7 @@ async fn execute(
         // Boxed, so that it does not enlarge the future of every job.
         return Box::pin(run_alone(
             shared,
-            running,
+            context,
             run_suspect(shared, running, context),
         ))
         .await;

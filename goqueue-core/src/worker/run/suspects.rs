@@ -21,7 +21,7 @@ use tokio::{
 
 use super::decision::Decision;
 use crate::{
-    context::{RunningJob, StopReason},
+    context::{JobContext, RunningJob, StopReason},
     dead_letter::DeadReason,
     driver::{Record, RecordKey, WriteCondition},
     error::Result,
@@ -42,23 +42,24 @@ pub(crate) fn is_suspect(shared: &Shared, job: &RunningJob) -> bool {
 /// Dead-letters a suspect, or awaits `run` when no other job is running.
 pub(super) async fn run_alone(
     shared: &Shared,
-    job: &RunningJob,
+    context: &JobContext,
     run: impl Future<Output = Decision>,
 ) -> Result<Decision, Refusal> {
-    let decision = isolate(shared, job, run).await.map_err(|error| {
-        tracing::warn!(%error, job = %job.lease().id, "failed to isolate job");
+    let decision = isolate(shared, context, run).await.map_err(|error| {
+        tracing::warn!(%error, job = %context.id(), "failed to isolate job");
         Refusal::Later(shared.without_store())
     })?;
     decision.ok_or(Refusal::Later(Duration::ZERO))
 }
 
-/// Returns `None` if the job was stopped while it waited, or its queue is no longer served. After an error of the state
-/// store, the job has not started.
+/// Returns `None` if the job was stopped, paused or held while it waited. After an error of the state store, the job has not
+/// started.
 async fn isolate(
     shared: &Shared,
-    job: &RunningJob,
+    context: &JobContext,
     run: impl Future<Output = Decision>,
 ) -> Result<Option<Decision>> {
+    let job: &RunningJob = context.running();
     let lost = job.lost();
     let is_at_limit = lost >= shared.settings.max_lost_workers;
     if is_at_limit && was_lost_alone(shared, job).await? {
@@ -83,7 +84,7 @@ async fn isolate(
         () = job.token().cancelled() => return Ok(None),
         lock = timeout(patience, alone) => lock,
     };
-    if !shared.serves(&job.lease().queue) {
+    if !shared.may_still_start(context) {
         return Ok(None);
     }
     if lock.is_err() {
