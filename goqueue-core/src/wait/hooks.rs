@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use super::{
     family::{self, cancel_children},
     record::{CALLER, WAITER},
-    wake::{fire_due, run_now},
+    wake::{fire_due, run_now, wake_copied},
 };
 use crate::{
     context::{Attachment, JobContext},
@@ -138,6 +138,16 @@ impl AtEnd for Waits {
                     tracing::debug!(%error, "failed to check whether waits have ended; a timer does it");
                 }
                 worker.running.end_follow_up();
+            });
+        }
+        let surplus = runs.iter().filter(|run| run.is_surplus());
+        let copied = Vec::from_iter(surplus.map(|run| run.running.lease().id));
+        if !copied.is_empty() && shared.queue.can_look_up() {
+            let queue = shared.patient.clone();
+            shared.tasks.spawn(async move {
+                if let Err(error) = wake_copied(&queue, &copied).await {
+                    tracing::debug!(%error, "failed to set a timer for jobs that had a surplus copy");
+                }
             });
         }
         if !ended.is_empty() && shared.queue.state_store().is_some() {

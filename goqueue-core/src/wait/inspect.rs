@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     codec::{Codecs, DecodeError},
-    driver::Selection,
+    driver::{RecordKey, Selection},
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::Queue,
@@ -84,6 +84,15 @@ pub enum StepState {
 }
 
 impl StepInfo {
+    /// Returns the key of the waiter, if this kind of step has one.
+    pub(super) fn waiter_key(&self, job: JobId) -> Option<RecordKey> {
+        match &self.kind {
+            StepKind::Signal { key, .. } => Some(waiter_key(key, job, &self.name)),
+            StepKind::Call { .. } => Some(caller_key(job, &self.name)),
+            _ => None,
+        }
+    }
+
     fn new(
         codecs: &Codecs,
         name: String,
@@ -179,11 +188,7 @@ impl Queue {
             given: step.into(),
             allowed: "one that the job has stored",
         })?;
-        let waiters = Vec::from_iter(forgotten.iter().filter_map(|step| match &step.kind {
-            StepKind::Signal { key, .. } => Some(waiter_key(key, job, &step.name)),
-            StepKind::Call { .. } => Some(caller_key(job, &step.name)),
-            _ => None,
-        }));
+        let waiters = Vec::from_iter(forgotten.iter().filter_map(|step| step.waiter_key(job)));
         for waiter in store
             .get_all::<Waiter>(&waiters)
             .await?

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    family,
+    StepState, family,
     record::Waiter,
     signal::{Sent, deliver_late},
 };
@@ -57,12 +57,17 @@ pub(super) struct Timer {
     /// The kinds and ids of waiters that may not have been woken.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) waiters: Vec<(String, String)>,
+    /// Jobs that had a surplus copy, which may have been woken in their place.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) copied: Vec<JobId>,
 }
 
 impl Timer {
     pub(super) fn of(signal: Sent) -> Self {
-        let (signal, waiters) = (Some(signal), Vec::new());
-        Self { signal, waiters }
+        Self {
+            signal: Some(signal),
+            ..Self::default()
+        }
     }
 
     pub(super) fn new_key() -> RecordKey {
@@ -100,10 +105,27 @@ pub(super) async fn wake_later(queue: &Queue, sleepers: &[&Sleeper]) -> Result<(
     let timer = |sleepers: &[&Sleeper]| {
         let id = |one: &&Sleeper| (one.waiter.kind.to_owned(), one.waiter.id.clone());
         let waiters = Vec::from_iter(BTreeSet::from_iter(sleepers.iter().map(id)));
-        let signal = None;
-        Timer { signal, waiters }.write(Timer::new_key())
+        let timer = Timer {
+            waiters,
+            ..Timer::default()
+        };
+        timer.write(Timer::new_key())
     };
     let timers = Vec::from_iter(sleepers.chunks(CHUNK).map(timer));
+    queue.store("waits")?.write(timers).await.map(drop)
+}
+
+/// Lets a timer wake those of these jobs whose waits have ended. A copy has the id of its job, and a backend may have found it
+/// first.
+pub(super) async fn wake_copied(queue: &Queue, jobs: &[JobId]) -> Result<()> {
+    let timer = |jobs: &[JobId]| {
+        let timer = Timer {
+            copied: jobs.to_vec(),
+            ..Timer::default()
+        };
+        timer.write(Timer::new_key())
+    };
+    let timers = Vec::from_iter(jobs.chunks(CHUNK).map(timer));
     queue.store("waits")?.write(timers).await.map(drop)
 }
 
@@ -139,12 +161,17 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
     if let Some(sent) = timer.signal {
         deliver_late(queue, sent).await?;
     }
-    let keys = Vec::from_iter(
+    let mut keys = Vec::from_iter(
         timer
             .waiters
             .iter()
             .map(|(kind, id)| RecordKey::stored(kind, id)),
     );
+    for job in BTreeSet::from_iter(timer.copied) {
+        let steps = queue.steps(job).await?.into_iter();
+        let ended = steps.filter(|step| !matches!(step.state, StepState::Waiting));
+        keys.extend(ended.filter_map(|step| step.waiter_key(job)));
+    }
     let (mut states, mut is_done) = (BTreeMap::new(), true);
     for waiter in store.get_all::<Waiter>(&keys).await?.into_iter().flatten() {
         let state = match states.get(&waiter.job) {

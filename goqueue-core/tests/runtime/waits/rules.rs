@@ -3,7 +3,8 @@
 use std::time::SystemTime;
 
 use goqueue_core::{
-    BatchState, BulkHandler, JobStatus, Jobs, bulk,
+    BatchState, BulkHandler, JobStatus, Jobs, QueueName, bulk,
+    driver::{JobState, NewJob},
     wait::{StepKind, StepState},
 };
 use tokio::time::sleep;
@@ -346,4 +347,37 @@ async fn a_bulk_handler_is_refused() {
         stage.errors(),
         ["cannot wait in step `nap`: a bulk handler shares its call with other jobs"]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_is_woken_although_a_surplus_copy_has_its_id() {
+    let stage = Stage::new(async |run: Run| {
+        let value: Option<u8> = run.cx.wait_for("go", DAY).await?;
+        run.note(value.unwrap());
+        Ok(())
+    });
+    let mut flow = stage.queue.workflow("w");
+    flow.add("a", role("a"));
+    flow.enqueue().await.unwrap();
+    stage.after(Duration::ZERO).await;
+    let (inspect, name) = (
+        stage.queue.inspect().unwrap(),
+        QueueName::new("default").unwrap(),
+    );
+    let waiting = inspect.peek(&name, JobState::Scheduled, PageRequest::first(1));
+    let job = waiting.await.unwrap().items.remove(0);
+    let mut body: serde_json::Value = serde_json::from_slice(&job.body).unwrap();
+    body["member_of"]["copy"]["token"] = 7.into();
+    let other = stage.queue.enqueue(role("a")).delay(HOUR).into_new_job();
+    let copy = NewJob {
+        id: job.id,
+        body: body.to_string().into(),
+        ..other.unwrap()
+    };
+    stage.queue.driver().push(vec![copy]).await.unwrap();
+    stage.queue.signal("go", 1).await.unwrap();
+    for _ in 0..2 {
+        stage.after(Duration::from_secs(5)).await;
+    }
+    assert_eq!(stage.notes(), ["1"]);
 }
