@@ -10,8 +10,8 @@ use std::{
 use futures_util::future::try_join4;
 
 use super::{
-    cleanup::KEEP_CANCELLED, copies::Chosen, head::Head, ledger::Ledger, marks::Mark, pages::Page,
-    timers::DAY,
+    BatchState, cleanup::KEEP_CANCELLED, copies::Chosen, head::Head, ledger::Ledger, marks::Mark,
+    pages::Page, timers::DAY,
 };
 use crate::{
     error::Result,
@@ -125,6 +125,14 @@ impl Ledger {
         let unknown = iter::zip(added, &known).filter(|(_, known)| known.is_none());
         let unknown = Vec::from_iter(unknown.map(|(copy, _)| copy));
         let mut late = self.choose(keep, &unknown).await?.into_iter();
+        // The deletion of the batch may have listed its choices before these were stored, and they do not expire.
+        if !unknown.is_empty()
+            && head.state != BatchState::Running
+            && self.head().await?.is_none_or(|head| head.is_deleted)
+        {
+            let keys = Vec::from_iter(unknown.iter().map(|(copy, _)| self.copy_key(&copy.key)));
+            self.store()?.forget(&keys).await?;
+        }
         let (mut proposed, mut known) = (proposed.into_iter(), known.into_iter());
         let mut found = Vec::with_capacity(asks.len());
         for ask in asks {

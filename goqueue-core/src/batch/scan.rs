@@ -18,8 +18,13 @@ const CHUNK: usize = 500;
 pub(super) const LONG_SCAN: Duration = Duration::from_secs(8);
 /// The longest scan for which a caller waits.
 pub(super) const SHORT_SCAN: Duration = Duration::from_secs(2);
-/// In the order in which jobs move, so that few are missed.
-pub(super) const LIVE: [JobState; 3] = [JobState::Scheduled, JobState::Ready, JobState::Running];
+/// In the order in which jobs move, and back to the first, so that few are missed. A job may be seen more than once.
+pub(super) const LIVE: [JobState; 4] = [
+    JobState::Scheduled,
+    JobState::Ready,
+    JobState::Running,
+    JobState::Scheduled,
+];
 
 /// A job in a queue.
 pub(super) struct Found<'a> {

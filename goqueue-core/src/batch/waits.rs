@@ -114,7 +114,7 @@ impl Ledger {
             // Ready jobs only matter if they may be blocked, or an earlier release has not noted their waits.
             let has_holds = self.has_held_groups(head.queues.as_ref()).await?;
             let states = &LIVE[..if head.queues.is_none() || head.has_keys || has_holds {
-                3
+                LIVE.len()
             } else {
                 1
             }];

@@ -1,15 +1,15 @@
 //! Planned waits stop the clocks of a batch, and records go when they are no longer needed.
 
-use goqueue_conformance::wrap::Op;
+use goqueue_conformance::wrap::{Op, Wrapped};
 use goqueue_core::{
     BatchId,
     BatchState::*,
     JobError,
-    driver::{PageRequest, RecordKey},
+    driver::{PageRequest, QueueShare, RecordKey, ReserveRequest, Settlement, Verdict},
 };
 
 use super::*;
-use crate::rig::without_lookups;
+use crate::{rig::without_lookups, waits::costs::Distant};
 
 pub(super) async fn pass_days(app: &App, days: u32) {
     for _ in 0..days {
@@ -374,4 +374,59 @@ async fn a_wait_is_noted_after_an_outage_if_jobs_cannot_be_looked_up() {
         worker.build().unwrap().drain().await.unwrap();
     }
     assert_eq!(counts(batch.status().await), (Running, [0, 0, 0, 1]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocking_job_is_seen_although_it_is_snoozed_during_the_search() {
+    for millis in (0..200).step_by(5) {
+        let app = App::succeeding();
+        let job = |name| app.queue.enqueue(tag(name)).ordering_key("k");
+        job("first").await.unwrap();
+        let batch = app.queue.batch("b").enqueue_all([job("member")]);
+        let (batch, driver) = (batch.await.unwrap(), app.queue.driver());
+        app.test.advance(15 * DAY);
+        let share = QueueShare::new(QueueName::new("default").unwrap(), 1);
+        let first = driver.reserve(ReserveRequest::new(vec![share], 1, MINUTE));
+        let lease = first.await.unwrap().remove(0).lease;
+        let snooze = async {
+            tokio::time::sleep(Duration::from_millis(millis)).await;
+            let verdict = Verdict::Release { delay: DAY };
+            driver.settle(vec![Settlement { lease, verdict }]).await
+        };
+        let distant = Queue::new(Wrapped(Distant(Arc::clone(driver))));
+        let (drained, snoozed) =
+            tokio::join!(app.worker(&distant).build().unwrap().drain(), snooze);
+        drained.and(snoozed).unwrap();
+        assert_eq!(counts(batch.status().await).0, Running, "{millis}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_that_is_retried_while_its_batch_is_deleted_leaves_no_record() {
+    for millis in (0..200).step_by(5) {
+        let app = App::new(|name, cx| async move {
+            if name == "parent" {
+                cx.batch()?.enqueue(tag("a")).await?;
+            }
+            dies_once(name, cx).await
+        });
+        let batch = app.queue.batch("b").keep(SECOND);
+        batch.enqueue_all([tag("parent")]).await.unwrap();
+        app.drain().await;
+        app.test.advance(2 * MINUTE);
+        let (slow, faults) = app.faulty();
+        for op in [Op::State, Op::StateWrite] {
+            faults.slow(op, Duration::from_millis(10));
+        }
+        let retry = async {
+            tokio::time::sleep(Duration::from_millis(millis)).await;
+            app.retry_dead().await;
+        };
+        let (drained, ()) = tokio::join!(app.worker(&slow).build().unwrap().drain(), retry);
+        drained.unwrap();
+        pass_days(&app, 2).await;
+        let store = app.queue.state_store().unwrap();
+        let choices = store.list("batchcopy", PageRequest::first(9)).await;
+        assert_eq!(choices.unwrap().items, [], "{millis}");
+    }
 }

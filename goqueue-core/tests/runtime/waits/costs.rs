@@ -22,7 +22,7 @@ const OPS: [Op; 6] = [
 
 /// Delays the calls of [`Inspect`], which a [`FaultyDriver`] does not.
 #[derive(Debug)]
-pub(super) struct Distant(pub(super) Arc<dyn Driver>);
+pub(crate) struct Distant(pub(crate) Arc<dyn Driver>);
 
 impl Around for Distant {
     fn inner(&self) -> &Arc<dyn Driver> {

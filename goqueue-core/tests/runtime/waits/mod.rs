@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod children;
-mod costs;
+pub(crate) mod costs;
 mod rules;
 
 use std::{sync::Arc, time::Duration};
