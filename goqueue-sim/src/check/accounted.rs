@@ -120,6 +120,10 @@ impl Model<'_> {
     /// Returns why it is wrong that a job was dropped as a duplicate.
     fn is_false_duplicate(&self, life: &Life<'_>) -> Option<String> {
         let (time, holder) = life.duplicate()?;
+        // The creator was stopped before it could push the job again, and was not told of a success.
+        if life.place == Place::Member && self.accepted(life.batch?).is_none() {
+            return None;
+        }
         let holder = self
             .life_at(holder, time)
             .filter(|holder| holder.key != life.key)?;

@@ -196,7 +196,11 @@ fn wrong_counts(
         is_new && stop.1.is_some() && model.was_stopped(stop, op) == Some(true)
     };
     let may_start = lives().filter(|life| {
-        let is_live = life.offered.0 < op.to && model.alive_until(life) > op.from;
+        // No run shows for how long a job has stayed that was removed in the end.
+        let may_have_stayed =
+            model.may_be_removed(life) && model.gone(life).is_none_or(|gone| gone > op.from);
+        let is_live =
+            life.offered.0 < op.to && (model.alive_until(life) > op.from || may_have_stayed);
         is_live && !is_held(life) && !model.runs_during(life, op)
     });
     // Faults leave copies, and batches and schedules have jobs of their own.

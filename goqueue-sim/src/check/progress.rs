@@ -25,7 +25,7 @@ const LATEST_START: Duration = Duration::from_secs(60);
 /// The periods in which jobs have a reason to wait.
 struct Reasons<'a> {
     model: &'a Model<'a>,
-    /// Faults, jumps of the clock, restarts, moves, and deliveries without a run.
+    /// Faults, jumps of the clock, restarts, moves, deliveries without a run, and jobs that run alone.
     of_all: Vec<Period>,
     /// Those, and busy workers, pauses and limits.
     of_queue: [Vec<Period>; QUEUES.len()],
@@ -64,6 +64,9 @@ impl Model<'_> {
                 {
                     periods.push((self.calls_begin(line.at), line.at));
                 }
+                Event::Logged(ref text) if text.contains("running it alone") => {
+                    periods.push((line.at, self.next_report(line.at, text)));
+                }
                 Event::WorkerStopping => drop(stopping.insert(self.workers[&line.pid], line.at)),
                 Event::WorkerStarted { number } => {
                     periods.extend(stopping.remove(&number).map(|from| (from, line.at)));
@@ -78,6 +81,15 @@ impl Model<'_> {
                 .map(|op| (op.from, op.to)),
         );
         periods
+    }
+
+    /// Returns when a worker next reports the job that a warning names.
+    fn next_report(&self, time: Time, warning: &str) -> Time {
+        let mut later = self.history.lines.iter().filter(|line| line.at > time);
+        let report = later.find(
+            |line| matches!(line.event, Event::Settled { id, .. } if warning.contains(&id.to_string())),
+        );
+        report.map_or(self.end, |line| line.at)
     }
 
     /// Returns whether a job that is delivered again after a fault, to finish its batch, may have to wait at a time.
@@ -337,7 +349,11 @@ impl Reasons<'_> {
                 // The handler that creates it may have timed out.
                 vec![(life.offered.0, life.offered.1 + LATEST_START)]
             } else {
-                Vec::new()
+                // So may each call before the last one.
+                let offers = model.history.lines.iter().filter(|line| {
+                    line.event == Event::BatchOffered { batch } && line.at < life.offered.1
+                });
+                Vec::from_iter(offers.map(|line| (line.at, line.at + LATEST_START)))
             }
         };
         let is_queued = model

@@ -58,16 +58,15 @@ impl Model<'_> {
                 .filter(|(_, told)| *told == Told::Stored)
         });
         let at = accepted.map(|(at, _)| *at).min()?;
-        // A job that was running goes on if the new one is removed first.
+        // A job that was running goes on if the new one is gone first: it was removed, or had no reason to wait.
         let has_started = life
             .passes
             .iter()
             .any(|pass| pass.start < at + self.notice());
-        if has_started
-            && self
-                .rivals(life)
-                .any(|other| self.removals(other).next().is_some())
-        {
+        let may_go_first = |other: &Life<'_>| {
+            other.spec.order != life.spec.order || self.removals(other).next().is_some()
+        };
+        if has_started && self.rivals(life).any(may_go_first) {
             return None;
         }
         (at < life.until && self.is_calm((life.offered.0, at))).then(|| at + self.notice())

@@ -134,7 +134,14 @@ fn wrong_output(
         .collect();
     let Some(start) = output else {
         // A job that was skipped may run later, after a dead letter is requeued.
-        let has_run = model.may_have_succeeded(of).is_some_and(|end| end < now);
+        // Then the reader does not wait until its end is recorded.
+        let batch = model.first(of)?.batch;
+        let is_revived =
+            batch.is_some_and(|batch| model.members(batch).any(|one| model.may_be_revived(one)));
+        let lag = model.notice() * u32::from(is_revived);
+        let has_run = model
+            .may_have_succeeded(of)
+            .is_some_and(|end| end + lag < now);
         let is_sure = has_run && model.has_succeeded(of) && model.lives_of(of).count() == 1;
         return is_sure.then_some("it had succeeded with an output");
     };

@@ -208,7 +208,12 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
         };
         let mut report =
             |rule, text: String| found.add(rule, format!("wait {number} of {:?} {text}", life.key));
+        // Without lookups, a purge ends the call of a child that goes on.
+        let is_purged = |(time, result): &(Time, Waited)| {
+            *result == Waited::Cancelled && !model.can_remove(*time)
+        };
         if let WaitSpec::Call(child) = &life.spec.waits[number]
+            && !wait.returned.iter().any(is_purged)
             && let Some(start) = orphan_start(model, life, life.key.with(child.label))
         {
             report(
