@@ -324,11 +324,12 @@ impl Ledger {
             let stored = chunk.iter().filter_map(|at| jobs.remove(at)).collect();
             let mut pushed = self.push_stored(stored).await?.into_iter();
             let mark = |is_stored: bool| is_stored.then(|| pushed.next()).flatten();
+            // A payload is only deleted once the end of its job is recorded. So this mark only applies if the payload was lost.
             marks.extend(
                 is_stored
                     .into_iter()
                     .map(mark)
-                    .map(|mark| mark.unwrap_or(Mark::Released)),
+                    .map(|mark| mark.unwrap_or(Mark::Cancelled)),
             );
         }
         Ok(marks)

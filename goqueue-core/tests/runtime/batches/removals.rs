@@ -222,3 +222,19 @@ async fn a_member_adds_once_although_its_bulk_call_is_split() {
     assert_eq!(counts(batch.status().await), (Succeeded, [4, 0, 0, 0]));
     assert_eq!([app.count("1"), app.count("2")], [1, 1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_job_whose_payload_is_lost_counts_as_cancelled() {
+    let app = App::succeeding();
+    let mut flow = app.queue.workflow("w").on_end(tag("end"));
+    let first = flow.add("first", tag("first")).id();
+    flow.add("second", tag("second")).after(first);
+    let flow = flow.enqueue().await.unwrap();
+    // Three callbacks come before the jobs.
+    let key = goqueue_core::driver::RecordKey::new("batchjob", format!("{}/4", flow.id()));
+    let store = app.queue.state_store().unwrap();
+    store.forget(vec![key]).await.unwrap();
+    app.drain().await;
+    assert_eq!(app.notes(), "first end");
+    assert_eq!(counts(flow.status().await).1, [1, 0, 1, 0]);
+}
