@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     StepState, family,
-    record::Waiter,
+    record::{CALLER, Waiter, Waiters},
     signal::{Sent, deliver_late},
 };
 use crate::{
@@ -18,6 +18,7 @@ use crate::{
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::Queue,
+    step,
     store::{Pages, Write},
     system::random_uuid,
 };
@@ -168,9 +169,7 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
             .map(|(kind, id)| RecordKey::stored(kind, id)),
     );
     for job in BTreeSet::from_iter(timer.copied) {
-        let steps = queue.steps(job).await?.into_iter();
-        let ended = steps.filter(|step| !matches!(step.state, StepState::Waiting));
-        keys.extend(ended.filter_map(|step| step.waiter_key(job)));
+        keys.extend(ended_waits(queue, job).await?);
     }
     let (mut states, mut is_done) = (BTreeMap::new(), true);
     for waiter in store.get_all::<Waiter>(&keys).await?.into_iter().flatten() {
@@ -189,6 +188,24 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
         store.forget(&[key]).await?;
     }
     Ok(())
+}
+
+/// Returns the keys of the waiters for those waits of a job that have ended.
+async fn ended_waits(queue: &Queue, job: JobId) -> Result<BTreeSet<RecordKey>> {
+    let steps = queue.steps(job).await?.into_iter();
+    let ended = steps.filter(|step| !matches!(step.state, StepState::Waiting));
+    let mut keys = BTreeSet::from_iter(ended.filter_map(|step| step.waiter_key(job)));
+    // The list of steps is not stored again after an error. Calls can be found without it.
+    let (store, mut callers) = (
+        queue.store("waits")?,
+        Waiters::new(CALLER, format!("{job}/")),
+    );
+    while let Some(page) = callers.next(store).await? {
+        let endings = Vec::from_iter(page.iter().map(|caller| step::key(job, &caller.step)));
+        let found = page.iter().zip(store.read(&endings).await?);
+        keys.extend(found.filter_map(|(caller, ending)| ending.map(|_| caller.key())));
+    }
+    Ok(keys)
 }
 
 /// Returns the state that the job had. If that is not `Running`, its next run begins after now.
