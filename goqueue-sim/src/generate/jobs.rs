@@ -202,6 +202,12 @@ impl Generator {
         if self.is_real || first.spec.kind == Kind::Unknown {
             count = count.min(20);
         }
+        let holds = |answer: &Answer| matches!(answer, Answer::HoldLimit(_) | Answer::HoldGroup(_));
+        if first.spec.order.is_some() || first.spec.script.iter().any(holds) {
+            // Their waits add up, and the records of a batch last for ten years.
+            let most = 1_000 / planned_days(&first.spec).max(1);
+            count = count.min(most.clamp(2, 130) as u8);
+        }
         if self.is_real && first.spec.order.is_some() {
             // They would wait one after the other.
             first.spec.script.clear();
@@ -225,4 +231,20 @@ impl Generator {
         }
         jobs
     }
+}
+
+/// Returns for how many days the script and the waits of a job may delay its end, without those of its children.
+fn planned_days(job: &JobSpec) -> u64 {
+    let answers = job.script.iter().map(|answer| match answer {
+        Answer::RetryIn(span)
+        | Answer::Snooze(span)
+        | Answer::HoldLimit(span)
+        | Answer::HoldGroup(span) => span.0,
+        _ => job.retry_delay.0,
+    });
+    let waits = job.waits.iter().filter_map(|wait| match wait {
+        WaitSpec::Sleep(span) | WaitSpec::Signal(_, span) => Some(span.0),
+        WaitSpec::Call(_) => None,
+    });
+    answers.chain(waits).map(|time| time.as_secs()).sum::<u64>() / (24 * 3_600)
 }

@@ -185,6 +185,7 @@ impl World {
         if self.known.lock().busy_until == busy_until {
             self.audit().await;
             self.note(OBSERVER, Event::Jumped { to });
+            self.network.allow_jump(self.program.workers());
             advance(to - self.now()).await;
         }
         self.network.is_instant.store(false, Relaxed);

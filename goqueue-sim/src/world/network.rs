@@ -20,6 +20,8 @@ use crate::{
 
 /// The number of calls after which a run is ended, since something spins, and the further ones for each worker.
 const MOST_CALLS: (u64, u64) = (2_000_000, 60_000);
+/// The further ones for each worker and each jump of the clock.
+const CALLS_PER_JUMP: u64 = 200;
 /// A real call that takes longer counts as a fault.
 const SLOW: Duration = Duration::from_millis(700);
 
@@ -30,7 +32,7 @@ pub(super) struct Network {
     /// Lets calls take no time, so that none is in progress when the clock jumps.
     pub(super) is_instant: AtomicBool,
     calls: AtomicU64,
-    most_calls: u64,
+    most_calls: AtomicU64,
     pub(super) conflicts: AtomicU64,
     /// The keys of all records that were written.
     pub(super) written: Mutex<BTreeSet<(Site, RecordKey)>>,
@@ -43,7 +45,7 @@ impl Network {
             outages: Mutex::default(),
             is_instant: AtomicBool::new(false),
             calls: AtomicU64::new(0),
-            most_calls: MOST_CALLS.0 + MOST_CALLS.1 * workers as u64,
+            most_calls: AtomicU64::new(MOST_CALLS.0 + MOST_CALLS.1 * workers as u64),
             conflicts: AtomicU64::new(0),
             written: Mutex::default(),
         }
@@ -62,8 +64,14 @@ impl Network {
         (self.calls.load(Relaxed), self.conflicts.load(Relaxed))
     }
 
+    /// Allows the calls with which workers poll until the clock may jump again.
+    pub(super) fn allow_jump(&self, workers: usize) {
+        self.most_calls
+            .fetch_add(CALLS_PER_JUMP * workers as u64, Relaxed);
+    }
+
     pub(super) fn is_spent(&self) -> bool {
-        self.calls.load(Relaxed) > self.most_calls
+        self.calls.load(Relaxed) > self.most_calls.load(Relaxed)
     }
 }
 
