@@ -76,6 +76,14 @@ impl State {
         own.chain(self.stored(queue, key))
             .max_by_key(GroupHold::end)
     }
+
+    /// Forgets holds that are over. A record keeps those while another group is held.
+    fn expire(&mut self, queue: &QueueName, now: u64) {
+        self.own.retain(|_, (hold, _)| hold.end() > now);
+        if let Some((_, holds)) = self.read.get_mut(queue) {
+            holds.expire(now);
+        }
+    }
 }
 
 impl HeldGroups {
@@ -101,10 +109,7 @@ impl HeldGroups {
             let (store, clock) = (shared.queue.store("groups")?, self.clock.lock().await);
             let now = clock.read(store, CLOCK_AGE).await?.earliest();
             if now >= until {
-                // The record keeps it while another group is held.
-                if let Some((_, holds)) = self.state.lock().read.get_mut(queue) {
-                    holds.expire(now);
-                }
+                self.state.lock().expire(queue, now);
                 return Ok(Ok(()));
             }
             left = left.min(Duration::from_millis(until - now));

@@ -2,11 +2,18 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use goqueue_conformance::wrap::{FaultControl, Faults, FaultyDriver, Op};
 use goqueue_core::{
-    Handler, Job, JobContext, JobId, JobResult, Queue, QueueName, Worker, WorkerBuilder,
+    Handler, Job, JobContext, JobError, JobId, JobResult, Queue, QueueName, Worker, WorkerBuilder,
     driver::{PageRequest, QueueShare, ReserveRequest},
     limit::Limit,
 };
@@ -296,4 +303,41 @@ async fn a_suspect_obeys_a_hold_that_begins_while_it_waits() {
         };
         worker.run_until(checks).await.unwrap();
     }
+}
+
+/// Holds its group in its first run.
+#[derive(Serialize, Deserialize)]
+struct Throttled;
+
+impl Job for Throttled {
+    const NAME: &'static str = "throttled";
+}
+
+impl Handler for Throttled {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        if !cx.state::<Arc<AtomicBool>>()?.swap(true, Relaxed) {
+            cx.hold_group(SECOND / 10).await?;
+            return Err(JobError::snooze(SECOND / 10));
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_suspect_runs_as_soon_as_the_hold_of_its_own_worker_is_over() {
+    let driver = FaultyDriver::new(Arc::new(MemoryDriver::new()));
+    driver.faults().slow(Op::Settle, SECOND / 100);
+    let queue = Queue::new(driver);
+    queue.enqueue(Throttled).group("g").await.unwrap();
+    lose_all(&queue, 2).await;
+    let worker = worker(&queue).register::<Throttled>();
+    let worker = worker.state(Arc::new(AtomicBool::new(false)));
+    let worker = worker.build().unwrap();
+    let handle = worker.handle();
+    let check = async {
+        // Before the worker reads the holds again.
+        sleep(SECOND / 2).await;
+        assert_eq!(handle.stats().succeeded, 1);
+    };
+    worker.run_until(check).await.unwrap();
 }
