@@ -103,7 +103,7 @@ impl BatchStart {
     }
 
     /// Runs as the job of `context`.
-    pub(super) async fn run(self, ledger: &Ledger, context: &JobContext) -> Result<Decision> {
+    pub(super) async fn run(mut self, ledger: &Ledger, context: &JobContext) -> Result<Decision> {
         // The ordering key alone would only order the unpacking.
         let key = context.envelope().ordering_key.as_ref();
         let turn = key.filter(|key| key.starts_with(IN_TURN));
@@ -115,6 +115,8 @@ impl BatchStart {
         {
             return Ok(Decision::released_for(TURN_PAUSE));
         }
+        // If it fails, the batch waits for this job as for its members.
+        (self.definition.head).note_job(&context.running().lease().queue, false);
         let id = self.unpack(ledger).await?;
         if let Some(turn) = turn {
             // It outlasts the schedule otherwise.

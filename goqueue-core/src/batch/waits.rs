@@ -110,7 +110,8 @@ impl Ledger {
                 None => unseen.push((job.envelope.queue, job.delay)),
             }
         }
-        if head.initial + head.added > 0 && !head.is_final() {
+        // Until the seal, the batch may wait for the job that unpacks it.
+        if (head.initial + head.added > 0 || !head.is_sealed) && !head.is_final() {
             // Ready jobs only matter if they may be blocked, or an earlier release has not noted their waits.
             let has_holds = self.has_held_groups(head.queues.as_ref()).await?;
             let states = &LIVE[..if head.queues.is_none() || head.has_keys || has_holds {

@@ -1,6 +1,6 @@
 //! Planned waits stop the clocks of a batch, and records go when they are no longer needed.
 
-use goqueue_conformance::wrap::{Op, Wrapped};
+use goqueue_conformance::wrap::{Faults, Op, Wrapped};
 use goqueue_core::{
     BatchId,
     BatchState::*,
@@ -97,6 +97,35 @@ async fn a_pause_stops_the_deadline() {
             "{days}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_of_the_job_that_unpacks_a_batch_stops_the_deadline() {
+    let mut half_made = 0;
+    for (members, point) in (0..2).flat_map(|members| (0..24).map(move |point| (members, point))) {
+        let app = App::succeeding();
+        let job = |name| app.queue.enqueue(tag(name)).queue("idle");
+        let batch = app.queue.batch("b").on_success(job("done"));
+        let start = batch.into_job((0..members).map(|_| job("a"))).unwrap();
+        let batch = app.queue.batch_by_id(start.id());
+        app.queue.enqueue(start).queue("default").await.unwrap();
+        let (queue, faults) = app.faulty();
+        for op in [Op::Push, Op::State, Op::StateWrite] {
+            faults.slow(op, Duration::from_millis(10));
+        }
+        let worker = tokio::spawn(app.worker(&queue).build().unwrap().run());
+        tokio::time::sleep(Duration::from_millis(5) * point).await;
+        faults.cut().await;
+        worker.abort();
+        if batch.status().await.is_ok_and(|now| now.is_incomplete) {
+            half_made += 1;
+            app.queue.pause("default").await.unwrap();
+            pass_days(&app, 20).await;
+            let state = batch.status().await.unwrap().state;
+            assert_eq!(state, Running, "{members} members, point {point}");
+        }
+    }
+    assert!(half_made >= 2, "{half_made}");
 }
 
 #[tokio::test(start_paused = true)]
