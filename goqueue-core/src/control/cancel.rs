@@ -128,7 +128,7 @@ pub(crate) async fn cancel_running(queue: &Queue, name: &QueueName, id: JobId) -
         tracing::debug!(%error, queue = %name, "failed to remove former cancellations");
     }
     if is_added {
-        family::cancel_children(queue, id).await;
+        family::stop_children(queue, id).await;
         return Ok(());
     }
     Err(Error::InvalidSetting {

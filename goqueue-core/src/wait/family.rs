@@ -52,6 +52,15 @@ pub(crate) fn cancel_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()>
     })
 }
 
+/// Cancels the children of a job that may run once more. Its waiters stay until it ends, since it would enqueue a child again
+/// that has none.
+pub(crate) fn stop_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let cancel = |caller: Waiter| async move { cancel_child(queue, &caller).await };
+        log(for_callers(queue, format!("{parent}/"), cancel).await);
+    })
+}
+
 /// Awaits the purge of a queue, and passes the ends of its jobs on.
 pub(crate) async fn purge(
     queue: &Queue,
@@ -115,6 +124,11 @@ async fn for_callers<F: Future<Output = Result<()>>>(
 
 /// Deletes the waiter of a job that no longer waits, and cancels its child unless that has ended.
 pub(super) async fn abandon(queue: &Queue, waiter: &Waiter) -> Result<()> {
+    cancel_child(queue, waiter).await?;
+    queue.store("waits")?.forget(&[waiter.key()]).await
+}
+
+async fn cancel_child(queue: &Queue, waiter: &Waiter) -> Result<()> {
     let store = queue.store("waits")?;
     if let Some(child) = &waiter.child
         && store
@@ -124,7 +138,7 @@ pub(super) async fn abandon(queue: &Queue, waiter: &Waiter) -> Result<()> {
     {
         queue.job(child.queue.as_str(), child.id).cancel().await?;
     }
-    store.forget(&[waiter.key()]).await
+    Ok(())
 }
 
 async fn end(queue: &Queue, caller: &Waiter, child: &Child, failure: Failure) -> Result<()> {

@@ -95,6 +95,26 @@ async fn a_review_finds_a_child_that_was_removed_unseen() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_parent_that_runs_after_its_cancellation_enqueues_no_second_child() {
+    let mut stage = Stage::new(async |run: Run| {
+        run.note("run");
+        if run.notes.lock().len() == 2 {
+            let own = run.cx.queue_handle().job("default", run.cx.id());
+            own.cancel().await?;
+        }
+        family(run).await
+    });
+    stage.queue = without_lookups(Arc::clone(stage.queue.driver()));
+    tokio::spawn(stage.worker().build().unwrap().run());
+    stage.queue.enqueue(role("child")).await.unwrap();
+    pass(10).await;
+    assert_eq!(stage.notes(), ["run", "run"]);
+    let idle = stage.queue.inspect().unwrap().stats(&queue("idle")).await;
+    assert_eq!(idle.unwrap().ready, 1);
+    assert!(!stage.records().await.contains(&"caller"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_purge_ends_a_call_that_began_while_it_lasted() {
     goqueue_core::system::simulate(1, std::time::SystemTime::now());
     let mut stage = Stage::new(family);
