@@ -85,7 +85,8 @@ impl Model<'_> {
 
     /// Returns when a worker next reports the job that a warning names.
     fn next_report(&self, time: Time, warning: &str) -> Time {
-        let mut later = self.history.lines.iter().filter(|line| line.at > time);
+        let lines = &self.history.lines;
+        let mut later = lines[lines.partition_point(|line| line.at <= time)..].iter();
         let report = later.find(
             |line| matches!(line.event, Event::Settled { id, .. } if warning.contains(&id.to_string())),
         );
@@ -306,8 +307,18 @@ impl Reasons<'_> {
                 );
                 return found.add("starts late", text);
             }
+            // A delay starts when it is stored. A call that hangs may do that just before its worker is killed.
+            let killed = self
+                .model
+                .kills
+                .get(&pass.pid)
+                .filter(|_| pass.settled.is_none());
+            let hung = killed.map_or(Time::ZERO, |kill| {
+                kill.saturating_sub(pass.end).min(RECOVERY)
+            });
             due = life
                 .due_after(pass)
+                .saturating_add(hung)
                 .min(self.model.woken_at(life, pass).unwrap_or(Time::MAX))
                 .max(if self.model.may_have_copies(life) {
                     due

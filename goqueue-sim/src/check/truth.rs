@@ -6,6 +6,7 @@ use goqueue::{BatchState, JobOutcome, JobStatus};
 
 use super::{
     Found, at,
+    fates::TICK,
     model::{Batch, Life, Model, Op, Pass, Place},
 };
 use crate::{
@@ -99,7 +100,8 @@ fn wrong_status(model: &Model<'_>, key: Key, op: &Op, status: &JobStatus) -> Opt
         JobStatus::Done => None,
         _ if kept.is_some_and(|(keep, run)| {
             run.over() < op.from
-                && op.to < run.end + keep.0
+                // A move rounds the time that is left to milliseconds.
+                && op.to + TICK < run.end + keep.0
                 && model.is_calm((life.offered.0, op.to))
         }) =>
         {

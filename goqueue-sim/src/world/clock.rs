@@ -14,7 +14,7 @@ use tokio::time::{advance, sleep};
 use super::{OBSERVER, Site, World, fleet::SCHEDULE};
 use crate::{
     check,
-    history::{Call, Event, Line, Time},
+    history::{Call, Event, Time},
     program::{Overlap, QUEUES, ScheduleSpec},
 };
 
@@ -50,6 +50,30 @@ pub(super) fn busy_after(at: Time, event: &Event) -> Time {
         | Event::Schedule(super::schedules::Event::Tick { .. })
         | Event::Logged(_) => Time::ZERO,
         _ => at + noticed,
+    }
+}
+
+/// What the clock needs of the history, which may be too long to read before each jump.
+#[derive(Default)]
+pub(super) struct Marks {
+    /// When the pauses of queues and the holds of limits end.
+    ends_of_holds: Vec<Time>,
+    /// The number of deliveries that workers have reported, and the time of the last one.
+    reports: usize,
+    last_report: Option<Time>,
+}
+
+impl Marks {
+    pub(super) fn note(&mut self, at: Time, event: &Event) {
+        match event {
+            Event::Asked(Call::Pause(_, time) | Call::HoldLimit(time)) => {
+                self.ends_of_holds.push(at + *time);
+            }
+            Event::Settled { outcome, .. } if *outcome != JobOutcome::Released => {
+                (self.reports, self.last_report) = (self.reports + 1, Some(at));
+            }
+            _ => {}
+        }
     }
 }
 
@@ -126,21 +150,13 @@ impl World {
         }
         let (now, mut waits) = (self.now(), Vec::new());
         let rate = self.program.setup.limit().and_then(|limit| limit.rate);
-        let mut rate_is_free = None;
-        for line in &self.known.lock().lines {
-            match (&line.event, rate) {
-                (Event::Asked(Call::Pause(_, time) | Call::HoldLimit(time)), _) => {
-                    waits.push((line.at + *time).saturating_sub(now));
-                }
-                (Event::Settled { outcome, .. }, Some(rate))
-                    if *outcome != JobOutcome::Released =>
-                {
-                    rate_is_free = Some(line.at + rate.window.0 * 2);
-                }
-                _ => {}
-            }
+        {
+            let marks = &self.known.lock().marks;
+            let rate_is_free =
+                (marks.last_report.zip(rate)).map(|(at, rate)| at + rate.window.0 * 2);
+            let ends = marks.ends_of_holds.iter().chain(&rate_is_free);
+            waits.extend(ends.map(|time| time.saturating_sub(now)));
         }
-        waits.extend(rate_is_free.map(|time| time.saturating_sub(now)));
         for site in self.sites.values().filter_map(|driver| driver.inspect()) {
             for name in QUEUES.iter().flat_map(QueueName::new) {
                 let page = site
@@ -271,8 +287,7 @@ impl World {
 
     /// Returns how many deliveries workers have reported.
     fn reported(&self) -> usize {
-        let is_report = |line: &&Line| matches!(line.event, Event::Settled { outcome, .. } if outcome != JobOutcome::Released);
-        self.known.lock().lines.iter().filter(is_report).count()
+        self.known.lock().marks.reports
     }
 
     async fn run_empty(self: &Arc<Self>) {

@@ -104,6 +104,7 @@ struct Known {
     lines: Vec<Line>,
     /// The time until which the clock must not jump.
     busy_until: Time,
+    marks: clock::Marks,
     jobs: BTreeMap<Key, JobId>,
     keys: BTreeMap<JobId, Key>,
     batches: BTreeMap<Key, BatchId>,
@@ -267,6 +268,7 @@ impl World {
         if let Event::Identified { job, id } | Event::Started { job, id } = event {
             known.keys.insert(id, job);
         }
+        known.marks.note(at, &event);
         known.lines.push(Line { at, pid, event });
         at
     }

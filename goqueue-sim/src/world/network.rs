@@ -66,8 +66,11 @@ impl Network {
 
     /// Allows the calls with which workers poll until the clock may jump again.
     pub(super) fn allow_jump(&self, workers: usize) {
-        self.most_calls
-            .fetch_add(CALLS_PER_JUMP * workers as u64, Relaxed);
+        // Calls that were made beyond the limit hang for good, so the run cannot go on.
+        if !self.is_spent() {
+            self.most_calls
+                .fetch_add(CALLS_PER_JUMP * workers as u64, Relaxed);
+        }
     }
 
     pub(super) fn is_spent(&self) -> bool {
