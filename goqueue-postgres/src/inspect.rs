@@ -90,7 +90,11 @@ impl Inspect for PostgresDriver {
     }
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
-        let find = || rare(sql!("job")).bind(queue.as_str()).bind(id.to_string());
+        let find = || {
+            sqlx::query(sql!("job"))
+                .bind(queue.as_str())
+                .bind(id.to_string())
+        };
         let rows = self.connections().rows("look up a job", find).await?;
         let state = |row| column::<String>(row, "state")?.parse();
         rows.first().map(|row| job(row, state(row)?)).transpose()
@@ -112,7 +116,7 @@ impl Inspect for PostgresDriver {
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
         let remove = || {
-            let remove = rare(sql!("remove_job")).bind(queue.as_str());
+            let remove = sqlx::query(sql!("remove_job")).bind(queue.as_str());
             remove.bind(id.to_string())
         };
         let rows = self.connections().rows("remove a job", remove).await?;

@@ -152,7 +152,7 @@ impl StateStore for PostgresDriver {
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>> {
         let list = || {
             let after = page.after.clone().unwrap_or_default();
-            rare(sql!("list_records"))
+            sqlx::query(sql!("list_records"))
                 .bind(kind)
                 .bind(after)
                 .bind(limit(&page))
