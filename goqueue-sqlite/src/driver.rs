@@ -1,9 +1,4 @@
-use std::{
-    fmt,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{fmt, path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use goqueue_core::{
@@ -22,7 +17,9 @@ use crate::{
     config::{self, SqliteConfig},
     diagnose::library,
     error::{during, failed},
-    file, maintain, migrate, push, settle,
+    maintain, migrate, push,
+    reader::Reader,
+    settle,
     writer::Writer,
 };
 
@@ -71,7 +68,8 @@ pub const CAPABILITIES: Capabilities = Capabilities {
 pub struct SqliteDriver(Arc<Inner>);
 
 struct Inner {
-    path: PathBuf,
+    /// Closed before the writer, since only the last connection moves the write-ahead log into the file.
+    reader: Arc<Reader>,
     writer: Writer,
     dispatcher: Arc<Dispatcher>,
     retention: Duration,
@@ -98,7 +96,7 @@ impl SqliteDriver {
         let dispatcher = Arc::new(Dispatcher::new());
         let writer = Writer::start(connection, Arc::clone(&dispatcher), settings.poll_interval);
         Ok(Self(Arc::new(Inner {
-            path,
+            reader: Arc::new(Reader::new(path)),
             writer: writer.map_err(|error| failed("connect", false, error.into()))?,
             dispatcher,
             retention: config.dead_letter.retention,
@@ -108,7 +106,7 @@ impl SqliteDriver {
     /// Returns the absolute path of the file.
     #[must_use]
     pub fn path(&self) -> &Path {
-        &self.0.path
+        self.0.reader.path()
     }
 
     pub(crate) fn writer(&self) -> &Writer {
@@ -122,8 +120,8 @@ impl SqliteDriver {
         query: impl FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T> {
         self.0.writer.check_open()?;
-        let path = self.0.path.clone();
-        let answer = blocking(move || query(&file::open_to_read(&path)?)).await?;
+        let reader = Arc::clone(&self.0.reader);
+        let answer = blocking(move || reader.read(query)).await?;
         answer.map_err(|error| during(operation, Arc::new(error)))
     }
 }
@@ -218,6 +216,7 @@ impl Driver for SqliteDriver {
     }
 
     async fn close(&self) -> Result<()> {
+        self.0.reader.close();
         self.writer().close().await;
         self.0.dispatcher.wake_all();
         Ok(())
@@ -227,7 +226,7 @@ impl Driver for SqliteDriver {
 impl fmt::Debug for SqliteDriver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SqliteDriver")
-            .field("path", &self.0.path)
+            .field("path", &self.path())
             .finish_non_exhaustive()
     }
 }

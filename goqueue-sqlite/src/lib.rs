@@ -41,6 +41,7 @@ mod maintain;
 mod migrate;
 mod peek;
 mod push;
+mod reader;
 mod routing;
 mod settle;
 mod state;

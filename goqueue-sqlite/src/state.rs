@@ -94,7 +94,7 @@ impl StateStore for SqliteDriver {
     ) -> Result<Page<(String, Record)>> {
         let list = move |connection: &Connection| {
             let (after, limit) = (request.after.unwrap_or_default(), request.limit);
-            let mut records = connection.prepare(sql!("records"))?;
+            let mut records = connection.prepare_cached(sql!("records"))?;
             let records = records.query_map(params![kind, after, limit as i64], |row| {
                 let id: String = row.get("id")?;
                 Ok(((id.clone(), record(row)?), id))

@@ -6,7 +6,7 @@ use std::{env, fs, time::Duration};
 
 use crate::support::{Folder, HANG, queue_on, waiting_for_locks};
 use goqueue_core::{
-    Config, Error, Handler, Job, JobContext, JobResult, Queue, Worker,
+    Config, Error, Handler, Job, JobContext, JobResult, Queue, QueueName, Worker,
     driver::{Driver, FindingStatus, check_exists, diagnose, migrate},
 };
 use goqueue_sqlite::{
@@ -190,10 +190,25 @@ async fn a_deleted_or_replaced_file_is_noticed() {
 }
 
 #[tokio::test]
+async fn a_read_sees_later_commits_and_no_deleted_file() {
+    let folder = Folder::new();
+    let queue = folder.queue().await;
+    let name = QueueName::new(Noop::QUEUE).unwrap();
+    let ready = async || Ok::<_, Error>(queue.inspect()?.stats(&name).await?.ready);
+    assert_eq!(ready().await.unwrap(), 0);
+    queue.enqueue(Noop).await.unwrap();
+    assert_eq!(ready().await.unwrap(), 1);
+    fs::remove_file(folder.file()).unwrap();
+    ready().await.unwrap_err();
+}
+
+#[tokio::test]
 async fn a_copy_has_the_jobs_of_the_original() {
     let folder = Folder::new();
     let queue = folder.queue().await;
-    queue.enqueue(Noop).await.unwrap();
+    let id = queue.enqueue(Noop).await.unwrap().id();
+    // Leaves a connection that reads.
+    queue.job(Noop::QUEUE, id).status().await.unwrap();
     queue.close().await.unwrap();
     let copy = Folder::new();
     fs::copy(folder.file(), copy.file()).unwrap();
