@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, iter, time::Duration};
 
-use futures_util::future::{join, try_join};
+use futures_util::future::{BoxFuture, join, try_join};
 
 use super::{
     BatchEnd, BatchState,
@@ -154,12 +154,15 @@ impl Ledger {
         Ok(head)
     }
 
-    async fn change_and_push(&self, change: Change<'_>) -> Result<Option<Head>> {
-        let token = random_number();
-        match self.decide(token, change).await? {
-            Some(decided) => self.push_released(token, decided).await,
-            None => Ok(None),
-        }
+    /// Boxed like [`push`](Self::push).
+    fn change_and_push<'a>(&'a self, change: Change<'a>) -> BoxFuture<'a, Result<Option<Head>>> {
+        Box::pin(async move {
+            let token = random_number();
+            match self.decide(token, change).await? {
+                Some(decided) => self.push_released(token, decided).await,
+                None => Ok(None),
+            }
+        })
     }
 
     /// Pushes what the caller with this token has released, and what that releases in turn.

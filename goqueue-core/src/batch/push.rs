@@ -60,7 +60,13 @@ struct Holders {
 
 impl Ledger {
     /// Stores jobs of this batch in order. After an error, any of them may be stored.
-    pub(super) async fn push(&self, jobs: Vec<Prepared>) -> Result<Vec<Enqueued>> {
+    ///
+    /// Boxed, since the compiler copies an `async fn` into each part of the program that awaits it.
+    pub(super) fn push(&self, jobs: Vec<Prepared>) -> BoxFuture<'_, Result<Vec<Enqueued>>> {
+        Box::pin(self.push_and_judge(jobs))
+    }
+
+    async fn push_and_judge(&self, jobs: Vec<Prepared>) -> Result<Vec<Enqueued>> {
         let wait = jobs.iter().map(|one| one.job.delay).max();
         self.plan(wait.unwrap_or_default(), |head| head.note_jobs(&jobs))
             .await?;
