@@ -18,7 +18,8 @@ use crate::{
     },
     driver::{DeadLetterInfo, Inspect, RecordKey, Selection},
     error::{Error, Result},
-    job::{JobId, QueueName},
+    job::{Envelope, JobId, QueueName},
+    outcome::dead::{note_letters, unnoted},
     queue::Queue,
     store::{Pages, Store, Versioned, Write, newer_format},
 };
@@ -59,6 +60,9 @@ pub(crate) async fn requeue(
             which = without_cancelled_batches(queue, &letters, which).await?;
         }
         lift_cancellations(store, &letters, &which).await?;
+        if letters.can_look_up {
+            note_outcomes(queue, store, &letters, &which).await?;
+        }
     }
     inspect.requeue_dead(name, which).await
 }
@@ -138,6 +142,32 @@ async fn lift_cancellations(
         Ok(())
     };
     store.edit(key, change).await
+}
+
+/// Makes sure that no delivery of a requeued job keeps to its former outcome.
+async fn note_outcomes(
+    queue: &Queue,
+    store: Store<'_>,
+    dead: &DeadLetters<'_>,
+    which: &Selection,
+) -> Result<()> {
+    let mut which = which.clone();
+    if let Selection::Ids(selected) = &mut which {
+        // Mostly none is left, which saves the lookup of each letter.
+        for chunk in std::mem::take(selected).chunks(CHUNK) {
+            selected.extend(unnoted(store, chunk).await?);
+        }
+    }
+    let mut tracked = Vec::new();
+    let add = |letter: DeadLetterInfo| {
+        let job = Envelope::decode(&letter.body).ok();
+        tracked.extend(job.and_then(|job| Some((letter.id, job.tracked_for?))));
+    };
+    dead.visit(&which, add).await?;
+    for chunk in tracked.chunks(CHUNK) {
+        note_letters(queue, chunk).await?;
+    }
+    Ok(())
 }
 
 /// The dead letters of one queue.

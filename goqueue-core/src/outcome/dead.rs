@@ -1,7 +1,7 @@
 //! Notes in the outcome of a dead job that it has left its queue.
 //!
 //! Until then, a later delivery keeps to that outcome. Afterwards every delivery comes from a retry of the dead letter, and runs
-//! even if the ones before it were lost.
+//! even if the ones before it were lost. The worker notes it, and so does a retry, in case that worker was lost just before.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::{
     error::Result,
     job::JobId,
     queue::Queue,
-    store::{Versioned, Write},
+    store::{Store, Versioned, Write},
     telemetry::JobOutcome,
     worker::{Run, Shared, hooks::AtEnd},
 };
@@ -36,6 +36,28 @@ impl AtEnd for Outcomes {
             });
         }
     }
+}
+
+/// Returns those of these jobs whose outcome is that of a dead job, and lacks the note.
+pub(crate) async fn unnoted(store: Store<'_>, jobs: &[JobId]) -> Result<Vec<JobId>> {
+    let keys = Vec::from_iter(jobs.iter().copied().map(outcome_key));
+    let records = store.read(&keys).await?;
+    let is_unnoted = |at: &usize| {
+        let decode = |stored| Versioned::<JobRecord>::decode(&keys[*at], stored).ok();
+        let outcome =
+            (records[*at].as_ref().and_then(decode)).and_then(|found| found.value.outcome);
+        matches!(outcome, Some(Outcome::Dead { attempt, .. }) if attempt < u32::MAX)
+    };
+    Ok((0..jobs.len())
+        .filter(is_unnoted)
+        .map(|at| jobs[at])
+        .collect())
+}
+
+/// Adds the note for dead letters, each with the time for which its outcome is kept.
+pub(crate) async fn note_letters(queue: &Queue, letters: &[(JobId, Duration)]) -> Result<()> {
+    let any_delivery = |&(id, keep): &(JobId, Duration)| (id, u32::MAX - 1, keep);
+    note(queue, letters.iter().map(any_delivery).collect()).await
 }
 
 async fn note(queue: &Queue, mut jobs: Vec<Dead>) -> Result<()> {

@@ -1,7 +1,7 @@
 //! The status, progress and result of tracked jobs. The public types are exported by [`state`](crate::state).
 
 mod context;
-mod dead;
+pub(crate) mod dead;
 mod details;
 mod job_ref;
 pub(crate) mod read_ahead;

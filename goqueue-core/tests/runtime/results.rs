@@ -92,3 +92,51 @@ async fn a_retried_dead_letter_runs_although_its_first_delivery_is_lost() {
         assert_eq!(rig.queue.driver().reserve(lost).await.unwrap().len(), 1);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_retried_dead_letter_runs_although_the_workers_before_and_after_the_retry_are_lost() {
+    use goqueue_core::{
+        QueueName,
+        driver::{
+            QueueShare, Record, RecordKey, RecordWrite, ReserveRequest, Selection, WriteCondition,
+        },
+    };
+    for is_by_id in [false, true] {
+        let (rig, second) = (Rig::new(), Duration::from_secs(1));
+        let job = rig.queue.enqueue(Task("slow".into(), 9)).tracked(HOUR);
+        let id = job.timeout(second).max_attempts(1).await.unwrap().id();
+        let worker = rig.start(|worker| worker);
+        pass(15).await;
+        worker.shutdown();
+        worker.ended().await;
+        // The outcome as it was when the job left its queue.
+        let (store, key) = (
+            rig.queue.state_store().unwrap(),
+            RecordKey::new("job", id.to_string()),
+        );
+        let stored = store
+            .read(vec![key.clone()])
+            .await
+            .unwrap()
+            .remove(0)
+            .unwrap();
+        let noted = str::from_utf8(&stored.value).unwrap();
+        assert!(noted.contains("4294967295"), "{noted}");
+        let record = Some(Record::new(noted.replace("4294967295", "1")));
+        let write = RecordWrite::new(key, WriteCondition::Always, record);
+        store.write(vec![write]).await.unwrap();
+
+        let name = QueueName::new("default").unwrap();
+        let which = match is_by_id {
+            true => Selection::Ids(vec![id]),
+            false => Selection::All,
+        };
+        let inspect = rig.queue.inspect().unwrap();
+        inspect.requeue_dead(&name, which).await.unwrap();
+        let lost = ReserveRequest::new(vec![QueueShare::new(name, 1)], 1, second);
+        assert_eq!(rig.queue.driver().reserve(lost).await.unwrap().len(), 1);
+        let _worker = rig.start(|worker| worker);
+        pass(15).await;
+        assert_eq!(rig.runs("slow"), 2, "{is_by_id}");
+    }
+}
