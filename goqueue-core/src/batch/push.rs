@@ -51,11 +51,20 @@ enum Next {
 struct Holders {
     heads: BTreeMap<BatchId, Option<Head>>,
     vain_lookups: usize,
-    /// Those that were in no queue. If one still has its key, that is due to `unique_for`.
-    gone: BTreeSet<JobId>,
+    /// How often jobs were pushed again.
+    round: u32,
+    /// Those that were in no queue, and in which round. If one has its key in a later round, that is due to `unique_for`.
+    gone: BTreeMap<JobId, u32>,
     removed: BTreeMap<BatchId, Vec<(Role, Mark)>>,
     /// They let a worker record those removals if this process is lost.
     timers: Vec<Announced>,
+}
+
+impl Holders {
+    /// Notes that a holder is in no queue. Returns whether no push has followed since that was first seen.
+    fn has_just_gone(&mut self, holder: JobId) -> bool {
+        *self.gone.entry(holder).or_insert(self.round) == self.round
+    }
 }
 
 impl Ledger {
@@ -113,7 +122,7 @@ impl Ledger {
                 (results[one.at], one.holder) = (pushed, pushed.id());
             }
             again.retain(|one| one.holder != one.job.id);
-            duplicates = again;
+            (duplicates, holders.round) = (again, holders.round + 1);
             for (batch, ends) in std::mem::take(&mut holders.removed) {
                 self.other(batch).record_removed(ends).await?;
             }
@@ -143,7 +152,7 @@ impl Ledger {
         if looks_up {
             holders.vain_lookups += 1;
             let Some(info) = self.look_up(&one.job.queue, one.holder).await? else {
-                let is_new = !is_member && holders.gone.insert(one.holder);
+                let is_new = !is_member && holders.has_just_gone(one.holder);
                 return Ok(if is_new {
                     Next::Push
                 } else {
@@ -202,7 +211,7 @@ impl Ledger {
         Ok(match removal {
             _ if mark == Mark::Succeeded => Next::StayDuplicate,
             Removal::Running if is_cancelled => Next::PushLater,
-            Removal::Missing if holders.gone.insert(one.holder) => Next::Push,
+            Removal::Missing if holders.has_just_gone(one.holder) => Next::Push,
             Removal::Missing if is_cancelled => Next::PushWithoutKey,
             _ => Next::StayDuplicate,
         })

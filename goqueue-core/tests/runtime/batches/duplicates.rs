@@ -128,3 +128,18 @@ async fn a_batch_ends_if_the_creator_that_takes_over_its_row_is_killed_at_any_po
         assert_ne!(state, Running, "{point}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_of_several_rows_takes_over_the_key_of_a_cancelled_member() {
+    let app = App::succeeding();
+    let row = |name| app.queue.enqueue(tag(name)).unique_key("k");
+    let old = app.queue.batch("b").enqueue_all([row("old").delay(DAY)]);
+    let old = old.await.unwrap().id();
+    // It cannot remove the member, as if it were lost before that.
+    let blind = crate::rig::without_lookups(Arc::clone(app.queue.driver()));
+    blind.batch_by_id(old).cancel().await.unwrap();
+    let new = app.queue.batch("b").enqueue_all(["a", "b", "c"].map(row));
+    new.await.unwrap();
+    app.drain().await;
+    assert_eq!(app.notes(), "a");
+}
