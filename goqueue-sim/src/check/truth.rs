@@ -8,6 +8,7 @@ use super::{
     Found, at,
     fates::TICK,
     model::{Batch, Life, Model, Op, Pass, Place},
+    spans::gap,
 };
 use crate::{
     history::{Call, Event, Key, Line, Progress, Reply, Time},
@@ -162,6 +163,20 @@ fn wrong_output(
         .map(|_| "that run has not counted, since the job ran again")
 }
 
+/// Returns whether other jobs may have used the rate of a batch's queue for the whole deadline. That is no planned wait.
+pub(super) fn is_behind_rate(model: &Model<'_>, batch: Key, time: Time) -> bool {
+    const DAY: Duration = Duration::from_secs(24 * 3_600);
+    let is_limited = |life: &Life<'_>| model.setup.is_limited(life.spec.queue);
+    let runs = model.runs_where(is_limited);
+    let busy = runs.iter().map(|run| run.period()).collect();
+    model
+        .setup
+        .limit()
+        .is_some_and(|limit| limit.rate.is_some())
+        && model.members(batch).any(is_limited)
+        && gap((time.saturating_sub(DAY * 14), time), busy, DAY).is_none()
+}
+
 fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found) {
     // Where jobs cannot be looked up, a batch cannot know that one is blocked by another's delay.
     let may_be_blocked = !model.can_remove(batch.offered)
@@ -210,7 +225,11 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
             && !members().filter(is_own).all(|one| has_run(&one))
         {
             ("wrong batch state", "not all jobs had succeeded")
-        } else if state == BatchState::Expired && is_untouched && !may_be_blocked {
+        } else if state == BatchState::Expired
+            && is_untouched
+            && !may_be_blocked
+            && !is_behind_rate(model, key, time)
+        {
             ("batch expires", "its jobs only waited as planned")
         } else if state == BatchState::Cancelled
             && model.accepted(key).is_some()
