@@ -7,6 +7,7 @@ use crate::{
     worker::{
         Decision, Shared, check_in_turn,
         hooks::{BeforeRun, Check, Refusal},
+        is_suspect,
     },
 };
 
@@ -14,6 +15,17 @@ pub(crate) struct GroupRates;
 
 impl BeforeRun for GroupRates {
     fn check<'a>(&'a self, shared: &'a Shared, context: &'a JobContext) -> Option<Check<'a>> {
+        if is_suspect(shared, context.running()) {
+            return None;
+        }
+        self.check_suspect(shared, context)
+    }
+
+    fn check_suspect<'a>(
+        &'a self,
+        shared: &'a Shared,
+        context: &'a JobContext,
+    ) -> Option<Check<'a>> {
         let job = context.envelope();
         let group = job.group.as_ref()?;
         let rate = parse_group_rate(group.rate.as_ref()?);

@@ -102,6 +102,11 @@ pub(crate) trait BeforeRun: Send + Sync {
     /// Returns `None` if the job may go on at once, which needs no allocation.
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>>;
 
+    /// Checks a suspect once it has waited to run alone, for an answer that only holds at the start.
+    fn check_suspect<'a>(&'a self, _shared: &'a Shared, _job: &'a JobContext) -> Option<Check<'a>> {
+        None
+    }
+
     /// Returns whether a job that was admitted, and then put off, must no longer start.
     fn holds_back(&self, _job: &JobContext) -> bool {
         false

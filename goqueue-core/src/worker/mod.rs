@@ -62,6 +62,7 @@ pub(crate) use self::{
         admission::{ask_store, check_in_turn},
         decision::Decision,
         handler::panic_message,
+        suspects::is_suspect,
     },
     settings::Settings,
     settle::{Onward, Run, add_simultaneous},

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{
     task::JoinSet,
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -340,4 +340,35 @@ async fn a_suspect_runs_as_soon_as_the_hold_of_its_own_worker_is_over() {
         assert_eq!(handle.stats().succeeded, 1);
     };
     worker.run_until(check).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_suspect_counts_for_the_rate_of_its_group_when_it_starts() {
+    for window in [10, 100] {
+        let queue = Queue::new(MemoryDriver::new());
+        let grouped = || {
+            let job = queue.enqueue(healthy(Duration::ZERO)).group("g");
+            job.group_rate(format!("1/{window}s"))
+        };
+        grouped().await.unwrap();
+        lose_all(&queue, 1).await;
+        let request = ReserveRequest::new(vec![QueueShare::new(name(), 1)], 1, LEASE);
+        queue.driver().reserve(request).await.unwrap();
+        queue.enqueue(healthy(SECOND * 20)).await.unwrap();
+        let worker = worker(&queue).concurrency(3).build().unwrap();
+        let handle = worker.handle();
+        let checks = async {
+            // Another worker starts a job of the group while the suspect waits.
+            sleep(SECOND * 15).await;
+            grouped().await.unwrap();
+            self::worker(&queue).build().unwrap().drain().await.unwrap();
+            let (other_start, before) = (Instant::now(), handle.stats().succeeded);
+            assert_eq!(before, 0);
+            sleep_until(other_start + SECOND * (window - 1)).await;
+            assert_eq!(handle.stats().succeeded, 1, "{window}");
+            sleep(SECOND * 3).await;
+            assert_eq!(handle.stats().succeeded, 2, "{window}");
+        };
+        worker.run_until(checks).await.unwrap();
+    }
 }

@@ -16,7 +16,7 @@ use std::{
 use tokio::{
     runtime::{Handle, Id},
     sync::{Mutex, OwnedMutexGuard},
-    time::timeout,
+    time::{Instant, sleep, timeout},
 };
 
 use super::decision::Decision;
@@ -26,7 +26,10 @@ use crate::{
     driver::{Record, RecordKey, WriteCondition},
     error::Result,
     store::Write,
-    worker::{Shared, hooks::Refusal},
+    worker::{
+        Shared,
+        hooks::{Admission, Refusal},
+    },
 };
 
 /// How long a suspect below the limit waits for other jobs, which may take hours. It then runs beside them.
@@ -45,20 +48,18 @@ pub(super) async fn run_alone(
     context: &JobContext,
     run: impl Future<Output = Decision>,
 ) -> Result<Decision, Refusal> {
-    let decision = isolate(shared, context, run).await.map_err(|error| {
+    isolate(shared, context, run).await.unwrap_or_else(|error| {
         tracing::warn!(%error, job = %context.id(), "failed to isolate job");
-        Refusal::Later(shared.without_store())
-    })?;
-    decision.ok_or(Refusal::Later(Duration::ZERO))
+        Err(Refusal::Later(shared.without_store()))
+    })
 }
 
-/// Returns `None` if the job was stopped, paused or held while it waited. After an error of the state store, the job has not
-/// started.
+/// After an error of the state store, the job has not started.
 async fn isolate(
     shared: &Shared,
     context: &JobContext,
     run: impl Future<Output = Decision>,
-) -> Result<Option<Decision>> {
+) -> Result<Result<Decision, Refusal>> {
     let job: &RunningJob = context.running();
     let lost = job.lost();
     let is_at_limit = lost >= shared.settings.max_lost_workers;
@@ -67,7 +68,7 @@ async fn isolate(
             "the worker was lost {lost} times while running this job (killed, crashed or \
              disconnected): the job may be the cause and is not retried"
         );
-        return Ok(Some(Decision::dead(DeadReason::WorkerLost, error)));
+        return Ok(Ok(Decision::dead(DeadReason::WorkerLost, error)));
     }
     tracing::warn!(
         job = %job.lease().id, queue = %job.lease().queue, lost,
@@ -78,18 +79,17 @@ async fn isolate(
         lock_runtime().await
     };
     let patience = if is_at_limit { Duration::MAX } else { PATIENCE };
-    let lock = tokio::select! {
-        biased;
-        () = shared.stop.cancelled() => return Ok(None),
-        () = job.token().cancelled() => return Ok(None),
-        lock = timeout(patience, alone) => lock,
+    let wait = async {
+        let lock = unless_stopped(shared, job, timeout(patience, alone)).await?;
+        admit_again(shared, context).await.map(|()| lock)
     };
-    if !shared.may_still_start(context) {
-        return Ok(None);
-    }
+    let lock = match wait.await {
+        Ok(lock) => lock,
+        Err(refusal) => return Ok(Err(refusal)),
+    };
     if lock.is_err() {
         shared.running.end_isolation(job);
-        return Ok(Some(run.await));
+        return Ok(Ok(run.await));
     }
     if let Err(error) = mark(shared, job, Some(Record::new(b"{}".to_vec()))).await {
         // The write may have taken effect.
@@ -100,7 +100,48 @@ async fn isolate(
     if job.stop_reason() != Some(StopReason::LeaseLost) {
         unmark(shared, job).await;
     }
-    Ok(Some(decision))
+    Ok(Ok(decision))
+}
+
+/// Awaits `wait`, unless the worker or the job is stopped first.
+async fn unless_stopped<T>(
+    shared: &Shared,
+    job: &RunningJob,
+    wait: impl Future<Output = T>,
+) -> Result<T, Refusal> {
+    tokio::select! {
+        biased;
+        () = shared.stop.cancelled() => Err(Refusal::Later(Duration::ZERO)),
+        () = job.token().cancelled() => Err(Refusal::Later(Duration::ZERO)),
+        done = wait => Ok(done),
+    }
+}
+
+/// Checks what may have changed while the job waited. It waits here for a turn that is near: if it were released, it would
+/// have to wait for the other jobs again, and miss that turn.
+async fn admit_again(shared: &Shared, context: &JobContext) -> Admission {
+    let began = Instant::now();
+    loop {
+        if !shared.may_still_start(context) {
+            return Err(Refusal::Later(Duration::ZERO));
+        }
+        let ask = async {
+            for hook in &shared.hooks.before_own_run {
+                if let Some(check) = hook.check_suspect(shared, context) {
+                    check.await?;
+                }
+            }
+            Ok(())
+        };
+        match ask.await {
+            Err(Refusal::InTurn(wait))
+                if began.elapsed() + wait <= PATIENCE && !shared.is_store_away() =>
+            {
+                unless_stopped(shared, context.running(), sleep(wait)).await?;
+            }
+            answer => return answer,
+        }
+    }
 }
 
 /// Returns whether a worker was lost while it ran only this job. Without a state store the count decides,
