@@ -23,6 +23,7 @@ pub mod finished;
 mod group_hold;
 mod group_rate;
 pub mod history;
+mod inspect;
 pub mod job;
 pub mod key_usage;
 pub mod limit;

@@ -1,7 +1,6 @@
 //! Pausing queues, cancelling and replacing jobs, and requeueing dead letters. The public types are exported by [`state`](crate::state).
 
 mod cancel;
-mod inspect;
 mod pause;
 pub(crate) mod replaced;
 mod requeue;
@@ -12,4 +11,4 @@ pub use cancel::MAX_CANCELLED;
 pub(crate) use cancel::{Cancellations, cancel_running, cancellations_key};
 use pause::pause_key;
 pub use pause::{Pause, PauseInfo};
-pub(crate) use requeue::{is_requeued, requeue};
+pub(crate) use requeue::{DeadLetters, is_requeued, requeue};

@@ -18,8 +18,7 @@ use crate::{
     },
     driver::{DeadLetterInfo, Inspect, RecordKey, Selection},
     error::{Error, Result},
-    job::{Envelope, JobId, QueueName},
-    outcome::dead::{note_letters, unnoted},
+    job::{JobId, QueueName},
     queue::Queue,
     store::{Pages, Store, Versioned, Write, newer_format},
 };
@@ -60,9 +59,6 @@ pub(crate) async fn requeue(
             which = without_cancelled_batches(queue, &letters, which).await?;
         }
         lift_cancellations(store, &letters, &which).await?;
-        if letters.can_look_up {
-            note_outcomes(queue, store, &letters, &which).await?;
-        }
     }
     inspect.requeue_dead(name, which).await
 }
@@ -144,42 +140,20 @@ async fn lift_cancellations(
     store.edit(key, change).await
 }
 
-/// Makes sure that no delivery of a requeued job keeps to its former outcome.
-async fn note_outcomes(
-    queue: &Queue,
-    store: Store<'_>,
-    dead: &DeadLetters<'_>,
-    which: &Selection,
-) -> Result<()> {
-    let mut which = which.clone();
-    if let Selection::Ids(selected) = &mut which {
-        // Mostly none is left, which saves the lookup of each letter.
-        for chunk in std::mem::take(selected).chunks(CHUNK) {
-            selected.extend(unnoted(store, chunk).await?);
-        }
-    }
-    let mut tracked = Vec::new();
-    let add = |letter: DeadLetterInfo| {
-        let job = Envelope::decode(&letter.body).ok();
-        tracked.extend(job.and_then(|job| Some((letter.id, job.tracked_for?))));
-    };
-    dead.visit(&which, add).await?;
-    for chunk in tracked.chunks(CHUNK) {
-        note_letters(queue, chunk).await?;
-    }
-    Ok(())
-}
-
 /// The dead letters of one queue.
-struct DeadLetters<'a> {
-    inspect: &'a dyn Inspect,
-    name: &'a QueueName,
+pub(crate) struct DeadLetters<'a> {
+    pub(crate) inspect: &'a dyn Inspect,
+    pub(crate) name: &'a QueueName,
     /// Otherwise each call goes through all of them.
-    can_look_up: bool,
+    pub(crate) can_look_up: bool,
 }
 
 impl DeadLetters<'_> {
-    async fn visit(&self, which: &Selection, mut visit: impl FnMut(DeadLetterInfo)) -> Result<()> {
+    pub(crate) async fn visit(
+        &self,
+        which: &Selection,
+        mut visit: impl FnMut(DeadLetterInfo),
+    ) -> Result<()> {
         let selected = match which {
             Selection::Ids(ids) => Some(BTreeSet::from_iter(ids.iter().copied())),
             _ => None,

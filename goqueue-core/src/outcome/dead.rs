@@ -7,14 +7,18 @@ use std::time::Duration;
 
 use super::{JobRecord, Outcome, outcome_key, recorder::Outcomes};
 use crate::{
-    driver::Record,
+    control::DeadLetters,
+    driver::{DeadLetterInfo, Inspect, Record, Selection},
     error::Result,
-    job::JobId,
+    job::{Envelope, JobId, QueueName},
     queue::Queue,
     store::{Store, Versioned, Write},
     telemetry::JobOutcome,
     worker::{Run, Shared, hooks::AtEnd},
 };
+
+/// The maximum number of outcomes per call.
+const CHUNK: usize = 200;
 
 /// A job, the number of the delivery that has died, and how long its outcome is kept.
 type Dead = (JobId, u32, Duration);
@@ -39,7 +43,7 @@ impl AtEnd for Outcomes {
 }
 
 /// Returns those of these jobs whose outcome is that of a dead job, and lacks the note.
-pub(crate) async fn unnoted(store: Store<'_>, jobs: &[JobId]) -> Result<Vec<JobId>> {
+async fn unnoted(store: Store<'_>, jobs: &[JobId]) -> Result<Vec<JobId>> {
     let keys = Vec::from_iter(jobs.iter().copied().map(outcome_key));
     let records = store.read(&keys).await?;
     let is_unnoted = |at: &usize| {
@@ -54,10 +58,38 @@ pub(crate) async fn unnoted(store: Store<'_>, jobs: &[JobId]) -> Result<Vec<JobI
         .collect())
 }
 
-/// Adds the note for dead letters, each with the time for which its outcome is kept.
-pub(crate) async fn note_letters(queue: &Queue, letters: &[(JobId, Duration)]) -> Result<()> {
-    let any_delivery = |&(id, keep): &(JobId, Duration)| (id, u32::MAX - 1, keep);
-    note(queue, letters.iter().map(any_delivery).collect()).await
+/// Adds the missing notes of dead letters, before they are requeued.
+pub(crate) async fn note_letters(
+    queue: &Queue,
+    inspect: &dyn Inspect,
+    name: &QueueName,
+    which: &Selection,
+) -> Result<()> {
+    let Some(store) = queue.optional_store().filter(|_| queue.can_look_up()) else {
+        return Ok(());
+    };
+    let mut which = which.clone();
+    if let Selection::Ids(selected) = &mut which {
+        // Mostly none is left, which saves the lookup of each letter.
+        for chunk in std::mem::take(selected).chunks(CHUNK) {
+            selected.extend(unnoted(store, chunk).await?);
+        }
+    }
+    let (mut tracked, any_delivery) = (Vec::new(), u32::MAX - 1);
+    let add = |letter: DeadLetterInfo| {
+        let job = Envelope::decode(&letter.body).ok();
+        tracked.extend(job.and_then(|job| Some((letter.id, any_delivery, job.tracked_for?))));
+    };
+    let letters = DeadLetters {
+        inspect,
+        name,
+        can_look_up: true,
+    };
+    letters.visit(&which, add).await?;
+    for chunk in tracked.chunks(CHUNK) {
+        note(queue, chunk.to_vec()).await?;
+    }
+    Ok(())
 }
 
 async fn note(queue: &Queue, mut jobs: Vec<Dead>) -> Result<()> {

@@ -43,6 +43,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "workflow",
             "control",
             "outcome",
+            "inspect",
             "backlog",
             "schedule",
             "once",

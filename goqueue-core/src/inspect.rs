@@ -4,15 +4,16 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use super::requeue;
 use crate::{
     batch::{purge::purge, removal},
+    control::requeue,
     driver::{
         Blocking, ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest,
         QueueStats, QuickStats, Removal, Selection,
     },
     error::{Error, Result},
     job::{JobId, QueueName},
+    outcome::dead::note_letters,
     queue::{Inner, Queue},
     wait::family,
 };
@@ -49,7 +50,9 @@ impl Inner {
 )]
 impl Inspect for Inner {
     async fn requeue_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
-        requeue(&self.to_queue(), self.of_driver()?, queue, which).await
+        let (handle, inspect) = (self.to_queue(), self.of_driver()?);
+        note_letters(&handle, inspect, queue, &which).await?;
+        requeue(&handle, inspect, queue, which).await
     }
 
     async fn queues(&self) -> Result<Vec<QueueName>> {
