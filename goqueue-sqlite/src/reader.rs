@@ -55,7 +55,8 @@ impl Reader {
         self.swap(Spare::Closed);
     }
 
-    /// Returns what is no longer kept, so that the caller closes it outside the lock.
+    /// Replaces the spare connection, unless the reader is closed. Returns the one that is left over, so that it is not
+    /// dropped under the lock.
     fn swap(&self, new: Spare) -> Spare {
         match &mut *self.spare.lock() {
             Spare::Closed => new,

@@ -115,7 +115,7 @@ impl BatchStart {
         {
             return Ok(Decision::released_for(TURN_PAUSE));
         }
-        // If it fails, the batch waits for this job as for its members.
+        // If the unpacking is interrupted, a pause of this queue has to stop the deadline of the batch.
         (self.definition.head).note_job(&context.running().lease().queue, false);
         let id = self.unpack(ledger).await?;
         if let Some(turn) = turn {

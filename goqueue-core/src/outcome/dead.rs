@@ -71,9 +71,7 @@ pub(crate) async fn note_letters(
     let mut which = which.clone();
     if let Selection::Ids(selected) = &mut which {
         // Mostly none is left, which saves the lookup of each letter.
-        for chunk in std::mem::take(selected).chunks(CHUNK) {
-            selected.extend(unnoted(store, chunk).await?);
-        }
+        *selected = unnoted(store, selected).await?;
     }
     let (mut tracked, any_delivery) = (Vec::new(), u32::MAX - 1);
     let add = |letter: DeadLetterInfo| {

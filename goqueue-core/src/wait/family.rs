@@ -52,8 +52,8 @@ pub(crate) fn cancel_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()>
     })
 }
 
-/// Cancels the children of a job that may run once more. Its waiters stay until it ends, since it would enqueue a child again
-/// that has none.
+/// Cancels the children of a job that may run once more. The records of its calls stay until it ends. Without them, that run
+/// would enqueue the children again.
 pub(crate) fn stop_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let cancel = |caller: Waiter| async move { cancel_child(queue, &caller).await };

@@ -102,7 +102,7 @@ pub(crate) trait BeforeRun: Send + Sync {
     /// Returns `None` if the job may go on at once, which needs no allocation.
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>>;
 
-    /// Checks a suspect once it has waited to run alone, for an answer that only holds at the start.
+    /// Checks a suspect after it has waited to run alone. For checks that must come just before the start, such as a rate.
     fn check_suspect<'a>(&'a self, _shared: &'a Shared, _job: &'a JobContext) -> Option<Check<'a>> {
         None
     }

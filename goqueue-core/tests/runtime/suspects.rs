@@ -277,6 +277,15 @@ async fn a_suspect_waits_a_minute_for_a_long_job() {
     worker.run_until(checks).await.unwrap();
 }
 
+/// Makes the queue's job a suspect. Returns a worker that gets it while a job of 20 seconds runs.
+async fn suspect_behind_a_long_job(queue: &Queue) -> Worker {
+    lose_all(queue, 1).await;
+    let request = ReserveRequest::new(vec![QueueShare::new(name(), 1)], 1, LEASE);
+    queue.driver().reserve(request).await.unwrap();
+    queue.enqueue(healthy(SECOND * 20)).await.unwrap();
+    worker(queue).concurrency(3).build().unwrap()
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_suspect_obeys_a_hold_that_begins_while_it_waits() {
     for is_of_group in [false, true] {
@@ -284,11 +293,7 @@ async fn a_suspect_obeys_a_hold_that_begins_while_it_waits() {
         let limit = Limit::new(["default"]).concurrency(9);
         queue.set_limit("all", limit).await.unwrap();
         queue.enqueue(healthy(SECOND)).group("g").await.unwrap();
-        lose_all(&queue, 1).await;
-        let request = ReserveRequest::new(vec![QueueShare::new(name(), 1)], 1, LEASE);
-        queue.driver().reserve(request).await.unwrap();
-        queue.enqueue(healthy(SECOND * 20)).await.unwrap();
-        let worker = worker(&queue).concurrency(3).build().unwrap();
+        let worker = suspect_behind_a_long_job(&queue).await;
         let handle = worker.handle();
         let checks = async {
             sleep(SECOND * 10).await;
@@ -351,11 +356,7 @@ async fn a_suspect_counts_for_the_rate_of_its_group_when_it_starts() {
             job.group_rate(format!("1/{window}s"))
         };
         grouped().await.unwrap();
-        lose_all(&queue, 1).await;
-        let request = ReserveRequest::new(vec![QueueShare::new(name(), 1)], 1, LEASE);
-        queue.driver().reserve(request).await.unwrap();
-        queue.enqueue(healthy(SECOND * 20)).await.unwrap();
-        let worker = worker(&queue).concurrency(3).build().unwrap();
+        let worker = suspect_behind_a_long_job(&queue).await;
         let handle = worker.handle();
         let checks = async {
             // Another worker starts a job of the group while the suspect waits.

@@ -163,7 +163,8 @@ fn wrong_output(
         .map(|_| "that run has not counted, since the job ran again")
 }
 
-/// Returns whether other jobs may have used the rate of a batch's queue for the whole deadline. That is no planned wait.
+/// Returns whether a batch's queue has a rate, and has started jobs on each day of the deadline. The batch may then have
+/// waited behind them. Unlike a delay or a pause, that does not stop the deadline.
 pub(super) fn is_behind_rate(model: &Model<'_>, batch: Key, time: Time) -> bool {
     const DAY: Duration = Duration::from_secs(24 * 3_600);
     let is_limited = |life: &Life<'_>| model.setup.is_limited(life.spec.queue);

@@ -42,13 +42,19 @@ pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
     }
     let is_plain = job.is_plain() && !shared.is_attended(running);
     if !is_plain {
-        ask(&shared.hooks.before_any_run, shared, context).await?;
+        ask(&shared.hooks.before_any_run, |hook| {
+            hook.check(shared, context)
+        })
+        .await?;
     }
     if context.plan().handler.is_none() {
         return Err(without_handler(shared, running, context));
     }
     if !is_plain {
-        ask(&shared.hooks.before_own_run, shared, context).await?;
+        ask(&shared.hooks.before_own_run, |hook| {
+            hook.check(shared, context)
+        })
+        .await?;
     }
     // Only now, so that its batch, its parent and its outcome learn of the dead letter.
     if let Err(error) = &context.plan().decoded {
@@ -67,9 +73,13 @@ pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
     }
 }
 
-async fn ask(hooks: &[Arc<dyn BeforeRun>], shared: &Shared, context: &JobContext) -> Admission {
+/// Awaits a check of each hook, until one refuses the job.
+pub(super) async fn ask<'a>(
+    hooks: &'a [Arc<dyn BeforeRun>],
+    check_of: impl Fn(&'a dyn BeforeRun) -> Option<Check<'a>>,
+) -> Admission {
     for hook in hooks {
-        if let Some(check) = hook.check(shared, context) {
+        if let Some(check) = check_of(&**hook) {
             check.await?;
         }
     }

@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::decision::Decision;
+use super::{admission::ask, decision::Decision};
 use crate::{
     context::{JobContext, RunningJob, StopReason},
     dead_letter::DeadReason,
@@ -125,15 +125,8 @@ async fn admit_again(shared: &Shared, context: &JobContext) -> Admission {
         if !shared.may_still_start(context) {
             return Err(Refusal::Later(Duration::ZERO));
         }
-        let ask = async {
-            for hook in &shared.hooks.before_own_run {
-                if let Some(check) = hook.check_suspect(shared, context) {
-                    check.await?;
-                }
-            }
-            Ok(())
-        };
-        match ask.await {
+        let hooks = &shared.hooks.before_own_run;
+        match ask(hooks, |hook| hook.check_suspect(shared, context)).await {
             Err(Refusal::InTurn(wait))
                 if began.elapsed() + wait <= PATIENCE && !shared.is_store_away() =>
             {
