@@ -4,8 +4,9 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
 use std::{
+    collections::BTreeSet,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
     time::Duration,
@@ -34,11 +35,12 @@ struct Counts {
     claims: AtomicUsize,
     /// Claims that have found no job.
     empty: AtomicUsize,
-    notices: AtomicUsize,
+    /// The queues that have been announced as empty, each with the number of the worker.
+    announced: Mutex<BTreeSet<(usize, String)>>,
 }
 
 #[derive(Debug)]
-struct Counting(Arc<dyn Driver>, Arc<Counts>);
+struct Counting(Arc<dyn Driver>, Arc<Counts>, usize);
 
 #[async_trait]
 impl Around for Counting {
@@ -75,7 +77,9 @@ impl Polling for Counting {
     }
 
     fn announce(&self, text: String) {
-        self.1.notices.fetch_add(1, SeqCst);
+        let queues = text.lines().filter_map(|line| line.split(' ').next());
+        let queues = queues.map(|queue| (self.2, queue.to_owned()));
+        self.1.announced.lock().unwrap().extend(queues);
         self.0.polling().unwrap().announce(text);
     }
 }
@@ -91,9 +95,9 @@ async fn claims_per_job(variable: &str, settings: &str, workers: usize, queues: 
     request.wait = HOUR;
     let (counts, (done, mut ended)) = (Arc::<Counts>::default(), mpsc::unbounded_channel());
     let producer = Queue::connect(&config).await.unwrap();
-    for _ in 0..workers {
+    for number in 0..workers {
         let own = Queue::connect(&config).await.unwrap();
-        let counting = Counting(Arc::clone(own.driver()), Arc::clone(&counts));
+        let counting = Counting(Arc::clone(own.driver()), Arc::clone(&counts), number);
         let driver: Box<dyn Driver> = Box::new(Wrapped(counting));
         let (request, done) = (request.clone(), done.clone());
         tokio::spawn(async move {
@@ -105,7 +109,9 @@ async fn claims_per_job(variable: &str, settings: &str, workers: usize, queues: 
         });
     }
     let is_notified = !variable.contains("MYSQL");
-    let have_joined = async || !is_notified || counts.notices.load(SeqCst) >= workers;
+    // Until a worker has announced all of its queues, it still makes the claims of its start.
+    let announced = || counts.announced.lock().unwrap().len();
+    let have_joined = async || !is_notified || announced() == workers * queues;
     until("all workers wait", have_joined).await;
     let mut claims = Vec::new();
     for _ in 0..15 {
