@@ -8,7 +8,7 @@ use super::{
     model::{Life, Model, Pass, Place},
 };
 use crate::{
-    history::{Call, Ending, Key, Reply, Time, Told},
+    history::{Call, Ending, Key, Pid, Reply, Time, Told},
     program::{BatchSpec, JobSpec, Kind},
     world::SCRIPTED,
 };
@@ -124,6 +124,12 @@ impl Model<'_> {
         if life.place == Place::Member && self.accepted(life.batch?).is_none() {
             return None;
         }
+        // The same holds for a member that adds it.
+        if matches!(life.place, Place::Added(_))
+            && matches!(life.told, None | Some((_, Told::Failed(_))))
+        {
+            return None;
+        }
         let holder = self
             .life_at(holder, time)
             .filter(|holder| holder.key != life.key)?;
@@ -147,7 +153,10 @@ impl Model<'_> {
             asked.saturating_sub(BATCH_NOTICE)
         };
         let has_failed = |batch: Key| matches!(&self.batches[&batch].told, Some((at, Told::Failed(_))) if *at < since);
-        let is_abandoned = holder.batch.is_some_and(has_failed);
+        // Workers finish a cancellation that has failed, so their faults delay it.
+        let is_delayed = |pid: &Pid| life.batch.is_none() && self.is_disturbed(*pid, (since, time));
+        let is_abandoned =
+            holder.batch.is_some_and(has_failed) && !self.workers.keys().any(is_delayed);
         let waits_for_it = match life.place {
             Place::OnSuccess | Place::OnEnd => life.batch == holder.batch && !holder.is_callback(),
             Place::Node => life
