@@ -176,6 +176,16 @@ impl Ledger {
             .collect())
     }
 
+    /// Returns the marks of the first `count` members of the creator.
+    pub(super) async fn first_marks(&self, count: usize) -> Result<Marks> {
+        let mut marks = Vec::with_capacity(count);
+        for first in (0..count as u64).step_by(PAGE as usize) {
+            marks.extend(self.marks_of(first..first + PAGE).await?);
+        }
+        marks.truncate(count);
+        Ok(Marks(marks))
+    }
+
     /// Returns the mark of a job itself, also if it has fanned out.
     pub(crate) async fn mark_of_job(&self, head: &Head, role: Role) -> Result<Mark> {
         match role {

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     driver::Removal,
     error::Result,
-    job::{Envelope, JobId, membership::Role},
+    job::{Envelope, JobId, hash_key, membership::Role},
     queue::{Enqueued, Prepared},
     system::{now_millis, random_number},
 };
@@ -44,6 +44,8 @@ enum Next {
     Push,
     PushLater,
     PushWithoutKey,
+    /// With a key that only jobs of this batch have, so that they still are duplicates of each other.
+    PushWithOwnKey,
 }
 
 /// What one push has learned about holders.
@@ -108,7 +110,11 @@ impl Ledger {
                     Next::StayDuplicate => continue,
                     Next::Push => {}
                     Next::PushLater if began.elapsed() < STOPPING => waits = true,
-                    Next::PushLater | Next::PushWithoutKey => {
+                    Next::PushLater | Next::PushWithOwnKey => {
+                        let own = |key: String| format!("{}#{:032x}", self.id, hash_key(&key));
+                        one.job.unique_key = one.job.unique_key.map(own);
+                    }
+                    Next::PushWithoutKey => {
                         (one.job.unique_key, one.job.unique_for) = (None, None);
                     }
                 }
@@ -212,7 +218,7 @@ impl Ledger {
             _ if mark == Mark::Succeeded => Next::StayDuplicate,
             Removal::Running if is_cancelled => Next::PushLater,
             Removal::Missing if holders.has_just_gone(one.holder) => Next::Push,
-            Removal::Missing if is_cancelled => Next::PushWithoutKey,
+            Removal::Missing if is_cancelled => Next::PushWithOwnKey,
             _ => Next::StayDuplicate,
         })
     }

@@ -15,7 +15,7 @@ use super::{
     definition::{Definition, StoredJob},
     head::{CALLBACKS, Head, Kind},
     ledger::Ledger,
-    marks::Mark,
+    marks::{Mark, Marks},
 };
 use crate::{
     codec::{Codecs, EncodeError, StoredValue},
@@ -173,13 +173,7 @@ impl BatchStart {
                     (0..head.initial).map(|number| (Role::Member(number), Mark::Cancelled));
                 ledger.record(&Vec::from_iter(members), false).await?;
             } else if key.is_none() {
-                let marks = ledger.push_stored(self.members).await?;
-                let duplicates: Vec<_> = (0..)
-                    .map(Role::Member)
-                    .zip(marks)
-                    .filter(|(_, mark)| *mark == Mark::Void)
-                    .collect();
-                ledger.record(&duplicates, false).await?;
+                ledger.push_members(self.members, is_new).await?;
             } else if !self.members.is_empty() {
                 let prepare = |mut job: StoredJob, of: Membership| {
                     job.envelope.id = of.id.job(of.role).unwrap_or_default();
@@ -216,6 +210,22 @@ fn copy_keys(ledger: &Ledger, head: &Head, fingerprints: &StoredValue) -> Result
 }
 
 impl Ledger {
+    /// Pushes the members of a batch without a key, and records the duplicates.
+    async fn push_members(&self, members: Vec<StoredJob>, is_new: bool) -> Result<()> {
+        let before = match is_new {
+            true => Marks::default(),
+            false => self.first_marks(members.len()).await?,
+        };
+        // The batch no longer waits for a member that was a duplicate, although its key may be free by now.
+        let (roles, members): (Vec<_>, Vec<_>) = (members.into_iter().enumerate())
+            .filter(|(at, _)| !before.get(*at).has_ended())
+            .map(|(at, job)| (Role::Member(at as u64), job))
+            .unzip();
+        let marks = roles.into_iter().zip(self.push_stored(members).await?);
+        let duplicates = Vec::from_iter(marks.filter(|(_, mark)| *mark == Mark::Void));
+        self.record(&duplicates, false).await
+    }
+
     /// Deals with a batch whose [`BatchStart`] was removed, perhaps after a worker had begun to unpack it. Boxed, since it
     /// may record the ends of members.
     pub(super) fn end_unpacking(&self) -> BoxFuture<'_, Result<()>> {

@@ -1,5 +1,7 @@
 //! Unique keys in batches and workflows.
 
+use std::collections::BTreeSet;
+
 use goqueue_conformance::wrap::{Faults, Op};
 use goqueue_core::BatchState::*;
 use tokio::time::{sleep, timeout};
@@ -142,4 +144,51 @@ async fn one_of_several_rows_takes_over_the_key_of_a_cancelled_member() {
     new.await.unwrap();
     app.drain().await;
     assert_eq!(app.notes(), "a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rows_stay_unique_while_a_cancelled_member_keeps_their_key() {
+    let app = App::new(|name, _| async move {
+        if name == "old" {
+            sleep(DAY).await;
+        }
+        Ok(())
+    });
+    let row = |name| app.queue.enqueue(tag(name)).unique_key("k").unique_for(DAY);
+    let old = app
+        .queue
+        .batch("b")
+        .enqueue_all([row("old")])
+        .await
+        .unwrap();
+    tokio::spawn(app.worker(&app.queue).build().unwrap().run());
+    sleep(SECOND).await;
+    old.cancel().await.unwrap();
+    // More than one push takes.
+    let rows = (0..2_100).map(|_| row("new"));
+    let new = app.queue.batch("b").enqueue_all(rows).await.unwrap();
+    assert_eq!(counts(new.wait(MINUTE).await), (Succeeded, [1, 0, 0, 0]));
+    assert_eq!(app.count("new"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_unpacking_does_not_push_a_member_that_was_a_duplicate() {
+    let mut outcomes = BTreeSet::new();
+    for point in 1..40 {
+        let app = App::succeeding();
+        let row = |name| app.queue.enqueue(tag(name)).unique_key("k").delay(DAY);
+        let holder = row("holder").await.unwrap().id();
+        let batch = app.queue.batch("b").on_end(tag("end"));
+        let start = batch.into_job([row("row")]).unwrap();
+        app.queue.enqueue(start).await.unwrap();
+        let (queue, faults) = app.faulty();
+        faults.cut_after(point);
+        let _ = timeout(SECOND, app.worker(&queue).build().unwrap().run()).await;
+        app.queue.job("default", holder).cancel().await.unwrap();
+        app.drain_after(10 * MINUTE).await;
+        app.drain_after(2 * DAY).await;
+        // The cut may lose the report of the callback.
+        outcomes.insert(app.notes().replace("end end", "end"));
+    }
+    assert_eq!(Vec::from_iter(outcomes), ["end", "row end"]);
 }
