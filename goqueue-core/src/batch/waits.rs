@@ -18,6 +18,7 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
     retry::whole_millis,
+    step::index,
     wait::StepState,
 };
 
@@ -25,8 +26,6 @@ use crate::{
 const SLACK: u64 = 60_000;
 /// A worker that only passes a job on releases it for less than this.
 const PASSED_ON: Duration = Duration::from_secs(3600);
-/// The most blocking jobs whose steps are read.
-const MAX_BLOCKERS: usize = 16;
 
 /// Returns whether a job is not due yet because of a delay, a retry or a long snooze.
 fn is_planned(info: &JobInfo, job: &Envelope) -> bool {
@@ -173,10 +172,10 @@ impl Ledger {
         Ok(until)
     }
 
-    /// Returns whether one of the first of these jobs is in a wait. Such a job is due now and then, to check the wait.
+    /// Returns whether one of these jobs is in a wait. Such a job is due now and then, to check the wait.
     async fn is_any_in_wait(&self, jobs: &[JobId]) -> Result<bool> {
-        for job in jobs.iter().take(MAX_BLOCKERS) {
-            let steps = self.queue.steps(*job).await?;
+        for job in index::indexed(self.store()?, jobs).await? {
+            let steps = self.queue.steps(job).await?;
             if (steps.iter()).any(|step| matches!(step.state, StepState::Waiting)) {
                 return Ok(true);
             }

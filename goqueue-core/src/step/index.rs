@@ -126,13 +126,19 @@ pub(super) async fn delete(
 
 /// Deletes the steps of those of these jobs that have an index.
 pub(crate) async fn delete_all(store: Store<'_>, jobs: &[JobId]) -> Result<()> {
-    let keys = Vec::from_iter(jobs.iter().copied().map(index_key));
-    for (job, index) in jobs.iter().zip(store.read(&keys).await?) {
-        if index.is_some() {
-            delete(store, *job, BTreeSet::new()).await?;
-        }
+    for job in indexed(store, jobs).await? {
+        delete(store, job, BTreeSet::new()).await?;
     }
     Ok(())
+}
+
+/// Returns those of these jobs that have an index.
+pub(crate) async fn indexed(store: Store<'_>, jobs: &[JobId]) -> Result<Vec<JobId>> {
+    let keys = Vec::from_iter(jobs.iter().copied().map(index_key));
+    let found = jobs.iter().zip(store.read(&keys).await?);
+    Ok(found
+        .filter_map(|(job, index)| index.and(Some(*job)))
+        .collect())
 }
 
 pub(crate) async fn delete_steps(

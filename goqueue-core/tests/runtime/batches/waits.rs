@@ -262,11 +262,17 @@ async fn a_member_waits_for_a_sleep_of_its_key_although_that_job_is_due_at_the_d
     let job = |name| app.queue.enqueue(tag(name)).ordering_key("k");
     job("first").await.unwrap();
     let batch = app.queue.batch("b").on_end(tag("end"));
-    batch.enqueue_all([job("member")]).await.unwrap();
+    let batch = batch.enqueue_all([job("member")]).await.unwrap();
+    // They are listed before the job that blocks them.
+    for _ in 0..100 {
+        job("later").await.unwrap();
+    }
     for wait in [SECOND, 15 * DAY + MINUTE] {
         app.drain_after(wait).await;
     }
-    assert_eq!(app.notes(), "first first member end");
+    assert_eq!(batch.status().await.unwrap().state, Succeeded);
+    let notes = app.notes().replace(" later", "");
+    assert_eq!(notes, "first first member end");
 }
 
 #[tokio::test(start_paused = true)]
