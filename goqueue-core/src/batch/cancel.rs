@@ -139,12 +139,14 @@ impl Ledger {
             let keep = Duration::from_millis(KEEP_CANCELLED);
             self.store()?.write_one(write.expires_in(keep)).await?;
         }
-        // The worker that unpacks it either sees that record, or has stored the head by now.
-        match (self.head().await?, start) {
-            (Some(head), _) if head.kind == kind => self.cancel().await,
+        // The worker that unpacks it either sees that record, or has stored the head or the joined batch by now.
+        let joined = self.joined().await?;
+        let ledger = joined.as_ref().unwrap_or(self);
+        match (ledger.head().await?, start) {
+            (Some(head), _) if head.kind == kind => ledger.cancel().await,
             // Workers of an earlier release only understand the head.
             (None, Some(start)) => start.unpack_early(self).await.map(|()| true),
-            (None, None) if may_come => Ok(true),
+            (None, None) if may_come && joined.is_none() => Ok(true),
             _ => Err(self.unknown(kind)),
         }
     }

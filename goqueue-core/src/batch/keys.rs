@@ -1,12 +1,13 @@
 //! Keys of batches and workflows. Each creator stores a whole definition under its own id, and the first one to claim the key
 //! keeps it. So a key never leads to a mixture of two definitions.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
 use super::{
     Batch, BatchId,
+    cleanup::KEEP_PENDING,
     definition::Definition,
     head::{Head, Kind},
     ledger::Ledger,
@@ -97,6 +98,24 @@ impl Ledger {
             Ok(Attempt::Conflict(None))
         };
         until_written(Some(definition), claim).await
+    }
+
+    /// Notes that the packed batch with this id has become part of the one that had its key, so that it can be cancelled.
+    pub(super) async fn join(&self, holder: BatchId) -> Result<()> {
+        let write = Write::set(self.joined_key(), &Keyed { id: holder });
+        let keep = Duration::from_millis(KEEP_PENDING);
+        self.store()?.write_one(write.expires_in(keep)).await?;
+        Ok(())
+    }
+
+    /// Returns the batch that this one has [joined](Self::join).
+    pub(super) async fn joined(&self) -> Result<Option<Self>> {
+        let joined = self.store()?.get::<Keyed>(&self.joined_key()).await?;
+        Ok(joined.map(|keyed| self.other(keyed.id)))
+    }
+
+    fn joined_key(&self) -> RecordKey {
+        RecordKey::new("batchjoined", self.id.to_string())
     }
 
     /// Returns the write that frees the key of this batch. `None` if it has none, or another batch has claimed it.

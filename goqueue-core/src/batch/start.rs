@@ -85,8 +85,8 @@ impl BatchStart {
         Ok(self)
     }
 
-    /// Returns the id that the batch or workflow will have. If it has a key that another one has by then, this id stays
-    /// unused.
+    /// Returns the id that the batch or workflow will have. If it has a key that another one has by then, this id can
+    /// only be used to cancel that one, for 14 days.
     #[must_use]
     pub fn id(&self) -> BatchId {
         self.id
@@ -150,10 +150,10 @@ impl BatchStart {
             }
         };
         let ledger = holder.as_ref().unwrap_or(own);
+        if ledger.id != own.id {
+            own.join(ledger.id).await?;
+        }
         if own.is_cancelled_early().await? {
-            if ledger.id != own.id {
-                return Ok(ledger.id);
-            }
             ledger.cancel().await?;
         }
         let accept = |head: &mut Head| {

@@ -131,6 +131,31 @@ async fn a_packed_batch_completes_the_one_with_its_key() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_id_of_a_repeated_packed_batch_cancels_the_one_with_its_key() {
+    for is_unpacked in [false, true] {
+        let app = App::succeeding();
+        let pack = async || {
+            let batch = app.queue.batch("b").key("k").on_end(tag("end"));
+            let start = batch.into_job([app.queue.enqueue(tag("row")).delay(DAY)]);
+            let start = start.unwrap();
+            let batch = app.queue.batch_by_id(start.id());
+            app.queue.enqueue(start).await.unwrap();
+            batch
+        };
+        let first = pack().await;
+        app.drain().await;
+        let second = pack().await;
+        if is_unpacked {
+            app.drain().await;
+        }
+        assert!(second.cancel().await.unwrap());
+        app.drain_after(2 * DAY).await;
+        assert_eq!(counts(first.status().await), (Cancelled, [0, 0, 1, 0]));
+        assert_eq!(app.notes(), "end");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_bad_key_is_refused() {
     let app = App::succeeding();
     for key in [String::new(), "a\n".into(), "k".repeat(257)] {
