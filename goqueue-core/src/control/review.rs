@@ -32,6 +32,8 @@ const MAX_RETURNED: usize = 10_000;
 const SOONEST: Duration = Duration::from_secs(3);
 /// The time between two passes while no job is cancelled.
 const LATEST: Duration = Duration::from_secs(600);
+/// The most time before a pass that has failed is repeated.
+const LATEST_RETRY: Duration = Duration::from_secs(30);
 /// The most time between the end of [`FRESH`] and the removal of entries, which every worker reads until then.
 const TIDY_SPREAD: Duration = Duration::from_secs(20);
 /// Every worker reads the first page of a queue, and one a day the others, with this pause.
@@ -50,6 +52,15 @@ struct Waiting {
     /// `None` if it cannot be decoded.
     envelope: Option<Arc<Envelope>>,
     rechecks: u8,
+}
+
+/// What is kept of a pass until it has succeeded.
+#[derive(Debug, Default)]
+struct Pass {
+    retry_at: Option<Instant>,
+    pause: Duration,
+    /// The work for which this worker has the turn, which no other one gets for a day.
+    turn: Option<String>,
 }
 
 /// The jobs that this worker has put back into their queues since the last check.
@@ -155,7 +166,7 @@ async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiti
 
 async fn pass_regularly(shared: &Shared, controls: &Controls) {
     let (mut lists, mut due) = (Arc::<Lists>::default(), Instant::now());
-    let mut tidy_at = BTreeMap::new();
+    let (mut tidy_at, mut failed) = (BTreeMap::new(), BTreeMap::<_, Pass>::new());
     loop {
         sleep(SOONEST).await;
         let before = mem::replace(&mut lists, controls.lists());
@@ -186,19 +197,30 @@ async fn pass_regularly(shared: &Shared, controls: &Controls) {
             {
                 tracing::debug!(%error, %queue, "failed to remove former cancellations");
             }
-            if shared.queue.can_look_up()
-                && (is_due || is_changed)
-                && let Err(error) = pass(shared, controls, &queue).await
-            {
+            let retry_at = failed.get(&queue).and_then(|pass| pass.retry_at);
+            let is_retry = retry_at.is_some_and(|at| at <= Instant::now());
+            if !(shared.queue.can_look_up() && (is_due || is_changed || is_retry)) {
+                continue;
+            }
+            let mut current = failed.remove(&queue).unwrap_or_default();
+            if let Err(error) = pass(shared, controls, &queue, &mut current.turn).await {
                 tracing::debug!(%error, %queue, "failed to review waiting jobs");
+                current.pause = (current.pause * 2).clamp(SOONEST, LATEST_RETRY);
+                current.retry_at = error.is_transient().then(|| Instant::now() + current.pause);
+                failed.insert(queue, current);
             }
         }
     }
 }
 
 /// Goes through the jobs of a queue that no worker is about to get.
-async fn pass(shared: &Shared, controls: &Controls, queue: &QueueName) -> Result<()> {
-    pass_in(shared, controls, queue, JobState::Scheduled).await?;
+async fn pass(
+    shared: &Shared,
+    controls: &Controls,
+    queue: &QueueName,
+    turn: &mut Option<String>,
+) -> Result<()> {
+    pass_in(shared, controls, queue, JobState::Scheduled, turn).await?;
     let stats = shared.queue.inspect()?.quick_stats(queue);
     if !shared.serves(queue)
         || shared
@@ -209,7 +231,7 @@ async fn pass(shared: &Shared, controls: &Controls, queue: &QueueName) -> Result
             .oldest_ready
             > Some(STALLED)
     {
-        pass_in(shared, controls, queue, JobState::Ready).await?;
+        pass_in(shared, controls, queue, JobState::Ready, turn).await?;
     }
     Ok(())
 }
@@ -219,6 +241,7 @@ async fn pass_in(
     controls: &Controls,
     queue: &QueueName,
     state: JobState,
+    turn: &mut Option<String>,
 ) -> Result<()> {
     let (mut pages, inspect) = (Pages::of(PAGE), shared.queue.inspect()?);
     let peek = |page| {
@@ -260,14 +283,15 @@ async fn pass_in(
         // Each cancellation by name has a pass of its own.
         let named = list.and_then(|list| list.last_name_at()).unwrap_or(0);
         let work = format!("{queue} {state} {named}");
-        if pages.is_done()
-            || !shared
-                .patient
-                .store("cancel")?
-                .may_go_on(&mut pages, 1, &work)
-                .await?
-        {
+        if pages.is_done() {
             break;
+        }
+        if turn.as_ref() != Some(&work) {
+            let store = shared.patient.store("cancel")?;
+            if !store.may_go_on(&mut pages, 1, &work).await? {
+                break;
+            }
+            *turn = Some(work);
         }
         sleep(PAGE_PAUSE).await;
     }

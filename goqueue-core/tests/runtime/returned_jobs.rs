@@ -149,6 +149,25 @@ async fn a_job_that_is_cancelled_by_name_frees_its_keys_before_a_worker_gets_it(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_search_for_jobs_that_are_cancelled_by_name_is_repeated_after_an_error() {
+    let rig = Rig::new();
+    // The search needs a write to go beyond its first page.
+    let others = rig.queue.enqueue_all([Waits::Retry; 250]);
+    others.delay(HOUR).await.unwrap();
+    keyed(&rig, Waits::Retry).delay(2 * HOUR).await.unwrap();
+    rig.start(|w| w);
+    pass(20).await;
+    let cancel = rig.queue.cancel_named("default", Waits::NAME);
+    cancel.await.unwrap();
+    rig.faults.fail(Op::StateWrite, usize::MAX);
+    pass(6).await;
+    assert!(next(&rig).await.unwrap().is_duplicate());
+    rig.faults.fail(Op::StateWrite, 0);
+    pass(10).await;
+    assert!(!next(&rig).await.unwrap().is_duplicate());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replaced_job_is_removed_although_its_key_was_free_when_it_went_back() {
     let rig = Rig::new();
     let first = keyed(&rig, Waits::Snooze).replace().await.unwrap().id();
