@@ -155,8 +155,9 @@ impl Model<'_> {
         let has_failed = |batch: Key| matches!(&self.batches[&batch].told, Some((at, Told::Failed(_))) if *at < since);
         // Workers finish a cancellation that has failed, so their faults delay it.
         let is_delayed = |pid: &Pid| life.batch.is_none() && self.is_disturbed(*pid, (since, time));
-        let is_abandoned =
-            holder.batch.is_some_and(has_failed) && !self.workers.keys().any(is_delayed);
+        let is_abandoned = holder.batch != life.batch
+            && holder.batch.is_some_and(has_failed)
+            && !self.workers.keys().any(is_delayed);
         let waits_for_it = match life.place {
             Place::OnSuccess | Place::OnEnd => life.batch == holder.batch && !holder.is_callback(),
             Place::Node => life
