@@ -153,9 +153,10 @@ impl<'a> Firing<'a> {
         record.skipped += due.skipped;
         let keep = keep_until(timetable.next(now), now);
         let requested = record.requested.take().map(Slot::at);
-        for slot in due.slots.into_iter().chain(requested) {
+        let slots = due.slots.into_iter().map(|slot| (slot, false));
+        for (slot, is_requested) in slots.chain(requested.map(|slot| (slot, true))) {
             if record.schedule.overlap_policy() == Overlap::Skip
-                && Some(slot) != requested
+                && !is_requested
                 && let Some(job) = &mut record.job
                 && is_live(self, job).await?
             {
@@ -163,7 +164,11 @@ impl<'a> Firing<'a> {
                 record.skipped += 1;
                 continue;
             }
-            let mut job = make(slot).with_id(slot.job_id(name)).tracked_at_least(keep);
+            let id = match is_requested {
+                true => slot.requested_job_id(name, timetable),
+                false => slot.job_id(name),
+            };
+            let mut job = make(slot).with_id(id).tracked_at_least(keep);
             if record.schedule.overlap_policy() == Overlap::Queue {
                 job = job.ordering_key(format!("{IN_TURN}{name}"));
             }

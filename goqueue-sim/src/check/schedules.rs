@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use goqueue::JobId;
+
 use super::{Found, at, model::Model};
 use crate::{
     history::{self, Time},
@@ -27,6 +29,7 @@ struct Op {
 }
 
 struct Tick {
+    id: JobId,
     edition: u8,
     time: Time,
     pushed: Time,
@@ -68,7 +71,9 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
                     model.setup.imitates.is_some() && !model.is_calm((first, tick.pushed));
                 is_blind || model.hits.iter().any(hung)
             };
-            if let Some(first) = seen.insert(tick.time, tick.pushed)
+            // A run by hand is another job, also at a time of the schedule.
+            let job = (tick.time, story.is_requested(tick).then_some(tick.id));
+            if let Some(first) = seen.insert(job, tick.pushed)
                 && !may_repeat(first)
             {
                 report(
@@ -123,9 +128,11 @@ impl Story {
                     number,
                     edition,
                     time,
+                    id,
                 } if number == wanted => {
                     let time = Duration::from_millis(time.saturating_sub(story.began));
                     story.ticks.push(Tick {
+                        id,
                         edition,
                         time,
                         pushed: line.at,
@@ -147,6 +154,14 @@ impl Story {
             .collect()
     }
 
+    /// Returns whether a job may be the one of a run by hand.
+    fn is_requested(&self, tick: &Tick) -> bool {
+        self.ops.iter().any(|op| {
+            op.change == Change::Run
+                && (op.from..=op.to + ROUNDING * 2).contains(&(tick.time + ROUNDING))
+        })
+    }
+
     /// Returns why a job should not have been enqueued.
     fn objection_to(&self, model: &Model<'_>, tick: &Tick) -> Option<&'static str> {
         let is_calm = model.is_calm((tick.pushed, tick.pushed));
@@ -155,10 +170,6 @@ impl Story {
             .saturating_sub(if is_calm { IN_FLIGHT } else { RECOVERY });
         let has_edition =
             |op: &&Op| matches!(op.change, Change::Set { edition, .. } if edition == tick.edition);
-        let is_requested = |op: &Op| {
-            op.change == Change::Run
-                && (op.from..=op.to + ROUNDING * 2).contains(&(tick.time + ROUNDING))
-        };
         let has_time = |op: &&Op| {
             let time = u128::from(self.began) + tick.time.as_millis();
             matches!(op.change, Change::Set { every, .. } if time.is_multiple_of(every.0.as_millis()))
@@ -175,7 +186,7 @@ impl Story {
             .any(has_edition)
         {
             Some("a former or deleted payload")
-        } else if self.ops.iter().any(is_requested) {
+        } else if self.is_requested(tick) {
             None
         } else if !self
             .in_force(decides_job, around.0, tick.pushed)

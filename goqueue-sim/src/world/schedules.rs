@@ -8,7 +8,7 @@ use std::{
 };
 
 use goqueue::{
-    Envelope, Error, Result, Schedule,
+    Envelope, Error, JobId, Result, Schedule,
     driver::{Driver, NewJob, PushOutcome},
     schedule::Overlap,
 };
@@ -49,13 +49,12 @@ pub(crate) enum Event {
         run_began: u64,
     },
     /// A call that has failed gets no answer. One for an unknown schedule is not done.
-    Answered {
-        is_done: bool,
-    },
+    Answered { is_done: bool },
     Tick {
         number: u8,
         edition: u8,
         time: u64,
+        id: JobId,
     },
 }
 
@@ -135,5 +134,6 @@ fn tick(job: &NewJob) -> Option<Event> {
         number,
         edition,
         time: Duration::new(seconds, nanos).as_millis() as u64,
+        id: job.id,
     })
 }
