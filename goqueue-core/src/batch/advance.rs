@@ -197,6 +197,11 @@ impl Ledger {
             let Some(mut next) = self.decide(random_number(), &pushed).await? else {
                 return Ok(None);
             };
+            if next.head.has_copies
+                && let Err(error) = self.remove_cancelled(&next.head, &open).await
+            {
+                tracing::debug!(%error, batch = %self.id, "failed to remove cancelled jobs; workers drop them");
+            }
             open = [&rest[..], &next.released].concat();
             jobs.append(&mut next.jobs);
             has_ended |= next.has_ended;

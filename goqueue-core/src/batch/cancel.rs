@@ -110,6 +110,20 @@ impl Ledger {
         Ok(!ends.is_empty())
     }
 
+    /// Removes those of these pushed dependents that were cancelled during their push, so that they free their keys.
+    pub(super) async fn remove_cancelled(&self, head: &Head, pushed: &[usize]) -> Result<()> {
+        let is_cancelled = |at: &&usize| head.dependents.get(**at) == Mark::Cancelled;
+        for at in pushed.iter().filter(is_cancelled) {
+            if let Some(at) = at.checked_sub(CALLBACKS)
+                && let Some(node) = self.graph().await?.0.get(at)
+            {
+                let job = self.queue.job(node.queue.as_str(), node.id);
+                job.remove_unrecorded(&node.queue).await?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn early_key(&self) -> RecordKey {
         RecordKey::new("batchcancel", self.id.to_string())
     }
@@ -226,6 +240,8 @@ impl WorkflowJob {
         let (timer, is_cancelled) = (ledger.take_over_soon().await?, AtomicBool::new(false));
         let cancel = |head: &mut Head| {
             if is_unpushed(head) {
+                // Its push may be under way, and only the head then keeps it from running.
+                head.has_copies |= head.dependents.get(*at) == Mark::Released;
                 head.dependents.set(*at, Mark::Cancelled);
             }
             is_cancelled.store(head.dependents.get(*at) == Mark::Cancelled, Relaxed);

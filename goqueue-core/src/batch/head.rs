@@ -89,7 +89,7 @@ pub(crate) struct Head {
     /// Whether a job has a unique or ordering key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_keys: bool,
-    /// Whether a push may have been repeated.
+    /// Whether a push may have been repeated, or its job cancelled while it was under way.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_copies: bool,
     /// Whether the members of a `BatchStart` are known to have been pushed once. They then need no choice.

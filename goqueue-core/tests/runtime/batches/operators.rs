@@ -1,5 +1,6 @@
 //! Cancelling, retrying and scheduling batches and workflows.
 
+use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     BatchState::*,
     Error, JobError, Schedule,
@@ -85,6 +86,35 @@ async fn a_job_that_waits_for_another_is_cancelled_by_its_id() {
     app.drain().await;
     assert_eq!(app.notes(), "a");
     assert_eq!(counts(flow.status().await), (Failed, [1, 0, 1, 0]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_cancelled_during_its_push_never_runs() {
+    for is_worker_lost in [false, true] {
+        let app = App::succeeding();
+        let late = || app.queue.enqueue(tag("b")).unique_key("k");
+        let mut flow = app.queue.workflow("w");
+        let first = flow.add("a", tag("a")).id();
+        flow.add("b", late().delay(70 * DAY)).after(first);
+        let id = flow.enqueue().await.unwrap().jobs().await.unwrap()[1].id;
+        let (queue, faults) = app.faulty();
+        faults.slow(Op::Push, 2 * SECOND);
+        let worker = tokio::spawn(app.worker(&queue).build().unwrap().run());
+        sleep(SECOND).await;
+        let answer = app.queue.job("default", id).cancel().await.unwrap();
+        assert_eq!(answer, Answer::Cancelled);
+        if is_worker_lost {
+            faults.lose(Op::Push, 1);
+        }
+        sleep(2 * SECOND).await;
+        worker.abort();
+        let is_key_kept = late().await.unwrap().is_duplicate();
+        assert_eq!(is_key_kept, is_worker_lost);
+        for _ in 0..8 {
+            app.drain_after(10 * DAY).await;
+        }
+        assert_eq!(app.count("b"), usize::from(!is_key_kept));
+    }
 }
 
 #[tokio::test(start_paused = true)]
