@@ -40,6 +40,8 @@ pub(crate) struct RunningJob {
     pub(crate) is_refused: AtomicBool,
     /// Whether the job only waits for a sink or the state store.
     pub(crate) has_ended: AtomicBool,
+    /// Whether its settlement has been sent, which ends the lease.
+    pub(crate) is_settling: AtomicBool,
     slot: Mutex<Option<Slot>>,
     /// Whether it is left to the handler to apply the timeout.
     has_own_timeout: AtomicBool,
@@ -70,6 +72,7 @@ impl RunningJob {
             token: OnceLock::new(),
             is_refused: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
+            is_settling: AtomicBool::new(false),
             envelope: Mutex::new(None),
             attachments: Attachments::default(),
             slot: Mutex::new(None),

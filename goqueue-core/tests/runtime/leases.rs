@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use goqueue_conformance::wrap::{Around, Wrapped};
+use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
     Handler, Job, JobContext, JobResult, Queue, Result, Worker, async_trait,
     driver::{Driver, Lease, LeaseOutcome},
@@ -15,6 +15,11 @@ use goqueue_core::{
 use goqueue_memory::MemoryDriver;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
+
+use crate::{
+    meter::Warnings,
+    rig::{Rig, Task, pass},
+};
 
 /// A backend that takes a millisecond per extended lease.
 #[derive(Debug)]
@@ -206,4 +211,17 @@ async fn a_handler_never_shortens_its_lease() {
         .map(Duration::as_secs)
         .collect();
     assert_eq!(seconds, [60, 90]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_ends_during_its_extension_is_not_reported_as_lost() {
+    let (rig, (warnings, _guard)) = (Rig::new(), Warnings::collect());
+    rig.faults.slow(Op::Extend, Duration::from_secs(2));
+    let jobs = (1..60).map(|seconds| Task("job".into(), seconds));
+    rig.queue.enqueue_all(jobs).await.unwrap();
+    rig.start(|worker| worker.concurrency(60));
+    pass(70).await;
+    assert_eq!(rig.runs("job"), 59);
+    assert!(rig.faults.calls(Op::Extend) > 0);
+    assert_eq!(*warnings.0.lock(), [""; 0]);
 }

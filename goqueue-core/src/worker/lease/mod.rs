@@ -5,7 +5,10 @@
 
 pub(crate) mod running;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use futures_util::{StreamExt, stream};
 use tokio::{
@@ -118,6 +121,10 @@ async fn extend(shared: &Shared, jobs: &[Arc<RunningJob>], lease: Duration) -> b
             for (job, outcome) in jobs.iter().zip(outcomes) {
                 match outcome {
                     LeaseOutcome::Done => job.extended_to(now + lease),
+                    // The settlement may have come first. Its own answer tells whether the lease was lost.
+                    LeaseOutcome::Lost if job.is_settling.load(Relaxed) => {
+                        job.stop(StopReason::LeaseLost)
+                    }
                     LeaseOutcome::Lost => lose(job),
                 }
             }

@@ -12,7 +12,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     slice,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
 
 use tokio::{
@@ -221,6 +221,9 @@ async fn retry_settlement(shared: Arc<Shared>, run: Run, error: Error) {
 /// the backend is reachable but refuses the batch, which is then unchanged.
 async fn settle_group(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
     let (mut pauses, mut _failing) = (Pauses::new(shared), None);
+    for run in group.iter() {
+        run.running.is_settling.store(true, Relaxed);
+    }
     loop {
         let settlements = group.iter().map(Run::settlement).collect();
         let asked = Instant::now();
