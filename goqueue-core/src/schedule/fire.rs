@@ -152,6 +152,12 @@ impl<'a> Firing<'a> {
         }
         record.skipped += due.skipped;
         let keep = keep_until(timetable.next(now), now);
+        // A run by hand may be requested just at a time of this schedule or of the former one, and then needs another id.
+        let is_id_taken = record.requested.is_some_and(|at| {
+            timetable.next(at.saturating_sub(1)) == Some(at)
+                || outstanding == Some(Slot::at(at))
+                || record.job.as_ref().is_some_and(|job| job.slot == at)
+        });
         let requested = record.requested.take().map(Slot::at);
         let slots = due.slots.into_iter().map(|slot| (slot, false));
         for (slot, is_requested) in slots.chain(requested.map(|slot| (slot, true))) {
@@ -164,8 +170,8 @@ impl<'a> Firing<'a> {
                 record.skipped += 1;
                 continue;
             }
-            let id = match is_requested {
-                true => slot.requested_job_id(name, timetable),
+            let id = match is_requested && is_id_taken {
+                true => slot.job_id(&format!("{name}\n")),
                 false => slot.job_id(name),
             };
             let mut job = make(slot).with_id(id).tracked_at_least(keep);

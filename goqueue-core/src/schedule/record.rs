@@ -154,14 +154,6 @@ impl Slot {
             .into_uuid()
             .into()
     }
-
-    /// Returns the id of a job that was requested by hand, which may be just at a time of the schedule.
-    pub(crate) fn requested_job_id(self, name: &str, timetable: &Timetable) -> JobId {
-        match timetable.next(self.0.saturating_sub(1)) == Some(self.0) {
-            true => self.job_id(&format!("{name}\n")),
-            false => self.job_id(name),
-        }
-    }
 }
 
 fn words(name: &str, slot: u64) -> impl Iterator<Item = u64> {

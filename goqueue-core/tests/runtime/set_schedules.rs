@@ -307,23 +307,29 @@ async fn a_move_takes_the_schedules_of_its_queues_along() {
 
 #[tokio::test(start_paused = true)]
 async fn a_run_by_hand_just_at_a_time_of_the_schedule_is_a_job_of_its_own() {
-    let rig = Rig::new().at_full_hour().await;
-    let tick = rig.queue.enqueue(task("tick")).queue("other");
-    rig.queue.set_schedule("s", hourly(), tick).await.unwrap();
-    let store = rig.queue.state_store().unwrap();
-    let now = store.due(Vec::new(), Duration::ZERO).await.unwrap().now;
-    let millis = now.duration_since(UNIX_EPOCH).unwrap().as_millis() % HOUR.as_millis();
-    tokio::time::sleep(HOUR - Duration::from_millis(millis as u64)).await;
-    rig.queue.run_schedule("s").await.unwrap();
-    rig.start(|worker| worker);
-    pass(20).await;
-    let (name, inspect) = (
-        QueueName::new("other").unwrap(),
-        rig.queue.inspect().unwrap(),
-    );
-    let jobs = inspect.peek(&name, JobState::Ready, PageRequest::first(10));
-    let ids = Vec::from_iter(jobs.await.unwrap().items.iter().map(|job| job.id.as_uuid()));
-    assert_eq!(ids.len(), 2);
-    assert_eq!(ids[0].get_timestamp(), ids[1].get_timestamp());
-    assert_ne!(ids[0], ids[1]);
+    for is_changed in [false, true] {
+        let rig = Rig::new().at_full_hour().await;
+        let tick = || rig.queue.enqueue(task("tick")).queue("other");
+        rig.queue.set_schedule("s", hourly(), tick()).await.unwrap();
+        let store = rig.queue.state_store().unwrap();
+        let now = store.due(Vec::new(), Duration::ZERO).await.unwrap().now;
+        let millis = now.duration_since(UNIX_EPOCH).unwrap().as_millis() % HOUR.as_millis();
+        tokio::time::sleep(HOUR - Duration::from_millis(millis as u64)).await;
+        rig.queue.run_schedule("s").await.unwrap();
+        if is_changed {
+            let never = Schedule::every(9_999 * HOUR);
+            rig.queue.set_schedule("s", never, tick()).await.unwrap();
+        }
+        rig.start(|worker| worker);
+        pass(20).await;
+        let (name, inspect) = (
+            QueueName::new("other").unwrap(),
+            rig.queue.inspect().unwrap(),
+        );
+        let jobs = inspect.peek(&name, JobState::Ready, PageRequest::first(10));
+        let ids = Vec::from_iter(jobs.await.unwrap().items.iter().map(|job| job.id.as_uuid()));
+        assert_eq!(ids.len(), 2);
+        assert_eq!(ids[0].get_timestamp(), ids[1].get_timestamp());
+        assert_ne!(ids[0], ids[1]);
+    }
 }
