@@ -123,7 +123,7 @@ async fn extend(shared: &Shared, jobs: &[Arc<RunningJob>], lease: Duration) -> b
                     LeaseOutcome::Done => job.extended_to(now + lease),
                     // The settlement may have come first. Its own answer tells whether the lease was lost.
                     LeaseOutcome::Lost if job.is_settling.load(Relaxed) => {
-                        job.stop(StopReason::LeaseLost)
+                        job.stop(StopReason::LeaseLost);
                     }
                     LeaseOutcome::Lost => lose(job),
                 }
