@@ -124,12 +124,18 @@ impl Model<'_> {
         if life.place == Place::Member && self.accepted(life.batch?).is_none() {
             return None;
         }
-        // The same holds for a member that adds it.
+        // So was the member that tried to add this job.
         if matches!(life.place, Place::Added(_))
             && matches!(life.told, None | Some((_, Told::Failed(_))))
         {
             return None;
         }
+        // A later member has taken the place of the holder, and has done the work.
+        let takes_over = |other: &Life<'_>| {
+            let has_met =
+                |(at, told): &(Time, Told)| *at >= time && *told == Told::Duplicate(holder);
+            other.pushes.iter().any(has_met) && other.runs().next().is_some()
+        };
         let holder = self
             .life_at(holder, time)
             .filter(|holder| holder.key != life.key)?;
@@ -157,7 +163,8 @@ impl Model<'_> {
         let is_delayed = |pid: &Pid| life.batch.is_none() && self.is_disturbed(*pid, (since, time));
         let is_abandoned = holder.batch != life.batch
             && holder.batch.is_some_and(has_failed)
-            && !self.workers.keys().any(is_delayed);
+            && !self.workers.keys().any(is_delayed)
+            && !self.rivals(life).any(takes_over);
         let waits_for_it = match life.place {
             Place::OnSuccess | Place::OnEnd => life.batch == holder.batch && !holder.is_callback(),
             Place::Node => life
