@@ -146,6 +146,8 @@ pub(super) struct Allowance {
     pub(super) error: Option<Arc<Error>>,
     /// How long the last one that succeeded took.
     pub(super) latency: Duration,
+    /// The range of the random pauses that its recent conflicts call for.
+    pub(super) spread: Duration,
 }
 
 impl Allowance {
@@ -171,6 +173,7 @@ impl Allowance {
             is_busy: false,
             error: None,
             latency: Duration::ZERO,
+            spread: Duration::ZERO,
         }
     }
 

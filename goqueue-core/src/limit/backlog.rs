@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::{driver::Claim, queue::Queue};
+use crate::{driver::Claim, queue::Queue, retry::jitter};
 
 /// The range of the minimum pause after an empty claim.
 const SLOWEST: Duration = Duration::from_secs(1);
@@ -30,6 +30,7 @@ pub(super) struct Backlog {
     pub(super) wanted: u32,
     /// The number of probes that are left.
     probes: u8,
+    can_probe: bool,
     slowest_poll: Duration,
     longest: Duration,
 }
@@ -44,6 +45,7 @@ impl Backlog {
             wake_pause: Duration::ZERO,
             wanted: u32::MAX,
             probes: PROBES,
+            can_probe: queue.capabilities().release_without_attempt,
             longest: LONGEST.max(queue.config().worker.idle_poll.unwrap_or_default()),
             slowest_poll: queue
                 .driver()
@@ -87,7 +89,8 @@ impl Backlog {
         self.empty = None;
     }
 
-    pub(super) fn after_claim(&mut self, claim: &Claim, is_probe: bool) {
+    /// `spread` grows with the conflicts of the worker's writes to the limits.
+    pub(super) fn after_claim(&mut self, claim: &Claim, is_probe: bool, spread: Duration) {
         let longer = |pause: Duration, most| (pause * 2).clamp(FASTEST, most);
         let now = Instant::now();
         self.probes = match claim.has_more {
@@ -108,7 +111,12 @@ impl Backlog {
         } else if !claim.has_more {
             self.poll_pause = longer(self.poll_pause, self.slowest_poll);
             let next = claim.next.unwrap_or(Duration::ZERO);
-            self.empty = Some((now, now + next.clamp(self.poll_pause, self.longest)));
+            let mut pause = next.clamp(self.poll_pause, self.longest);
+            // Each poll then takes a permit and returns it, so many idle workers get in each other's way.
+            if !self.can_probe {
+                pause += spread + jitter(spread * 2, now);
+            }
+            self.empty = Some((now, now + pause));
         }
     }
 }

@@ -278,6 +278,7 @@ impl Pool {
         let start_at = (planned_at + next_start.min(POLL * 2))
             .max(notes.gained_at.map_or(now, |at| at + spacing));
         let later = jitter(notes.spread, began);
+        own.spread = notes.spread;
         own.permits.raise(plan.permits, poll_at + later);
         own.starts.raise(plan.starts, start_at.min(poll_at) + later);
         if let Some(holder) = usage.holder(self.identity.id) {

@@ -8,6 +8,7 @@
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
 use async_trait::async_trait;
@@ -379,8 +380,11 @@ impl Quota for Round<'_> {
         let Some(entry) = self.0.iter_mut().find(|entry| entry.queue.name == *queue) else {
             return;
         };
+        let mut spread = Duration::ZERO;
         for pool in &*entry.queue.pools {
-            pool.lock().demand.set_backlog(queue, claim.has_more);
+            let mut own = pool.lock();
+            own.demand.set_backlog(queue, claim.has_more);
+            spread = spread.max(own.spread);
         }
         entry.grant(count(claim.jobs.len()));
         let is_probe = entry.probe == Probe::Sent;
@@ -392,6 +396,6 @@ impl Quota for Round<'_> {
             };
         }
         let mut backlog = entry.queue.backlog.lock();
-        backlog.after_claim(claim, is_probe);
+        backlog.after_claim(claim, is_probe, spread);
     }
 }

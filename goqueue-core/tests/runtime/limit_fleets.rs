@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
     Handler, Job, JobContext, JobResult, Result,
-    driver::{Claim, ClaimRequest, Driver, LongPoll, ReserveRequest, Reserved},
+    driver::{Capabilities, Claim, ClaimRequest, Driver, LongPoll, ReserveRequest, Reserved},
     limit::Limit,
 };
 use goqueue_memory::MemoryDriver;
@@ -160,12 +160,16 @@ async fn a_job_that_finds_the_limit_full_keeps_its_place_and_its_attempts() {
 
 /// A backend that bills each request, and does not say when to ask again.
 #[derive(Debug)]
-struct Billed(Arc<dyn Driver>);
+struct Billed(Arc<dyn Driver>, Capabilities);
 
 #[async_trait]
 impl Around for Billed {
     fn inner(&self) -> &Arc<dyn Driver> {
         &self.0
+    }
+
+    fn capabilities(&self) -> &Capabilities {
+        &self.1
     }
 
     async fn claim(&self, request: ClaimRequest) -> Result<Vec<Claim>> {
@@ -188,9 +192,27 @@ impl LongPoll for Billed {
     async fn end(&self) {}
 }
 
+fn billed(driver: Arc<dyn Driver>, release_without_attempt: bool) -> Rig {
+    let can = Capabilities {
+        release_without_attempt,
+        ..*driver.capabilities()
+    };
+    Rig::on(Arc::new(Wrapped(Billed(driver, can))))
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_workers_that_need_a_permit_for_each_poll_make_room_for_each_other() {
+    let (metered, meter) = limited(|limit| limit.concurrency(100)).await;
+    let rig = billed(Arc::clone(metered.queue.driver()), false);
+    start(&rig, 100);
+    pass(30).await;
+    let counts = meter.take();
+    assert!(counts.conflicts <= 4_500, "{counts:?}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_idle_limited_queue_costs_few_billed_requests() {
-    let rig = Rig::on(Arc::new(Wrapped(Billed(Arc::new(MemoryDriver::new())))));
+    let rig = billed(Arc::new(MemoryDriver::new()), true);
     let limit = Limit::new(["default"]).concurrency(1);
     rig.queue.set_limit("api", limit).await.unwrap();
     start(&rig, 1);
