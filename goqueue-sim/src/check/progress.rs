@@ -356,7 +356,9 @@ impl Reasons<'_> {
             model.batches[&batch].spec.into_job || batch.label == crate::program::SCHEDULED;
         let of_start = || {
             // After a fault, a job that is delivered again finishes the work.
-            if (is_packed && is_first) || !model.is_calm((ready, ready)) {
+            let is_cut = |at: Time| !model.is_calm((at, at));
+            let may_be_unpacking = is_first || model.first_push(batch).is_some_and(is_cut);
+            if (is_packed && may_be_unpacking) || is_cut(ready) {
                 [self.of_queue.concat(), model.held_back(|_, _| true)].concat()
             } else if model.accepted(batch).is_none() {
                 // The handler that creates it may have timed out.
