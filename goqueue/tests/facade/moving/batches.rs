@@ -98,7 +98,9 @@ async fn jobs_that_were_not_acknowledged_run_once() {
 async fn a_batch_that_was_half_unpacked_runs_each_job_once() {
     let ((source, target), runs) = (pair("memory", "memory").await, Runs::default());
     let batch = source.queue.batch("b").on_end(source.job("end"));
-    let start = batch.into_job(source.jobs(["a", "b"])).unwrap();
+    // The unpacking would be complete once both have run.
+    let late = source.job("b").delay(Duration::from_secs(60));
+    let start = batch.into_job([source.job("a"), late]).unwrap();
     source.queue.enqueue(start).await.unwrap();
     // The members are stored, and the worker never learns of it.
     let half = source.altered(|_| {}, |_| Fate::LoseReply);
