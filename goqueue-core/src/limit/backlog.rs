@@ -30,7 +30,7 @@ pub(super) struct Backlog {
     pub(super) wanted: u32,
     /// The number of probes that are left.
     probes: u8,
-    can_probe: bool,
+    can_put_back: bool,
     slowest_poll: Duration,
     longest: Duration,
 }
@@ -45,7 +45,7 @@ impl Backlog {
             wake_pause: Duration::ZERO,
             wanted: u32::MAX,
             probes: PROBES,
-            can_probe: queue.capabilities().release_without_attempt,
+            can_put_back: queue.capabilities().release_without_attempt,
             longest: LONGEST.max(queue.config().worker.idle_poll.unwrap_or_default()),
             slowest_poll: queue
                 .driver()
@@ -113,7 +113,7 @@ impl Backlog {
             let next = claim.next.unwrap_or(Duration::ZERO);
             let mut pause = next.clamp(self.poll_pause, self.longest);
             // Each poll then takes a permit and returns it, so many idle workers get in each other's way.
-            if !self.can_probe {
+            if !self.can_put_back {
                 pause += spread + jitter(spread * 2, now);
             }
             self.empty = Some((now, now + pause));

@@ -124,7 +124,7 @@ impl Model<'_> {
         if life.place == Place::Member && self.accepted(life.batch?).is_none() {
             return None;
         }
-        // So was the member that tried to add this job.
+        // The member that added this job was not told of a success, so it will add the job again.
         if matches!(life.place, Place::Added(_))
             && matches!(life.told, None | Some((_, Told::Failed(_))))
         {
