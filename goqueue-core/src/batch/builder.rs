@@ -52,7 +52,8 @@ impl BatchBuilder {
     /// # Errors
     /// As for [`Queue::enqueue`], and [`Error::Unsupported`](crate::Error::Unsupported) without a state store. After an
     /// error, or if the future is dropped, some members may have run. A batch with a [`key`](Self::key) then stays incomplete
-    /// until the call is repeated. One without is cancelled if the store can be reached.
+    /// until the call is repeated. One without is cancelled if the store can be reached, but members with a unique key may
+    /// still run, so that a repetition loses none of them.
     pub fn enqueue_all<'a>(
         self,
         jobs: impl IntoIterator<Item: IntoEnqueue, IntoIter: Send + 'a>,

@@ -39,10 +39,26 @@ struct Early {
     at: u64,
 }
 
+#[derive(Clone, Copy)]
+enum Cause {
+    Request,
+    FailedCreation,
+}
+
 impl Ledger {
     /// Cancels the batch unless all of its jobs have ended. Returns whether it is cancelled.
     pub(super) async fn cancel(&self) -> Result<bool> {
-        let Some(head) = self.cancel_only().await? else {
+        self.cancel_for(Cause::Request).await
+    }
+
+    /// Cancels a batch whose creation has failed. The call may have been repeated already, so this leaves the members of
+    /// which another batch may have dropped a duplicate.
+    pub(super) async fn withdraw(&self) -> Result<()> {
+        self.cancel_for(Cause::FailedCreation).await.map(drop)
+    }
+
+    async fn cancel_for(&self, cause: Cause) -> Result<bool> {
+        let Some(head) = self.cancel_only(cause).await? else {
             return Ok(false);
         };
         self.cancel_fans(&head).await?;
@@ -55,11 +71,16 @@ impl Ledger {
         Ok(head.cancelled_at.is_some())
     }
 
-    async fn cancel_only(&self) -> Result<Option<Head>> {
+    async fn cancel_only(&self, cause: Cause) -> Result<Option<Head>> {
         let now = self.now().await?;
         // First, so that workers finish what this caller begins.
         self.check_at(now + CANCEL_WAIT).await?;
         let cancel = |head: &mut Head| {
+            match cause {
+                Cause::Request => head.spared.clear(),
+                Cause::FailedCreation if head.is_relied_on() => return,
+                Cause::FailedCreation => {}
+            }
             if matches!(head.state, BatchState::Running | BatchState::Expired) {
                 head.cancelled_at.get_or_insert(now);
             }
@@ -72,7 +93,7 @@ impl Ledger {
         if head.cancelled_at.is_some() {
             for at in 0..head.dependents.0.len() {
                 if head.dependents.get(at).has_fanned_out() {
-                    self.fan(at).cancel_only().await?;
+                    self.fan(at).cancel_only(Cause::Request).await?;
                     family::batch_cancelled(&self.queue, self.fan(at).id).await;
                 }
             }

@@ -120,7 +120,7 @@ impl Ledger {
         let is_handled = match &launched {
             Ok(()) => true,
             // The caller does not wait for a backend that is away.
-            Err(error) => !error.is_transient() && self.cancel().await.is_ok(),
+            Err(error) => !error.is_transient() && self.withdraw().await.is_ok(),
         };
         guard.0.take_if(|_| is_handled);
         launched
@@ -268,7 +268,7 @@ impl Drop for CancelOnDrop<'_> {
         if let (Some(ledger), Ok(runtime)) = (self.0, Handle::try_current()) {
             let ledger = ledger.other(ledger.id);
             runtime.spawn(async move {
-                if let Err(error) = ledger.cancel().await {
+                if let Err(error) = ledger.withdraw().await {
                     tracing::warn!(%error, batch = %ledger.id, "failed to cancel an incomplete batch or workflow");
                 }
             });

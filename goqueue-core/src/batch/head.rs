@@ -113,6 +113,9 @@ pub(crate) struct Head {
     /// Whether its deletion has begun. The marks of its members may be gone, and must not be counted again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_deleted: bool,
+    /// The members that do the work of a member of another batch. They also run if the creation of this one fails.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) spared: BTreeSet<u64>,
 }
 
 impl Head {
@@ -175,7 +178,36 @@ impl Head {
 
     /// Returns whether a job must not run. Callbacks also run in a cancelled batch.
     pub(crate) fn cancels(&self, role: Role) -> bool {
-        self.cancelled_at.is_some() && !role.is_callback() && role != Role::Start
+        self.cancelled_at.is_some()
+            && !role.is_callback()
+            && role != Role::Start
+            && !self.spares(role)
+    }
+
+    fn spares(&self, role: Role) -> bool {
+        matches!(role, Role::Member(number) if self.spared.contains(&number))
+    }
+
+    /// Returns whether other batches count on all members as the holders of their keys.
+    pub(super) fn is_relied_on(&self) -> bool {
+        self.kind == Kind::Batch && self.is_sealed && self.has_keys
+    }
+
+    /// Keeps a member from being cancelled if the creation of the batch fails, unless it is too late or too many are kept.
+    pub(super) fn spare(&mut self, role: Role) {
+        const MAX_SPARED: usize = 2_000;
+        if let Role::Member(number) = role
+            && !self.is_sealed
+            && self.cancelled_at.is_none()
+            && self.spared.len() < MAX_SPARED
+        {
+            self.spared.insert(number);
+        }
+    }
+
+    /// Returns whether a member runs although the creation of the batch fails, or has failed.
+    pub(super) fn is_safe(&self, role: Role) -> bool {
+        self.spares(role) || (self.is_relied_on() && self.cancelled_at.is_none())
     }
 
     /// Returns whether this is a whole workflow of which no job is known to be pushed, and its creator has not returned.
@@ -199,6 +231,7 @@ impl Head {
     pub(super) fn seal(&mut self) {
         self.resume();
         self.is_sealed = true;
+        self.spared.clear();
     }
 
     /// Returns whether the state can no longer change.

@@ -216,11 +216,17 @@ impl Ledger {
         let mark = ledger.mark_of_job(&head, role).await?;
         Ok(match removal {
             _ if mark == Mark::Succeeded => Next::StayDuplicate,
-            Removal::Running if is_cancelled => Next::PushLater,
+            Removal::Running if is_cancelled || !ledger.spare(role).await? => Next::PushLater,
             Removal::Missing if holders.has_just_gone(one.holder) => Next::Push,
             Removal::Missing if is_cancelled => Next::PushWithOwnKey,
             _ => Next::StayDuplicate,
         })
+    }
+
+    /// Keeps a member from being cancelled if the creation of this batch fails. Returns whether that is certain.
+    async fn spare(&self, role: Role) -> Result<bool> {
+        let head = self.update_head(|head| head.spare(role)).await?;
+        Ok(head.is_safe(role))
     }
 
     /// Boxed, since recording may push again.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use goqueue_conformance::wrap::{Faults, Op};
-use goqueue_core::BatchState::*;
+use goqueue_core::{BatchState::*, driver::PageRequest};
 use tokio::time::{sleep, timeout};
 
 use super::*;
@@ -191,4 +191,61 @@ async fn a_repeated_unpacking_does_not_push_a_member_that_was_a_duplicate() {
         outcomes.insert(app.notes().replace("end end", "end"));
     }
     assert_eq!(Vec::from_iter(outcomes), ["end", "row end"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_late_cancellation_of_a_failed_batch_loses_no_row_of_its_repetition() {
+    let mut wrong = Vec::new();
+    for delay in [Duration::ZERO, 10 * SECOND] {
+        for point in 6..18 {
+            let app = App::new(|_, cx| async move {
+                if timeout(20 * SECOND, cx.cancelled()).await.is_ok() {
+                    return Err("stopped".into());
+                }
+                cx.state::<App>()?.note("done");
+                Ok(())
+            });
+            tokio::spawn(app.worker(&app.queue).build().unwrap().run());
+            let rows = || [app.queue.enqueue(tag("row")).unique_key("k").delay(delay)];
+            let (slow, faults) = app.faulty();
+            faults.slow(Op::StateWrite, SECOND);
+            faults.slow(Op::State, 2 * SECOND);
+            let first = timeout(SECOND * point / 2, slow.batch("b").enqueue_all(rows()));
+            if first.await.is_err() {
+                app.queue.batch("b").enqueue_all(rows()).await.unwrap();
+            }
+            sleep(MINUTE).await;
+            if app.count("done") != 1 {
+                wrong.push((delay, point, app.notes()));
+            }
+        }
+    }
+    assert_eq!(wrong, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancelling_an_incomplete_batch_stops_a_member_that_another_batch_relies_on() {
+    let app = App::new(|_, cx| async move {
+        cx.cancelled().await;
+        cx.state::<App>()?.note("stopped");
+        Err("stopped".into())
+    });
+    tokio::spawn(app.worker(&app.queue).build().unwrap().run());
+    let rows = || [app.queue.enqueue(tag("row")).unique_key("k")];
+    let (queue, faults) = app.faulty();
+    faults.lose(Op::Push, 1);
+    queue.batch("b").enqueue_all(rows()).await.unwrap_err();
+    faults.cut().await;
+    sleep(SECOND).await;
+    let old = app
+        .queue
+        .batches(PageRequest::first(1))
+        .await
+        .unwrap()
+        .items[0]
+        .id;
+    app.queue.batch("b").enqueue_all(rows()).await.unwrap();
+    app.queue.batch_by_id(old).cancel().await.unwrap();
+    sleep(MINUTE).await;
+    assert_eq!(app.notes(), "row stopped");
 }
