@@ -3,7 +3,7 @@
 //! The records are in the backends themselves and not in that of `state.url`, which both may share.
 //! SQS has no records, and needs no lock: it hides the messages that one mover has read.
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{iter::once, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -23,6 +23,8 @@ struct Lock<'a> {
     lease: Duration,
     condition: WriteCondition,
     until: Instant,
+    /// A write whose reply has not come, and until when it holds the lock if it was done.
+    unanswered: Option<(Record, Instant)>,
 }
 
 impl<'a> Lock<'a> {
@@ -34,15 +36,19 @@ impl<'a> Lock<'a> {
             lease,
             condition,
             until,
+            unanswered: None,
         }
     }
 
     /// Takes or renews the lock. Returns false if another mover has it.
     async fn take(&mut self) -> Result<bool> {
-        let (record, until) = (Record::new("{}"), Instant::now() + self.lease);
+        let new = || (Record::new("{}"), Instant::now() + self.lease);
+        // The store recognizes a write that is repeated.
+        let (record, until) = self.unanswered.get_or_insert_with(new).clone();
         let version = record.version;
         let write = Write::raw(self.key.clone(), self.condition, Some(record));
         let is_ours = self.store.write_one(write.expires_in(self.lease)).await?;
+        self.unanswered = None;
         if is_ours {
             (self.condition, self.until) = (WriteCondition::Version(version), until);
         }
@@ -65,9 +71,15 @@ impl<'a> Lock<'a> {
     }
 
     async fn release(self) {
-        let delete = Write::raw(self.key, self.condition, None);
-        // Otherwise it expires.
-        let _ = timeout_at(self.until, self.store.write_one(delete)).await;
+        // In this order, a renewal that is still on its way either fails or is deleted.
+        let renewed = self
+            .unanswered
+            .map(|(record, _)| WriteCondition::Version(record.version));
+        for condition in once(self.condition).chain(renewed) {
+            let delete = Write::raw(self.key.clone(), condition, None);
+            // Otherwise it expires.
+            let _ = timeout_at(self.until, self.store.write_one(delete)).await;
+        }
     }
 }
 

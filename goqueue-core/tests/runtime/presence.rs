@@ -1,8 +1,9 @@
 //! Running workers are listed.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use goqueue_conformance::wrap::{FaultyDriver, Op};
 use goqueue_core::{Handler, Job, JobContext, JobResult, Queue, Worker};
 use goqueue_memory::MemoryDriver;
 use serde::{Deserialize, Serialize};
@@ -71,5 +72,17 @@ async fn a_killed_worker_disappears() {
     tokio::time::advance(Duration::from_secs(40)).await;
     assert_eq!(queue.workers().await.unwrap().len(), 1);
     tokio::time::advance(Duration::from_secs(21)).await;
+    assert_eq!(queue.workers().await.unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_stops_before_the_reply_to_its_report_is_not_listed() {
+    let driver = FaultyDriver::new(Arc::new(MemoryDriver::new()));
+    driver.faults().lose(Op::StateWrite, usize::MAX);
+    let queue = Queue::new(driver);
+    let running = tokio::spawn(worker(&queue).run_until(sleep(Duration::from_secs(9))));
+    sleep(Duration::from_secs(8)).await;
+    assert_eq!(queue.workers().await.unwrap().len(), 1);
+    running.await.unwrap().unwrap();
     assert_eq!(queue.workers().await.unwrap(), []);
 }

@@ -24,6 +24,13 @@ struct Place {
     version: u64,
 }
 
+#[derive(Default)]
+struct Places {
+    held: Option<Place>,
+    /// That of the last write, if its reply has not come.
+    unanswered: Option<Place>,
+}
+
 /// Reports the worker, so that [`Queue::workers`](crate::Queue::workers) lists it.
 pub(crate) struct Presence;
 
@@ -34,11 +41,11 @@ impl Background for Presence {
             return;
         };
         let (began, id) = (Instant::now(), crate::system::random_uuid().to_string());
-        let (mut place, clock) = (None, Clock::default());
+        let (mut places, clock) = (Places::default(), Clock::default());
         let reports = async {
             sleep(FIRST_AFTER).await;
             loop {
-                let report = report(shared, store, &clock, &mut place, &id, began);
+                let report = report(shared, store, &clock, &mut places, &id, began);
                 match report.await {
                     Ok(true) => shared.rest(REPORT_INTERVAL).await,
                     Ok(false) => sleep(REPORT_INTERVAL).await,
@@ -51,7 +58,7 @@ impl Background for Presence {
         };
         shared.until_settled(reports).await;
         // If this fails, the worker is listed for another minute.
-        if let Some(Place { number, version }) = place {
+        for Place { number, version } in places.held.into_iter().chain(places.unanswered) {
             let remove = Write::delete_if(RecordKey::new(WORKER, number), version);
             shared.unless_aborted(store.write_one(remove)).await;
         }
@@ -63,7 +70,7 @@ async fn report(
     shared: &Shared,
     store: Store<'_>,
     clock: &Clock,
-    place: &mut Option<Place>,
+    places: &mut Places,
     id: &str,
     began: Instant,
 ) -> Result<bool> {
@@ -85,9 +92,9 @@ async fn report(
         reported_at: now,
         rests_for: is_dormant.then(|| millis(shared.longest_rest())),
     };
-    if let Some(Place { number, version }) = place.clone()
+    if let Some(Place { number, version }) = places.held.clone()
         && write(
-            place,
+            places,
             store,
             &info,
             number,
@@ -109,7 +116,7 @@ async fn report(
             }
             Some(_) => continue,
         };
-        if write(place, store, &info, number, condition).await? {
+        if write(places, store, &info, number, condition).await? {
             break;
         }
     }
@@ -118,7 +125,7 @@ async fn report(
 
 /// Returns whether the place could be taken.
 async fn write(
-    place: &mut Option<Place>,
+    places: &mut Places,
     store: Store<'_>,
     info: &WorkerInfo,
     number: String,
@@ -127,9 +134,11 @@ async fn write(
     let record = encode(info);
     let version = record.version;
     let write = Write::raw(RecordKey::new(WORKER, &number), condition, Some(record));
+    places.unanswered = Some(Place { number, version });
     let is_done = store.write_one(write.listed()).await?;
+    let written = places.unanswered.take();
     if is_done {
-        *place = Some(Place { number, version });
+        places.held = written;
     }
     Ok(is_done)
 }

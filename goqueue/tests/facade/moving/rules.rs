@@ -9,7 +9,11 @@ use std::{
     time::Duration,
 };
 
-use goqueue::{JobStatus, Mover, driver::UniqueCapability};
+use goqueue::{
+    JobStatus, Mover, Queue,
+    driver::{Driver, StateStore, UniqueCapability},
+};
+use goqueue_conformance::wrap::{Around, FaultyDriver, Op, Wrapped};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
@@ -264,4 +268,36 @@ async fn a_cancelled_member_is_left_to_the_workers_of_the_target() {
         .unwrap();
     assert_eq!(source.move_to(&target).await.jobs, 1);
     assert_eq!(batch.status().await.unwrap().pending, 1);
+}
+
+#[derive(Debug)]
+struct FaultyState(Arc<dyn Driver>, FaultyDriver);
+
+impl Around for FaultyState {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    fn state(&self) -> Option<&dyn StateStore> {
+        self.1.state()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mover_that_ends_before_the_reply_to_a_renewal_frees_its_lock() {
+    let (source, target) = pair("memory", "memory").await;
+    let inner = source.queue.driver();
+    let faulty = FaultyDriver::new(Arc::clone(inner));
+    let faults = faulty.faults();
+    let driver = Wrapped(FaultyState(Arc::clone(inner), faulty));
+    let first = Mover::new(&Queue::new(driver), &target.queue).queues([source.name.as_str()]);
+    let stop = async {
+        sleep(MINUTE).await;
+        faults.lose(Op::StateWrite, 1);
+        // The lock is renewed after a quarter of the lease.
+        sleep(HOUR / 4).await;
+    };
+    first.lease(HOUR).forward_until(stop).await.unwrap();
+    source.job("p1").await.unwrap();
+    assert_eq!(source.move_to(&target).await.jobs, 1);
 }
