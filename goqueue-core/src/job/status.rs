@@ -18,7 +18,7 @@ pub enum JobStatus {
     Done,
     /// The handler discarded the job for this reason. Only known of tracked jobs.
     Discarded(String),
-    /// Cancelled. Only known of tracked jobs.
+    /// Cancelled. Only known of tracked jobs, and of jobs of a cancelled batch that are still in their queue.
     Cancelled,
     /// A dead letter.
     Dead {

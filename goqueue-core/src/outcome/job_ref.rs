@@ -5,7 +5,7 @@ use tokio::time::Instant;
 
 use super::{JobRecord, JobStatus, Outcome, Progress, outcome_key};
 use crate::{
-    batch::{BatchId, cancel::WorkflowJob},
+    batch::{BatchId, BatchState, cancel::WorkflowJob, ledger::Ledger, removal::member_in},
     codec::without_values,
     control::cancel_running,
     driver::{Inspect, JobInfo, JobState, Removal},
@@ -194,10 +194,21 @@ impl JobRef {
         if let Some(job) = self.info().await? {
             return Ok(match job.state {
                 JobState::Running => JobStatus::Running(self.progress().await?),
+                _ if self.is_in_cancelled_batch(&job).await? => JobStatus::Cancelled,
                 JobState::Ready | JobState::Scheduled => JobStatus::Waiting,
             });
         }
         self.status_outside(&name, in_workflow.is_some()).await
+    }
+
+    /// Returns whether a worker will drop a waiting job. Until its batch has ended, one may not know of the cancellation.
+    async fn is_in_cancelled_batch(&self, job: &JobInfo) -> Result<bool> {
+        let member = member_in(&job.body).filter(|_| self.queue.optional_store().is_some());
+        let Some((batch, role)) = member else {
+            return Ok(false);
+        };
+        let head = Ledger::new(&self.queue, batch).head().await?;
+        Ok(head.is_some_and(|head| head.state == BatchState::Cancelled && head.cancels(role)))
     }
 
     /// Returns the status of a job that was just found not to be in its queue.

@@ -4,7 +4,7 @@ use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     BatchState::*,
     Error, JobError, Schedule,
-    driver::PageRequest,
+    driver::{JobState, PageRequest},
     schedule::Overlap,
     state::{Cancelled as Answer, JobStatus},
 };
@@ -168,4 +168,22 @@ async fn a_job_of_a_workflow_is_waiting_until_its_push_succeeds() {
     );
     app.drain_after(2 * MINUTE).await;
     assert_eq!(job.status().await.unwrap(), goqueue_core::JobStatus::Gone);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_member_of_a_cancelled_batch_has_the_status_cancelled() {
+    let app = App::succeeding();
+    let member = app.queue.enqueue(tag("a")).delay(DAY);
+    let batch = app.queue.batch("b").enqueue_all([member]).await.unwrap();
+    let (name, page) = (QueueName::new("default").unwrap(), PageRequest::first(1));
+    let inspect = app.queue.inspect().unwrap();
+    let jobs = inspect
+        .peek(&name, JobState::Scheduled, page)
+        .await
+        .unwrap();
+    let job = app.queue.job("default", jobs.items[0].id);
+    assert_eq!(job.status().await.unwrap(), JobStatus::Waiting);
+    batch.cancel().await.unwrap();
+    app.drain_after(MINUTE).await;
+    assert_eq!(job.status().await.unwrap(), JobStatus::Cancelled);
 }
