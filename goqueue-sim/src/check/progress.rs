@@ -21,7 +21,7 @@ use crate::{
 const LONGEST_TURN: Duration = Duration::from_secs(600);
 
 /// How long after the loss of its creator a workflow may start.
-const LATEST_START: Duration = Duration::from_secs(60);
+pub(super) const LATEST_START: Duration = Duration::from_secs(60);
 
 /// The periods in which jobs have a reason to wait.
 struct Reasons<'a> {
@@ -30,6 +30,8 @@ struct Reasons<'a> {
     of_all: Vec<Period>,
     /// Those, and busy workers, pauses and limits.
     of_queue: [Vec<Period>; QUEUES.len()],
+    /// How long a job may wait without one.
+    patience: Duration,
 }
 
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {
@@ -39,6 +41,7 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
         model,
         of_all,
         of_queue,
+        patience: model.by_clock(PATIENCE) + model.time_to_give_turns(),
     };
     for life in &model.lives {
         reasons.check_waits(life, found);
@@ -104,6 +107,15 @@ impl Model<'_> {
     /// Returns when a worker may have begun the calls that precede a start or a report.
     fn calls_begin(&self, time: Time) -> Time {
         time.saturating_sub(self.setup.round_trip.0 * 8)
+    }
+
+    /// Returns how long a worker may need to put back the jobs that exceed the rate of their group. It reports none of them.
+    fn time_to_give_turns(&self) -> Duration {
+        let Some(rate) = self.setup.group_rate else {
+            return Duration::ZERO;
+        };
+        let grouped = self.lives.iter().filter(|life| life.spec.group.is_some());
+        self.setup.round_trip.0 * 3 * (grouped.count() as u32).saturating_sub(rate.count)
     }
 
     /// Returns how long a pass takes a slot.
@@ -215,7 +227,7 @@ impl Reasons<'_> {
         reasons: &[Period],
         more: impl FnOnce() -> Vec<Period>,
     ) -> Option<Period> {
-        let patience = self.model.by_clock(PATIENCE);
+        let patience = self.patience;
         if period.1.saturating_sub(period.0) <= patience {
             return None;
         }
@@ -297,6 +309,13 @@ impl Reasons<'_> {
         let is_delivery =
             |pass: &&Pass| pass.ending.is_some() || life.due_after(pass) > pass.over();
         for pass in life.passes.iter().filter(is_delivery) {
+            if self.model.may_have_copies(life) {
+                // It may be a copy that was pushed much later.
+                let pushes = life.pushes.iter().filter(|(at, _)| *at <= pass.start);
+                due = pushes
+                    .map(|(at, _)| *at + life.delay())
+                    .fold(due, Time::max);
+            }
             let reasons = &self.of_queue[life.spec.queue];
             if let Some((from, to)) = self.gap((due, pass.start), reasons, || self.of_job(life)) {
                 let text = format!(

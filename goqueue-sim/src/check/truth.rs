@@ -1,6 +1,6 @@
 //! Status, counts and outputs agree with what happened, and the payloads of finished jobs are gone.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use goqueue::{BatchState, JobOutcome, JobStatus};
 
@@ -8,6 +8,7 @@ use super::{
     Found, at,
     fates::TICK,
     model::{Batch, Life, Model, Op, Pass, Place},
+    progress::LATEST_START,
     spans::gap,
 };
 use crate::{
@@ -70,8 +71,52 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
 
 impl Model<'_> {
     pub(super) fn has_expired(&self, batch: Key) -> bool {
-        let mut seen = self.batches[&batch].seen.iter().flat_map(|(_, seen)| seen);
-        seen.any(|progress| progress.state == BatchState::Expired)
+        let has_state = |state| {
+            let mut seen = self.batches[&batch].seen.iter().flat_map(|(_, seen)| seen);
+            seen.any(|progress| progress.state == state)
+        };
+        has_state(BatchState::Expired)
+            || (has_state(BatchState::Failed) && self.has_fan_expired(batch))
+    }
+
+    /// Returns whether the members that a job of a workflow has added were right to expire. Only the log shows that batch.
+    fn has_fan_expired(&self, workflow: Key) -> bool {
+        let name = format!("name=\"{workflow:?}: ");
+        self.history.lines.iter().any(|line| {
+            matches!(&line.event, Event::Logged(text) if text.contains("until its deadline") && text.contains(&name))
+                && self.may_expire(workflow, line.at)
+        })
+    }
+
+    /// Returns whether the jobs of a batch may have waited for a reason that does not stop its deadline.
+    fn may_expire(&self, batch: Key, time: Time) -> bool {
+        // Where jobs cannot be looked up, a batch cannot know that one is blocked by another's delay.
+        let is_blind = !self.can_remove(self.batches[&batch].offered);
+        // Workers forget a job without a handler when the clock jumps, so it may wait for any time.
+        let may_be_blocked = |member: &Life<'_>| {
+            (is_blind && member.spec.order.is_some()) || member.spec.kind == Kind::Unknown
+        };
+        self.members(batch).any(may_be_blocked) || is_behind_rate(self, batch, time)
+    }
+
+    /// Returns whether a call that creates a batch was dropped so recently that no worker need have taken over.
+    fn has_just_lost_creator(&self, key: Key, time: Time) -> bool {
+        let (mut open, since) = (BTreeMap::new(), time.saturating_sub(LATEST_START));
+        for line in &self.history.lines {
+            match line.event {
+                Event::BatchOffered { batch }
+                    if batch == key && (since..time).contains(&line.at) =>
+                {
+                    *open.entry(line.pid).or_insert(0_usize) += 1;
+                }
+                Event::BatchTold { batch, .. } if batch == key => {
+                    open.entry(line.pid)
+                        .and_modify(|calls| *calls = calls.saturating_sub(1));
+                }
+                _ => {}
+            }
+        }
+        open.values().any(|calls| *calls > 0)
     }
 }
 
@@ -179,14 +224,6 @@ pub(super) fn is_behind_rate(model: &Model<'_>, batch: Key, time: Time) -> bool 
 }
 
 fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found) {
-    // Where jobs cannot be looked up, a batch cannot know that one is blocked by another's delay.
-    let may_be_blocked = !model.can_remove(batch.offered)
-        && model.members(key).any(|member| member.spec.order.is_some());
-    // Workers forget a job without a handler when the clock jumps, so it may wait for any time.
-    let may_be_blocked = may_be_blocked
-        || model
-            .members(key)
-            .any(|member| member.spec.kind == Kind::Unknown);
     let is_untouched = model.accepted(key).is_some()
         && model.batch_removals(key).next().is_none()
         && model
@@ -226,11 +263,7 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
             && !members().filter(is_own).all(|one| has_run(&one))
         {
             ("wrong batch state", "not all jobs had succeeded")
-        } else if state == BatchState::Expired
-            && is_untouched
-            && !may_be_blocked
-            && !is_behind_rate(model, key, time)
-        {
+        } else if state == BatchState::Expired && is_untouched && !model.may_expire(key, time) {
             ("batch expires", "its jobs only waited as planned")
         } else if state == BatchState::Cancelled
             && model.accepted(key).is_some()
@@ -242,6 +275,7 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
             && !progress.is_incomplete
             && !may_be_unpacking
             && !model.may_hold_back_repair(time)
+            && !model.has_just_lost_creator(key, time)
             && !model.history.is_real
         {
             ("batch hangs", "nothing is pending")
