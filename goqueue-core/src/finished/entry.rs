@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr};
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
-use super::{LogLine, run::Details};
+use super::{LogLine, MAX_ATTEMPTS, run::Details};
 use crate::{
     codec::{Codecs, DecodeError, Encoded},
     dead_letter::DeadReason,
@@ -118,7 +118,7 @@ pub struct FinishedJob {
     pub enqueued_at: Option<u64>,
     /// When it ended.
     pub ended_at: u64,
-    /// The last [`MAX_ATTEMPTS`](super::MAX_ATTEMPTS) attempts, the oldest first. An attempt whose worker was lost is missing.
+    /// The last [`MAX_ATTEMPTS`] attempts, the oldest first. An attempt whose worker was lost is missing.
     pub attempts: Vec<FinishedAttempt>,
     /// The first [`MAX_PAYLOAD`](super::MAX_PAYLOAD) bytes of the payload's JSON. `None` if it cannot be read.
     pub payload: Option<String>,
@@ -197,7 +197,10 @@ impl Runs {
                 log_cut: details.log_cut,
             })
         };
-        self.0.iter().filter_map(attempt).collect()
+        let mut attempts = Vec::from_iter(self.0.iter().filter_map(attempt));
+        // A worker that could not reach the store adds its attempts after later ones.
+        attempts.sort_by_key(|attempt| attempt.started_at);
+        attempts.split_off(attempts.len().saturating_sub(MAX_ATTEMPTS))
     }
 
     /// Returns the job, if one of the runs has ended it.

@@ -1,7 +1,6 @@
 //! Tells under which keys the payloads and outputs of finished jobs are stored.
 
 use super::{
-    MAX_ATTEMPTS,
     query::{CHUNK, READ},
     run::Details,
 };
@@ -17,12 +16,9 @@ impl Queue {
         let before = before.unwrap_or(RunPosition::new(RunPosition::MAX, 0));
         let list = store.list_runs(None, before, CHUNK);
         let heads = self.within_deadline(READ, list).await?;
-        let mut ids = Vec::from_iter(heads.iter().map(|run| run.id));
-        ids.sort_unstable();
-        ids.dedup();
-        let read = store.read_runs(&ids, MAX_ATTEMPTS);
+        let ids = Vec::from_iter(heads.iter().map(|run| run.id));
         let mut labels = Vec::new();
-        for run in self.within_deadline(READ, read).await? {
+        for run in self.last_runs(&ids).await?.into_values().flatten() {
             if !heads.contains(&run.head) {
                 continue;
             }

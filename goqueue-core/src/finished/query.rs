@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 
 use super::{FinishedAttempt, FinishedJob, FinishedOutcome, MAX_ATTEMPTS, entry::Runs};
 use crate::{
-    driver::{Page, RunField, RunHead, RunPosition},
+    driver::{Page, RunField, RunHead, RunPosition, StoredRun},
     error::{Error, Result},
     job::{JobId, QueueName, check_job_name, check_tag},
     queue::Queue,
@@ -23,6 +23,8 @@ const DEFAULT_LIMIT: usize = 50;
 const MAX_LIMIT: usize = 1_000;
 /// The number of runs after which a page ends although it is not full.
 const MAX_PASSED: usize = 20_000;
+/// The number of runs of one job among which its end is looked for.
+const MAX_SEARCHED: usize = 1_000;
 /// The number of jobs whose runs one call reads.
 pub(super) const CHUNK: usize = 100;
 pub(super) const READ: &str = "read finished jobs";
@@ -111,6 +113,12 @@ impl Queue {
     }
 
     async fn runs_of(&self, ids: &[JobId]) -> Result<Vec<Runs>> {
+        let jobs = self.last_runs(ids).await?;
+        Ok(jobs.into_values().map(Runs::new).collect())
+    }
+
+    /// Returns the last runs of each job, among them its end.
+    pub(super) async fn last_runs(&self, ids: &[JobId]) -> Result<BTreeMap<JobId, Vec<StoredRun>>> {
         let store = self.finished_store().await?;
         let ids = Vec::from_iter(BTreeSet::from_iter(ids.iter().copied()));
         let mut jobs = BTreeMap::<_, Vec<_>>::new();
@@ -122,7 +130,15 @@ impl Queue {
                 jobs.entry(run.head.id).or_default().push(run);
             }
         }
-        Ok(jobs.into_values().map(Runs::new).collect())
+        // After an outage, one worker may add earlier attempts when another has already added the end.
+        let is_end = |run: &StoredRun| FinishedOutcome::of(&run.head.outcome).is_some();
+        for (id, runs) in &mut jobs {
+            if runs.len() >= MAX_ATTEMPTS && !runs.iter().any(is_end) {
+                let read = store.read_runs(std::slice::from_ref(id), MAX_SEARCHED);
+                *runs = self.within_deadline(READ, read).await?;
+            }
+        }
+        Ok(jobs)
     }
 }
 

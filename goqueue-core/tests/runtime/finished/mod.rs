@@ -1,6 +1,7 @@
 //! Finished jobs: their costs, a store that is away, their retention, and tags.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod late;
 #[cfg(feature = "job-logs")]
 mod logs;
 mod tags;
