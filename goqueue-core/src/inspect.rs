@@ -6,7 +6,7 @@ use async_trait::async_trait;
 
 use crate::{
     batch::{purge::purge, removal},
-    control::requeue,
+    control::{DeadLetters, lift_cancellations, without_cancelled_batches},
     driver::{
         Blocking, ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest,
         QueueStats, QuickStats, Removal, Selection,
@@ -49,10 +49,21 @@ impl Inner {
     reason = "a default would hide the driver's method"
 )]
 impl Inspect for Inner {
-    async fn requeue_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
+    async fn requeue_dead(&self, queue: &QueueName, mut which: Selection) -> Result<u64> {
         let (handle, inspect) = (self.to_queue(), self.of_driver()?);
-        note_letters(&handle, inspect, queue, &which).await?;
-        requeue(&handle, inspect, queue, which).await
+        if let Some(store) = handle.optional_store() {
+            let letters = DeadLetters {
+                inspect,
+                name: queue,
+                can_look_up: handle.can_look_up(),
+            };
+            if removal::has_batches(store).await? {
+                which = without_cancelled_batches(&handle, &letters, which).await?;
+            }
+            note_letters(store, &letters, &which).await?;
+            lift_cancellations(store, &letters, &which).await?;
+        }
+        inspect.requeue_dead(queue, which).await
     }
 
     async fn queues(&self) -> Result<Vec<QueueName>> {

@@ -229,8 +229,8 @@ pub(crate) async fn a_stored_outcome_is_final(h: &dyn Harness) {
 pub(crate) async fn a_requeued_dead_letter_gets_a_new_outcome(h: &dyn Harness) {
     let b = Bench::new(h).await;
     tracked!(b);
-    if b.can().inspect != InspectCapability::Full {
-        return not_applicable("the backend cannot look up jobs");
+    if b.can().inspect == InspectCapability::None {
+        return not_applicable("the backend cannot requeue dead letters");
     }
     let job = enqueue(
         &b,
@@ -248,12 +248,40 @@ pub(crate) async fn a_requeued_dead_letter_gets_a_new_outcome(h: &dyn Harness) {
     worker.reported(1, b.patience()).await;
     let client = b.client();
     client.expect_dead_letters(1).await;
-    let inspect = client.inspect().expect("the driver can be inspected");
+    let queue = b.queue();
+    let inspect = queue.inspect().expect("the driver can be inspected");
     let which = goqueue_core::driver::Selection::All;
     let requeued = inspect.requeue_dead(&client.queue, which).await;
     promise!(matches!(requeued, Ok(1)), "the dead letter is requeued"; "{requeued:?}");
     let result = job.result::<()>(b.patience()).await;
     promise!(result.is_ok(), "the job runs again and succeeds"; "{result:?}");
+    worker.stop(b.patience()).await;
+}
+
+pub(crate) async fn a_requeued_dead_letter_has_not_ended_and_can_be_cancelled(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    tracked!(b);
+    if b.can().inspect == InspectCapability::None {
+        return not_applicable("the backend cannot requeue dead letters");
+    }
+    let probe = Probe::new("job", [Act::Permanent("bad".into()), Act::Succeed]);
+    let (job, client) = (enqueue(&b, probe).await, b.client());
+    let worker = b.worker(|w| w);
+    worker.reported(1, b.patience()).await;
+    client.expect_dead_letters(1).await;
+    worker.stop(b.patience()).await;
+    let queue = b.queue();
+    let inspect = queue.inspect().expect("the driver can be inspected");
+    let which = goqueue_core::driver::Selection::Ids(vec![job.id()]);
+    let requeued = inspect.requeue_dead(&client.queue, which).await;
+    promise!(matches!(requeued, Ok(1)), "the dead letter is requeued"; "{requeued:?}");
+    let status = job.status().await;
+    promise!(status.as_ref().is_ok_and(|now| !now.has_ended()), "the job has not ended"; "{status:?}");
+    job.cancel().await.expect("the job is cancelled");
+    let worker = b.worker(|w| w);
+    let result = job.result::<()>(b.patience()).await;
+    promise!(result.is_err(), "the job does not run again"; "{result:?}");
+    has_status(&job, JobStatus::Cancelled, "after that").await;
     worker.stop(b.patience()).await;
 }
 

@@ -308,6 +308,7 @@ macro_rules! for_each_case {
                 progress_continues_after_a_lost_reply,
                 a_stored_outcome_is_final,
                 a_requeued_dead_letter_gets_a_new_outcome,
+                a_requeued_dead_letter_has_not_ended_and_can_be_cancelled,
                 the_first_outcome_wins,
             }
             State c20_batches {

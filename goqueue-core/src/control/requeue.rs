@@ -12,10 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cancellations, cancel::FORGET_NAME, cancellations_key};
 use crate::{
-    batch::{
-        ledger::Ledger,
-        removal::{has_batches, member_in},
-    },
+    batch::{ledger::Ledger, removal::member_in},
     driver::{DeadLetterInfo, Inspect, RecordKey, Selection},
     error::{Error, Result},
     job::{JobId, QueueName},
@@ -42,29 +39,8 @@ pub(crate) async fn is_requeued(store: Store<'_>, id: JobId, cancelled_at: u64) 
     Ok(found.is_some_and(|found| found.after == cancelled_at))
 }
 
-/// Requeues the selected dead letters that can run again.
-pub(crate) async fn requeue(
-    queue: &Queue,
-    inspect: &dyn Inspect,
-    name: &QueueName,
-    mut which: Selection,
-) -> Result<u64> {
-    if let Some(store) = queue.optional_store() {
-        let letters = DeadLetters {
-            inspect,
-            name,
-            can_look_up: queue.can_look_up(),
-        };
-        if has_batches(store).await? {
-            which = without_cancelled_batches(queue, &letters, which).await?;
-        }
-        lift_cancellations(store, &letters, &which).await?;
-    }
-    inspect.requeue_dead(name, which).await
-}
-
 /// Leaves out the jobs of cancelled batches. It is an error if no other one is selected.
-async fn without_cancelled_batches(
+pub(crate) async fn without_cancelled_batches(
     queue: &Queue,
     dead: &DeadLetters<'_>,
     which: Selection,
@@ -99,7 +75,7 @@ async fn without_cancelled_batches(
 }
 
 /// Lifts the cancellations of dead letters, before they are requeued.
-async fn lift_cancellations(
+pub(crate) async fn lift_cancellations(
     store: Store<'_>,
     dead: &DeadLetters<'_>,
     which: &Selection,

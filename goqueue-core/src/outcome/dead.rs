@@ -2,16 +2,17 @@
 //!
 //! Until then, a later delivery keeps to that outcome. Afterwards every delivery comes from a retry of the dead letter, and runs
 //! even if the ones before it were lost. The worker notes it, and so does a retry, in case that worker was lost just before.
+//!
+//! Where jobs cannot be looked up, only the outcome can tell callers that a dead job is waiting again. So a retry notes that instead.
 
 use std::time::Duration;
 
 use super::{JobRecord, Outcome, outcome_key, recorder::Outcomes};
 use crate::{
     control::DeadLetters,
-    driver::{DeadLetterInfo, Inspect, Record, Selection},
+    driver::{DeadLetterInfo, Record, Selection},
     error::Result,
-    job::{Envelope, JobId, QueueName},
-    queue::Queue,
+    job::{Envelope, JobId},
     store::{Store, Versioned, Write},
     telemetry::JobOutcome,
     worker::{Run, Shared, hooks::AtEnd},
@@ -22,6 +23,11 @@ const CHUNK: usize = 200;
 
 /// A job, the number of the delivery that has died, and how long its outcome is kept.
 type Dead = (JobId, u32, Duration);
+
+/// Changes a record, given the number of the delivery that has died. Returns whether anything has changed.
+type Note = fn(&mut JobRecord, u32) -> bool;
+
+const ANY_DELIVERY: u32 = u32::MAX - 1;
 
 impl AtEnd for Outcomes {
     fn settled(&self, shared: &Shared, runs: &[Run]) {
@@ -34,7 +40,8 @@ impl AtEnd for Outcomes {
         if !jobs.is_empty() {
             let queue = shared.patient.clone();
             shared.tasks.spawn(async move {
-                if let Err(error) = note(&queue, jobs).await {
+                let write = async { write_notes(queue.store("tracked")?, jobs, note_left).await };
+                if let Err(error) = write.await {
                     tracing::debug!(%error, "failed to note that jobs are dead letters");
                 }
             });
@@ -42,15 +49,29 @@ impl AtEnd for Outcomes {
     }
 }
 
-/// Returns those of these jobs whose outcome is that of a dead job, and lacks the note.
-async fn unnoted(store: Store<'_>, jobs: &[JobId]) -> Result<Vec<JobId>> {
+/// Adds the note to the outcome of a delivery that has died, or of an earlier one. Returns whether it was missing.
+fn note_left(record: &mut JobRecord, delivery: u32) -> bool {
+    match &mut record.outcome {
+        Some(Outcome::Dead { attempt, .. }) if *attempt <= delivery => *attempt = u32::MAX,
+        _ => return false,
+    }
+    true
+}
+
+/// Notes that a dead letter is requeued. Returns whether the note was missing.
+fn note_requeued(record: &mut JobRecord, _: u32) -> bool {
+    matches!(record.outcome, Some(Outcome::Dead { .. }))
+        && !std::mem::replace(&mut record.is_requeued, true)
+}
+
+/// Returns those of these jobs whose outcome lacks a note.
+async fn unnoted(store: Store<'_>, jobs: &[JobId], note: Note) -> Result<Vec<JobId>> {
     let keys = Vec::from_iter(jobs.iter().copied().map(outcome_key));
     let records = store.read(&keys).await?;
     let is_unnoted = |at: &usize| {
         let decode = |stored| Versioned::<JobRecord>::decode(&keys[*at], stored).ok();
-        let outcome =
-            (records[*at].as_ref().and_then(decode)).and_then(|found| found.value.outcome);
-        matches!(outcome, Some(Outcome::Dead { attempt, .. }) if attempt < u32::MAX)
+        let found = records[*at].as_ref().and_then(decode);
+        found.is_some_and(|mut found| note(&mut found.value, ANY_DELIVERY))
     };
     Ok((0..jobs.len())
         .filter(is_unnoted)
@@ -60,52 +81,42 @@ async fn unnoted(store: Store<'_>, jobs: &[JobId]) -> Result<Vec<JobId>> {
 
 /// Adds the missing notes of dead letters, before they are requeued.
 pub(crate) async fn note_letters(
-    queue: &Queue,
-    inspect: &dyn Inspect,
-    name: &QueueName,
+    store: Store<'_>,
+    letters: &DeadLetters<'_>,
     which: &Selection,
 ) -> Result<()> {
-    let Some(store) = queue.optional_store().filter(|_| queue.can_look_up()) else {
-        return Ok(());
+    let note: Note = if letters.can_look_up {
+        note_left
+    } else {
+        note_requeued
     };
     let mut which = which.clone();
     if let Selection::Ids(selected) = &mut which {
         // Mostly none is left, which saves the lookup of each letter.
-        *selected = unnoted(store, selected).await?;
+        *selected = unnoted(store, selected, note).await?;
     }
-    let (mut tracked, any_delivery) = (Vec::new(), u32::MAX - 1);
+    let mut tracked = Vec::new();
     let add = |letter: DeadLetterInfo| {
         let job = Envelope::decode(&letter.body).ok();
-        tracked.extend(job.and_then(|job| Some((letter.id, any_delivery, job.tracked_for?))));
-    };
-    let letters = DeadLetters {
-        inspect,
-        name,
-        can_look_up: true,
+        tracked.extend(job.and_then(|job| Some((letter.id, ANY_DELIVERY, job.tracked_for?))));
     };
     letters.visit(&which, add).await?;
     for chunk in tracked.chunks(CHUNK) {
-        note(queue, chunk.to_vec()).await?;
+        write_notes(store, chunk.to_vec(), note).await?;
     }
     Ok(())
 }
 
-async fn note(queue: &Queue, mut jobs: Vec<Dead>) -> Result<()> {
+async fn write_notes(store: Store<'_>, mut jobs: Vec<Dead>, note: Note) -> Result<()> {
     let change = |&(id, delivery, keep): &Dead, stored: Option<&Record>| {
         let key = outcome_key(id);
         let found = stored.and_then(|stored| Versioned::<JobRecord>::decode(&key, stored).ok());
         let Some(mut found) = found else {
             return Ok(None);
         };
-        match &mut found.value.outcome {
-            Some(Outcome::Dead { attempt, .. }) if *attempt <= delivery => *attempt = u32::MAX,
-            _ => return Ok(None),
-        }
-        Ok(Some(
-            Write::replace(key, stored, &found.value).expires_in(keep),
-        ))
+        Ok(note(&mut found.value, delivery)
+            .then(|| Write::replace(key, stored, &found.value).expires_in(keep)))
     };
-    let store = queue.store("tracked")?;
     store
         .update_all(&mut jobs, |(id, ..)| outcome_key(*id), change)
         .await

@@ -257,8 +257,8 @@ impl JobRef {
     }
 
     pub(crate) async fn outcome(&self) -> Result<Option<JobStatus>> {
-        let outcome = self.record().await?.and_then(|record| record.outcome);
-        Ok(outcome.map(JobStatus::from))
+        let record = self.record().await?.filter(|record| !record.is_requeued);
+        Ok(record.and_then(|record| record.outcome.map(JobStatus::from)))
     }
 
     /// Waits for the result of a tracked job: the value that its handler passed to

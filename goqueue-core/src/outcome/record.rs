@@ -69,6 +69,9 @@ pub(crate) struct JobRecord {
     /// The batch or workflow that the job has unpacked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) batch: Option<BatchId>,
+    /// Whether the dead letter of this outcome was requeued. Only noted if jobs cannot be looked up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_requeued: bool,
 }
 
 impl JobRecord {
@@ -237,6 +240,7 @@ impl Tracked {
             name: Some(self.name.clone()),
             queue: Some(self.queue.clone()),
             batch: report.batch,
+            is_requeued: false,
         };
         let write = Write::replace(outcome_key(id), report.stored.as_ref(), &record);
         write.expires_in(keep).into()
