@@ -56,7 +56,9 @@ impl Ledger {
             head.has_copies || (head.added > 0 && counts.total() < head.initial + head.added);
         // A retried dead letter may wait behind another job with its ordering key.
         let may_be_blocked = is_healing && head.has_keys;
-        if (may_have_copies || may_be_blocked) && now >= end {
+        // A job whose worker was lost after it had recorded the end comes again, and must not run after a cancellation.
+        let is_cancelled = head.cancelled_at.is_some();
+        if (may_have_copies || may_be_blocked || is_cancelled) && now >= end {
             let keep = match self.has_live_jobs(head).await? {
                 // A pause or an ordering key may hold it for longer than any planned wait.
                 Some(true) => head.keep.max(KEEP_CANCELLED),

@@ -1,6 +1,6 @@
 //! Cancelling, retrying and scheduling batches and workflows.
 
-use goqueue_conformance::wrap::Op;
+use goqueue_conformance::wrap::{Faults, Op};
 use goqueue_core::{
     BatchState::*,
     Error, JobError, Schedule,
@@ -186,4 +186,24 @@ async fn a_delayed_member_of_a_cancelled_batch_has_the_status_cancelled() {
     batch.cancel().await.unwrap();
     app.drain_after(MINUTE).await;
     assert_eq!(job.status().await.unwrap(), JobStatus::Cancelled);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_batch_outlasts_its_keep_for_a_member_whose_worker_was_lost() {
+    let app = App::succeeding();
+    let members = [0, 2].map(|after| app.queue.enqueue(tag("a")).delay(SECOND * after));
+    let batch = app.queue.batch("b").keep(SECOND);
+    let batch = batch.enqueue_all(members).await.unwrap();
+    let (queue, faults) = app.faulty();
+    faults.slow(Op::Settle, DAY);
+    let lost = tokio::spawn(app.worker(&queue).lease(MINUTE).build().unwrap().run());
+    tokio::time::sleep(SECOND).await;
+    faults.cut().await;
+    lost.abort();
+    assert_eq!(batch.status().await.unwrap().succeeded, 1);
+    batch.cancel().await.unwrap();
+    tokio::spawn(app.worker(&app.queue).build().unwrap().run());
+    tokio::time::sleep(10 * MINUTE).await;
+    assert_eq!(app.notes(), "a");
+    assert!(batch.status().await.is_err());
 }
