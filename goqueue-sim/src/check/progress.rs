@@ -41,7 +41,7 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
         model,
         of_all,
         of_queue,
-        patience: model.by_clock(PATIENCE) + model.time_to_give_turns(),
+        patience: model.by_clock(PATIENCE) + model.time_to_give_turns() + model.time_to_block(),
     };
     for life in &model.lives {
         reasons.check_waits(life, found);
@@ -116,6 +116,14 @@ impl Model<'_> {
         };
         let grouped = self.lives.iter().filter(|life| life.spec.group.is_some());
         self.setup.round_trip.0 * 3 * (grouped.count() as u32).saturating_sub(rate.count)
+    }
+
+    /// Returns how long claims may need to block the delayed jobs of full groups. One claim may only look at one job.
+    fn time_to_block(&self) -> Duration {
+        let is_blocked = |life: &&Life<'_>| life.spec.group.is_some() && !life.delay().is_zero();
+        let jobs = self.lives.iter().filter(is_blocked).count() as u32;
+        let has_limit = self.setup.group_concurrency.is_some();
+        self.setup.round_trip.0 * 2 * jobs * u32::from(has_limit)
     }
 
     /// Returns how long a pass takes a slot.
@@ -364,6 +372,15 @@ impl Reasons<'_> {
             || (life.place == Place::OnEnd
                 && (model.members(batch).any(is_blocked) || is_behind_rate(model, batch, *pushed)));
         if is_report || matches!(life.place, Place::Added(_)) {
+            return;
+        }
+        // A purge ends the jobs of one batch after another, and releases their dependents as it goes.
+        let is_purging =
+            |op: &Op| matches!(op.call, Call::Purge(_)) && (op.from..=op.to).contains(pushed);
+        if model
+            .members(batch)
+            .any(|member| model.removals(member).any(is_purging))
+        {
             return;
         }
         let ready = self
