@@ -40,7 +40,8 @@ impl AtEnd for Outcomes {
         if !jobs.is_empty() {
             let queue = shared.patient.clone();
             shared.tasks.spawn(async move {
-                let write = async { write_notes(queue.store("tracked")?, jobs, note_left).await };
+                let write =
+                    async { write_notes(queue.store("tracked")?, jobs, note_left_queue).await };
                 if let Err(error) = write.await {
                     tracing::debug!(%error, "failed to note that jobs are dead letters");
                 }
@@ -50,7 +51,7 @@ impl AtEnd for Outcomes {
 }
 
 /// Adds the note to the outcome of a delivery that has died, or of an earlier one. Returns whether it was missing.
-fn note_left(record: &mut JobRecord, delivery: u32) -> bool {
+fn note_left_queue(record: &mut JobRecord, delivery: u32) -> bool {
     match &mut record.outcome {
         Some(Outcome::Dead { attempt, .. }) if *attempt <= delivery => *attempt = u32::MAX,
         _ => return false,
@@ -86,7 +87,7 @@ pub(crate) async fn note_letters(
     which: &Selection,
 ) -> Result<()> {
     let note: Note = if letters.can_look_up {
-        note_left
+        note_left_queue
     } else {
         note_requeued
     };
