@@ -246,6 +246,25 @@ impl World {
         self.live_jobs(layout.jobs).await + self.live_jobs(layout.outbox).await
     }
 
+    /// Describes the first live jobs of each queue, if its backend can list them.
+    async fn some_live_jobs(&self) -> Vec<String> {
+        let (layout, mut jobs) = (*self.layout.lock(), Vec::new());
+        for site in [layout.jobs, layout.outbox] {
+            let Some(inspect) = self.sites[&site].inspect() else {
+                continue;
+            };
+            for name in QUEUES.iter().flat_map(QueueName::new) {
+                for state in [JobState::Ready, JobState::Scheduled, JobState::Running] {
+                    let page = inspect.peek(&name, state, PageRequest::first(3)).await;
+                    jobs.extend(page.iter().flat_map(|page| &page.items).map(|job| {
+                        format!("{} is {state:?} for {:?} on {site:?}", job.id, job.due_in)
+                    }));
+                }
+            }
+        }
+        jobs
+    }
+
     /// Lets all jobs end, uses each key again, and passes the retention times.
     pub(super) async fn finish(self: &Arc<Self>) {
         self.wait_for_steps().await;
@@ -309,8 +328,9 @@ impl World {
             let is_stuck = self.host.is_real() && self.now() - last_report > LAST_JOBS.1;
             if idle_jumps > LAST_JOBS.0 || is_stuck {
                 if jobs > 0 {
-                    self.observer()
-                        .report("jobs stay", format!("{jobs} jobs never leave their queue"));
+                    let some = self.some_live_jobs().await.join(", ");
+                    let text = format!("{jobs} jobs never leave their queue: {some}");
+                    self.observer().report("jobs stay", text);
                 }
                 return;
             }
