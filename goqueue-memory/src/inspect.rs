@@ -5,6 +5,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use goqueue_core::{
     Error, JobId, QueueName, Result,
     driver::{
@@ -88,18 +89,17 @@ impl Queue {
         }
     }
 
-    /// Returns one live job.
+    /// Returns one live job. If it was stored twice, the running one.
     #[must_use]
     pub fn job(&self, id: JobId) -> Option<JobInfo> {
-        let parts = [
-            (&self.waiting, JobState::Scheduled),
-            (&self.blocked, JobState::Scheduled),
-            (&self.running, JobState::Running),
-        ];
-        parts.into_iter().find_map(|(jobs, until_due)| {
+        if let Some(rank) = self.running.rank_after(id, self.last_due()) {
+            return Some(self.job_info(JobState::Running, rank, self.running.get(&rank)?));
+        }
+        let parts = [&self.waiting, &self.blocked, &self.running];
+        parts.into_iter().find_map(|jobs| {
             let rank = jobs.rank_of(id)?;
             let state = if rank > self.last_due() {
-                until_due
+                JobState::Scheduled
             } else {
                 JobState::Ready
             };
@@ -107,11 +107,19 @@ impl Queue {
         })
     }
 
-    /// Makes a job due now. Returns false if it is not scheduled.
+    /// Makes each copy of a job due now. Returns false if none is scheduled.
     pub(crate) fn run_now(&mut self, id: JobId) -> bool {
+        let mut has_changed = false;
+        while self.run_copy_now(id) {
+            has_changed = true;
+        }
+        has_changed
+    }
+
+    fn run_copy_now(&mut self, id: JobId) -> bool {
         let now = self.last_due();
         for jobs in [&mut self.waiting, &mut self.blocked] {
-            let later = jobs.rank_of(id).filter(|rank| *rank > now);
+            let later = jobs.rank_after(id, now);
             let Some(((_, number), job)) = later.and_then(|rank| jobs.remove_entry(&rank)) else {
                 continue;
             };
@@ -127,10 +135,20 @@ impl Queue {
         false
     }
 
-    /// Deletes one job and frees its keys, unless it is running.
+    /// Deletes one job with all its copies and frees its keys, unless it is running.
     pub fn remove(&mut self, id: JobId) -> Removal {
-        let now = self.last_due();
-        let job = if let Some(rank) = self.waiting.rank_of(id) {
+        if self.running.rank_after(id, self.last_due()).is_some() {
+            return Removal::Running;
+        }
+        let mut removal = Removal::Missing;
+        while let Some(body) = self.remove_copy(id) {
+            removal = Removal::Removed(body);
+        }
+        removal
+    }
+
+    fn remove_copy(&mut self, id: JobId) -> Option<Bytes> {
+        let mut job = if let Some(rank) = self.waiting.rank_of(id) {
             self.waiting.remove(&rank)
         } else if let Some(rank) = self.blocked.rank_of(id) {
             let mut job = self.blocked.remove(&rank);
@@ -143,24 +161,18 @@ impl Queue {
             }
             job
         } else if let Some(rank) = self.running.rank_of(id) {
-            if rank > now {
-                return Removal::Running;
-            }
             self.leases.remove(&rank.1);
             self.running.remove(&rank)
         } else {
             None
-        };
-        let Some(mut job) = job else {
-            return Removal::Missing;
-        };
+        }?;
         self.leave_group(&mut job);
         self.free_keys(&job);
         // Like a purge, also if the key has a hold.
         if let Some(key) = &job.unique_key {
             self.unique_keys.remove(key);
         }
-        Removal::Removed(job.body)
+        Some(job.body)
     }
 
     /// Returns dead letters, oldest job first.

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
-    ops::Deref,
+    ops::{Bound, Deref},
     sync::OnceLock,
 };
 
@@ -87,12 +87,18 @@ impl Jobs {
 
     /// Returns the rank of the first job with this id.
     pub(crate) fn rank_of(&self, id: JobId) -> Option<Rank> {
+        self.rank_from(id, Bound::Included((id, Rank::default())))
+    }
+
+    /// Returns the rank of the first job with this id that comes after `rank`.
+    pub(crate) fn rank_after(&self, id: JobId, rank: Rank) -> Option<Rank> {
+        self.rank_from(id, Bound::Excluded((id, rank)))
+    }
+
+    fn rank_from(&self, id: JobId, from: Bound<(JobId, Rank)>) -> Option<Rank> {
         let all = || self.iter().map(|(rank, job)| (job.id, *rank)).collect();
-        let (found, rank) = self
-            .ids
-            .get_or_init(all)
-            .range((id, Rank::default())..)
-            .next()?;
+        let ids = self.ids.get_or_init(all);
+        let (found, rank) = ids.range((from, Bound::Unbounded)).next()?;
         (*found == id).then_some(*rank)
     }
 }

@@ -1,4 +1,4 @@
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -106,7 +106,9 @@ impl Inspect for PostgresDriver {
             let ids: Vec<String> = chunk.iter().map(JobId::to_string).collect();
             let change = || sqlx::query(sql!("run_now")).bind(queue.as_str()).bind(&ids);
             let rows = self.connections().rows("run jobs now", change).await?;
-            changed += rows.len() as u64;
+            // A job may be stored twice.
+            let jobs = rows.iter().map(|row| column::<String>(row, "id"));
+            changed += jobs.collect::<Result<BTreeSet<_>>>()?.len() as u64;
             if !rows.is_empty() {
                 self.wake([queue]);
             }

@@ -186,11 +186,11 @@ impl Inner {
         action: Action,
     ) -> Result<Option<(JobInfo, Standing)>> {
         let (mut part, mut cursor) = (1_i8, 0_u64);
-        let mut has_built = false;
+        let (mut has_built, mut job) = (false, None);
         while part > 0 {
             let mut command = FIND.command(&self.prefix, queue);
             command.arg(id.as_uuid()).arg(action as u8);
-            command.arg(part).arg(cursor);
+            command.arg(part).arg(cursor).arg(job.is_some());
             let reply = self.connection.run("find a job", &FIND, &command).await?;
             let found: Option<(u64, Option<u64>, Record, bool)>;
             (part, cursor, found) = reply;
@@ -213,15 +213,20 @@ impl Inner {
                     (true, true) => Standing::BehindGroup,
                     (true, false) => Standing::BehindKey(None),
                 };
-                return Ok(Some((job_info(record, state, attempts, now), standing)));
+                // After a deletion, another copy may turn out to be running.
+                if job.is_none() || matches!(action, Action::Delete) {
+                    job = Some((job_info(record, state, attempts, now), standing));
+                }
             }
             if part > 0 && !has_built {
                 has_built = true;
                 self.build_index(queue).await;
-                (part, cursor) = (1, 0);
+                if job.is_none() {
+                    (part, cursor) = (1, 0);
+                }
             }
         }
-        Ok(None)
+        Ok(job)
     }
 
     /// Builds the index of ids, if the queue can have one. Lookups work without it.

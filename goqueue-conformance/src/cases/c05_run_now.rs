@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Returns whether the driver runs jobs now. Otherwise it has to refuse the call by name.
-async fn is_supported(b: &Bench<'_>) -> bool {
+pub(super) async fn is_supported(b: &Bench<'_>) -> bool {
     match b.queue().job(QUEUE, JobId::new()).run_now().await {
         Ok(false) => return true,
         other => promise!(

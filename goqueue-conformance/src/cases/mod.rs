@@ -30,6 +30,7 @@ pub(crate) mod c16_understood;
 pub(crate) mod c17_schedules;
 pub(crate) mod c17_set_at_run_time;
 pub(crate) mod c18_cancel_races;
+pub(crate) mod c18_copies;
 pub(crate) mod c18_pause_and_cancel;
 pub(crate) mod c19_one_outcome;
 pub(crate) mod c20_batches;

@@ -300,6 +300,11 @@ macro_rules! for_each_case {
                 a_requeued_dead_letter_is_no_longer_cancelled,
                 many_running_jobs_are_cancelled_at_once,
             }
+            C18 c18_copies {
+                each_copy_of_a_job_is_removed,
+                a_job_is_running_while_one_of_its_copies_is,
+                each_copy_of_a_job_becomes_due,
+            }
             C19 c19_one_outcome {
                 a_result_is_returned_to_everybody,
                 each_end_has_its_status,

@@ -51,22 +51,24 @@ pub trait Inspect: Send + Sync {
         self.peek(queue, state, page).await
     }
 
-    /// Returns one live job. Supported with [`InspectCapability::Full`](super::InspectCapability::Full).
-    /// The default returns [`Error::Unsupported`].
+    /// Returns one live job. If a repeated push has stored it twice and one copy is running, returns that copy.
+    /// Supported with [`InspectCapability::Full`](super::InspectCapability::Full). The default returns
+    /// [`Error::Unsupported`].
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
         let _ = (queue, id);
         Err(unsupported::<Self>("finding a job by its id"))
     }
 
-    /// Deletes one job and frees its keys, unless it is running. Supported like [`job`](Inspect::job).
+    /// Deletes one job with all its copies and frees its keys, unless it is running. Supported like
+    /// [`job`](Inspect::job).
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
         let _ = (queue, id);
         Err(unsupported::<Self>("removing a job by its id"))
     }
 
     /// Makes those of these jobs due now that are [`Scheduled`](JobState::Scheduled), and returns their number. Changes
-    /// nothing else: a job keeps its attempts and its keys, and stays behind earlier jobs with its ordering key. The default
-    /// returns [`Error::Unsupported`].
+    /// nothing else: a job keeps its attempts and its keys, and stays behind earlier jobs with its ordering key. All copies
+    /// of a job become due, and count as one. The default returns [`Error::Unsupported`].
     async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
         let _ = (queue, ids);
         Err(unsupported::<Self>("running a job now"))

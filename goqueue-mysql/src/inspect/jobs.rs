@@ -151,37 +151,47 @@ impl Shared {
 
     pub(super) async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal, Fault> {
         self.with_timeout(async {
+            let mut removal = Removal::Missing;
             loop {
-                if let Some(removal) = self.transact(|| self.remove_once(queue, id)).await? {
-                    return Ok(removal);
+                match self.transact(|| self.remove_copy(queue, id)).await? {
+                    None => sleep(BETWEEN_TRIES).await,
+                    Some((Removal::Missing, _)) => return Ok(removal),
+                    Some((last, 0)) => return Ok(last),
+                    Some((one, _)) => removal = one,
                 }
-                sleep(BETWEEN_TRIES).await;
             }
         })
         .await
     }
 
-    /// Removes a job. Returns `None` if another transaction has locked its ordering key.
-    async fn remove_once(&self, queue: &QueueName, id: JobId) -> Result<Option<Removal>, Fault> {
+    /// Removes one copy of a job, and returns how many are still to be removed. Returns `None` if another transaction
+    /// has locked its ordering key.
+    async fn remove_copy(
+        &self,
+        queue: &QueueName,
+        id: JobId,
+    ) -> Result<Option<(Removal, usize)>, Fault> {
         let mut session = self.pool.session().await?;
         let mut message = Message::new();
         message.add(BEGIN);
         let found = message.add(self.find_job(queue, id, "FOR UPDATE"));
+        let copies = message.add(self.find_seqs(queue, &[id]));
         let answers = session.open(message).await?;
         let rows = &answers[found].rows;
         let Some(row) = rows.first() else {
             session.roll_back().await;
-            return Ok(Some(Removal::Missing));
+            return Ok(Some((Removal::Missing, 0)));
         };
         if state_of(row)? == JobState::Running {
             session.roll_back().await;
-            return Ok(Some(Removal::Running));
+            return Ok(Some((Removal::Running, 0)));
         }
         let body = body(row)?;
         let deleted = self.delete_and_commit(session, queue, rows).await?;
         self.scan_starts.reset(&deleted.unblocked);
         self.dispatcher.wake(&deleted.unblocked);
-        Ok((deleted.skipped == 0).then_some(Removal::Removed(body)))
+        let others = answers[copies].rows.len().saturating_sub(1);
+        Ok((deleted.skipped == 0).then_some((Removal::Removed(body), others)))
     }
 
     /// Repeats its pass until no job from before the call is left. A pass skips locked rows, and even

@@ -1,6 +1,6 @@
 //! Makes scheduled jobs due.
 
-use std::fmt::Write;
+use std::{collections::BTreeMap, fmt::Write};
 
 use goqueue_core::{JobId, QueueName};
 
@@ -15,33 +15,54 @@ use crate::{
 
 impl Shared {
     pub(super) async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64, Fault> {
-        let (prefix, mut changed) = (&self.settings.prefix, 0);
+        let mut changed = 0;
         for chunk in ids.chunks(CHUNK) {
-            let ids = joined(chunk, ",", |text, id| {
-                write!(text, "{}", Hex(id.as_uuid().as_bytes()))
-            });
-            let find = sql!("find_seqs", prefix, queue = Name(queue), ids = ids);
-            let found = self.ask(|| Message::of(&find)).await?;
-            let seqs: Vec<u64> = found[0]
-                .rows
-                .iter()
-                .map(|row| row::get(row, "seq"))
-                .collect::<Result<_, _>>()?;
-            if seqs.is_empty() {
-                continue;
+            let find = self.find_seqs(queue, chunk);
+            let mut jobs = BTreeMap::<_, Vec<u64>>::new();
+            for row in &self.ask(|| Message::of(&find)).await?[0].rows {
+                let copies = jobs.entry(row::id(row)?).or_default();
+                copies.push(row::get(row, "seq")?);
             }
-            let change = sql!(
-                "run_now",
-                prefix,
-                seqs = list(seqs),
-                held = HELD,
-                held_from = HELD_FROM
-            );
-            changed += self.ask(|| Message::of(&change)).await?[0].matched;
-            // Within a millisecond, scans may have passed these row numbers.
-            self.scan_starts.reset([queue]);
-            self.dispatcher.wake([queue]);
+            let (single, copied): (Vec<_>, Vec<_>) =
+                jobs.into_values().partition(|seqs| seqs.len() == 1);
+            changed += self.make_due(queue, single.concat()).await?;
+            // A job that is stored twice counts once.
+            for seqs in copied {
+                changed += self.make_due(queue, seqs).await?.min(1);
+            }
         }
+        Ok(changed)
+    }
+
+    /// Returns the statement that finds the rows of jobs.
+    pub(super) fn find_seqs(&self, queue: &QueueName, ids: &[JobId]) -> String {
+        let ids = joined(ids, ",", |text, id| {
+            write!(text, "{}", Hex(id.as_uuid().as_bytes()))
+        });
+        sql!(
+            "find_seqs",
+            self.settings.prefix,
+            queue = Name(queue),
+            ids = ids
+        )
+    }
+
+    /// Returns how many of these rows were scheduled.
+    async fn make_due(&self, queue: &QueueName, seqs: Vec<u64>) -> Result<u64, Fault> {
+        if seqs.is_empty() {
+            return Ok(0);
+        }
+        let change = sql!(
+            "run_now",
+            self.settings.prefix,
+            seqs = list(seqs),
+            held = HELD,
+            held_from = HELD_FROM
+        );
+        let changed = self.ask(|| Message::of(&change)).await?[0].matched;
+        // Within a millisecond, scans may have passed these row numbers.
+        self.scan_starts.reset([queue]);
+        self.dispatcher.wake([queue]);
         Ok(changed)
     }
 }

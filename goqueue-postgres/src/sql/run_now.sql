@@ -4,4 +4,4 @@ UPDATE goqueue_jobs SET visible_after = statement_timestamp()
 WHERE id = ANY ($2::text[]::uuid[]) AND (
     queue = $1 AND token IS NULL AND visible_after > statement_timestamp() AND visible_after < 'infinity'
 ) IS TRUE
-RETURNING seq
+RETURNING id::text

@@ -1,23 +1,29 @@
 -- Finds a job that is waiting or running, and deletes it or makes it due, unless it is running. Without an index of
--- ids, this reads the queue, a bounded part of it per call.
+-- ids, this reads the queue, a bounded part of it per call. A job may be stored twice, so the search goes on after a
+-- change. A complete index proves that no job is.
 --
 -- ARGV: the id, 1 to delete the job or 2 to make it due, and where to continue: the number of a part, from 1, and
--- its cursor.
+-- its cursor. Then 1 if an earlier call has changed a copy.
 -- Returns where to continue, or part 0 at the end, and, if the job was found, the time, the end of its lease if it
 -- has one, its record, and whether it is blocked. Part -1 means that the job has to be moved from layout 1 before it
 -- can be changed.
-local id, delete, part, cursor = ARGV[1], ARGV[2] == '1', tonumber(ARGV[3]), ARGV[4]
+local id, deletes, part, cursor = ARGV[1], ARGV[2] == '1', tonumber(ARGV[3]), ARGV[4]
+local makes_due, has_found = ARGV[2] == '2', ARGV[5] == '1'
 local now = clock()
 local size = 0
 
--- Searches a sorted set whose members have the id after some other bytes.
+-- Searches a sorted set whose members have the id after some other bytes. The last six of those are the due time.
 local function members(key, before)
   local escaped = string.gsub(id, '[*?%[\\]', '\\%0')
   local pattern = string.rep('?', before) .. escaped .. '*'
   return function()
     local found
     cursor, found = unpack(redis.call('ZSCAN', key, cursor, 'MATCH', pattern, 'COUNT', 1000))
-    return key, found[1]
+    for at = 1, #found, 2 do
+      if not makes_due or struct.unpack('>I6', found[at], before - 5) > now then
+        return key, found[at]
+      end
+    end
   end
 end
 
@@ -57,101 +63,124 @@ local function all_of(ready)
   end
 end
 
-local parts = {
-  -- Layout 1 first, since jobs move from there meanwhile.
+local is_known
+
+-- Deletes one copy or makes it due, if that is asked for. Returns the reply, and whether the copy has changed.
+local function act(key, member, position)
+  local record, expiry = member, false
+  if key == leases or key == old_leases then
+    record = redis.call('HGET', key == leases and running or old_running, member)
+    expiry = tonumber(redis.call('ZSCORE', key, member))
+  elseif key == blocked or key == old_blocked then
+    record = string.sub(member, 7)
+  end
+  if not record then
+    return
+  end
+  local delete = deletes and (expiry or 0) <= now
+  local run_now = makes_due and not expiry
+  if (delete or run_now) and is_newer(record) then
+    return refuse_newer()
+  end
+  local is_old = key == old_blocked or key == old_scheduled or key == old_ready or key == old_leases
+  record = (is_old and converted or valid)(record, now)
+  run_now = run_now and struct.unpack('>I6', record, 2) > now
+  if run_now then
+    -- Permits the writes on a server that is out of memory; see claim.lua.
+    redis.call('ZREM', scheduled, '')
+  end
+  if run_now and (key == blocked or key == old_blocked) then
+    -- It keeps its place among the jobs of its key. The time is at the same position in both layouts.
+    local score = redis.call('ZSCORE', key, member)
+    local changed = string.sub(member, 1, 7) .. struct.pack('>I6', now) .. string.sub(member, 14)
+    redis.call('ZADD', key, score, changed)
+    redis.call('ZREM', key, member)
+    redis.call('ZREM', key == blocked and blocked_due or old_blocked_due, member)
+    if key == blocked then
+      index_member('b', changed, score)
+    end
+  elseif run_now and key == scheduled then
+    local job = decode(record)
+    job.due = now
+    store(job, now)
+    redis.call('ZREM', scheduled, member)
+    notify(now)
+  elseif run_now and key == old_scheduled then
+    return { -1, 0, false }
+  elseif run_now then
+    -- It is ready. Its time is a client's estimate.
+    record, run_now = struct.pack('>BI6', 1, now) .. string.sub(record, 8), false
+  elseif delete and key == old_blocked then
+    delete_old_blocked(member, decode(record), now)
+  elseif delete and is_old then
+    return { -1, 0, false }
+  elseif delete then
+    if key == ready then
+      -- From the nearer end.
+      redis.call('LREM', ready, position and position < redis.call('LLEN', ready) / 2 and 1 or -1, member)
+      -- A build counts its position from the end of the list.
+      local number = not is_known and is_indexed() and tonumber(redis.call('HGET', ids, id))
+      if number and number > tonumber(redis.call('HGET', ids, 'built') or 0) then
+        redis.call('HINCRBY', ids, 'seen', -1)
+      end
+    else
+      redis.call('ZREM', key, member)
+      redis.call('ZREM', blocked_due, member)
+      redis.call('HDEL', running, member)
+    end
+    unindex(id)
+    local job = decode(record)
+    drop_unique(job, now)
+    -- A blocked job blocks no other.
+    if key ~= blocked then
+      finish(job, now)
+    end
+    notify(first_due)
+  end
+  return { 0, 0, { now, expiry, record, key == blocked or key == old_blocked } }, delete or run_now
+end
+
+if redis.call('EXISTS', old_ready, old_scheduled, old_leases, old_blocked) == 0 then
+  local key, member, position
+  is_known, key, member, position = locate(id)
+  if is_known then
+    return member and act(key, member, position) or { 0, 0, false }
+  end
+end
+
+local all_ready = all_of(ready)
+-- Layout 1 comes first, since jobs move from there meanwhile.
+local parts = makes_due and {
+  members(old_blocked, 13), members(old_scheduled, 7), members(scheduled, 7), members(blocked, 13),
+  -- Again, since the job may have been unblocked meanwhile.
+  members(scheduled, 7),
+} or {
   members(old_blocked, 13), members(old_scheduled, 7), all_of(old_ready), members(old_leases, 0),
-  members(leases, 0), ready_near, members(scheduled, 7), members(blocked, 13), all_of(ready),
+  members(leases, 0), ready_near, members(scheduled, 7), members(blocked, 13), all_ready,
   -- Again, since the job may have started or failed meanwhile.
   members(leases, 0), members(scheduled, 7),
 }
-local is_known, key, member, position
-if redis.call('EXISTS', old_ready, old_scheduled, old_leases, old_blocked) == 0 then
-  is_known, key, member, position = locate(id)
-end
-if is_known then
-  part = 0
-end
-for _ = 1, is_known and 0 or #parts do
-  key, member = parts[part]()
-  if tonumber(cursor) == 0 then
-    part = (part + 1) % (#parts + 1)
+local pages, found = #parts, false
+while pages > 0 and part > 0 and size <= 2 ^ 22 do
+  local search, page = parts[part], cursor
+  local key, member = search()
+  local reply, has_changed
+  if member then
+    reply, has_changed = act(key, member)
   end
-  if member or part == 0 or size > 2 ^ 22 then
-    break
-  end
-end
-if not member then
-  return { part, cursor, false }
-end
-
-local record, expiry = member, false
-if key == leases or key == old_leases then
-  record = redis.call('HGET', key == leases and running or old_running, member)
-  expiry = tonumber(redis.call('ZSCORE', key, member))
-elseif key == blocked or key == old_blocked then
-  record = string.sub(member, 7)
-end
-if not record then
-  return { part, cursor, false }
-end
-delete = delete and (expiry or 0) <= now
-local run_now = ARGV[2] == '2' and not expiry
-if (delete or run_now) and is_newer(record) then
-  return refuse_newer()
-end
-local is_old = key == old_blocked or key == old_scheduled or key == old_ready or key == old_leases
-record = (is_old and converted or valid)(record, now)
-run_now = run_now and struct.unpack('>I6', record, 2) > now
-if run_now then
-  -- Permits the writes on a server that is out of memory; see claim.lua.
-  redis.call('ZREM', scheduled, '')
-end
-if run_now and (key == blocked or key == old_blocked) then
-  -- It keeps its place among the jobs of its key. The time is at the same position in both layouts.
-  local score = redis.call('ZSCORE', key, member)
-  local changed = string.sub(member, 1, 7) .. struct.pack('>I6', now) .. string.sub(member, 14)
-  redis.call('ZADD', key, score, changed)
-  redis.call('ZREM', key, member)
-  redis.call('ZREM', key == blocked and blocked_due or old_blocked_due, member)
-  if key == blocked then
-    index_member('b', changed, score)
-  end
-elseif run_now and key == scheduled then
-  local job = decode(record)
-  job.due = now
-  store(job, now)
-  redis.call('ZREM', scheduled, member)
-  notify(now)
-elseif run_now and key == old_scheduled then
-  return { -1, 0, false }
-elseif run_now then
-  -- It is ready. Its time is a client's estimate.
-  record = struct.pack('>BI6', 1, now) .. string.sub(record, 8)
-elseif delete and key == old_blocked then
-  delete_old_blocked(member, decode(record), now)
-elseif delete and is_old then
-  return { -1, 0, false }
-elseif delete then
-  if key == ready then
-    -- From the nearer end.
-    redis.call('LREM', ready, position and position < redis.call('LLEN', ready) / 2 and 1 or -1, member)
-    -- A build counts its position from the end of the list.
-    local number = not is_known and is_indexed() and tonumber(redis.call('HGET', ids, id))
-    if number and number > tonumber(redis.call('HGET', ids, 'built') or 0) then
-      redis.call('HINCRBY', ids, 'seen', -1)
-    end
+  if has_changed then
+    -- The further pages let a deletion in a small queue end with this call.
+    found, cursor, pages = reply[3], page, deletes and #parts or pages
+  elseif reply then
+    return reply
+  elseif (found or has_found) and (search == ready_near or search == all_ready) and live_jobs() >= MANY then
+    -- Reading a long list would make each deletion slow. A repeated push puts the copies close together.
+    part = 0
   else
-    redis.call('ZREM', key, member)
-    redis.call('ZREM', blocked_due, member)
-    redis.call('HDEL', running, member)
+    pages = pages - 1
+    if tonumber(cursor) == 0 then
+      part = (part + 1) % (#parts + 1)
+    end
   end
-  unindex(id)
-  local job = decode(record)
-  drop_unique(job, now)
-  -- A blocked job blocks no other.
-  if key ~= blocked then
-    finish(job, now)
-  end
-  notify(first_due)
 end
-return { 0, 0, { now, expiry, record, key == blocked or key == old_blocked } }
+return { part, cursor, found }

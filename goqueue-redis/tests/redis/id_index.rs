@@ -198,3 +198,33 @@ async fn a_worker_of_an_indexed_queue_is_woken() {
     let leased = producer.push_leased(job("q", "x"), LEASE).await.unwrap();
     assert!(finds(&producer, leased.unwrap().lease.id).await && is_complete(&server).await);
 }
+
+#[tokio::test]
+async fn each_copy_of_a_job_is_changed_in_a_large_queue() {
+    let (server, driver, _) = large_queue().await;
+    for _ in 0..60 {
+        let scheduled = (0..500).map(|_| any_job(1)).collect();
+        driver.push(scheduled).await.unwrap();
+    }
+    let copies = async |delay: Duration| {
+        let job = job("q", "x");
+        let copy = |n| NewJob {
+            delay: delay * n,
+            ..job.clone()
+        };
+        driver.push((1..=8).map(copy).collect()).await.unwrap();
+        job.id
+    };
+    let (woken, name) = (copies(HOUR).await, queue("q"));
+    let before = driver.stats(&name).await.unwrap();
+    assert_eq!(driver.run_now(&name, &[woken]).await.unwrap(), 1);
+    let after = driver.stats(&name).await.unwrap();
+    assert_eq!(before.scheduled - after.scheduled, 8);
+    for delay in [HOUR, Duration::ZERO] {
+        let id = copies(delay).await;
+        let removal = driver.remove(&name, id).await.unwrap();
+        assert!(matches!(removal, Removal::Removed(_)), "{removal:?}");
+        assert!(!finds(&driver, id).await, "{delay:?}");
+    }
+    assert!(!is_complete(&server).await);
+}

@@ -381,3 +381,23 @@ async fn a_job_is_woken_although_a_surplus_copy_has_its_id() {
     }
     assert_eq!(stage.notes(), ["1"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_signal_leaves_no_copy_of_its_job_asleep() {
+    let stage = Stage::new(async |run: Run| {
+        let value: Option<u8> = run.cx.wait_for("go", DAY).await?;
+        run.note(value.unwrap());
+        Ok(())
+    });
+    let job = stage.queue.enqueue(role("a")).into_new_job().unwrap();
+    let (id, name) = (job.id, job.queue.clone());
+    for copy in [job.clone(), job] {
+        stage.queue.driver().push(vec![copy]).await.unwrap();
+    }
+    stage.after(Duration::ZERO).await;
+    stage.queue.signal("go", 1).await.unwrap();
+    stage.after(Duration::from_secs(5)).await;
+    assert_eq!(stage.notes(), ["1", "1"]);
+    let left = stage.queue.inspect().unwrap().job(&name, id).await;
+    assert!(left.unwrap().is_none());
+}

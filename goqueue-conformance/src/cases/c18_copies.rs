@@ -1,0 +1,107 @@
+//! A push that is repeated after a lost reply may store a job twice. Calls that name its id apply to each copy.
+
+use std::time::Duration;
+
+use goqueue_core::{
+    JobId,
+    driver::{InspectCapability, JobState, NewJob, Removal},
+};
+
+use crate::{
+    check::{not_applicable, promise},
+    harness::Harness,
+    tools::{Bench, Client, FAR, QUEUE},
+};
+
+const NOW: Duration = Duration::ZERO;
+const DELAYS: [[Duration; 3]; 4] = [[NOW; 3], [NOW, FAR, FAR], [FAR, NOW, FAR], [FAR; 3]];
+
+/// Returns the ordering keys to try.
+fn keys(b: &Bench<'_>) -> Vec<Option<&'static str>> {
+    let ordered = b.can().ordering.then_some(Some("k"));
+    [None].into_iter().chain(ordered).collect()
+}
+
+/// Pushes a job once for each delay. A driver may recognize it, and store it only once.
+async fn push_copies(client: &Client, key: Option<&str>, delays: &[Duration]) -> JobId {
+    let job = NewJob {
+        ordering_key: key.map(String::from),
+        ..client.job("copied")
+    };
+    for delay in delays.iter().copied() {
+        client
+            .push(NewJob {
+                delay,
+                ..job.clone()
+            })
+            .await;
+    }
+    job.id
+}
+
+pub(crate) async fn each_copy_of_a_job_is_removed(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    if b.can().inspect != InspectCapability::Full {
+        return not_applicable("the backend cannot remove jobs");
+    }
+    let client = b.client();
+    let inspect = client.inspect().expect("the driver can be inspected");
+    for key in keys(&b) {
+        for delays in DELAYS {
+            let id = push_copies(&client, key, &delays).await;
+            let removed = inspect.remove(&client.queue, id).await;
+            promise!(matches!(removed, Ok(Removal::Removed(_))), "the job is removed"; "{removed:?}");
+            let left = inspect.job(&client.queue, id).await;
+            promise!(matches!(left, Ok(None)), "no copy is left of {delays:?} with key {key:?}"; "{left:?}");
+        }
+    }
+    client.is_over(0).await;
+}
+
+pub(crate) async fn a_job_is_running_while_one_of_its_copies_is(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    if b.can().inspect != InspectCapability::Full {
+        return not_applicable("the backend cannot look up jobs");
+    }
+    let client = b.client();
+    let inspect = client.inspect().expect("the driver can be inspected");
+    let id = push_copies(&client, None, &[FAR, NOW, FAR]).await;
+    let Some(running) = client.reserve(1).await.pop() else {
+        return not_applicable("the driver stores a job only once");
+    };
+    let state = inspect.job(&client.queue, id).await;
+    let state = state.map(|job| job.map(|job| job.state));
+    promise!(matches!(state, Ok(Some(JobState::Running))), "the job is running"; "{state:?}");
+    let removed = inspect.remove(&client.queue, id).await;
+    promise!(matches!(removed, Ok(Removal::Running)), "a running job is not removed"; "{removed:?}");
+    client.ack(&running.lease).await;
+}
+
+pub(crate) async fn each_copy_of_a_job_becomes_due(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    if !super::c05_run_now::is_supported(&b).await {
+        return;
+    }
+    let client = b.client();
+    let inspect = client.inspect().expect("the driver can be inspected");
+    for key in keys(&b) {
+        for delays in &DELAYS[1..] {
+            let id = push_copies(&client, key, delays).await;
+            let before = inspect
+                .stats(&client.queue)
+                .await
+                .expect("jobs are counted");
+            let changed = b.queue().run_now(QUEUE, &[id]).await;
+            promise!(
+                matches!(changed, Ok(changed) if changed == before.scheduled.min(1)),
+                "the job counts once for {delays:?} with key {key:?}"; "{changed:?}"
+            );
+            let copies = before.ready + before.scheduled;
+            client.holds("only ready jobs", [copies, 0, 0, 0]).await;
+            for _ in 0..copies {
+                client.ack(&client.take_one().await.lease).await;
+            }
+        }
+    }
+    client.is_over(0).await;
+}
