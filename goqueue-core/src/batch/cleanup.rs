@@ -123,6 +123,9 @@ impl Ledger {
         self.delete_outputs(head).await?;
         self.delete_pages(head).await?;
         self.store()?.forget(&[self.head_key()]).await?;
+        // Again, since a member that has ended meanwhile has still seen the head, and left its records.
+        self.delete_outputs(head).await?;
+        self.delete_pages(head).await?;
         Ok(true)
     }
 

@@ -20,13 +20,13 @@ impl Member {
         matches!(self.role, Role::Member(_)) && self.head.parent.is_some()
     }
 
-    /// Returns the number of a member of a fan-out that has an output, and the write of that.
-    pub(super) fn output_write(&self) -> Option<(u64, Write)> {
+    /// Returns the key and the write of the output, if this is a member of a fan-out that has one.
+    pub(super) fn output_write(&self) -> Option<(RecordKey, Write)> {
         let (Role::Member(number), value) = (self.role, self.output.lock().clone()?) else {
             return None;
         };
         let key = self.ledger.member_output_key(number);
-        Some((number, Write::insert(key, &value)))
+        Some((key.clone(), Write::insert(key, &value)))
     }
 }
 

@@ -194,32 +194,33 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
         {
             let (key, value) = (ledger.output_key(at), member.output.lock().clone());
             if !member.is_repeated {
-                outputs.extend(value.map(|value| (at, Write::insert(key, &value))));
+                outputs.extend(value.map(|value| (key.clone(), Write::insert(key, &value))));
             } else if let Some(head) = ledger.head().await?
                 && ledger.mark_of_job(&head, member.role).await? != Mark::Succeeded
             {
                 // An earlier run may have stored its output, and was lost before its end counted.
                 let write = match value {
-                    Some(value) => Write::set(key, &value),
-                    None => Write::delete(key),
+                    Some(value) => Write::set(key.clone(), &value),
+                    None => Write::delete(key.clone()),
                 };
-                outputs.insert(at, write);
+                outputs.insert(key, write);
             }
         }
         if mark == Mark::Succeeded {
-            outputs.extend(
-                member
-                    .output_write()
-                    .map(|(number, write)| (number as usize, write)),
-            );
+            outputs.extend(member.output_write());
         }
         ends.push((member.role, mark));
     }
     if !outputs.is_empty() {
         // The head is only written after the outputs, but it can be read meanwhile.
         let (store, key) = (ledger.store()?, ledger.head_key());
-        let write = store.write(Vec::from_iter(outputs.into_values()));
-        let (_, head, _) = try_join3(write, store.read_one(&key), ledger.now()).await?;
+        let (keys, writes): (Vec<_>, Vec<_>) = outputs.into_iter().unzip();
+        let (_, head, _) =
+            try_join3(store.write(writes), store.read_one(&key), ledger.now()).await?;
+        if head.is_none() {
+            // The batch was deleted while these jobs ran.
+            store.forget(&keys).await?;
+        }
         ledger.continue_from(head);
     }
     ledger.record(&ends, repairs).await

@@ -4,6 +4,7 @@
 mod costs;
 mod crashes;
 mod creation;
+mod deletion;
 mod duplicates;
 mod keys;
 mod meter;

@@ -1,0 +1,97 @@
+//! A job that comes again while its batch is deleted leaves no record.
+
+use goqueue_conformance::wrap::Op;
+use goqueue_core::{
+    JobError,
+    driver::{JobState, NewJob, PageRequest},
+};
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_ends_again_during_the_deletion_leaves_no_marks() {
+    for millis in (0..200).step_by(5) {
+        let app = App::succeeding();
+        let batch = app.queue.batch("b").keep(SECOND);
+        batch.enqueue_all([tag("a")]).await.unwrap();
+        let (inspect, name) = (app.queue.inspect(), QueueName::new("default").unwrap());
+        let ready = inspect
+            .unwrap()
+            .peek(&name, JobState::Ready, PageRequest::first(1));
+        let member = ready.await.unwrap().items.remove(0);
+        let copy = NewJob {
+            id: member.id,
+            body: member.body,
+            ..app.queue.enqueue(tag("a")).into_new_job().unwrap()
+        };
+        app.drain().await;
+        app.test.advance(2 * MINUTE);
+        let (slow, faults) = app.faulty();
+        for op in [Op::State, Op::StateWrite] {
+            faults.slow(op, Duration::from_millis(10));
+        }
+        let again = async {
+            tokio::time::sleep(Duration::from_millis(millis)).await;
+            app.queue.driver().push(vec![copy]).await.unwrap();
+            app.drain().await;
+        };
+        let (drained, ()) = tokio::join!(app.worker(&slow).build().unwrap().drain(), again);
+        drained.unwrap();
+        app.drain_after(DAY).await;
+        let store = app.queue.state_store().unwrap();
+        let records = store.scan(PageRequest::first(100)).await.unwrap().items;
+        let kinds = Vec::from_iter(records.iter().map(|record| record.key.kind));
+        assert!(!kinds.contains(&"batchpage"), "{millis}: {kinds:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retried_member_that_outlasts_its_fan_out_leaves_no_output() {
+    let app = App::new(|name, cx| async move {
+        if name == "parent" {
+            cx.batch()?.enqueue(tag("a")).await?;
+            return Ok(());
+        }
+        let app = cx.state::<App>()?;
+        if app.count("a") == 1 {
+            return Err(JobError::permanent("once"));
+        }
+        // The workflow goes first, and its fan-out at a later check.
+        for _ in 0..2 {
+            app.test.advance(2 * MINUTE);
+            let other = app.worker(&app.queue).queue("other", 1).build().unwrap();
+            other.drain().await?;
+        }
+        let heads = app
+            .queue
+            .state_store()
+            .unwrap()
+            .scan(PageRequest::first(100));
+        let is_gone = heads
+            .await?
+            .items
+            .iter()
+            .all(|record| record.key.kind != "batchhead");
+        app.note(&format!("gone:{is_gone}"));
+        cx.output(&7)?;
+        Ok(())
+    });
+    let mut flow = app.queue.workflow("w").keep(SECOND);
+    flow.add("parent", tag("parent"));
+    flow.enqueue().await.unwrap();
+    app.drain().await;
+    let (inspect, name) = (app.queue.inspect(), QueueName::new("default").unwrap());
+    inspect
+        .unwrap()
+        .requeue_dead(&name, Selection::All)
+        .await
+        .unwrap();
+    let worker = app.worker(&app.queue).lease(10 * MINUTE);
+    worker.build().unwrap().drain().await.unwrap();
+    app.drain_after(DAY).await;
+    assert_eq!(app.notes(), "parent a a gone:true");
+    let store = app.queue.state_store().unwrap();
+    let records = store.scan(PageRequest::first(100)).await.unwrap().items;
+    let kinds = Vec::from_iter(records.iter().map(|record| record.key.kind));
+    assert!(!kinds.contains(&"batchoutput"), "{kinds:?}");
+}
