@@ -3,7 +3,7 @@
 use goqueue::driver::UniqueCapability;
 
 use super::model::{Life, Model};
-use crate::history::{Time, Told};
+use crate::history::{Event, Time, Told};
 
 impl Model<'_> {
     /// Returns the other lives with the unique key of this one.
@@ -63,10 +63,15 @@ impl Model<'_> {
             .passes
             .iter()
             .any(|pass| pass.start < at + self.notice());
+        // A job also counts as running if it is reserved, and a worker that stops releases it before it starts.
+        let may_be_released = self.history.lines.iter().any(|line| {
+            matches!(line.event, Event::WorkerStopping)
+                && (life.offered.0..at + self.notice()).contains(&line.at)
+        });
         let may_go_first = |other: &Life<'_>| {
             other.spec.order != life.spec.order || self.removals(other).next().is_some()
         };
-        if has_started && self.rivals(life).any(may_go_first) {
+        if (has_started || may_be_released) && self.rivals(life).any(may_go_first) {
             return None;
         }
         (at < life.until && self.is_calm((life.offered.0, at))).then(|| at + self.notice())
