@@ -9,7 +9,7 @@ use super::{
     fates::BATCH_NOTICE,
     model::{Life, Model, Op, Pass, Place},
     spans::{Period, crowded, gap},
-    truth::is_behind_rate,
+    truth::may_follow_deadline,
 };
 use crate::{
     history::{Call, Event, Key, Time},
@@ -363,15 +363,8 @@ impl Reasons<'_> {
             return;
         };
         let is_first = model.first_push(batch) == Some(*pushed);
-        // `on_end` reports at the deadline that a batch was never completed.
-        let is_report = life.place == Place::OnEnd && model.accepted(batch).is_none();
-        // So it does for a member that is blocked on a backend that cannot show that, or that waits for a rate.
-        let is_blocked =
-            |member: &Life<'_>| member.spec.order.is_some() && !model.can_remove(life.offered.0);
-        let is_report = is_report
-            || (life.place == Place::OnEnd
-                && (model.members(batch).any(is_blocked) || is_behind_rate(model, batch, *pushed)));
-        if is_report || matches!(life.place, Place::Added(_)) {
+        if may_follow_deadline(model, life, batch, *pushed) || matches!(life.place, Place::Added(_))
+        {
             return;
         }
         // A purge ends the jobs of one batch after another, and releases their dependents as it goes.

@@ -210,7 +210,7 @@ fn wrong_output(
 
 /// Returns whether a batch's queue has a rate, and has started jobs on each day of the deadline. The batch may then have
 /// waited behind them. Unlike a delay or a pause, that does not stop the deadline.
-pub(super) fn is_behind_rate(model: &Model<'_>, batch: Key, time: Time) -> bool {
+fn is_behind_rate(model: &Model<'_>, batch: Key, time: Time) -> bool {
     const DAY: Duration = Duration::from_secs(24 * 3_600);
     let is_limited = |life: &Life<'_>| model.setup.is_limited(life.spec.queue);
     let runs = model.runs_where(is_limited);
@@ -221,6 +221,28 @@ pub(super) fn is_behind_rate(model: &Model<'_>, batch: Key, time: Time) -> bool 
         .is_some_and(|limit| limit.rate.is_some())
         && model.members(batch).any(is_limited)
         && gap((time.saturating_sub(DAY * 14), time), busy, DAY).is_none()
+}
+
+/// Returns whether a job may have been released by the deadline of its batch, or by that of a fan-out in it.
+pub(super) fn may_follow_deadline(
+    model: &Model<'_>,
+    life: &Life<'_>,
+    batch: Key,
+    time: Time,
+) -> bool {
+    let is_on_end = life.place == Place::OnEnd;
+    // A fan-out that expires is a failed job of its workflow.
+    let follows_failure = life.place == Place::OnFirstFailure || !life.spec.after_end.is_empty();
+    let is_awaited = |member: &&Life<'_>| {
+        is_on_end || (follows_failure && matches!(member.place, Place::Added(_)))
+    };
+    // The deadline runs on for a member that is blocked on a backend that cannot show that.
+    let is_blocked =
+        |member: &Life<'_>| member.spec.order.is_some() && !model.can_remove(life.offered.0);
+    let awaited = || model.members(batch).filter(is_awaited);
+    (is_on_end && model.accepted(batch).is_none())
+        || awaited().any(is_blocked)
+        || (awaited().next().is_some() && is_behind_rate(model, batch, time))
 }
 
 fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found) {
