@@ -216,7 +216,7 @@ impl Member {
             .known
             .lock()
             .running
-            .retain(|(pid, _), _| *pid != process.pid);
+            .retain(|(pid, ..), _| *pid != process.pid);
         Ok(())
     }
 }

@@ -87,6 +87,7 @@ impl World {
 struct Run {
     process: Process,
     id: JobId,
+    turn: usize,
     ending: Ending,
 }
 
@@ -95,6 +96,7 @@ impl Drop for Run {
         let Self {
             process,
             id,
+            turn,
             ending,
         } = self;
         process
@@ -102,7 +104,7 @@ impl Drop for Run {
             .known
             .lock()
             .running
-            .remove(&(process.pid, *id));
+            .remove(&(process.pid, *id, *turn));
         process.note(Event::Ended {
             id: *id,
             ending: ending.clone(),
@@ -119,15 +121,17 @@ pub(super) async fn watch(process: Process, request: JobRequest, next: Next) -> 
     let Some(start) = process.note(Event::Started { job, id }) else {
         return std::future::pending().await;
     };
-    {
+    let turn = {
         let mut known = process.world.known.lock();
         let turn = known.turns.get(&job).copied().unwrap_or(0);
         known.turns.insert(job, turn + 1);
-        known.running.insert((process.pid, id), (start, turn));
-    }
+        known.running.insert((process.pid, id, turn), start);
+        turn
+    };
     let mut run = Run {
         process,
         id,
+        turn,
         ending: Ending::Dropped,
     };
     let result = next.run(request).await;
@@ -201,8 +205,9 @@ impl Process {
             .known
             .lock()
             .running
-            .get(&(self.pid, id))
-            .copied();
+            .range((self.pid, id, 0)..=(self.pid, id, usize::MAX))
+            .next_back()
+            .map(|((.., turn), start)| (*start, *turn));
         let (start, turn) = run.ok_or("the run has ended")?;
         // The dead letter of a workflow that is no longer kept runs as an ordinary job.
         let is_member = cx.batch().is_ok();

@@ -112,8 +112,8 @@ struct Known {
     offered: BTreeMap<Key, Time>,
     /// The number of runs of each job so far.
     turns: BTreeMap<Key, usize>,
-    /// The runs in progress, with their start and their number.
-    running: BTreeMap<(Pid, JobId), (Time, usize)>,
+    /// The start of each run in progress, by its number. One process may run two copies of a job at the same time.
+    running: BTreeMap<(Pid, JobId, usize), Time>,
     /// The jobs that were settled at least once. Only kept while a fault is planted.
     settled: BTreeSet<JobId>,
     seen: audit::Seen,
@@ -335,7 +335,7 @@ impl Process {
             .known
             .lock()
             .running
-            .retain(|(pid, _), _| *pid != self.pid);
+            .retain(|(pid, ..), _| *pid != self.pid);
     }
 
     /// Runs until the process is killed.
