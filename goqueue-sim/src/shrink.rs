@@ -71,7 +71,9 @@ fn removals(whole: &Value) -> Vec<(String, Part)> {
             }
             Some(Value::Object(fields)) => {
                 for (name, field) in fields {
-                    if !(field.is_null()
+                    // As a batch, a workflow would lose the order of its jobs, which the checker expects.
+                    if !(name == "is_workflow"
+                        || field.is_null()
                         || *field == false
                         || *field == "0s"
                         || *field == Value::Array(Vec::new()))
