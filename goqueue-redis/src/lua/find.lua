@@ -1,6 +1,6 @@
 -- Finds a job that is waiting or running, and deletes it or makes it due, unless it is running. Without an index of
 -- ids, this reads the queue, a bounded part of it per call. A job may be stored twice, so the search goes on after a
--- change. A complete index proves that no job is.
+-- change. A complete index proves that no job is stored twice.
 --
 -- ARGV: the id, 1 to delete the job or 2 to make it due, and where to continue: the number of a part, from 1, and
 -- its cursor. Then 1 if an earlier call has changed a copy.
