@@ -1,6 +1,6 @@
 //! Counts, lists and purges jobs.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, fmt::Write, time::Duration};
 
 use goqueue_core::{
     Error, JobId, QueueName,
@@ -17,7 +17,7 @@ use crate::{
     ordering::{self, OrderedJob, OrderingKey},
     row,
     session::{Answer, Session},
-    sql::{BEGIN, COMMIT, Hex, Message, Name, list, sql},
+    sql::{BEGIN, COMMIT, Hex, Message, Name, joined, list, sql},
     unique::{self, Key},
 };
 
@@ -146,6 +146,19 @@ impl Shared {
             held = HELD,
             held_from = HELD_FROM,
             lock = lock
+        )
+    }
+
+    /// Returns the statement that finds the rows of jobs.
+    pub(super) fn find_seqs(&self, queue: &QueueName, ids: &[JobId]) -> String {
+        let ids = joined(ids, ",", |text, id| {
+            write!(text, "{}", Hex(id.as_uuid().as_bytes()))
+        });
+        sql!(
+            "find_seqs",
+            self.settings.prefix,
+            queue = Name(queue),
+            ids = ids
         )
     }
 

@@ -1,6 +1,6 @@
 //! Makes scheduled jobs due.
 
-use std::{collections::BTreeMap, fmt::Write};
+use std::collections::BTreeMap;
 
 use goqueue_core::{JobId, QueueName};
 
@@ -10,7 +10,7 @@ use crate::{
     driver::Shared,
     error::Fault,
     row,
-    sql::{Hex, Message, Name, joined, list, sql},
+    sql::{Message, list, sql},
 };
 
 impl Shared {
@@ -32,19 +32,6 @@ impl Shared {
             }
         }
         Ok(changed)
-    }
-
-    /// Returns the statement that finds the rows of jobs.
-    pub(super) fn find_seqs(&self, queue: &QueueName, ids: &[JobId]) -> String {
-        let ids = joined(ids, ",", |text, id| {
-            write!(text, "{}", Hex(id.as_uuid().as_bytes()))
-        });
-        sql!(
-            "find_seqs",
-            self.settings.prefix,
-            queue = Name(queue),
-            ids = ids
-        )
     }
 
     /// Returns how many of these rows were scheduled.
