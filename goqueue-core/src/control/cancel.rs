@@ -223,7 +223,7 @@ impl Queue {
     /// producers: waiting jobs do not start, and running ones are stopped within two seconds. Takes one small
     /// write, however many they are. Dead letters that are requeued later run.
     ///
-    /// A waiting job keeps its keys until a worker comes to it. Workers look for those that are scheduled or in a paused queue.
+    /// A waiting job keeps its keys until a worker removes it. Workers begin to look for such jobs within a few seconds.
     /// Until then, a new job with the same unique key is a duplicate.
     ///
     /// # Errors

@@ -22,6 +22,7 @@ use crate::{
     job::{Envelope, JobId, QueueName},
     retry::jitter,
     store::Pages,
+    system::now_millis,
     telemetry::JobOutcome,
     worker::{POLL_INTERVAL, Run, Shared},
 };
@@ -221,19 +222,22 @@ async fn pass(
     turn: &mut Option<String>,
 ) -> Result<()> {
     pass_in(shared, controls, queue, JobState::Scheduled, turn).await?;
-    let stats = shared.queue.inspect()?.quick_stats(queue);
-    if !shared.serves(queue)
-        || shared
-            .patient
-            .within_deadline(REVIEW, stats)
-            .await?
-            .stats
-            .oldest_ready
-            > Some(STALLED)
-    {
+    if !shared.serves(queue) || has_stale_ready(shared, controls, queue).await? {
         pass_in(shared, controls, queue, JobState::Ready, turn).await?;
     }
     Ok(())
+}
+
+/// Returns whether a ready job has waited for very long, or may be from before a cancellation by name.
+async fn has_stale_ready(shared: &Shared, controls: &Controls, queue: &QueueName) -> Result<bool> {
+    let stats = shared.queue.inspect()?.quick_stats(queue);
+    let stats = shared.patient.within_deadline(REVIEW, stats).await?.stats;
+    let waited = stats.oldest_ready.unwrap_or_default();
+    let lists = controls.lists();
+    let named = lists.get(queue).and_then(|list| list.last_name_at());
+    let age = named.map(|at| Duration::from_millis(now_millis().saturating_sub(at)));
+    // The margin covers different clocks, and the time until the next pass.
+    Ok(waited > STALLED || age.is_some_and(|age| age < waited + LATEST))
 }
 
 async fn pass_in(

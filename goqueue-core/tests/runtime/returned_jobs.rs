@@ -149,6 +149,19 @@ async fn a_job_that_is_cancelled_by_name_frees_its_keys_before_a_worker_gets_it(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_ready_job_that_is_cancelled_by_name_frees_its_keys_while_the_workers_are_busy() {
+    let rig = Rig::new();
+    rig.queue.enqueue(Task("long".into(), 3600)).await.unwrap();
+    rig.start(|w| w.concurrency(1));
+    pass(20).await;
+    keyed(&rig, Waits::Retry).await.unwrap();
+    let cancel = rig.queue.cancel_named("default", Waits::NAME);
+    cancel.await.unwrap();
+    pass(6).await;
+    assert!(!next(&rig).await.unwrap().is_duplicate());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_search_for_jobs_that_are_cancelled_by_name_is_repeated_after_an_error() {
     let rig = Rig::new();
     // The search needs a write to go beyond its first page.
