@@ -6,14 +6,16 @@ use super::{
     ledger::Ledger,
     marks::{Counts, Mark},
     scan::{LIVE, LONG_SCAN},
-    timers::DAY,
+    timers::{DAY, MINUTE},
 };
-use crate::error::Result;
+use crate::{driver::JobState, error::Result};
 
 /// How long a batch that has ended is kept at least while jobs of it are in queues.
 pub(super) const KEEP_PENDING: u64 = 14 * DAY;
 /// How long a batch is kept at most while jobs of it that must not run are in queues. They can be delayed by a year.
 pub(super) const KEEP_CANCELLED: u64 = 400 * DAY;
+/// How long after its end a batch is kept at most while jobs of it are still reserved. That is longer than a usual lease.
+const KEEP_RESERVED: u64 = 10 * MINUTE;
 
 impl Ledger {
     /// Returns when to check a batch again that has ended, as a rule by `soon`. `None` if it need not be kept.
@@ -59,7 +61,7 @@ impl Ledger {
         // A job whose worker was lost after it had recorded the end comes again, and must not run after a cancellation.
         let is_cancelled = head.cancelled_at.is_some();
         if (may_have_copies || may_be_blocked || is_cancelled) && now >= end {
-            let keep = match self.has_live_jobs(head).await? {
+            let keep = match self.has_jobs(head, &LIVE).await? {
                 // A pause or an ordering key may hold it for longer than any planned wait.
                 Some(true) => head.keep.max(KEEP_CANCELLED),
                 Some(false) => 0,
@@ -69,6 +71,12 @@ impl Ledger {
             // The pauses double, since the check reads queues.
             let next = soon.max(now + (now - progress));
             return Ok((now < last).then(|| last.min(next)));
+        }
+        // After any other end, such a job would run again without its batch. Reading only reserved jobs is cheap.
+        if (end..progress + KEEP_RESERVED).contains(&now)
+            && self.has_jobs(head, &[JobState::Running]).await? == Some(true)
+        {
+            return Ok(Some(now + (now - progress).clamp(1_000, MINUTE)));
         }
         kept_until(end)
     }
@@ -90,10 +98,10 @@ impl Ledger {
         Ok(false)
     }
 
-    /// Returns whether a job of the batch is in a queue, or `None` if that is unknown.
-    async fn has_live_jobs(&self, head: &Head) -> Result<Option<bool>> {
+    /// Returns whether a job of the batch is in one of these states, or `None` if that is unknown.
+    async fn has_jobs(&self, head: &Head, states: &[JobState]) -> Result<Option<bool>> {
         let mut is_found = false;
-        let scan = self.scan_queues(Some(head), &LIVE, LONG_SCAN, |job| {
+        let scan = self.scan_queues(Some(head), states, LONG_SCAN, |job| {
             is_found |= job.role_in(self.id).is_some();
         });
         Ok((scan.await? || is_found).then_some(is_found))

@@ -1,6 +1,6 @@
 //! A job that comes again while its batch is deleted leaves no record.
 
-use goqueue_conformance::wrap::Op;
+use goqueue_conformance::{Faults, wrap::Op};
 use goqueue_core::{
     JobError,
     driver::{JobState, NewJob, PageRequest},
@@ -58,7 +58,7 @@ async fn a_retried_member_that_outlasts_its_fan_out_leaves_no_output() {
         }
         // The workflow goes first, and its fan-out at a later check.
         for _ in 0..2 {
-            app.test.advance(2 * MINUTE);
+            app.test.advance(11 * MINUTE);
             let other = app.worker(&app.queue).queue("other", 1).build().unwrap();
             other.drain().await?;
         }
@@ -86,7 +86,7 @@ async fn a_retried_member_that_outlasts_its_fan_out_leaves_no_output() {
         .requeue_dead(&name, Selection::All)
         .await
         .unwrap();
-    let worker = app.worker(&app.queue).lease(10 * MINUTE);
+    let worker = app.worker(&app.queue).lease(30 * MINUTE);
     worker.build().unwrap().drain().await.unwrap();
     app.drain_after(DAY).await;
     assert_eq!(app.notes(), "parent a a gone:true");
@@ -94,4 +94,22 @@ async fn a_retried_member_that_outlasts_its_fan_out_leaves_no_output() {
     let records = store.scan(PageRequest::first(100)).await.unwrap().items;
     let kinds = Vec::from_iter(records.iter().map(|record| record.key.kind));
     assert!(!kinds.contains(&"batchoutput"), "{kinds:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_outlasts_its_keep_while_a_lost_worker_has_its_last_member() {
+    let app = App::succeeding();
+    let batch = app.queue.batch("b").keep(SECOND);
+    let batch = batch.enqueue_all([tag("a")]).await.unwrap();
+    let (queue, faults) = app.faulty();
+    faults.slow(Op::Settle, DAY);
+    let lost = tokio::spawn(app.worker(&queue).lease(2 * MINUTE).build().unwrap().run());
+    tokio::time::sleep(SECOND / 2).await;
+    faults.cut().await;
+    lost.abort();
+    assert_eq!(batch.status().await.unwrap().state, BatchState::Succeeded);
+    tokio::spawn(app.worker(&app.queue).build().unwrap().run());
+    tokio::time::sleep(10 * MINUTE).await;
+    assert_eq!(app.notes(), "a");
+    assert!(batch.status().await.is_err());
 }
