@@ -400,12 +400,19 @@ impl Reasons<'_> {
                 Vec::from_iter(offers.map(|line| (line.at, line.at + LATEST_START)))
             }
         };
+        // A job that is cancelled by name ends when a worker comes to it.
+        let is_named = |op: &Op| matches!(op.call, Call::CancelNamed(..));
+        let members = model.members(batch);
+        let named = members.filter(|member| model.removals(member).any(is_named));
+        let of_named = named
+            .flat_map(|one| [self.of_queue[one.spec.queue].clone(), self.of_job(one)].concat());
+        let more = || of_named.chain(of_start()).collect();
         let is_queued = model
             .setup
             .schedule()
             .is_some_and(|one| one.overlap == crate::program::Overlap::Queue);
         if let Some((from, to)) = self
-            .gap((ready, *pushed), &self.of_all, of_start)
+            .gap((ready, *pushed), &self.of_all, more)
             .filter(|_| !(is_queued && is_packed))
         {
             let rule = if model.accepted(batch).is_some() {

@@ -71,7 +71,14 @@ impl Model<'_> {
         let may_go_first = |other: &Life<'_>| {
             other.spec.order != life.spec.order || self.removals(other).next().is_some()
         };
-        if (has_started || may_be_released) && self.rivals(life).any(may_go_first) {
+        // Nor can its worker tell that it was replaced, if a later call has failed just after freeing the key.
+        let may_free_key = |other: &Life<'_>| {
+            other.spec.replace
+                && other.offered.0 < at + self.notice()
+                && matches!(other.told, None | Some((_, Told::Failed(_))))
+        };
+        let hides = |other: &Life<'_>| may_go_first(other) || may_free_key(other);
+        if (has_started || may_be_released) && self.rivals(life).any(hides) {
             return None;
         }
         (at < life.until && self.is_calm((life.offered.0, at))).then(|| at + self.notice())
