@@ -10,7 +10,7 @@ mod journeys;
 use std::time::Duration;
 
 use axum::Router;
-use fantoccini::{Client, ClientBuilder, Locator};
+use fantoccini::{Client, ClientBuilder, Locator, elements::Element};
 use goqueue_core::{
     Queue, QueueName,
     dead_letter::DeadReason,
@@ -39,11 +39,27 @@ pub(crate) async fn open(queue: &Queue, width: u32) -> Client {
     let mut builder = ClientBuilder::new(HttpConnector::new());
     builder.capabilities(capabilities.into_iter().collect());
     let client = builder.connect(&driver).await.unwrap();
+    load(&client, &format!("http://{address}/jobs")).await;
     client
-        .goto(&format!("http://{address}/jobs"))
-        .await
-        .unwrap();
-    client
+}
+
+/// Opens a page, and waits until it has loaded. ChromeDriver sometimes answers before that.
+pub(crate) async fn load(client: &Client, link: &str) {
+    until(client, "return window.left = true").await;
+    client.goto(link).await.unwrap();
+    until(
+        client,
+        "return !window.left && document.readyState === 'complete'",
+    )
+    .await;
+}
+
+/// Returns an element of a page that has loaded. If there is none, the failure shows the page.
+pub(crate) async fn find(client: &Client, locator: Locator<'_>) -> Element {
+    match client.find(locator).await {
+        Ok(element) => element,
+        Err(error) => panic!("{error}\n{}", client.source().await.unwrap()),
+    }
 }
 
 /// Runs a script until it returns true.
@@ -117,13 +133,13 @@ async fn chromium_runs_a_cause_again_with_two_keys() {
 
     let client = open(&queue, 1_280).await;
     let failures = Locator::LinkText("Failures 1,200");
-    client.find(failures).await.unwrap().click().await.unwrap();
+    find(&client, failures).await.click().await.unwrap();
     until(
         &client,
         "return document.querySelector('time').textContent.includes('+')",
     )
     .await;
-    let page = client.find(Locator::Css("body")).await.unwrap();
+    let page = find(&client, Locator::Css("body")).await;
     page.send_keys("jr").await.unwrap();
     // The script sends the form of each step.
     until(

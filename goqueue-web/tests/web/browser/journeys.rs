@@ -44,19 +44,11 @@ async fn chromium_leads_from_an_order_to_its_failed_attempt_and_runs_the_job_aga
         client: phone().await,
     };
     let url = visit.open(Access::local()).await;
-    let search = visit
-        .client
-        .find(Locator::Css("input[type=search]"))
-        .await
-        .unwrap();
+    let search = find(&visit.client, Locator::Css("input[type=search]")).await;
     search.send_keys("7004711\u{e007}").await.unwrap();
     visit.see("Found 2 jobs, 1 workflow").await;
     visit.click("order 7004711", "ship did not succeed").await;
-    let charge = visit
-        .client
-        .find(Locator::XPath("//td/a[.='charge']"))
-        .await
-        .unwrap();
+    let charge = find(&visit.client, Locator::XPath("//td/a[.='charge']")).await;
     charge.click().await.unwrap();
     visit.see("succeeded after 2 attempts").await;
     let failed = visit
@@ -88,7 +80,7 @@ async fn chromium_leads_from_an_order_to_its_failed_attempt_and_runs_the_job_aga
     );
 
     for link in orders::hostile(&visit.queue).await {
-        visit.client.goto(&format!("{url}{link}")).await.unwrap();
+        load(&visit.client, &format!("{url}{link}")).await;
         visit.see("<img").await;
         visit.holds(&link, 0).await;
     }
@@ -140,7 +132,7 @@ impl Visit {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/jobs", listener.local_addr().unwrap());
         tokio::spawn(axum::serve(listener, app).into_future());
-        self.client.goto(&url).await.unwrap();
+        load(&self.client, &url).await;
         url
     }
 
@@ -154,7 +146,7 @@ impl Visit {
     /// Clicks the first link or button with this text, and waits for another text.
     async fn click(&self, text: &str, then: &str) {
         let path = format!("(//a|//button)[contains(., '{text}')]");
-        let element = self.client.find(Locator::XPath(&path)).await.unwrap();
+        let element = find(&self.client, Locator::XPath(&path)).await;
         element.click().await.unwrap();
         self.see(then).await;
     }
@@ -216,7 +208,7 @@ impl Visit {
         let url = self.open(Access::local()).await;
         self.holds("the queues", 2).await;
         for link in links {
-            self.client.goto(&format!("{url}{link}")).await.unwrap();
+            load(&self.client, &format!("{url}{link}")).await;
             self.see("<img").await;
             self.holds(link, if link.contains("history") { 4 } else { 0 })
                 .await;
@@ -246,7 +238,7 @@ impl Visit {
         let url = self.open(Access::read_only()).await;
         let before = self.ready_and_dead().await;
         for link in links.iter().filter(|link| link.contains("&id=")) {
-            self.client.goto(&format!("{url}{link}")).await.unwrap();
+            load(&self.client, &format!("{url}{link}")).await;
             assert_eq!(self.count("button").await, 0, "{link}");
             for action in ["continue", "cancel"] {
                 let form = format!(

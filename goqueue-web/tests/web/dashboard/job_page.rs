@@ -11,7 +11,7 @@ use super::{
     retries::{HOUR, says},
     *,
 };
-use crate::browser::{open, until};
+use crate::browser::{find, load, open, until};
 
 const HOSTILE: &str =
     "<script>alert(1)</script>\" onmouseover=\"x </title>\u{202e} password=hunter2";
@@ -140,18 +140,15 @@ async fn chromium_runs_a_retry_now_follows_it_and_cancels_the_rest() {
         );
         until(&client, &script).await;
     };
-    let find = async |css| client.find(Locator::Css(css)).await.unwrap();
-    client
-        .goto(&format!("?queue=default&job={id}"))
-        .await
-        .unwrap();
+    let find = async |css| find(&client, Locator::Css(css)).await;
+    load(&client, &format!("?queue=default&job={id}")).await;
     shows("is due in").await;
-    client.goto("?view=retries").await.unwrap();
+    load(&client, "?view=retries").await;
     shows("<script>alert(1)").await;
     find("body").await.send_keys("jr").await.unwrap();
     shows("1 job made due now").await;
 
-    client.goto("?view=search").await.unwrap();
+    load(&client, "?view=search").await;
     find("main [type=search]")
         .await
         .send_keys(&format!("{id}\n"))
@@ -178,7 +175,7 @@ async fn chromium_runs_a_retry_now_follows_it_and_cancels_the_rest() {
     // A scan that runs out of time offers the start of the list, and says so.
     let mut left = 501;
     while left > 0 {
-        client.goto("?queue=mail&state=scheduled").await.unwrap();
+        load(&client, "?queue=mail&state=scheduled").await;
         find("[value=cancel-all]").await.click().await.unwrap();
         shows("This cannot be undone").await;
         let button = find("main button").await;
