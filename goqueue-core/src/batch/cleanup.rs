@@ -14,7 +14,7 @@ use crate::{driver::JobState, error::Result};
 pub(super) const KEEP_PENDING: u64 = 14 * DAY;
 /// How long a batch is kept at most while jobs of it that must not run are in queues. They can be delayed by a year.
 pub(super) const KEEP_CANCELLED: u64 = 400 * DAY;
-/// How long after its end a batch is kept at most while jobs of it are still reserved. That is longer than a usual lease.
+/// How long after its end a batch is kept at most while jobs of it may still be reserved. That is longer than a usual lease.
 const KEEP_RESERVED: u64 = 10 * MINUTE;
 
 impl Ledger {
@@ -73,12 +73,25 @@ impl Ledger {
             return Ok((now < last).then(|| last.min(next)));
         }
         // After any other end, such a job would run again without its batch. Reading only reserved jobs is cheap.
-        if (end..progress + KEEP_RESERVED).contains(&now)
-            && self.has_jobs(head, &[JobState::Running]).await? == Some(true)
-        {
-            return Ok(Some(now + (now - progress).clamp(1_000, MINUTE)));
+        if (end..progress + KEEP_RESERVED).contains(&now) {
+            let has_run = counts.succeeded + counts.dead > 0;
+            let is_reserved = self.has_jobs(head, &[JobState::Running]).await?;
+            if is_reserved.unwrap_or(has_run) {
+                return Ok(Some(now + (now - progress).clamp(1_000, MINUTE)));
+            }
         }
         kept_until(end)
+    }
+
+    /// Returns whether the job that has unpacked the batch may still be in its queue, because its worker was lost.
+    pub(super) async fn may_be_unpacked_again(&self, head: &Head) -> Result<bool> {
+        match &head.unpacked_by {
+            Some((queue, id)) if self.queue.can_look_up() => {
+                Ok(self.look_up(queue, *id).await?.is_some())
+            }
+            Some((queue, _)) => self.is_any_paused(&[queue.clone()].into()).await,
+            None => Ok(false),
+        }
     }
 
     /// Returns whether a job that has fanned out may still be in its queue, although its batch was cancelled or has expired.

@@ -12,7 +12,7 @@ use super::{
 };
 pub(crate) use crate::job::membership::CALLBACKS;
 use crate::{
-    job::{QueueName, membership::Role},
+    job::{JobId, QueueName, membership::Role},
     queue::Prepared,
 };
 
@@ -116,6 +116,9 @@ pub(crate) struct Head {
     /// The members that do the work of a member of another batch. They also run if the creation of this one fails.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) spared: BTreeSet<u64>,
+    /// The `BatchStart` that has created it. If that job came again after the deletion, it would do so a second time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unpacked_by: Option<(QueueName, JobId)>,
 }
 
 impl Head {

@@ -115,8 +115,10 @@ impl BatchStart {
         {
             return Ok(Decision::released_for(TURN_PAUSE));
         }
+        let (head, lease) = (&mut self.definition.head, context.running().lease());
         // If the unpacking is interrupted, a pause of this queue has to stop the deadline of the batch.
-        (self.definition.head).note_job(&context.running().lease().queue, false);
+        head.note_job(&lease.queue, false);
+        head.unpacked_by = Some((lease.queue.clone(), lease.id));
         let id = self.unpack(ledger).await?;
         if let Some(turn) = turn {
             // It outlasts the schedule otherwise.

@@ -248,6 +248,9 @@ impl Ledger {
         {
             return Ok(Some(soon));
         }
+        if self.may_be_unpacked_again(head).await? {
+            return Ok(Some(soon));
+        }
         let is_gone = self.begin_deletion(head).await? && self.delete_head(head).await?;
         Ok((!is_gone).then_some(now))
     }

@@ -1,4 +1,4 @@
-//! A job that comes again while its batch is deleted leaves no record.
+//! Jobs that come again when their batch is due to be deleted.
 
 use goqueue_conformance::{Faults, wrap::Op};
 use goqueue_core::{
@@ -7,6 +7,7 @@ use goqueue_core::{
 };
 
 use super::*;
+use crate::rig::without_lookups;
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_ends_again_during_the_deletion_leaves_no_marks() {
@@ -96,20 +97,62 @@ async fn a_retried_member_that_outlasts_its_fan_out_leaves_no_output() {
     assert!(!kinds.contains(&"batchoutput"), "{kinds:?}");
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_batch_outlasts_its_keep_while_a_lost_worker_has_its_last_member() {
-    let app = App::succeeding();
-    let batch = app.queue.batch("b").keep(SECOND);
-    let batch = batch.enqueue_all([tag("a")]).await.unwrap();
+/// Lets a worker take the ready jobs of the default queue, and loses it before it settles any.
+async fn lose_worker(app: &App) {
     let (queue, faults) = app.faulty();
     faults.slow(Op::Settle, DAY);
     let lost = tokio::spawn(app.worker(&queue).lease(2 * MINUTE).build().unwrap().run());
     tokio::time::sleep(SECOND / 2).await;
     faults.cut().await;
     lost.abort();
-    assert_eq!(batch.status().await.unwrap().state, BatchState::Succeeded);
-    tokio::spawn(app.worker(&app.queue).build().unwrap().run());
-    tokio::time::sleep(10 * MINUTE).await;
-    assert_eq!(app.notes(), "a");
-    assert!(batch.status().await.is_err());
+}
+
+fn succeeding(has_lookups: bool) -> App {
+    let mut app = App::succeeding();
+    if !has_lookups {
+        app.queue = without_lookups(Arc::clone(app.queue.driver()));
+    }
+    app
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_outlasts_its_keep_while_a_lost_worker_has_its_last_member() {
+    for has_lookups in [true, false] {
+        let app = succeeding(has_lookups);
+        let batch = app.queue.batch("b").keep(SECOND);
+        let batch = batch.enqueue_all([tag("a")]).await.unwrap();
+        lose_worker(&app).await;
+        assert_eq!(batch.status().await.unwrap().state, BatchState::Succeeded);
+        tokio::spawn(app.worker(&app.queue).build().unwrap().run());
+        tokio::time::sleep(12 * MINUTE).await;
+        assert_eq!(app.notes(), "a", "lookups: {has_lookups}");
+        assert!(batch.status().await.is_err(), "lookups: {has_lookups}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_is_not_unpacked_again_after_a_pause_that_outlasts_it() {
+    for has_lookups in [true, false] {
+        let app = succeeding(has_lookups);
+        let member = app.queue.enqueue(tag("a")).queue("other");
+        let start = app.queue.batch("b").into_job([member]).unwrap();
+        let batch = app.queue.batch_by_id(start.id());
+        app.queue.enqueue(start).queue("default").await.unwrap();
+        lose_worker(&app).await;
+        app.queue.pause("default").await.unwrap();
+        let drain_after = async |time| {
+            app.test.advance(time);
+            let worker = app.worker(&app.queue).queue("default", 1).queue("other", 1);
+            worker.build().unwrap().drain().await.unwrap();
+        };
+        for _ in 0..4 {
+            drain_after(10 * DAY).await;
+        }
+        assert_eq!(app.notes(), "a");
+        app.queue.resume("default").await.unwrap();
+        drain_after(SECOND).await;
+        assert_eq!(app.notes(), "a", "lookups: {has_lookups}");
+        drain_after(15 * DAY).await;
+        assert!(batch.status().await.is_err(), "lookups: {has_lookups}");
+    }
 }
