@@ -386,7 +386,9 @@ impl Reasons<'_> {
         let of_start = || {
             // After a fault, a job that is delivered again finishes the work.
             let is_cut = |at: Time| !model.is_calm((at, at));
-            let may_be_unpacking = is_first || model.first_push(batch).is_some_and(is_cut);
+            // The unpacking goes on for a few calls after its first push.
+            let is_cut_soon = |at: Time| !model.is_calm((at, at + model.notice()));
+            let may_be_unpacking = is_first || model.first_push(batch).is_some_and(is_cut_soon);
             if (is_packed && may_be_unpacking) || is_cut(ready) {
                 [self.of_queue.concat(), model.held_back(|_, _| true)].concat()
             } else if model.accepted(batch).is_none() {
