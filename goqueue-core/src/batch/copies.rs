@@ -3,13 +3,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    iter,
     time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
 
 use super::{
-    BatchId,
+    BatchId, BatchState,
     add::CREATOR,
     cleanup::KEEP_CANCELLED,
     head::Head,
@@ -122,6 +123,32 @@ impl Ledger {
             chosen[at].is_repeated = true;
         }
         Ok(chosen)
+    }
+
+    /// Returns those of the added jobs that another copy stands for. Where none is chosen yet, it chooses these, so that a
+    /// repeated call does not add them again after their removal.
+    pub(super) async fn surplus_among(
+        &self,
+        copies: Vec<(JobCopy, JobId)>,
+    ) -> Result<BTreeSet<JobId>> {
+        let keys = Vec::from_iter(copies.iter().map(|(copy, _)| copy.key.clone()));
+        let (mut decided, mut open) = (Vec::new(), Vec::new());
+        for (copy, chosen) in iter::zip(copies, self.chosen(&keys).await?) {
+            match chosen {
+                Some(chosen) => decided.push((copy, chosen)),
+                None => open.push(copy),
+            }
+        }
+        // A choice must not outlast a batch that is about to be deleted.
+        if !open.is_empty()
+            && let Some(head) = self.head().await?
+            && head.state == BatchState::Running
+        {
+            let chosen = self.choose(head.keeps_choices(), &open).await?;
+            decided.extend(iter::zip(open, chosen));
+        }
+        decided.retain(|((copy, _), chosen)| copy.token != chosen.token);
+        Ok(decided.into_iter().map(|((_, id), _)| id).collect())
     }
 
     /// Deletes the choices. Returns false if some are left.

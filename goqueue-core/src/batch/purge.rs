@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::removal::{Announced, has_batches};
+use super::removal::{Announced, has_batches, members_among};
 use crate::{
     driver::{
         ExportedJob, Inspect, JobInfo, JobState, QueueShare, Removal, ReserveRequest, Settlement,
@@ -72,13 +72,8 @@ pub(crate) async fn purge(queue: &Queue, inspect: &dyn Inspect, name: &QueueName
 
 impl Purge<'_> {
     async fn announce<'j>(&self, jobs: impl Iterator<Item = &'j Envelope>) -> Result<Announced> {
-        let member = |job: &Envelope| job.batch.as_ref().map(|of| (of.id, of.role, job.id));
-        Announced::new(
-            self.queue,
-            self.name,
-            Vec::from_iter(jobs.filter_map(member)),
-        )
-        .await
+        let members = members_among(self.queue, Vec::from_iter(jobs)).await?;
+        Announced::new(self.queue, self.name, members).await
     }
 
     /// Returns whether a job stays because the purge itself may have released it, such as the callback of a purged batch.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{BatchId, ledger::Ledger, marks::Mark, timers::TIMER};
+use super::{BatchId, ledger::Ledger, marks::Mark, pages::FIRST_ADDED, timers::TIMER};
 use crate::{
     driver::{Inspect, PageRequest, RecordKey, Removal},
     error::Result,
@@ -40,12 +40,9 @@ pub(crate) async fn remove(
     name: &QueueName,
     id: JobId,
 ) -> Result<Removal> {
-    let mut timer = Announced(Vec::new());
-    if let Some((batch, role)) = BatchId::of_job(id).filter(|_| queue.optional_store().is_some())
-        && Ledger::new(queue, batch).head().await?.is_some()
-    {
-        timer = Announced::new(queue, name, [(batch, role, id)]).await?;
-    }
+    let member = find_member(queue, name, id).await?;
+    let member = member.map(|(batch, role)| (batch, role, id));
+    let timer = Announced::new(queue, name, member).await?;
     let removal = inspect.remove(name, id).await?;
     if let Removal::Removed(body) = &removal {
         removed(queue, body).await?;
@@ -54,18 +51,63 @@ pub(crate) async fn remove(
     Ok(removal)
 }
 
+/// Returns the batch and role of a waiting job, if its id suggests that it has one.
+async fn find_member(
+    queue: &Queue,
+    name: &QueueName,
+    id: JobId,
+) -> Result<Option<(BatchId, Role)>> {
+    let of_id = BatchId::of_job(id).filter(|_| queue.optional_store().is_some());
+    let Some((batch, role)) = of_id else {
+        return Ok(None);
+    };
+    let ledger = Ledger::new(queue, batch);
+    if ledger.head().await?.is_some() {
+        return Ok(of_id);
+    }
+    // The id of a member of a fan-out has only a part of the id of that batch.
+    if !matches!(role, Role::Member(FIRST_ADDED..)) {
+        return Ok(None);
+    }
+    let found = ledger.look_up(name, id).await?;
+    Ok(found.and_then(|info| member_in(&info.body)))
+}
+
+/// Returns the jobs whose removal ends a member of a batch. A surplus copy is none of them.
+pub(super) async fn members_among(
+    queue: &Queue,
+    jobs: Vec<&Envelope>,
+) -> Result<Vec<(BatchId, Role, JobId)>> {
+    let (mut members, mut added) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for job in jobs {
+        let Some(of) = &job.batch else { continue };
+        members.push((of.id, of.role, job.id));
+        if let Some(copy) = of.copy.as_ref().filter(|copy| copy.is_added()) {
+            added.entry(of.id).or_default().push((copy.clone(), job.id));
+        }
+    }
+    for (batch, copies) in added {
+        let surplus = Ledger::new(queue, batch).surplus_among(copies).await?;
+        members.retain(|(_, _, id)| !surplus.contains(id));
+    }
+    Ok(members)
+}
+
 /// Records the end of a job that was removed, if it belongs to a batch.
 pub(crate) async fn removed(queue: &Queue, body: &[u8]) -> Result<()> {
-    record(queue, body, Mark::Cancelled).await
+    let job = Envelope::decode(body).ok();
+    let member = members_among(queue, Vec::from_iter(&job)).await?.pop();
+    let member = member.map(|(batch, role, _)| (batch, role));
+    record(queue, member, Mark::Cancelled).await
 }
 
 /// Takes a job out of its batch, if it has one, because it has turned out to be a duplicate.
 pub(crate) async fn duplicate(queue: &Queue, body: &[u8]) -> Result<()> {
-    record(queue, body, Mark::Void).await
+    record(queue, member_in(body), Mark::Void).await
 }
 
-async fn record(queue: &Queue, body: &[u8], mark: Mark) -> Result<()> {
-    match member_in(body) {
+async fn record(queue: &Queue, member: Option<(BatchId, Role)>, mark: Mark) -> Result<()> {
+    match member {
         Some((batch, role)) => {
             Ledger::new(queue, batch)
                 .record(&[(role, mark)], false)

@@ -2,9 +2,10 @@
 
 use goqueue_conformance::wrap::{Faults, Op};
 use goqueue_core::{
+    Batch,
     BatchState::*,
-    BulkHandler, Jobs, bulk,
-    driver::{Record, RecordKey, RecordWrite, WriteCondition},
+    BulkHandler, JobId, Jobs, bulk,
+    driver::{JobState, PageRequest, Record, RecordKey, RecordWrite, WriteCondition},
 };
 use tokio::time::{sleep, timeout};
 
@@ -75,6 +76,94 @@ async fn a_batch_ends_if_the_caller_that_removes_a_member_is_killed_at_any_point
             }
         }
     }
+}
+
+/// Returns the ids of the jobs that are not due yet.
+async fn scheduled(queue: &Queue) -> Vec<JobId> {
+    let (inspect, name) = (queue.inspect().unwrap(), QueueName::new("default").unwrap());
+    let page = inspect.peek(&name, JobState::Scheduled, PageRequest::first(9));
+    Vec::from_iter(page.await.unwrap().items.iter().map(|job| job.id))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fan_out_ends_if_the_caller_that_cancels_a_member_is_killed_at_any_point() {
+    for point in 0.. {
+        let app = App::new(|name, cx| async move {
+            if name == "parent" {
+                let member = cx.state::<App>()?.queue.enqueue(tag("a")).delay(SECOND);
+                cx.batch()?.enqueue(member).await?;
+            }
+            Ok(())
+        });
+        let mut flow = app.queue.workflow("w").on_end(tag("end"));
+        flow.add("parent", tag("parent"));
+        flow.enqueue().await.unwrap();
+        app.drain().await;
+        let (operator, faults) = slow(&app);
+        let job = operator.job("default", scheduled(&app.queue).await[0]);
+        let cancelled = timeout(CALL * point, job.cancel()).await;
+        faults.cut().await;
+        app.drain_after(MINUTE).await;
+        assert_eq!(app.count("end"), 1, "{point}");
+        if cancelled.is_ok() {
+            break;
+        }
+    }
+}
+
+/// Creates a batch with a key and one delayed member.
+async fn import(queue: &Queue) -> goqueue_core::Result<Batch> {
+    let member = queue.enqueue(tag("a")).delay(MINUTE);
+    queue.batch("b").key("k").enqueue_all([member]).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_call_does_not_add_a_member_again_that_was_removed() {
+    for purges in [false, true] {
+        for point in 0.. {
+            let app = App::succeeding();
+            let (creator, faults) = slow(&app);
+            let first = timeout(CALL * point, import(&creator)).await;
+            faults.cut().await;
+            let Some(id) = scheduled(&app.queue).await.pop() else {
+                continue;
+            };
+            match purges {
+                true => purge(&app.queue).await.map(drop).unwrap(),
+                false => drop(app.queue.job("default", id).cancel().await.unwrap()),
+            }
+            let batch = import(&app.queue).await.unwrap();
+            app.drain_after(2 * MINUTE).await;
+            let status = counts(batch.status().await);
+            assert_eq!(status, (Failed, [0, 0, 1, 0]), "{purges}, {point}");
+            assert_eq!(app.notes(), "");
+            if first.is_ok() {
+                break;
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_surplus_copy_that_is_cancelled_does_not_fail_its_batch() {
+    let mut surplus = 0;
+    for point in 0.. {
+        let app = App::succeeding();
+        let (creator, faults) = slow(&app);
+        if timeout(CALL * point, import(&creator)).await.is_ok() {
+            break;
+        }
+        faults.cut().await;
+        let batch = import(&app.queue).await.unwrap();
+        if let [first, _] = scheduled(&app.queue).await[..] {
+            surplus += 1;
+            app.queue.job("default", first).cancel().await.unwrap();
+        }
+        app.drain_after(2 * MINUTE).await;
+        let status = counts(batch.status().await);
+        assert_eq!(status, (Succeeded, [1, 0, 0, 0]), "{point}");
+    }
+    assert!(surplus > 0);
 }
 
 #[tokio::test(start_paused = true)]
