@@ -8,7 +8,7 @@ use goqueue::{JobErrorKind, JobId, JobOutcome, driver::InspectCapability, state:
 
 use super::model::{Life, Model, Op, Pass, Place};
 use crate::{
-    history::{Call, Ending, Key, Reply, Time, Told},
+    history::{Call, Ending, Event, Key, Line, Reply, Time, Told},
     program::Overlap,
 };
 
@@ -244,6 +244,24 @@ impl Model<'_> {
             && !self.is_calm((first.offered.0, period.1))
     }
 
+    /// Returns whether an operator may have used the id of a packed batch that was never stored. A repetition has another id.
+    fn may_name_lost_call(&self, batch: Key, op: &Op) -> bool {
+        let lines = self.history.lines.iter();
+        let offers = (lines.clone()).filter(|line| line.event == Event::BatchOffered { batch });
+        let is_stored = |offer: &Line| {
+            let mut own =
+                (lines.clone()).filter(|line| line.pid == offer.pid && line.at >= offer.at);
+            own.any(|line| {
+                matches!(&line.event, Event::Pushed { told, .. } if *told == Told::Stored)
+                    && line.at <= op.from
+            })
+        };
+        let (earlier, later): (Vec<_>, Vec<_>) = offers.partition(|line| line.at <= op.from);
+        self.batches[&batch].spec.into_job
+            && !later.is_empty()
+            && !earlier.into_iter().any(is_stored)
+    }
+
     /// Returns the time after which a job must not start, and why.
     pub(super) fn doom(&self, life: &Life<'_>) -> Option<(Time, &'static str)> {
         let stored = |op: &Op| life.stored_by().is_some_and(|at| at + TICK < op.from);
@@ -273,7 +291,9 @@ impl Model<'_> {
                         (op.to + self.notice(), "its name was cancelled")
                     }
                     (Call::CancelBatch(batch), Reply::Done)
-                        if life.batch == Some(batch) && !life.is_callback() =>
+                        if life.batch == Some(batch)
+                            && !life.is_callback()
+                            && !self.may_name_lost_call(batch, op) =>
                     {
                         (op.to + self.notice(), "its batch was cancelled")
                     }

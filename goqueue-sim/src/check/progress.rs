@@ -389,9 +389,7 @@ impl Reasons<'_> {
             // The unpacking goes on for a few calls after its first push.
             let is_cut_soon = |at: Time| !model.is_calm((at, at + model.notice()));
             let may_be_unpacking = is_first || model.first_push(batch).is_some_and(is_cut_soon);
-            if (is_packed && may_be_unpacking) || is_cut(ready) {
-                [self.of_queue.concat(), model.held_back(|_, _| true)].concat()
-            } else if model.accepted(batch).is_none() {
+            let mut periods = if model.accepted(batch).is_none() {
                 // The handler that creates it may have timed out.
                 vec![(life.offered.0, life.offered.1 + LATEST_START)]
             } else {
@@ -400,7 +398,11 @@ impl Reasons<'_> {
                     line.event == Event::BatchOffered { batch } && line.at < life.offered.1
                 });
                 Vec::from_iter(offers.map(|line| (line.at, line.at + LATEST_START)))
+            };
+            if (is_packed && may_be_unpacking) || is_cut(ready) {
+                periods.extend([self.of_queue.concat(), model.held_back(|_, _| true)].concat());
             }
+            periods
         };
         // A job that is cancelled by name ends when a worker comes to it.
         let is_named = |op: &Op| matches!(op.call, Call::CancelNamed(..));
