@@ -73,9 +73,13 @@ impl Life<'_> {
         }
     }
 
-    /// Returns the time by which the job is due again after a pass. `None` if it may have been the last one.
+    /// Returns the time by which the job is due again after a pass.
     pub(super) fn due_after(&self, pass: &Pass) -> Time {
-        let delay = match (pass.outcome(), &pass.ending) {
+        self.due_after_report(pass, pass.outcome())
+    }
+
+    fn due_after_report(&self, pass: &Pass, outcome: Option<JobOutcome>) -> Time {
+        let delay = match (outcome, &pass.ending) {
             (Some(JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay)), _) => delay,
             (Some(JobOutcome::Released), _) | (_, Some(Ending::Succeeded) | None) => Duration::ZERO,
             (
@@ -242,6 +246,18 @@ impl Model<'_> {
             .is_some_and(|batch| self.batches[&batch].spec.keep.is_some());
         (is_pushed_again || is_forgotten || first.outbox || !self.history.can.stale_settle)
             && !self.is_calm((first.offered.0, period.1))
+    }
+
+    /// Returns the time by which a job is certainly due again. If a settlement fails while the worker stops, it reports a
+    /// release, although only the reply may have been lost.
+    pub(super) fn certainly_due_after(&self, life: &Life<'_>, pass: &Pass) -> Time {
+        let has_failed = matches!(pass.ending, Some(Ending::Failed(..)));
+        let is_unsure = |outcome: &JobOutcome| {
+            *outcome == JobOutcome::Released
+                && has_failed
+                && self.is_disturbed(pass.pid, (pass.end, pass.over()))
+        };
+        life.due_after_report(pass, pass.outcome().filter(|one| !is_unsure(one)))
     }
 
     /// Returns whether an operator may have used the id of a packed batch that was never stored. A repetition has another id.

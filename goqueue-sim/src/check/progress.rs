@@ -344,8 +344,7 @@ impl Reasons<'_> {
             let hung = killed.map_or(Time::ZERO, |kill| {
                 kill.saturating_sub(pass.end).min(RECOVERY)
             });
-            due = life
-                .due_after(pass)
+            due = (self.model.certainly_due_after(life, pass))
                 .saturating_add(hung)
                 .min(self.model.woken_at(life, pass).unwrap_or(Time::MAX))
                 .max(if self.model.may_have_copies(life) {
