@@ -90,13 +90,17 @@ impl Model<'_> {
 
     /// Returns whether the jobs of a batch may have waited for a reason that does not stop its deadline.
     fn may_expire(&self, batch: Key, time: Time) -> bool {
+        let offered = self.batches[&batch].offered;
+        let may_wait = |member| self.may_wait_unplanned(member, offered);
+        self.members(batch).any(may_wait) || is_behind_rate(self, batch, time)
+    }
+
+    /// Returns whether the deadline may run on while this member waits, in a batch from this time.
+    fn may_wait_unplanned(&self, member: &Life<'_>, offered: Time) -> bool {
         // Where jobs cannot be looked up, a batch cannot know that one is blocked by another's delay.
-        let is_blind = !self.can_remove(self.batches[&batch].offered);
+        let is_blocked = member.spec.order.is_some() && !self.can_remove(offered);
         // Workers forget a job without a handler when the clock jumps, so it may wait for any time.
-        let may_be_blocked = |member: &Life<'_>| {
-            (is_blind && member.spec.order.is_some()) || member.spec.kind == Kind::Unknown
-        };
-        self.members(batch).any(may_be_blocked) || is_behind_rate(self, batch, time)
+        is_blocked || member.spec.kind == Kind::Unknown
     }
 
     /// Returns whether a call that creates a batch was dropped so recently that no worker need have taken over.
@@ -236,12 +240,9 @@ pub(super) fn may_follow_deadline(
     let is_awaited = |member: &&Life<'_>| {
         is_on_end || (follows_failure && matches!(member.place, Place::Added(_)))
     };
-    // The deadline runs on for a member that is blocked on a backend that cannot show that.
-    let is_blocked =
-        |member: &Life<'_>| member.spec.order.is_some() && !model.can_remove(life.offered.0);
     let awaited = || model.members(batch).filter(is_awaited);
     (is_on_end && model.accepted(batch).is_none())
-        || awaited().any(is_blocked)
+        || awaited().any(|member| model.may_wait_unplanned(member, life.offered.0))
         || (awaited().next().is_some() && is_behind_rate(model, batch, time))
 }
 
