@@ -72,15 +72,22 @@ impl Ledger {
             let next = soon.max(now + (now - progress));
             return Ok((now < last).then(|| last.min(next)));
         }
-        // After any other end, such a job would run again without its batch. Reading only reserved jobs is cheap.
-        if (end..progress + KEEP_RESERVED).contains(&now) {
-            let has_run = counts.succeeded + counts.dead > 0;
-            let is_reserved = self.has_jobs(head, &[JobState::Running]).await?;
-            if is_reserved.unwrap_or(has_run) {
-                return Ok(Some(now + (now - progress).clamp(1_000, MINUTE)));
-            }
-        }
         kept_until(end)
+    }
+
+    /// Returns whether a lost worker may have a job of a batch that ended `age` milliseconds ago. That job would run again
+    /// without its batch. Reading only reserved jobs is cheap.
+    pub(super) async fn may_have_reserved_job(
+        &self,
+        head: &Head,
+        counts: Counts,
+        age: u64,
+    ) -> Result<bool> {
+        if age >= KEEP_RESERVED {
+            return Ok(false);
+        }
+        let is_reserved = self.has_jobs(head, &[JobState::Running]).await?;
+        Ok(is_reserved.unwrap_or(counts.succeeded + counts.dead > 0))
     }
 
     /// Returns whether the job that has unpacked the batch may still be in its queue, because its worker was lost.

@@ -243,6 +243,10 @@ impl Ledger {
         if let Some(next) = self.next_check(head, counts, progress, now, soon).await? {
             return Ok(Some(next));
         }
+        let age = now.saturating_sub(progress);
+        if self.may_have_reserved_job(head, counts, age).await? {
+            return Ok(Some(now + age.clamp(1_000, MINUTE)));
+        }
         if let Some((workflow, _)) = head.parent
             && self.other(workflow).head().await?.is_some()
         {
