@@ -57,6 +57,7 @@ pub enum Feature {
     Kills,
     Outages,
     LostReplies,
+    Traps,
     SeparateStore,
     Sqs,
 }

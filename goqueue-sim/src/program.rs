@@ -76,6 +76,7 @@ spec! {
         group_rate: Option<RateSpec>,
         unknown_job_timeout: Span,
         schedule: Option<ScheduleSpec>,
+        traps: Vec<Trap>,
     }
 
     WorkerSpec {
@@ -166,6 +167,17 @@ spec! {
         only_worker: Option<usize>,
         lasts: Span,
     }
+
+    /// A fault that hits one call.
+    Trap {
+        /// The name of the call, or the kind of a record that it changes.
+        call: String,
+        /// How many such calls pass before.
+        skips: u32,
+        /// Whether the call takes effect first.
+        is_after: bool,
+        blow: Blow,
+    }
 }
 
 /// A job or a batch with its label.
@@ -241,6 +253,15 @@ pub(crate) enum Effect {
     Hang,
     /// One of so many calls fails, before or after it took effect.
     Lose(u32),
+}
+
+/// What a trap does to the process that makes the call.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Blow {
+    #[default]
+    Kill,
+    Fail,
+    Stall(Span),
 }
 
 /// An action, which runs in a process of its own while later steps begin.

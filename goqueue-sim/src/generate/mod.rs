@@ -3,6 +3,7 @@
 mod jobs;
 mod schedules;
 mod steps;
+mod traps;
 mod waits;
 
 use std::{collections::BTreeSet, time::Duration};
@@ -97,6 +98,7 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
     let mut imitates = None;
     let can = match target {
         Target::Virtual => {
+            traps::focus(&mut rng, &mut on);
             imitates = on
                 .contains(&Sqs)
                 .then(|| [Imitation::Sqs, Imitation::SqsFifo][rng.usize(..2)]);
@@ -109,7 +111,7 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
         }
         Target::Real(driver, scenario) => {
             on.retain(|feature| {
-                ![Months, Fleet, Sqs, Once, SetSchedules, Deadlines].contains(feature)
+                ![Months, Fleet, Sqs, Once, SetSchedules, Deadlines, Traps].contains(feature)
             });
             if scenario != Scenario::Mixed {
                 // A worker that started again would hide that the former one was stuck, and the run has its own pause.
@@ -287,6 +289,7 @@ impl Generator {
             _ => self.span(&[20 * SECOND]),
         };
         self.setup.schedule = self.uses(Schedules, 100).then(|| self.schedule());
+        self.setup.traps = self.traps();
     }
 
     fn worker(&mut self) -> WorkerSpec {

@@ -285,6 +285,7 @@ impl World {
             self.end_schedule().await;
         }
         self.run_empty().await;
+        self.network.traps.lock().clear();
         self.use_keys_again().await;
         self.run_empty().await;
         self.audit_finished().await;

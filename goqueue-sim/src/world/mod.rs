@@ -17,6 +17,7 @@ mod producer;
 mod recovery;
 pub(crate) mod schedules;
 pub(crate) mod traffic;
+mod traps;
 mod waits;
 
 use std::{
@@ -181,7 +182,7 @@ impl World {
                 store,
                 outbox,
             }),
-            network: network::Network::new(program.seed, program.workers()),
+            network: network::Network::new(program),
             traffic: Mutex::default(),
             fleet: fleet::Fleet::default(),
             steps: TaskTracker::new(),

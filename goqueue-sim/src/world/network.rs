@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::{Client, Process, Site};
 use crate::{
     history::{Event, Time},
-    program::{Effect, Outage},
+    program::{Effect, Outage, Program, Trap},
 };
 
 /// The number of calls after which a run is ended, since something spins, and the further ones for each worker.
@@ -29,6 +29,8 @@ pub(super) struct Network {
     rng: Mutex<Rng>,
     /// Each with its end.
     outages: Mutex<Vec<(Time, Outage)>>,
+    /// Those that have not hit a call yet.
+    pub(super) traps: Mutex<Vec<Trap>>,
     /// Lets calls take no time, so that none is in progress when the clock jumps.
     pub(super) is_instant: AtomicBool,
     calls: AtomicU64,
@@ -39,13 +41,14 @@ pub(super) struct Network {
 }
 
 impl Network {
-    pub(super) fn new(seed: u64, workers: usize) -> Self {
+    pub(super) fn new(program: &Program) -> Self {
         Self {
-            rng: Mutex::new(Rng::with_seed(seed)),
+            rng: Mutex::new(Rng::with_seed(program.seed)),
             outages: Mutex::default(),
+            traps: Mutex::new(program.setup.traps.clone()),
             is_instant: AtomicBool::new(false),
             calls: AtomicU64::new(0),
-            most_calls: AtomicU64::new(MOST_CALLS.0 + MOST_CALLS.1 * workers as u64),
+            most_calls: AtomicU64::new(MOST_CALLS.0 + MOST_CALLS.1 * program.workers() as u64),
             conflicts: AtomicU64::new(0),
             written: Mutex::default(),
         }
@@ -161,11 +164,15 @@ impl Process {
             return Ok(());
         }
         self.note(Event::Hit { until: now });
-        Err(Error::Backend {
-            driver: "simulation",
-            operation: "reach the backend",
-            transient: true,
-            source: "connection lost".into(),
-        })
+        Err(connection_lost())
+    }
+}
+
+pub(super) fn connection_lost() -> Error {
+    Error::Backend {
+        driver: "simulation",
+        operation: "reach the backend",
+        transient: true,
+        source: "connection lost".into(),
     }
 }

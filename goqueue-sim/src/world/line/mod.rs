@@ -156,7 +156,7 @@ impl Driver for Line {
     async fn push(&self, mut jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
         jobs.iter_mut().for_each(|job| self.change_job(job));
         let push = self.process.push_and_watch(&*self.inner, jobs);
-        let mut outcomes = self.process.call(false, push).await?;
+        let mut outcomes = self.process.change(false, &["push"], push).await?;
         if self.imitates.is_some() {
             outcomes.iter_mut().for_each(imitation::change_outcome);
         }
@@ -220,7 +220,7 @@ impl Driver for Line {
             }
         }
         self.process
-            .call(false, self.inner.settle(settlements))
+            .change(false, &["settle"], self.inner.settle(settlements))
             .await
     }
 
@@ -297,7 +297,7 @@ macro_rules! forward {
         #[async_trait]
         impl $trait for Line {
             $(async fn $name(&self, $($arg: $type),*) -> Result<$result> {
-                self.process.call($is_store, self.$part()?.$name($($arg),*)).await
+                self.process.change($is_store, &[stringify!($name)], self.$part()?.$name($($arg),*)).await
             })*
             $($own)*
         }
@@ -329,7 +329,7 @@ forward! {
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
         self.process.handles(Handling::Removes, [id]);
-        self.process.call(false, self.looks_up()?.remove(queue, id)).await
+        self.process.change(false, &["remove"], self.looks_up()?.remove(queue, id)).await
     }
 
     fn blocking(&self) -> Option<&dyn Blocking> {
@@ -381,7 +381,11 @@ impl Routing for Line {
 
     async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {
         self.process
-            .call(false, self.routes()?.free_key(queue, key, holder))
+            .change(
+                false,
+                &["free_key"],
+                self.routes()?.free_key(queue, key, holder),
+            )
             .await
     }
 }
@@ -407,7 +411,9 @@ impl StateStore for Line {
                 .lock()
                 .insert((self.site, write.key.clone()));
         }
-        let outcomes = self.process.call(true, self.store()?.write(writes)).await?;
+        let kinds = Vec::from_iter(writes.iter().map(|write| write.key.kind));
+        let write = self.store()?.write(writes);
+        let outcomes = self.process.change(true, &kinds, write).await?;
         let conflicts = outcomes
             .iter()
             .filter(|one| **one == WriteOutcome::Conflict);
@@ -422,7 +428,8 @@ impl StateStore for Line {
         let network = &self.process.world.network;
         let key = (self.site, patch.key.clone());
         network.written.lock().insert(key);
-        let record = self.process.call(true, self.store()?.patch(patch)).await?;
+        let (kind, patch) = (patch.key.kind, self.store()?.patch(patch));
+        let record = self.process.change(true, &[kind], patch).await?;
         network
             .conflicts
             .fetch_add(record.is_none().into(), Relaxed);
@@ -472,6 +479,8 @@ impl StateStore for Line {
     }
 
     async fn forget(&self, keys: Vec<RecordKey>) -> Result<()> {
-        self.process.call(true, self.store()?.forget(keys)).await
+        let kinds = Vec::from_iter(keys.iter().map(|key| key.kind));
+        let forget = self.store()?.forget(keys);
+        self.process.change(true, &kinds, forget).await
     }
 }

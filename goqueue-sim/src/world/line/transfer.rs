@@ -46,7 +46,9 @@ impl Export for Pass {
     }
 
     async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
-        self.0.call(false, self.1.remove(positions)).await
+        self.0
+            .change(false, &["remove"], self.1.remove(positions))
+            .await
     }
 
     async fn end(self: Box<Self>) {

@@ -1,0 +1,102 @@
+//! Aims half of the programs at one feature, one way to interfere with it, and the calls that both make.
+
+use std::collections::BTreeSet;
+
+use fastrand::Rng;
+
+use super::{Generator, SECOND};
+use crate::{
+    Feature::{self, *},
+    program::{Blow, Trap},
+};
+
+/// The features whose work takes several calls, between which a process may be lost.
+const SUBJECTS: &[&[Feature]] = &[
+    &[Batches],
+    &[Batches, Adding],
+    &[Batches, IntoJob],
+    &[Batches, Repeats, UniqueKeys],
+    &[Workflows],
+    &[Workflows, Adding],
+    &[Workflows, Waits],
+    &[Waits],
+    &[Waits],
+    &[Waits, Steps],
+    &[Tracking, Replace, Failures],
+];
+const INTERFERENCES: &[&[Feature]] = &[
+    &[Cancel],
+    &[Cancel, Delays],
+    &[Cancel, Delays, Tracking],
+    &[Purge, Delays],
+    &[Pause, Deadlines],
+    &[RetryDead],
+    &[],
+    &[],
+];
+
+/// The calls that traps wait for: the names of calls that change jobs, and the kinds of records.
+const JOBS: &[&str] = &["push", "push", "settle", "settle"];
+const BATCHES: &[&str] = &[
+    "push",
+    "batchhead",
+    "batchhead",
+    "batchtimer",
+    "batchcopy",
+    "batchpage",
+    "batchjob",
+];
+const OTHERS: &[(&[Feature], &[&str])] = &[
+    (&[Cancel, Purge, Replace], &["ending", "remove", "remove"]),
+    (&[Replace], &["free_key"]),
+    (&[Tracking], &["job"]),
+    (&[Steps, Waits], &["step", "step", "steps"]),
+    (
+        &[Waits],
+        &[
+            "waiter",
+            "caller",
+            "signal",
+            "message",
+            "waketimer",
+            "run_now",
+        ],
+    ),
+];
+
+/// Adds features that meet too rarely by chance.
+pub(super) fn focus(rng: &mut Rng, on: &mut BTreeSet<Feature>) {
+    if rng.bool() {
+        on.extend(SUBJECTS[rng.usize(..SUBJECTS.len())]);
+        on.extend(INTERFERENCES[rng.usize(..INTERFERENCES.len())]);
+        on.extend((rng.u8(..4) > 0).then_some(Traps));
+    }
+}
+
+impl Generator {
+    pub(super) fn traps(&mut self) -> Vec<Trap> {
+        if !self.uses(Traps, 100) {
+            return Vec::new();
+        }
+        let mut calls = JOBS.to_vec();
+        calls.extend(BATCHES.iter().filter(|_| self.has_batches()));
+        for (features, names) in OTHERS {
+            let is_on = features.iter().any(|one| self.on.contains(one));
+            calls.extend(names.iter().filter(|_| is_on));
+        }
+        let count = self.one_of(&[2, 4, 8]);
+        (0..count).map(|_| self.trap(&calls)).collect()
+    }
+
+    fn trap(&mut self, calls: &[&str]) -> Trap {
+        // The longest outlasts a lease, and the time after which a worker takes over from a caller.
+        let stall = Blow::Stall(self.span(&[200, 2 * SECOND, 25 * SECOND]));
+        let most = self.one_of(&[2, 6, 20]);
+        Trap {
+            call: self.one_of(calls).into(),
+            skips: self.rng.u32(..most),
+            is_after: self.chance(50),
+            blow: self.one_of(&[Blow::Kill, Blow::Kill, Blow::Fail, Blow::Fail, stall]),
+        }
+    }
+}
