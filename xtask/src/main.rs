@@ -6,6 +6,7 @@ mod compat;
 mod group;
 mod package;
 mod recipes;
+mod safeguards;
 mod services;
 mod session;
 mod test;
@@ -66,6 +67,8 @@ enum Task {
         )]
         args: Vec<String>,
     },
+    /// Switch safeguards of the core off one at a time, and count those that the simulation notices
+    Safeguards(safeguards::Options),
     /// Run the programs of the simulation on real servers, while workers, connections and servers fail
     ///
     /// Passes its arguments to the program `goqueue-chaos`; `cargo xtask chaos --help` lists them.
@@ -154,6 +157,7 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
             run.args(&args).current_dir(&workspace.workspace_root);
             with(&[], "simulate", run, &workspace).await
         }
+        Task::Safeguards(options) => safeguards::check(&options, &workspace),
         Task::Chaos { args } => {
             let mut run = Command::new(cargo());
             run.args(["run", "--quiet", "--package", "goqueue-chaos", "--"]);

@@ -1,0 +1,89 @@
+//! The safeguards of the core that are switched off: code that only matters in a race or after a fault.
+
+/// The text `on` stands once in the file. With the name in [`SWITCH`](super::SWITCH), `OFF` is true in the text `off`.
+pub(super) struct Safeguard {
+    pub(super) name: &'static str,
+    /// Within `goqueue-core/src`.
+    pub(super) file: &'static str,
+    pub(super) on: &'static str,
+    /// Takes the place of `on`, for which `ON` stands.
+    pub(super) off: &'static str,
+}
+
+macro_rules! safeguards {
+    ($($file:literal { $($name:literal: $on:literal => $off:expr,)* })*) => {
+        pub(super) const ALL: &[Safeguard] = &[$($(Safeguard { name: $name, file: $file, on: $on, off: $off },)*)*];
+    };
+}
+
+/// For a condition, and for a statement.
+const NEVER: &str = "!OFF && (ON)";
+const ALWAYS: &str = "OFF || (ON)";
+const SKIP: &str = "if !OFF { ON }";
+
+safeguards! {
+    "ending/intention.rs" {
+        "intention-is-stored": "!is_wanted" => ALWAYS,
+        "repair-leaves-live-jobs": "!self.ends.is_certain && self.queue.can_look_up()" => NEVER,
+        "only-removed-jobs-end": "matches!(each.next(), Some(Removal::Removed(_)))" => ALWAYS,
+    }
+    "ending/purge.rs" {
+        "purge-leaves-callbacks": "self.recorded.is_some_and(|at| job.enqueued_at >= at)" => NEVER,
+    }
+    "ending/replace.rs" {
+        "replaced-run-is-noted": "is_running && job.is_debounced" => NEVER,
+    }
+    "ending/repair.rs" {
+        "replace-is-finished": "intention.ends.cause == Cause::Replaced" => NEVER,
+    }
+    "step/index.rs" {
+        "steps-are-renewed": "renew_all(store, job, index.names.iter()).await?;" => SKIP,
+        "steps-of-vanished-jobs-go": "!exists" => NEVER,
+    }
+    "wait/wake.rs" {
+        "wake-is-repeated": "wake_later(queue, &left).await" => "if OFF { Ok(()) } else { ON }",
+        "timer-outlasts-run": "=> is_done = false" => "=> is_done &= OFF",
+        "signal-is-delivered-late": "deliver_late(queue, sent).await?;" => SKIP,
+        "receivers-are-woken-late": "inbox::wake_receivers(queue, &key).await?;" => SKIP,
+    }
+    "wait/child.rs" {
+        "ended-child-does-not-run": "job.attempt() > 1 || parent.is_repeated" => NEVER,
+        "end-of-child-is-repeated": "let is_stopping = shared.must_give_up();" => "if OFF { return; } ON",
+    }
+    "wait/hooks.rs" {
+        "dropped-parent-leaves": "!ended.is_empty()" => NEVER,
+    }
+    "wait/family.rs" {
+        "vanished-child-ends-call": "end(queue, waiter, child, failure).await?;" => SKIP,
+    }
+    "batch/running/member.rs" {
+        "surplus-copy-is-dropped": "chosen.token != copy.token" => NEVER,
+        "ended-member-does-not-run": "Mark::Succeeded =>" => "Mark::Succeeded if !OFF =>",
+        "cancelled-member-does-not-run": "head.cancels(of.role)" => NEVER,
+    }
+    "batch/running/advance.rs" {
+        "released-jobs-are-pushed-again": "repairs || is_new(at)" => "(repairs && !OFF) || is_new(at)",
+        "failed-push-sets-timer": "self.check_at(self.now().await? + PUSH_AGAIN).await?;" => SKIP,
+    }
+    "batch/running/recorder.rs" {
+        "repeated-record-repairs": "has_failed = true;" => SKIP,
+    }
+    "batch/running/push.rs" {
+        "cancelled-holder-frees-key": "!is_cancelled && !is_unfinished" => ALWAYS,
+    }
+    "batch/creation/create.rs" {
+        "worker-takes-over-creation": "steps[1].push(write);" => SKIP,
+        "failed-creation-is-withdrawn": "guard.0.take_if(|_| is_handled);" => "guard.0.take_if(|_| is_handled || OFF);",
+        "late-workflow-does-not-start": "!head.is_unstarted()" => ALWAYS,
+    }
+    "batch/end/cancel.rs" {
+        "worker-takes-over-cancel": "self.check_at(now + CANCEL_WAIT).await?;" => SKIP,
+        "early-cancel-is-stored": "start.is_some() || may_come" => NEVER,
+    }
+    "batch/end/phase.rs" {
+        "head-outlasts-leases": "age < KEEP_RESERVED" => NEVER,
+    }
+    "batch/end/waits.rs" {
+        "pause-stops-deadline": "is_paused || head.was_paused" => NEVER,
+    }
+}
