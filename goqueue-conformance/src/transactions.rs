@@ -21,6 +21,8 @@ const ODD: &str = r#"x'7' "NULL", {\} ?1 $1:: goqueue_ é🚀;"#;
 const REUSED: &str = "reused";
 /// The queue of the jobs with a group or a priority.
 const ROUTED: &str = "routed";
+/// The queue of the job with `unique_until_started`.
+const SYNCED: &str = "synced";
 /// More jobs than MySQL stores with one statement.
 const BULK: std::ops::Range<u32> = 100..210;
 
@@ -102,6 +104,17 @@ pub async fn enqueue<Kind>(queue: &Queue, tx: &mut impl Transaction<Kind>) -> Re
         .await?;
     let again = queue.enqueue_in(tx, parcel(3)).unique_key(ODD).await?;
     assert_eq!(again, Enqueued::Duplicate(first.id()));
+    if queue.driver().routing_for(Feature::Pins).is_some() {
+        let mut results = Vec::new();
+        for _ in 0..2 {
+            let job = queue.enqueue_in(tx, parcel(10)).queue(SYNCED);
+            results.push(job.unique_key(ODD).unique_until_started().await?);
+        }
+        assert_eq!(
+            results,
+            [Enqueued::Stored, Enqueued::Duplicate].map(|told| told(results[0].id()))
+        );
+    }
     queue
         .enqueue_all([4, 5, 6].map(parcel))
         .ordering_key(ODD)
@@ -194,6 +207,8 @@ pub async fn check(
     worker.await??;
     assert!(!queue.signal(REUSED, "later").await?);
     assert_eq!(live(queue, "invalid").await?, 0);
+    let has_pins = queue.driver().routing_for(Feature::Pins).is_some();
+    assert_eq!(live(queue, SYNCED).await?, u64::from(has_pins));
     assert!(queue.enqueue(parcel(BULK.end - 1)).await?.is_duplicate());
 
     if has_routes(queue) {

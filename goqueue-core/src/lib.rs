@@ -44,6 +44,7 @@ mod store;
 pub mod system;
 pub mod telemetry;
 pub mod transaction;
+mod unique;
 pub mod wait;
 mod wiring;
 pub mod worker;

@@ -32,6 +32,7 @@ use crate::{
     queue::Queue,
     schedule::scheduler::Scheduler,
     step::StepKeeper,
+    unique::KeyStarts,
     wait::{
         Children, StoredEndings, Waits,
         family::{Parents, RemovedWaits},
@@ -91,6 +92,7 @@ impl WorkerBuilder {
                 batches.clone(),
                 controls.clone(),
                 held_groups.clone(),
+                Arc::new(KeyStarts::new(&self.settings)),
                 Arc::new(Starts(batches.clone())),
             ],
             before_own_run: vec![

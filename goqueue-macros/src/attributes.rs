@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proc_macro2::Span;
+use proc_macro2::{Span, TokenStream};
 use syn::{
     Attribute, Error, Expr, Ident, LitStr, Path, Result, Token,
     ext::IdentExt as _,
@@ -11,11 +11,12 @@ use syn::{
 };
 
 use crate::{
-    bulk::Bulk, key::KeyExpression, retry::Retry, routing::Routing, tag::Tag, value::Value,
+    bulk::Bulk, key::KeyExpression, name::Name, retry::Retry, routing::Routing, tag::Tag,
+    value::Value,
 };
 
 /// All attributes, each with an example.
-const ALLOWED: [(&str, &str); 25] = [
+const ALLOWED: [(&str, &str); 26] = [
     ("name", r#"name = "mail.welcome""#),
     ("aliases", r#"aliases = ["mail.hello"]"#),
     ("queue", r#"queue = "mail""#),
@@ -29,6 +30,10 @@ const ALLOWED: [(&str, &str); 25] = [
     ("unique_by", r#"unique_by = "self.user_id""#),
     ("unique_key", r#"unique_key = "self.user_id""#),
     ("unique_for", r#"unique_for = "1h""#),
+    (
+        "unique_until_started",
+        r#"unique_by = "self.id", unique_until_started"#,
+    ),
     ("ordering_key", r#"ordering_key = "self.account""#),
     ("priority", r#"priority = "high""#),
     ("group", r#"group = "self.tenant""#),
@@ -46,9 +51,9 @@ const ALLOWED: [(&str, &str); 25] = [
 /// The options of a job type.
 #[derive(Default)]
 pub(crate) struct Attributes {
-    pub(crate) name: Option<Setting<String>>,
+    pub(crate) name: Option<Setting<Name>>,
     pub(crate) aliases: Option<Setting<Vec<String>>>,
-    pub(crate) queue: Option<Setting<String>>,
+    pub(crate) queue: Option<Setting<TokenStream>>,
     pub(crate) max_attempts: Option<Setting<u32>>,
     pub(crate) timeout: Option<Setting<Duration>>,
     pub(crate) retry: Retry,
@@ -56,6 +61,7 @@ pub(crate) struct Attributes {
     pub(crate) unique_by: Option<Setting<KeyExpression>>,
     pub(crate) unique_key: Option<Setting<KeyExpression>>,
     pub(crate) unique_for: Option<Setting<Duration>>,
+    pub(crate) unique_until_started: Option<Setting<bool>>,
     pub(crate) ordering_key: Option<Setting<KeyExpression>>,
     pub(crate) tags: Vec<Tag>,
     pub(crate) cron: Option<Setting<LitStr>>,
@@ -113,9 +119,9 @@ impl Attributes {
             self.warnings.extend(value.months_warning());
         }
         match key.to_string().as_str() {
-            "name" => put(&mut self.name, key, value.job_name()),
+            "name" => put(&mut self.name, key, Name::read(&value)),
             "aliases" => put(&mut self.aliases, key, value.job_names()),
-            "queue" => put(&mut self.queue, key, value.queue_name()),
+            "queue" => put(&mut self.queue, key, value.queue()),
             "max_attempts" => put(&mut self.max_attempts, key, value.attempts()),
             "timeout" => put(&mut self.timeout, key, value.positive_duration()),
             "backoff" => put(&mut self.retry.backoff, key, value.backoff()),
@@ -126,6 +132,7 @@ impl Attributes {
             "unique_by" => put(&mut self.unique_by, key, KeyExpression::read(&value)),
             "unique_key" => put(&mut self.unique_key, key, KeyExpression::read(&value)),
             "unique_for" => put(&mut self.unique_for, key, value.positive_duration()),
+            "unique_until_started" => put(&mut self.unique_until_started, key, value.flag()),
             "ordering_key" => put(&mut self.ordering_key, key, KeyExpression::read(&value)),
             "priority" => put(&mut self.routing.priority, key, value.priority()),
             "group" => put(&mut self.routing.group, key, KeyExpression::read(&value)),
@@ -160,13 +167,23 @@ impl Attributes {
             return Err(Error::new(key.span(), problem));
         }
         let unique = self.unique_by.as_ref().or(self.unique_key.as_ref());
-        match (&self.unique_for, unique) {
-            (Some(Setting { key, .. }), None) => Err(Error::new(
-                key.span(),
-                "`unique_for` requires a unique key: add `unique_by = \"self.user_id\"`",
-            )),
-            _ => Ok(()),
+        let hold = self.unique_for.as_ref().map(|setting| &setting.key);
+        let until_started = self
+            .unique_until_started
+            .as_ref()
+            .filter(|setting| setting.value);
+        let until_started = until_started.map(|setting| &setting.key);
+        if let (Some(key), None) = (hold.or(until_started), unique) {
+            let problem =
+                format!("`{key}` requires a unique key: add `unique_by = \"self.user_id\"`");
+            return Err(Error::new(key.span(), problem));
         }
+        let group = self.routing.group.as_ref().map(|setting| &setting.key);
+        if let (Some(key), Some(other)) = (until_started, hold.or(group)) {
+            let problem = format!("expected either `{key}` or `{other}`, got both");
+            return Err(Error::new(key.span(), problem));
+        }
+        Ok(())
     }
 }
 
@@ -195,12 +212,14 @@ impl Parse for Entry {
             .map_err(|error| Error::new(error.span(), format!("expected one of {}", allowed())))?;
         let known = ALLOWED.iter().find(|(known, _)| key == known);
         let (attribute, example) = known.ok_or_else(|| unknown(&key))?;
-        if !input.peek(Token![=]) {
+        let expr = if input.parse::<Option<Token![=]>>()?.is_some() {
+            input.parse::<Expr>()?
+        } else if key == "unique_until_started" {
+            syn::parse_quote!(true)
+        } else {
             let problem = format!("`{key}` needs a value: write it as `{example}`");
             return Err(Error::new(key.span(), problem));
-        }
-        input.parse::<Token![=]>()?;
-        let expr = input.parse::<Expr>()?;
+        };
         Ok(Self {
             key,
             value: Value {

@@ -2,23 +2,22 @@
 
 use std::time::Duration;
 
-use heck::ToSnakeCase as _;
 use proc_macro2::{Ident, Span, TokenStream};
 use quote::{quote, quote_spanned};
 use syn::{
-    Attribute, Data, DeriveInput, Error, Fields, GenericParam, Path, Result, ext::IdentExt as _,
-    parse_quote, spanned::Spanned as _,
+    Attribute, Data, DeriveInput, Error, Fields, GenericParam, Path, Result, parse_quote,
+    spanned::Spanned as _,
 };
 
 use crate::{
     attributes::{Attributes, Problems, Setting},
-    value,
+    name::Name,
 };
 
 /// Generates `impl Job`, and the registration unless it is disabled.
 pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
     let mut problems = check_shape(input);
-    let attributes = match Attributes::read(&input.attrs) {
+    let mut attributes = match Attributes::read(&input.attrs) {
         Ok(attributes) => {
             problems.note(check_generics(input, &attributes));
             attributes
@@ -31,7 +30,17 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
     problems.into_result()?;
 
     let krate = attributes.krate();
-    let name = job_name(input, &attributes)?;
+    let name = attributes
+        .name
+        .take()
+        .map_or_else(|| Name::of_type(input), |name| Ok(name.value))?;
+    attributes.warnings.extend(name.warning(input));
+    let names = name.items(input, &krate)?;
+    let is_generic = (!input.generics.params.is_empty()).then(|| {
+        quote!(
+            const IS_GENERIC: bool = true;
+        )
+    });
     let queue = attributes
         .queue
         .as_ref()
@@ -39,7 +48,7 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
     let aliases = attributes.aliases.as_ref().map(
         |Setting { value, .. }| quote!(const ALIASES: &'static [&'static str] = &[#(#value),*];),
     );
-    let options = options(&attributes, &name, &krate);
+    let options = options(&attributes, &krate);
     let shares_keys = attributes.unique_key.is_some().then(|| {
         quote!(
             const DERIVES_UNIQUE_KEY: bool = true;
@@ -78,7 +87,8 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
         #(#warnings)*
         #[automatically_derived]
         impl #impl_generics #krate::Job for #ident #type_generics #where_clause {
-            const NAME: &'static str = #name;
+            #names
+            #is_generic
             #aliases
             #queue
             #shares_keys
@@ -112,19 +122,7 @@ pub(crate) fn duration(duration: Duration) -> TokenStream {
     quote!(::core::time::Duration::new(#seconds, #nanos))
 }
 
-fn job_name(input: &DeriveInput, attributes: &Attributes) -> Result<String> {
-    if let Some(Setting { value, .. }) = &attributes.name {
-        return Ok(value.clone());
-    }
-    let name = input.ident.unraw().to_string().to_snake_case();
-    value::job_name(&name).map_err(|problem| {
-        let advice = "set a name with `#[job(name = \"…\")]`";
-        Error::new(input.ident.span(), format!("{problem}; {advice}"))
-    })?;
-    Ok(name)
-}
-
-fn options(attributes: &Attributes, name: &str, krate: &Path) -> TokenStream {
+fn options(attributes: &Attributes, krate: &Path) -> TokenStream {
     let Attributes {
         max_attempts,
         timeout,
@@ -149,14 +147,16 @@ fn options(attributes: &Attributes, name: &str, krate: &Path) -> TokenStream {
         ("retry", retry.policy(krate)),
     ];
     let unique_by = unique_by.as_ref().map(|setting| {
-        let key = setting.value.evaluated();
-        quote!(#krate::__private::key_of_type(#name, &#key))
+        let key = setting.value.evaluated(krate);
+        quote!(#krate::__private::key_of_type(#krate::Job::name_of_variant(self), &#key))
     });
     let keys = [
         ("unique_key", unique_by),
         (
             "unique_key",
-            unique_key.as_ref().map(|setting| setting.value.evaluated()),
+            unique_key
+                .as_ref()
+                .map(|setting| setting.value.evaluated(krate)),
         ),
         (
             "unique_for",
@@ -166,7 +166,7 @@ fn options(attributes: &Attributes, name: &str, krate: &Path) -> TokenStream {
             "ordering_key",
             ordering_key
                 .as_ref()
-                .map(|setting| setting.value.evaluated()),
+                .map(|setting| setting.value.evaluated(krate)),
         ),
     ];
     // Hygienic, so that key expressions cannot access the variable.
@@ -178,12 +178,15 @@ fn options(attributes: &Attributes, name: &str, krate: &Path) -> TokenStream {
     let (of_runs, keys) = (of_runs.map(set), keys.map(set));
     let routing = attributes.routing.options(krate).map(set);
     let tags = attributes.tags.iter().map(|tag| tag.evaluated());
+    let until_started = (attributes.unique_until_started.as_ref())
+        .map(|Setting { value, .. }| quote!(#options.unique_until_started = #value;));
     let default = quote!(<#krate::JobOptions as ::core::default::Default>::default());
     quote! {
         fn options(&self) -> #krate::JobOptions {
             let mut #options = #default;
             #(#of_runs)*
             #(#keys)*
+            #until_started
             #(#routing)*
             #(#options.tags.push(#tags);)*
             #options

@@ -1,8 +1,8 @@
 //! Expressions for keys.
 
 use proc_macro2::TokenStream;
-use quote::quote_spanned;
-use syn::{Error, Expr, ExprReference, LitStr, Result, Token};
+use quote::{quote, quote_spanned};
+use syn::{Error, Expr, ExprReference, LitStr, Path, Result, Token};
 
 use crate::value::Value;
 
@@ -29,15 +29,22 @@ impl KeyExpression {
     }
 
     /// Generates the key as a `String`.
-    pub(crate) fn evaluated(&self) -> TokenStream {
+    pub(crate) fn evaluated(&self, krate: &Path) -> TokenStream {
         let span = self.source.span();
         // Borrowed, so that the expression does not move a field out of the job.
-        let key = ExprReference {
-            attrs: Vec::new(),
-            and_token: Token![&](span),
-            mutability: None,
-            expr: Box::new(self.expr.clone()),
+        let text = |expr: &Expr| {
+            let key = ExprReference {
+                attrs: Vec::new(),
+                and_token: Token![&](span),
+                mutability: None,
+                expr: Box::new(expr.clone()),
+            };
+            quote_spanned!(span=> ::std::string::ToString::to_string(#key))
         };
-        quote_spanned!(span=> ::std::string::ToString::to_string(#key))
+        let Expr::Tuple(tuple) = &self.expr else {
+            return text(&self.expr);
+        };
+        let parts = tuple.elems.iter().map(text);
+        quote!(#krate::__private::key_of_tuple(&[#(#parts),*]))
     }
 }

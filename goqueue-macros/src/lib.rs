@@ -4,6 +4,7 @@ mod attributes;
 mod bulk;
 mod expand;
 mod key;
+mod name;
 mod retry;
 mod routing;
 mod tag;
@@ -19,9 +20,9 @@ use syn::{DeriveInput, parse_macro_input};
 ///
 /// | attribute | description | default |
 /// | --- | --- | --- |
-/// | `name = "mail.welcome"` | the name stored with every job: 1 to 128 ASCII letters, digits, `_`, `-`, `.`, `:` or `/` | the type's name in `snake_case` |
+/// | `name = "mail.welcome"` | the name stored with every job: 1 to 128 ASCII letters, digits, `_`, `-`, `.`, `:` or `/`. May be a constant, and have constants or `{variant}` in braces | the type's name in `snake_case` |
 /// | `aliases = ["mail.hello"]` | former names of the type, whose stored jobs it runs as well | none |
-/// | `queue = "mail"` | the default queue of the jobs: 1 to 64 ASCII letters, digits, `_`, `-` or `.` | `default` |
+/// | `queue = "mail"` | the default queue of the jobs: 1 to 64 ASCII letters, digits, `_`, `-` or `.`. May be a constant | `default` |
 /// | `max_attempts = 5` | the maximum number of attempts, at least 1 | the worker's setting |
 /// | `timeout = "30s"` | the timeout of one run | the worker's setting |
 /// | `backoff = "exponential"` | `"exponential"`, or `"constant"` for the same delay every time | `"exponential"` |
@@ -32,6 +33,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `unique_by = "self.user_id"` | an expression: at most one live job of this type per value and queue. Stored as the key `NAME#VALUE`, of up to 256 bytes | no key |
 /// | `unique_key = "self.path"` | instead of `unique_by`, a key that all job types of the queue share | no key |
 /// | `unique_for = "1h"` | the minimum time after enqueuing for which the key stays taken | until the job is done |
+/// | `unique_until_started` | frees the key when the job starts: a run starts after each enqueue, one job waits, and two never run at once | the key is taken until the job is done |
 /// | `ordering_key = "self.account"` | an expression: jobs with the same key run one at a time, in order | no key |
 /// | `priority = "high"` | `"high"`, `"normal"` or `"low"`, within the queue | `"normal"` |
 /// | `group = "self.tenant"` | an expression: the groups of a queue take turns. Not with `ordering_key` | no group |
@@ -56,10 +58,13 @@ use syn::{DeriveInput, parse_macro_input};
 /// settings are. `multiplier` and `max_delay` only apply to exponential backoff.
 ///
 /// A key is a Rust expression in quotes. `self` is the job, and the value can be any type that
-/// implements `ToString`: `"self.user_id"`, `"format!(\"{}/{}\", self.country, self.city)"`.
+/// implements `ToString`, or a tuple of those: `"self.user_id"`, `"(self.shop, self.order)"`, `"format!(\"{}/{}\", self.country, self.city)"`.
 ///
 /// Generic types need `register = false`, since they cannot be registered automatically. Register
-/// each instance with `Worker::builder(..).register::<T>()`.
+/// each instance with `Worker::builder(..).register::<T>()`, and give each a name of its own, as in `name = "traced.{T::NAME}"`.
+///
+/// With `name = "account.{variant}"`, each variant of an enum is stored under its own name, in `snake_case`. Jobs that are stored as
+/// `account` still run.
 #[proc_macro_derive(Job, attributes(job))]
 pub fn derive_job(input: TokenStream) -> TokenStream {
     let input = parse_macro_input!(input as DeriveInput);

@@ -36,7 +36,7 @@ impl Routing {
     /// Returns fields of `JobOptions` with their values.
     pub(crate) fn options(&self, krate: &Path) -> [(&'static str, Option<TokenStream>); 4] {
         let priority = |Setting { value, .. }: &Setting<_>| quote!(#krate::Priority::#value);
-        let group = |setting: &Setting<KeyExpression>| setting.value.evaluated();
+        let group = |setting: &Setting<KeyExpression>| setting.value.evaluated(krate);
         let number = |Setting { value, .. }: &Setting<_>| quote!(#value);
         let text = |Setting { value, .. }: &Setting<_>| quote!(::core::convert::From::from(#value));
         [

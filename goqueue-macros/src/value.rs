@@ -2,6 +2,8 @@
 
 use std::{fmt::Display, time::Duration};
 
+use proc_macro2::TokenStream;
+use quote::quote;
 use syn::{Error, Expr, ExprLit, ExprUnary, Lit, LitStr, Path, Result, UnOp};
 
 /// The value of an attribute, with an example.
@@ -24,6 +26,12 @@ impl Value {
             Some((false, Lit::Str(text))) => Ok(text),
             _ => Err(self.wrong_kind()),
         }
+    }
+
+    /// Returns the value if it names a constant, or is a macro such as `concat!`.
+    pub(crate) fn constant(&self) -> Option<TokenStream> {
+        let expr = ungrouped(&self.expr);
+        matches!(expr, Expr::Path(_) | Expr::Macro(_)).then(|| quote!(#expr))
     }
 
     pub(crate) fn flag(&self) -> Result<bool> {

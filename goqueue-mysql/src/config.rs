@@ -124,6 +124,7 @@ inventory::submit! {
         .with_check(check)
         .with_diagnose(diagnose)
         .with_migrate(migrate_schema)
+        .with_migration_sql(crate::migrate::migration_sql)
 }
 
 /// Validates the URL and the `[mysql]` table without connecting, for its [`DriverEntry`].

@@ -35,6 +35,7 @@ mod ordering;
 #[cfg(test)]
 mod parsers;
 mod patch;
+mod pins;
 #[cfg(test)]
 mod plans;
 mod pool;

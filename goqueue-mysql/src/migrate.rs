@@ -18,7 +18,7 @@ use crate::{
     requirements::{check_engines, check_server},
     row,
     session::{Answer, send},
-    sql::Message,
+    sql::{Message, sql},
 };
 
 /// A migration. Migrations are only ever added, and older programs must keep working after a newer
@@ -214,29 +214,62 @@ async fn bring_up(connection: &mut MySqlConnection, prefix: &str) -> Result<Migr
     migrated
 }
 
-async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrated, Fault> {
-    let table = format!(
+/// Returns what [`migrate`] runs on tables of the version `from`.
+pub(crate) fn migration_sql(config: &Config, from: u32) -> Result<String> {
+    let prefix = &MysqlConfig::of(config)?.prefix;
+    let mut statements = vec![table_of_versions(prefix)];
+    for step in STEPS.iter().filter(|step| step.version > from) {
+        statements.extend(step.statements(prefix));
+        statements.push(step.note(prefix));
+    }
+    let index = if from == 0 {
+        sql!("add_index", prefix)
+    } else {
+        String::new()
+    };
+    Ok(format!(
+        "-- The tables of goqueue, at schema version {OURS}.\n\n{};\n\n{index}",
+        statements.join(";\n\n")
+    ))
+}
+
+fn table_of_versions(prefix: &str) -> String {
+    format!(
         "CREATE TABLE IF NOT EXISTS {prefix}_migrations (\
          version INT UNSIGNED NOT NULL PRIMARY KEY, understood_from INT UNSIGNED NOT NULL, \
          applied_at TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP) ENGINE=InnoDB"
-    );
-    ask(connection, &table).await?;
+    )
+}
+
+impl Step {
+    fn statements(&self, prefix: &str) -> Vec<String> {
+        let lines = self.text.lines().filter(|line| !line.starts_with("--"));
+        let text = Vec::from_iter(lines).join("\n").replace("{prefix}", prefix);
+        let statements = text
+            .split(';')
+            .map(str::trim)
+            .filter(|text| !text.is_empty());
+        statements.map(Into::into).collect()
+    }
+
+    /// Returns the statement that records this step.
+    fn note(&self, prefix: &str) -> String {
+        format!(
+            "INSERT IGNORE INTO {prefix}_migrations (version, understood_from) VALUES ({}, {})",
+            self.version, self.understood_from
+        )
+    }
+}
+
+async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrated, Fault> {
+    ask(connection, &table_of_versions(prefix)).await?;
     let state = state(connection, prefix).await?;
     refuse_newer(&state, prefix)?;
     let from = state.version;
     for step in STEPS.iter().filter(|step| step.version > from) {
         // Tables cannot be created in a transaction. An interrupted migration starts over, so each
         // of its statements must tolerate its own result.
-        let lines = step.text.lines().filter(|line| !line.starts_with("--"));
-        let text = lines
-            .collect::<Vec<_>>()
-            .join("\n")
-            .replace("{prefix}", prefix);
-        for statement in text
-            .split(';')
-            .map(str::trim)
-            .filter(|text| !text.is_empty())
-        {
+        for statement in &step.statements(prefix) {
             let is_of_log = statement.contains(&format!("{prefix}_queue_"));
             match change(connection, statement).await {
                 // A program that does not use the log may have dropped its tables.
@@ -244,11 +277,7 @@ async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrate
                 changed => changed?,
             }
         }
-        let note = format!(
-            "INSERT IGNORE INTO {prefix}_migrations (version, understood_from) VALUES ({}, {})",
-            step.version, step.understood_from
-        );
-        ask(connection, &note).await?;
+        ask(connection, &step.note(prefix)).await?;
         tracing::info!(version = step.version, prefix, "migration applied");
     }
     Ok(Migrated {

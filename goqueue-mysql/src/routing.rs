@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet};
 use async_trait::async_trait;
 use goqueue_core::{
     JobId, Priority, QueueName, Result,
-    driver::{Feature, NewJob, ReadyPriorities, Routing},
+    driver::{Feature, KeyHolder, NewJob, ReadyPriorities, Routing},
     job::Route,
 };
 use goqueue_sql::ScanStarts;
@@ -198,7 +198,11 @@ impl Routing for MysqlDriver {
     fn supports(&self, feature: Feature) -> bool {
         matches!(
             feature,
-            Feature::Groups | Feature::GroupLimits | Feature::Priorities | Feature::Replace
+            Feature::Groups
+                | Feature::GroupLimits
+                | Feature::Priorities
+                | Feature::Replace
+                | Feature::Pins
         )
     }
 
@@ -220,6 +224,13 @@ impl Routing for MysqlDriver {
             answers[0].rows.first().map(row::id).transpose()
         };
         shared.call("read a unique key", holder).await
+    }
+
+    async fn start_holders(&self, jobs: &[KeyHolder], waits: bool) -> Result<Vec<bool>> {
+        let shared = self.shared();
+        shared
+            .call("read a unique key", shared.start_holders(jobs, waits))
+            .await
     }
 
     async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {

@@ -1,6 +1,10 @@
 //! Stores jobs and records in the caller's own transaction.
 
-use std::{collections::BTreeMap, fmt::Write, mem};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write,
+    mem,
+};
 
 use goqueue_core::{
     JobId, QueueName,
@@ -16,17 +20,17 @@ use crate::{
     driver::{NAME, Shared},
     error::Fault,
     ordering, routing, row,
-    session::{Answer, send_in_given},
+    session::{Answer, Session, send_in_given},
     sql::{BACK_TO_MARK, Hex, MARK, Message, Name, by_key, chunks, joined, sql},
     unique,
 };
 
-goqueue_sql::enqueue_in!(MysqlDriver, sqlx::MySql);
+goqueue_sql::enqueue_in!(MysqlDriver, sqlx::MySql, sqlx::MySqlConnection);
 
 /// A unique key of a queue.
-type Key = (QueueName, Vec<u8>);
+pub(crate) type Key = (QueueName, Vec<u8>);
 /// Unique keys and the jobs that hold them. They are locked in this order, to avoid deadlocks.
-type Holders = BTreeMap<Key, Option<JobId>>;
+pub(crate) type Holders = BTreeMap<Key, Option<JobId>>;
 
 impl Shared {
     pub(crate) async fn store_in(
@@ -43,9 +47,9 @@ impl Shared {
         for job in jobs {
             self.note_priority(&job.queue, &job.body).await;
         }
-        let holders = self.committed_holders(jobs).await?;
+        let (holders, waiting) = self.committed_holders(jobs).await?;
         self.with_timeout(async {
-            let stored = self.insert_in(connection, jobs, holders).await;
+            let stored = self.insert_in(connection, jobs, holders, &waiting).await;
             if stored.as_ref().is_err_and(Fault::is_answer) {
                 // The program may still commit its own changes. After a deadlock there is no
                 // savepoint, and nothing left to roll back.
@@ -99,12 +103,26 @@ impl Shared {
         connection: &mut Connection<'_>,
         jobs: &[NewJob],
         mut holders: Holders,
+        waiting: &[Key],
     ) -> Result<Vec<PushOutcome>, Fault> {
         let mut message = Message::new();
         // Other clients prepare their statements, which MySQL cannot do with savepoints.
         let is_prepared = !matches!(connection, Connection::Native(_));
         if !is_prepared {
             message.add(MARK);
+        }
+        if !waiting.is_empty() {
+            let waiting = Vec::from_iter(waiting);
+            for keys in waiting
+                .chunk_by(|a, b| a.0 == b.0)
+                .flat_map(|keys| fixed(keys, is_prepared))
+            {
+                message.add(self.known_keys(keys, "LOCK IN SHARE MODE"));
+            }
+            let rows = send(connection, mem::take(&mut message)).await?;
+            let unexpected = || Statement::unexpected(NAME, "unique keys", &rows);
+            holders.extend(waiting.into_iter().map(|key| (key.clone(), None)));
+            holders.extend(parse(&rows).ok_or_else(unexpected)?);
         }
         let free: Vec<&Key> = holders
             .keys()
@@ -181,43 +199,78 @@ impl Shared {
         }
     }
 
-    /// Checks on another connection whether committed jobs have the unique keys. To be sure, the
-    /// caller's transaction would have to lock a key, and would block that job from finishing
-    /// until it commits.
+    /// Checks on another connection whether committed jobs have the unique keys. Also returns the keys of those that wait, which the
+    /// caller's transaction pins. A lock on the key of a running job would block that job from finishing until the commit.
+    ///
+    /// A key that is only taken until its job starts counts as free, so that the transaction locks it. That job gives it up before it runs.
     ///
     /// A missing key is created and committed. If it were created in the caller's transaction and
     /// rolled back, all waiting transactions would continue at once, each with a gap lock, and all
     /// but one would fail with a deadlock.
-    async fn committed_holders(&self, jobs: &[NewJob]) -> Result<Holders, Fault> {
+    async fn committed_holders(&self, jobs: &[NewJob]) -> Result<(Holders, Vec<Key>), Fault> {
         let mut holders: Holders = jobs
             .iter()
             .filter_map(|job| Some((key_of(job)?, None)))
             .collect();
         if holders.is_empty() {
-            return Ok(holders);
+            return Ok((holders, Vec::new()));
         }
         let Some(mut session) = self.pool.spare_session().await else {
-            return Ok(holders);
+            return Ok((holders, Vec::new()));
         };
         let mut keys: Vec<&Key> = holders.keys().collect();
         let known = self.with_timeout(async {
             let read = Message::of(&self.known_keys(&keys, ""));
-            let known = parse(&values(&session.finish(read).await?)?).unwrap_or_default();
+            let mut known = parse(&values(&session.finish(read).await?)?).unwrap_or_default();
             keys.retain(|key| !known.contains_key(key));
-            if keys.is_empty() {
-                return Ok(known);
+            if !keys.is_empty() {
+                match session.finish(Message::of(&self.make_keys(&keys))).await {
+                    Err(fault) if !fault.is_contention() => return Err(fault),
+                    _ => {}
+                }
             }
-            match session.finish(Message::of(&self.make_keys(&keys))).await {
-                Err(fault) if !fault.is_contention() => Err(fault),
-                _ => Ok(known),
+            for key in jobs
+                .iter()
+                .filter(|job| job.is_unique_until_started())
+                .filter_map(key_of)
+            {
+                known.remove(&key);
             }
+            let waiting = self.waiting(&mut session, &known).await?;
+            Ok((known, waiting))
         });
-        let known = known.await?;
+        let (known, waiting) = known.await?;
         holders.extend(known);
-        Ok(holders)
+        Ok((holders, waiting))
     }
 
-    fn known_keys(&self, keys: &[&Key], lock: &str) -> String {
+    /// Returns the keys whose holders wait.
+    async fn waiting(
+        &self,
+        session: &mut Session<'_>,
+        holders: &Holders,
+    ) -> Result<Vec<Key>, Fault> {
+        let taken = holders
+            .iter()
+            .filter_map(|(key, id)| Some((key, id.as_ref()?.as_uuid())));
+        let taken = Vec::from_iter(taken);
+        if taken.is_empty() {
+            return Ok(Vec::new());
+        }
+        let ids = by_key(
+            "id",
+            taken
+                .iter()
+                .map(|((queue, _), id)| (queue, &id.as_bytes()[..])),
+        );
+        let read = Message::of(&sql!("waiting_holders", self.settings.prefix, ids = ids));
+        let rows = values(&session.finish(read).await?)?;
+        let ids = BTreeSet::from_iter(rows.iter().filter_map(|id| Uuid::try_parse(id).ok()));
+        let waiting = taken.into_iter().filter(|(_, id)| ids.contains(id));
+        Ok(waiting.map(|(key, _)| key.clone()).collect())
+    }
+
+    pub(crate) fn known_keys(&self, keys: &[&Key], lock: &str) -> String {
         let keys = by_key(
             "unique_key",
             keys.iter().map(|(queue, key)| (queue, &key[..])),
@@ -238,7 +291,7 @@ fn key_of(job: &NewJob) -> Option<Key> {
 }
 
 /// Parses the rows of `known_keys.sql`.
-fn parse(rows: &[String]) -> Option<Holders> {
+pub(crate) fn parse(rows: &[String]) -> Option<Holders> {
     let entry = |row: &String| {
         let (queue, rest) = row.split_once(' ')?;
         let (key, holder) = rest.split_once(' ')?;
@@ -262,7 +315,7 @@ async fn send(connection: &mut Connection<'_>, message: Message) -> Result<Vec<S
     Ok(values)
 }
 
-fn values(answers: &[Answer]) -> Result<Vec<String>, Fault> {
+pub(crate) fn values(answers: &[Answer]) -> Result<Vec<String>, Fault> {
     let rows = answers.iter().flat_map(|answer| &answer.rows);
     let value = |row| Ok(String::from_utf8_lossy(row::get(row, "value")?).into_owned());
     rows.map(value).collect()

@@ -108,7 +108,7 @@ impl Blocking for PostgresDriver {
         let wake = || rare(sql!("wake_group")).bind(format!("{queue} {group}"));
         let woken = self.connections().rows("resume a group", wake).await?;
         if !woken.is_empty() {
-            self.wake([queue]);
+            self.wake([queue]).await;
         }
         Ok(())
     }

@@ -11,7 +11,11 @@ use goqueue_sql::PoolLimits;
 use serde::{Deserialize, Deserializer};
 
 use crate::{
-    PostgresDriver, diagnose::diagnose, driver::NAME, migrate::migrate_schema, servers::Servers,
+    PostgresDriver,
+    diagnose::diagnose,
+    driver::NAME,
+    migrate::{migrate_schema, migration_sql},
+    servers::Servers,
     url::SCHEMES,
 };
 
@@ -141,13 +145,13 @@ inventory::submit! {
         .with_check(check)
         .with_diagnose(diagnose)
         .with_migrate(migrate_schema)
+        .with_migration_sql(migration_sql)
 }
 
 /// Validates the URL and the `[postgres]` table without connecting.
 fn check(config: &Config) -> Result<()> {
     let settings = PostgresConfig::of(config)?;
-    connect_options(config, &settings)?;
-    listen_options(config, &settings)?;
+    listen_options(config, &settings, &connect_options(config, &settings)?)?;
     Ok(())
 }
 
@@ -162,6 +166,7 @@ fn connect(config: Config) -> ConnectFuture {
 pub(crate) fn listen_options(
     config: &Config,
     settings: &PostgresConfig,
+    database: &Servers,
 ) -> Result<Option<Servers>, ConfigError> {
     match &settings.listen_url {
         Some(url) => {
@@ -169,7 +174,7 @@ pub(crate) fn listen_options(
             parse(&config, settings, "postgres.listen_url").map(Some)
         }
         None if settings.pooler => Ok(None),
-        None => connect_options(config, settings).map(Some),
+        None => Ok(Some(database.clone())),
     }
 }
 

@@ -153,7 +153,11 @@ async fn notifications(config: &Config, settings: &PostgresConfig) -> Result<Fin
         return Ok(Finding::warning(CHECK, found, fix));
     }
     if settings.listen_url.is_some()
-        && let Some(servers) = config::listen_options(config, settings)?
+        && let Some(servers) = config::listen_options(
+            config,
+            settings,
+            &config::connect_options(config, settings)?,
+        )?
     {
         match servers.dial(settings.acquire_timeout).await {
             Ok(connection) => drop(connection.close().await),

@@ -1,5 +1,5 @@
 use std::{
-    collections::HashSet,
+    collections::{BTreeSet, HashSet},
     fmt,
     sync::{
         Arc,
@@ -19,6 +19,7 @@ use goqueue_core::{
 };
 use goqueue_sql::ScanStarts;
 use parking_lot::Mutex;
+use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
@@ -88,16 +89,35 @@ struct Inner {
     known_queues: Mutex<HashSet<QueueName>>,
     changes: Arc<Changes>,
     backlogs: Backlogs,
-    /// Where to listen for notifications, until the first worker waits.
-    listener: Mutex<Option<Servers>>,
+    sender: Task,
+    listener: Task,
     is_listening: Arc<AtomicBool>,
     /// `worker.idle_poll`, if it is longer than the poll interval.
     idle_poll: Option<Duration>,
-    /// Where to listen for announcements.
+    /// Where to listen for notifications and announcements.
     announcers: Option<Servers>,
     /// Ends the background tasks.
     closed: CancellationToken,
     _closed_on_drop: DropGuard,
+}
+
+/// A task that is started when it is first needed, and again if its runtime has ended.
+#[derive(Default)]
+struct Task(Mutex<Option<JoinHandle<Option<()>>>>);
+
+impl Task {
+    fn ensure<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        closed: &CancellationToken,
+        run: impl FnOnce() -> F,
+    ) {
+        let mut task = self.0.lock();
+        if task.as_ref().is_none_or(JoinHandle::is_finished) {
+            *task = Some(tokio::spawn(
+                closed.clone().run_until_cancelled_owned(run()),
+            ));
+        }
+    }
 }
 
 impl PostgresDriver {
@@ -108,16 +128,39 @@ impl PostgresDriver {
     /// error of the server, if the tables cannot be migrated, or if the server is not supported.
     pub async fn connect(config: &Config) -> Result<Self> {
         let settings = PostgresConfig::of(config)?;
-        let options = config::connect_options(config, &settings)?;
-        let connections = Arc::new(Connections::open(options, settings.clone()).await?);
+        let servers = config::connect_options(config, &settings)?;
+        Self::connect_with(servers, settings, config).await
+    }
+
+    /// Connects to the server and database of an existing pool, with the same options. `config.driver` is ignored.
+    ///
+    /// The driver opens its own connections, up to `postgres.max_connections`, each with the options that the pool has then. It does
+    /// not call the pool's `after_connect`: if that sets the search path, set `postgres.schema` too.
+    ///
+    /// # Errors
+    /// As for [`connect`](Self::connect).
+    pub async fn with_pool(pool: sqlx::PgPool, config: &Config) -> Result<Self> {
+        let settings = PostgresConfig::of(config)?;
+        let servers = Servers::of_pool(pool, config, &settings)?;
+        Self::connect_with(servers, settings, config).await
+    }
+
+    async fn connect_with(
+        servers: Servers,
+        settings: PostgresConfig,
+        config: &Config,
+    ) -> Result<Self> {
+        let announcers = config::listen_options(config, &settings, &servers)?;
+        let connections = Arc::new(Connections::open(servers, settings.clone()).await?);
 
         let closed = CancellationToken::new();
         let changes = Arc::new(Changes::new(settings.schema.as_deref()));
-        let driver = Self(Arc::new(Inner {
-            connections: Arc::clone(&connections),
+        Ok(Self(Arc::new(Inner {
+            connections,
             dispatcher: Arc::default(),
-            listener: Mutex::new(config::listen_options(config, &settings)?),
-            announcers: config::listen_options(config, &settings)?,
+            sender: Task::default(),
+            listener: Task::default(),
+            announcers,
             idle_poll: config
                 .worker
                 .idle_poll
@@ -127,16 +170,12 @@ impl PostgresDriver {
             scan_starts: ScanStarts::default(),
             priority_starts: Default::default(),
             known_queues: Mutex::default(),
-            changes: Arc::clone(&changes),
+            changes,
             backlogs: Backlogs::default(),
             is_listening: Arc::default(),
             closed: closed.clone(),
-            _closed_on_drop: closed.clone().drop_guard(),
-        }));
-        tokio::spawn(closed.run_until_cancelled_owned(async move {
-            changes.send_all(&connections).await;
-        }));
-        Ok(driver)
+            _closed_on_drop: closed.drop_guard(),
+        })))
     }
 
     pub(crate) fn connections(&self) -> &Connections {
@@ -169,15 +208,45 @@ impl PostgresDriver {
         self.0.retention
     }
 
-    /// Wakes the workers of all processes that wait for jobs of these queues.
-    pub(crate) fn wake<'a>(&self, queues: impl IntoIterator<Item = &'a QueueName> + Clone) {
-        self.0.dispatcher.wake(queues.clone());
-        self.0.changes.add(queues);
+    /// Wakes the workers of all processes that wait for jobs of these queues, even if this process exits right afterwards.
+    pub(crate) fn wake<'a>(
+        &self,
+        queues: impl IntoIterator<Item = &'a QueueName>,
+    ) -> impl Future<Output = ()> {
+        let queues = BTreeSet::from_iter(queues);
+        self.0.dispatcher.wake(queues.iter().copied());
+        let (now, soon) = self.0.changes.split(queues);
+        self.notify_soon(soon);
+        async move {
+            if !now.is_empty() {
+                // Boxed, since it would be part of every push.
+                Box::pin(self.0.changes.send_now(self.connections(), now)).await;
+            }
+        }
     }
 
-    /// Starts to listen for the notifications of other processes, if this has not happened yet.
+    /// Likewise for a worker, which is still there to run the jobs if the notification is not sent.
+    pub(crate) fn wake_soon<'a>(&self, queues: impl IntoIterator<Item = &'a QueueName> + Clone) {
+        self.0.dispatcher.wake(queues.clone());
+        self.notify_soon(queues);
+    }
+
+    fn notify_soon<'a>(&self, queues: impl IntoIterator<Item = &'a QueueName>) {
+        if self.0.changes.add(queues) {
+            self.0.sender.ensure(&self.0.closed, || {
+                let (changes, connections) =
+                    (Arc::clone(&self.0.changes), Arc::clone(&self.0.connections));
+                async move { changes.send_all(&connections).await }
+            });
+        }
+    }
+
+    /// Listens for the notifications of other processes from now on.
     pub(crate) fn listen(&self) {
-        if let Some(options) = self.0.listener.lock().take() {
+        let Some(servers) = self.announcers() else {
+            return;
+        };
+        self.0.listener.ensure(&self.0.closed, || {
             let listener = Listener {
                 connections: Arc::clone(&self.0.connections),
                 dispatcher: Arc::clone(&self.0.dispatcher),
@@ -186,9 +255,8 @@ impl PostgresDriver {
                 idle_poll: self.0.idle_poll,
                 is_listening: Arc::clone(&self.0.is_listening),
             };
-            let listen = listener.run(options);
-            tokio::spawn(self.0.closed.clone().run_until_cancelled_owned(listen));
-        }
+            listener.run(servers.clone())
+        });
     }
 
     /// Stores the names of queues that have held a job, for administration.
@@ -236,7 +304,7 @@ impl Driver for PostgresDriver {
             push::push(&mut Runner::Own(self.connections()), &jobs).await?
         };
         self.join_pushed(&jobs).await;
-        self.wake(queues());
+        self.wake(queues()).await;
         Ok(outcomes)
     }
 

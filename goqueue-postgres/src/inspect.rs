@@ -110,7 +110,7 @@ impl Inspect for PostgresDriver {
             let jobs = rows.iter().map(|row| column::<String>(row, "id"));
             changed += jobs.collect::<Result<BTreeSet<_>>>()?.len() as u64;
             if !rows.is_empty() {
-                self.wake([queue]);
+                self.wake([queue]).await;
             }
         }
         Ok(changed)
@@ -130,7 +130,7 @@ impl Inspect for PostgresDriver {
         };
         // The next job with its ordering key may be ready, at its former place in the queue.
         self.scan_starts().reset([queue]);
-        self.wake([queue]);
+        self.wake([queue]).await;
         Ok(Removal::Removed(body.into()))
     }
 
@@ -167,7 +167,7 @@ impl Inspect for PostgresDriver {
         let requeued = self
             .change_dead("requeue dead letters", requeue, queue, which)
             .await?;
-        self.wake([queue]);
+        self.wake([queue]).await;
         Ok(requeued)
     }
 

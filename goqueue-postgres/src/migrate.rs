@@ -66,6 +66,27 @@ pub(crate) fn migrate_schema(config: Config) -> MigrateFuture {
     })
 }
 
+/// Returns the migrations after the version `from` as one statement, which is atomic whether or not a tool opens a transaction.
+pub(crate) fn migration_sql(config: &Config, from: u32) -> Result<String> {
+    let mut sql = format!(
+        "-- The tables of goqueue, at schema version {VERSION}.\n\
+         DO $goqueue$\nDECLARE\n    callers_path text := current_setting('search_path');\n    \
+         callers_timeout text := current_setting('lock_timeout');\nBEGIN\n"
+    );
+    if let Some(name) = PostgresConfig::of(config)?.schema {
+        let (quoted, set) = (schema::quoted(&name), schema::set_local(Some(&name)));
+        sql += &format!(
+            "IF to_regnamespace('{quoted}') IS NULL THEN CREATE SCHEMA {quoted}; END IF;\n{set}\n"
+        );
+    }
+    for migration in MIGRATIONS.iter().skip(from as usize) {
+        sql += &format!("\nEXECUTE $migration$\n{migration}$migration$;\n");
+    }
+    Ok(
+        sql + "\nPERFORM set_config('search_path', callers_path, true), set_config('lock_timeout', callers_timeout, true);\nEND\n$goqueue$;\n"
+    )
+}
+
 /// Checks the server, and migrates the tables if the settings allow it.
 pub(crate) async fn prepare(
     connection: &mut PgConnection,

@@ -5,6 +5,9 @@
 //! For other transactions, the trigger `goqueue_notify` does it. Notifications may get lost: workers
 //! poll as well.
 //!
+//! A process may exit before it has sent that notification. So the first two calls for a queue in a second notify by themselves,
+//! and the second makes workers with a long `idle_poll` poll once more, for the calls that follow it.
+//!
 //! The trigger is needed because the driver does not see those transactions commit. It notifies in at most two of them
 //! at a time, so that the others do not wait for the lock.
 //!
@@ -12,7 +15,7 @@
 //! Programs that find their tables by the search path could not tell otherwise whether they share them.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     mem,
     sync::{
@@ -30,7 +33,7 @@ use sqlx::{
 };
 use tokio::{
     sync::Notify,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -54,11 +57,19 @@ const OTHERS: &str = "*";
 /// The pauses after which workers poll again for the jobs of those transactions, in intervals.
 const FOLLOW_UPS: [u32; 3] = [1, 4, 16];
 
+/// Asks workers to poll once more after [`ONCE_MORE_AFTER`]. It is no valid name of a queue either.
+const ONCE_MORE: &str = "+";
+const ONCE_MORE_AFTER: Duration = Duration::from_secs(1);
+/// For how long that covers the jobs of later calls.
+const COVERED: Duration = Duration::from_millis(500);
+
 /// The queues that other processes have to be told about.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     queues: Mutex<BTreeSet<QueueName>>,
     added: Notify,
+    /// When a call has last begun to notify for a queue, and whether with [`ONCE_MORE`].
+    sent: Mutex<BTreeMap<QueueName, (Instant, bool)>>,
     /// The end of each notification.
     suffix: String,
 }
@@ -72,15 +83,46 @@ impl Changes {
         }
     }
 
-    pub(crate) fn add<'a>(&self, queues: impl IntoIterator<Item = &'a QueueName>) {
-        let mut changed = self.queues.lock();
+    /// Returns the queues for which a caller has to notify by itself, and the others.
+    pub(crate) fn split<'a>(
+        &self,
+        queues: BTreeSet<&'a QueueName>,
+    ) -> (Vec<&'a QueueName>, Vec<&'a QueueName>) {
+        let sent = self.sent.lock();
+        let is_covered = |queue: &QueueName| {
+            sent.get(queue)
+                .is_some_and(|(at, once_more)| *once_more && at.elapsed() < COVERED)
+        };
+        queues.into_iter().partition(|queue| !is_covered(queue))
+    }
+
+    pub(crate) async fn send_now(&self, connections: &Connections, queues: Vec<&QueueName>) {
+        let (began, once_more) = (Instant::now(), {
+            let mut sent = self.sent.lock();
+            sent.retain(|_, (at, _)| at.elapsed() < ONCE_MORE_AFTER);
+            queues.iter().any(|queue| sent.contains_key(*queue))
+        });
+        self.notify(connections, once_more, &queues).await;
+        let sent = queues
+            .into_iter()
+            .map(|queue| (queue.clone(), (began, once_more)));
+        self.sent.lock().extend(sent);
+    }
+
+    /// Leaves queues to the next notification. Returns whether there are any.
+    pub(crate) fn add<'a>(&self, queues: impl IntoIterator<Item = &'a QueueName>) -> bool {
+        let (mut changed, mut has_any) = (self.queues.lock(), false);
         for queue in queues {
+            has_any = true;
             if !changed.contains(queue) {
                 changed.insert(queue.clone());
             }
         }
         drop(changed);
-        self.added.notify_one();
+        if has_any {
+            self.added.notify_one();
+        }
+        has_any
     }
 
     /// Sends notifications until the future is dropped.
@@ -95,13 +137,20 @@ impl Changes {
     /// Sends one notification for all changes.
     pub(crate) async fn send(&self, connections: &Connections) {
         let queues = mem::take(&mut *self.queues.lock());
-        if queues.is_empty() {
-            return;
+        if !queues.is_empty() {
+            self.notify(connections, false, &Vec::from_iter(&queues))
+                .await;
         }
-        let names: Vec<_> = queues.iter().map(QueueName::as_str).collect();
-        // An empty text stands for all queues.
-        let text = Some(names.join(" ") + &self.suffix).filter(|text| text.len() <= MAX_TEXT);
-        let notify = || sqlx::query(sql!("notify")).bind(text.clone().unwrap_or_default());
+    }
+
+    async fn notify(&self, connections: &Connections, once_more: bool, queues: &[&QueueName]) {
+        let start = if once_more { ONCE_MORE } else { "" };
+        let names = queues.iter().map(|queue| queue.as_str());
+        let text = Vec::from_iter(once_more.then_some(start).into_iter().chain(names)).join(" ")
+            + &self.suffix;
+        // A text without a queue stands for all of them.
+        let text = if text.len() <= MAX_TEXT { &text } else { start };
+        let notify = || sqlx::query(sql!("notify")).bind(text);
         if let Err(error) = connections.rows("notify", notify).await {
             tracing::debug!(%error, "failed to notify other processes; they poll");
         }
@@ -135,9 +184,10 @@ impl Listener {
             match self.subscribe(&servers, turn).await {
                 Ok(mut listener) => {
                     backoff = TransientBackoff::new();
-                    let others = Notify::new();
+                    let (others, once_more) = (Notify::new(), Notify::new());
                     let error = tokio::select! {
-                        error = self.forward(&mut listener, &others) => error,
+                        error = self.forward(&mut listener, [&others, &once_more]) => error,
+                        never = self.poll_once_more(&once_more) => match never {},
                         never = follow_up(&others, || self.dispatcher.wake_all()) => match never {},
                     };
                     self.set_listening(false);
@@ -155,7 +205,7 @@ impl Listener {
     ///
     /// `LISTEN` also succeeds where nothing will arrive: behind a pooler in transaction mode, or in another database. So
     /// before workers rely on it for a long `idle_poll`, a probe has to arrive from another connection.
-    async fn forward(&self, listener: &mut PgListener, others: &Notify) -> sqlx::Error {
+    async fn forward(&self, listener: &mut PgListener, follow_ups: [&Notify; 2]) -> sqlx::Error {
         let silence = self.idle_poll.unwrap_or(self.poll_interval).max(CHECK);
         let probe = JobId::new().to_string();
         self.set_listening(self.idle_poll.is_none());
@@ -168,7 +218,9 @@ impl Listener {
             }
             while let Ok(received) = timeout(silence, listener.try_recv()).await {
                 match received {
-                    Ok(Some(one)) if one.channel() == CHANNEL => self.notify(one.payload(), others),
+                    Ok(Some(one)) if one.channel() == CHANNEL => {
+                        self.notify(one.payload(), follow_ups);
+                    }
                     Ok(Some(one)) if one.payload() == probe => self.set_listening(true),
                     Ok(Some(one)) => self.dispatcher.receive(one.payload()),
                     Ok(None) => return sqlx::Error::WorkerCrashed,
@@ -183,7 +235,15 @@ impl Listener {
         }
     }
 
-    fn notify(&self, text: &str, others: &Notify) {
+    async fn poll_once_more(&self, asked: &Notify) -> Infallible {
+        loop {
+            asked.notified().await;
+            sleep(ONCE_MORE_AFTER).await;
+            self.dispatcher.wake_all();
+        }
+    }
+
+    fn notify(&self, text: &str, [others, once_more]: [&Notify; 2]) {
         if let Some((_, theirs)) = text.split_once(IN_SCHEMA)
             && self.schema.as_ref().is_some_and(|ours| ours != theirs)
         {
@@ -191,6 +251,9 @@ impl Listener {
         }
         if text.starts_with(OTHERS) {
             return others.notify_one();
+        }
+        if text.starts_with(ONCE_MORE) && self.idle_poll.is_some() {
+            once_more.notify_one();
         }
         let names = text.split_whitespace();
         let queues: Vec<_> = names.filter_map(|name| QueueName::new(name).ok()).collect();
@@ -257,8 +320,6 @@ async fn follow_up(others: &Notify, wake: impl Fn()) -> Infallible {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::Instant;
-
     use super::*;
 
     #[tokio::test(start_paused = true)]

@@ -19,6 +19,7 @@ use crate::{
     driver::NAME,
     routing::visible_in,
     runner::{Array, Runner},
+    sql,
 };
 
 /// The longest time that is stored: 1,000 years.
@@ -147,16 +148,61 @@ async fn holders(runner: &mut Runner<'_>, jobs: &[&&NewJob]) -> Result<Vec<Optio
         Array::Texts(jobs.iter().map(|job| Some(job.queue.as_str())).collect()),
         Array::Texts(jobs.iter().map(|job| unique_key(job)).collect()),
     ];
-    let ids = runner.values(sql!("key_holders"), &arrays).await?;
-    if ids.len() != jobs.len() {
-        // Otherwise a client that drops the rows would make the push repeat itself forever.
-        return Err(Statement::unexpected(NAME, "one row per unique key", &ids));
-    }
-    let holder = |id: &String| match id.as_str() {
-        "" => Ok(None),
-        id => Ok(Some(PushOutcome::Duplicate(id.parse()?))),
+    let statement = match runner {
+        Runner::Own(_) => sql::KEY_HOLDERS,
+        _ => sql::PIN_HOLDERS,
     };
-    ids.iter().map(holder).collect()
+    let ids = ids_of(&runner.values(statement, &arrays).await?, jobs.len())?;
+    Ok(ids
+        .into_iter()
+        .map(|id| id.map(PushOutcome::Duplicate))
+        .collect())
+}
+
+/// Reads a row for each job, with an id or nothing.
+fn ids_of(rows: &[String], jobs: usize) -> Result<Vec<Option<JobId>>> {
+    if rows.len() != jobs {
+        // Otherwise a client that drops the rows would make the push repeat itself forever.
+        return Err(Statement::unexpected(NAME, "one row per unique key", rows));
+    }
+    let id = |row: &String| (!row.is_empty()).then(|| row.parse()).transpose();
+    rows.iter().map(id).collect()
+}
+
+/// Stores jobs that are unique until they start, in the caller's transaction. Mostly takes one statement.
+pub(crate) async fn push_until_started(
+    runner: &mut Runner<'_>,
+    jobs: &[NewJob],
+) -> Result<Vec<PushOutcome>> {
+    let mut holders = vec![None; jobs.len()];
+    loop {
+        let open = holders
+            .iter_mut()
+            .zip(jobs)
+            .filter(|(holder, _)| holder.is_none());
+        let (open, left): (Vec<_>, Vec<_>) = open.unzip();
+        if left.is_empty() {
+            break;
+        }
+        let mut arrays = arrays(&left);
+        arrays.push(Array::Texts(
+            left.iter().map(|job| unique_key(job)).collect(),
+        ));
+        let rows = runner.values(sql!("push_until_started"), &arrays).await?;
+        for (holder, id) in open.into_iter().zip(ids_of(&rows, left.len())?) {
+            *holder = id;
+        }
+    }
+    let outcome = |(holder, job): (JobId, &NewJob)| match holder == job.id {
+        true => PushOutcome::Stored,
+        false => PushOutcome::Duplicate(holder),
+    };
+    Ok(holders
+        .into_iter()
+        .flatten()
+        .zip(jobs)
+        .map(outcome)
+        .collect())
 }
 
 fn unique_key(job: &NewJob) -> Option<&str> {
@@ -201,7 +247,7 @@ impl PostgresDriver {
         let Some(seq) = leased else {
             // This statement may have found a job before the start of the next search.
             self.scan_starts().rewind(&job.queue, place);
-            self.wake([&job.queue]);
+            self.wake([&job.queue]).await;
             return Ok(None);
         };
         let delivery = Delivery {

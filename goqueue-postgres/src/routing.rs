@@ -7,7 +7,7 @@
 use async_trait::async_trait;
 use goqueue_core::{
     JobId, Priority, QueueName, Result,
-    driver::{Feature, NewJob, ReadyPriorities, Routing},
+    driver::{Feature, KeyHolder, NewJob, ReadyPriorities, Routing},
     job::Route,
 };
 
@@ -35,7 +35,11 @@ impl Routing for PostgresDriver {
     fn supports(&self, feature: Feature) -> bool {
         matches!(
             feature,
-            Feature::Groups | Feature::GroupLimits | Feature::Priorities | Feature::Replace
+            Feature::Groups
+                | Feature::GroupLimits
+                | Feature::Priorities
+                | Feature::Replace
+                | Feature::Pins
         )
     }
 
@@ -51,12 +55,29 @@ impl Routing for PostgresDriver {
 
     async fn key_holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
         let find = || {
-            sqlx::query(sql!("key_holders"))
+            sqlx::query(sql::KEY_HOLDERS)
                 .bind(vec![queue.as_str()])
                 .bind(vec![key])
         };
         let row = &self.connections().rows("read a unique key", find).await?[0];
         Ok(column::<&str>(row, "value")?.parse().ok())
+    }
+
+    /// Need not wait: no further transaction pins a job that is claimed, or has lost its key.
+    async fn start_holders(&self, jobs: &[KeyHolder], _waits: bool) -> Result<Vec<bool>> {
+        let start = || {
+            sqlx::query(sql!("start_holders"))
+                .bind(Vec::from_iter(jobs.iter().map(|job| job.queue.as_str())))
+                .bind(Vec::from_iter(jobs.iter().map(|job| job.id.to_string())))
+                .bind(Vec::from_iter(jobs.iter().map(|job| job.key.as_str())))
+                .bind(Vec::from_iter(jobs.iter().map(|job| job.frees_key)))
+        };
+        let row = &self.connections().rows("read a unique key", start).await?[0];
+        let pinned: Vec<i64> = column(row, "pinned")?;
+        Ok((1..)
+            .take(jobs.len())
+            .map(|place| !pinned.contains(&place))
+            .collect())
     }
 
     async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {

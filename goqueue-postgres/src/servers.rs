@@ -9,16 +9,21 @@ use std::{
     time::Duration,
 };
 
-use goqueue_core::{config::Password, driver::DriverUrl};
+use goqueue_core::{
+    Config,
+    config::{ConfigError, Password},
+    driver::DriverUrl,
+};
 use goqueue_sql::{Credentials, tls};
 use sqlx::{
-    ConnectOptions, Connection, PgConnection, Row,
+    ConnectOptions, Connection, PgConnection, PgPool, Row,
     postgres::{PgConnectOptions, PgSslMode},
 };
 use tokio::time::timeout;
 
 use crate::{
     config::PostgresConfig,
+    driver::NAME,
     error::Fault,
     session::{self, Session},
     url::{self, Hosts},
@@ -30,6 +35,8 @@ pub(crate) struct Servers(Arc<Inner>);
 struct Inner {
     hosts: Hosts,
     credentials: Credentials,
+    /// The program's pool, whose options replace those of the URL.
+    pool: Option<PgPool>,
     session: Session,
     /// The host to try first, so that a silent one does not delay every connection.
     first: AtomicUsize,
@@ -43,14 +50,38 @@ impl Servers {
         password: Option<Password>,
         settings: &PostgresConfig,
     ) -> Result<Self, String> {
-        let hosts = url::parse(url)?;
-        Ok(Self(Arc::new(Inner {
+        let credentials = Credentials::new(url.clone(), password);
+        Ok(Self::of(url::parse(url)?, credentials, None, settings))
+    }
+
+    /// Returns the server of a pool.
+    pub(crate) fn of_pool(
+        pool: PgPool,
+        config: &Config,
+        settings: &PostgresConfig,
+    ) -> Result<Self, ConfigError> {
+        let is_own = [NAME, "postgresql", "memory"].contains(&&*config.driver.scheme());
+        // Otherwise the callback is that of another server.
+        let config = if is_own { config } else { &Config::default() };
+        let password = config.password(NAME, settings.password_file.as_deref())?;
+        let credentials = Credentials::new(config.driver.clone(), password);
+        Ok(Self::of(hosts_of(&pool), credentials, Some(pool), settings))
+    }
+
+    fn of(
+        hosts: Hosts,
+        credentials: Credentials,
+        pool: Option<PgPool>,
+        settings: &PostgresConfig,
+    ) -> Self {
+        Self(Arc::new(Inner {
             session: Session::new(settings, &hosts.all[0]),
             hosts,
-            credentials: Credentials::new(url.clone(), password),
+            credentials,
+            pool,
             first: AtomicUsize::new(0),
             is_pooled: AtomicBool::new(settings.pooler),
-        })))
+        }))
     }
 
     /// Returns whether certificates are verified, but not their names.
@@ -72,7 +103,7 @@ impl Servers {
 
     /// Returns whether a new connection may succeed where one has failed like this, because it has another login.
     pub(crate) fn needs_new_login(&self, fault: &Fault) -> bool {
-        fault.is_denial() && self.0.credentials.password().is_some()
+        fault.is_denial() && (self.0.pool.is_some() || self.0.credentials.password().is_some())
     }
 
     pub(crate) fn session(&self) -> &Session {
@@ -90,7 +121,10 @@ impl Servers {
         }
         let credentials = &self.0.credentials;
         let login = credentials.login(wait).await.map_err(Fault::NoLogin)?;
-        let hosts = credentials.options(url::parse).await;
+        let hosts = match &self.0.pool {
+            Some(pool) => Ok(hosts_of(pool)),
+            None => credentials.options(url::parse).await,
+        };
         let with_login = |options: PgConnectOptions| {
             // Poolers refuse it as a parameter of its own. The session has it.
             let options = options.extra_float_digits(None);
@@ -167,6 +201,13 @@ impl Servers {
             tracing::warn!("{}; {}", session::DROPPED, session::FIX);
         }
         Ok(connection)
+    }
+}
+
+fn hosts_of(pool: &PgPool) -> Hosts {
+    Hosts {
+        all: vec![PgConnectOptions::clone(&pool.connect_options())],
+        ..Hosts::default()
     }
 }
 

@@ -87,11 +87,11 @@ impl PostgresDriver {
                 self.scan_starts().rewind(&lease.queue, place);
             }
             if is_ordered || delay(verdict).is_some() {
-                self.wake([&lease.queue]);
+                self.wake_soon([&lease.queue]);
             }
         }
         if frees_places {
-            self.wake(leases().map(|lease| &lease.queue));
+            self.wake_soon(leases().map(|lease| &lease.queue));
         }
         outcomes(leases(), &rows)
     }

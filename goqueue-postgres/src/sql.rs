@@ -34,6 +34,9 @@ pub(crate) const CLAIM_PRIORITY: &str =
 pub(crate) const STANDING: &str = sql!("standing", first_of_key = sql!("parts/first_of_key"));
 pub(crate) const TAKE_KEYS: &str = sql!("take_keys", first_of_key = sql!("parts/first_of_key"));
 
+pub(crate) const KEY_HOLDERS: &str = sql!("key_holders", pin = "");
+pub(crate) const PIN_HOLDERS: &str = sql!("key_holders", pin = sql!("parts/pin_holder"));
+
 pub(crate) const SETTLE: &str = sql!(
     "settle",
     end_leases = sql!("parts/end_leases", leave_group = "")

@@ -13,7 +13,7 @@ use crate::{
     runner::{Array, Runner},
 };
 
-goqueue_sql::enqueue_in!(PostgresDriver, sqlx::Postgres);
+goqueue_sql::enqueue_in!(PostgresDriver, sqlx::Postgres, sqlx::PgConnection);
 
 impl PostgresDriver {
     pub(crate) async fn store_in(
@@ -24,7 +24,16 @@ impl PostgresDriver {
         let mut runner = self.runner_on(connection)?;
         let queues = || jobs.iter().map(|job| &job.queue);
         self.remember(queues()).await?;
-        push::push(&mut runner, jobs).await
+        let kinds = Vec::from_iter(jobs.iter().map(NewJob::is_unique_until_started));
+        let mut outcomes = Vec::with_capacity(jobs.len());
+        for alike in kinds.chunk_by(|one, other| one == other) {
+            let jobs = &jobs[outcomes.len()..][..alike.len()];
+            outcomes.extend(match alike[0] {
+                true => push::push_until_started(&mut runner, jobs).await?,
+                false => push::push(&mut runner, jobs).await?,
+            });
+        }
+        Ok(outcomes)
     }
 
     pub(crate) async fn insert_record_in(

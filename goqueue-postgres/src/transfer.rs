@@ -35,7 +35,7 @@ impl Transfer for PostgresDriver {
         self.remember(queues()).await?;
         let outcomes = push_with(&mut Runner::Own(self.connections()), jobs, attempts).await?;
         self.join_pushed(jobs).await;
-        self.wake(queues());
+        self.wake(queues()).await;
         Ok(outcomes)
     }
 

@@ -4,6 +4,19 @@
 /// `EnqueueIn` and `EnqueueInTransaction`, which pass the job on to `goqueue-core`.
 #[macro_export]
 macro_rules! enqueue_in {
+    ($driver:ty, $database:ty, $connection:ty) => {
+        $crate::enqueue_in!($driver, $database);
+
+        /// The kind of a connection of sqlx.
+        #[derive(Debug)]
+        pub enum Bare {}
+
+        impl goqueue_core::transaction::StoreIn<Bare> for $connection {
+            fn connection_to_store_in(&mut self) -> goqueue_core::transaction::Connection<'_> {
+                goqueue_core::transaction::Connection::Native(self)
+            }
+        }
+    };
     ($driver:ty, $database:ty) => {
         impl goqueue_core::transaction::Transaction<$driver> for sqlx::Transaction<'_, $database> {
             fn connection(&mut self) -> goqueue_core::transaction::Connection<'_> {

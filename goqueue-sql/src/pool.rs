@@ -6,6 +6,9 @@
 //!
 //! The periodic calls of an idle worker often coincide. If each opened a connection, a fleet would hold most of those that
 //! the server has. So beyond two connections, a few calls a second wait briefly for one. Real load exceeds that at once.
+//!
+//! A connection only works while the runtime that has opened it does, and tests share a pool among runtimes that come and go. So a
+//! call takes the connection of another runtime only if it can open none.
 
 #[cfg(test)]
 mod tests;
@@ -19,8 +22,9 @@ use deadpool::{
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::{
-    runtime::Handle,
+    runtime::{self, Handle},
     sync::Notify,
+    task::AbortHandle,
     time::{Instant, sleep, timeout},
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -90,7 +94,24 @@ pub struct Pool<C: Connector> {
     patient: Mutex<(Instant, u32)>,
     /// The same for [`RENEWALS`].
     renewals: Mutex<(Instant, u32)>,
+    /// The runtimes that have opened connections.
+    homes: Mutex<Vec<Home>>,
+    dropped: CancellationToken,
     _ends_checks: DropGuard,
+}
+
+/// A runtime, with its task that closes expired connections. That task ends with it.
+#[derive(Clone)]
+struct Home(runtime::Id, AbortHandle);
+
+impl Home {
+    fn is_current(&self) -> bool {
+        self.0 == Handle::current().id()
+    }
+
+    fn has_ended(&self) -> bool {
+        self.1.is_finished()
+    }
 }
 
 struct Manager<C> {
@@ -105,11 +126,26 @@ struct Entry<C: Connector> {
     opened: Instant,
     used: Instant,
     discarded: CancellationToken,
+    /// `None` until it is first handed out.
+    home: Option<Home>,
 }
 
-impl<C> Manager<C> {
+impl<C: Connector> Manager<C> {
     fn discard_all(&self) {
         mem::take(&mut *self.discarded.lock()).cancel();
+    }
+
+    /// Returns whether a connection works, as far as is known.
+    async fn check(&self, entry: &mut Entry<C>) -> bool {
+        if entry.used.elapsed() < TRUSTED_FOR {
+            return true;
+        }
+        let ping = Box::pin(C::ping(&mut entry.connection));
+        let works = timeout(self.limits.ping_timeout, ping).await == Ok(true);
+        if !works {
+            self.discard_all();
+        }
+        works
     }
 }
 
@@ -127,30 +163,25 @@ impl<C: Connector> managed::Manager for Manager<C> {
             opened: now,
             used: now,
             discarded,
+            home: None,
         })
     }
 
     async fn recycle(&self, entry: &mut Entry<C>, _: &Metrics) -> RecycleResult<C::Error> {
-        if entry.discarded.is_cancelled() {
+        if entry.discarded.is_cancelled() || entry.home.as_ref().is_some_and(Home::has_ended) {
             return Err(RecycleError::message("discarded"));
         }
-        if entry.used.elapsed() < TRUSTED_FOR {
+        // That of another runtime is only checked when it is borrowed.
+        if entry.home.as_ref().is_some_and(|home| !home.is_current()) || self.check(entry).await {
             return Ok(());
         }
-        let ping = Box::pin(C::ping(&mut entry.connection));
-        if timeout(self.limits.ping_timeout, ping).await == Ok(true) {
-            return Ok(());
-        }
-        self.discard_all();
         Err(RecycleError::message("lost"))
     }
 }
 
 impl<C: Connector> Pool<C> {
-    /// Creates an empty pool, with a task that closes expired connections.
-    ///
-    /// # Panics
-    /// Outside of a Tokio runtime.
+    /// Creates an empty pool.
+    #[expect(clippy::missing_panics_doc, reason = "the runtime is set")]
     pub fn new(connector: C, limits: PoolLimits) -> Self {
         let manager = Manager {
             connector,
@@ -165,13 +196,13 @@ impl<C: Connector> Pool<C> {
             .build()
             .expect("the runtime is set");
         let dropped = CancellationToken::new();
-        let checks = close_expired(inner.clone());
-        tokio::spawn(dropped.clone().run_until_cancelled_owned(checks));
         Self {
             inner,
             released: Notify::new(),
             patient: Mutex::new((Instant::now(), 0)),
             renewals: Mutex::new((Instant::now(), 0)),
+            homes: Mutex::default(),
+            dropped: dropped.clone(),
             _ends_checks: dropped.drop_guard(),
         }
     }
@@ -190,13 +221,46 @@ impl<C: Connector> Pool<C> {
             // Boxed, since it would be part of every call.
             let _ = Box::pin(timeout(PATIENCE, free)).await;
         }
-        let mut timeouts = Timeouts::new();
-        timeouts.wait = Some(wait);
-        match self.inner.timeout_get(&timeouts).await {
-            Ok(entry) => Ok(Some(Pooled(Some(entry)))),
-            Err(PoolError::Backend(error)) => Err(error),
-            Err(_) => Ok(None),
+        let (mut timeouts, mut foreign) = (Timeouts::new(), Vec::new());
+        loop {
+            timeouts.wait = Some(if foreign.is_empty() {
+                wait
+            } else {
+                Duration::ZERO
+            });
+            match self.inner.timeout_get(&timeouts).await {
+                Ok(mut entry) => {
+                    if entry.home.get_or_insert_with(|| self.home()).is_current() {
+                        return Ok(Some(Pooled(Some(entry))));
+                    }
+                    foreign.push(entry);
+                }
+                Err(PoolError::Backend(error)) if foreign.is_empty() => return Err(error),
+                Err(_) if foreign.is_empty() => return Ok(None),
+                Err(_) => {
+                    let mut borrowed = Pooled(Some(foreign.swap_remove(0)));
+                    foreign.clear();
+                    if self.inner.manager().check(borrowed.entry()).await {
+                        return Ok(Some(borrowed));
+                    }
+                }
+            }
         }
+    }
+
+    fn home(&self) -> Home {
+        let mut homes = self.homes.lock();
+        homes.retain(|home| !home.has_ended());
+        if let Some(home) = homes.iter().find(|home| home.is_current()) {
+            return home.clone();
+        }
+        let checks = self
+            .dropped
+            .clone()
+            .run_until_cancelled_owned(close_expired(self.inner.clone()));
+        let home = Home(Handle::current().id(), tokio::spawn(checks).abort_handle());
+        homes.push(home.clone());
+        home
     }
 
     /// Returns whether another call would open a connection beyond the first few.

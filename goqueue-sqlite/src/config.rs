@@ -14,7 +14,12 @@ use goqueue_core::{
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 
-use crate::{SqliteDriver, diagnose::diagnose, driver::NAME, migrate::migrate_schema};
+use crate::{
+    SqliteDriver,
+    diagnose::diagnose,
+    driver::NAME,
+    migrate::{migrate_schema, migration_sql},
+};
 
 const URL_FORM: &str = "`sqlite://jobs.db` or `sqlite:///absolute/path/jobs.db`";
 const IN_MEMORY: &str = "for jobs in memory, use `memory://`";
@@ -71,6 +76,7 @@ inventory::submit! {
         .with_check_exists(check_exists)
         .with_diagnose(diagnose)
         .with_migrate(migrate_schema)
+        .with_migration_sql(|_, from| Ok(migration_sql(from)))
 }
 
 /// Validates the URL and the `[sqlite]` table without opening the file.

@@ -46,6 +46,14 @@ pub(crate) fn migrate_schema(config: Config) -> MigrateFuture {
     })
 }
 
+pub(crate) fn migration_sql(from: u32) -> String {
+    let missing = MIGRATIONS.get(from as usize..).unwrap_or_default();
+    format!(
+        "-- The tables of goqueue, at schema version {VERSION}.\n\n{}",
+        missing.join("\n")
+    )
+}
+
 fn open_and_migrate(path: &Path, synchronous: Synchronous) -> Result<(Connection, SchemaChange)> {
     folder::check(path)
         .map_err(|(problem, fix)| ConfigError::new("driver", format!("{problem}; {fix}")))?;

@@ -41,7 +41,11 @@ impl Routing for SqliteDriver {
     fn supports(&self, feature: Feature) -> bool {
         matches!(
             feature,
-            Feature::Groups | Feature::GroupLimits | Feature::Priorities | Feature::Replace
+            Feature::Groups
+                | Feature::GroupLimits
+                | Feature::Priorities
+                | Feature::Replace
+                | Feature::Pins
         )
     }
 

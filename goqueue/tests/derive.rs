@@ -184,8 +184,11 @@ fn keys_are_computed_from_the_job() {
     );
 }
 
+/// A constant, so that all instances share the name without a warning.
+const BATCH: &str = "batch";
+
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "batch", register = false)]
+#[job(name = BATCH, register = false)]
 struct Batch<T, const N: usize>
 where
     T: Clone,

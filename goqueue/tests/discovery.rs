@@ -63,8 +63,11 @@ impl Handler for Report {
 #[job(name = "remote", register = false, max_attempts = 1)]
 struct Remote;
 
+/// A constant, so that all instances share the name without a warning.
+const BATCH: &str = "batch";
+
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "batch", register = false)]
+#[job(name = BATCH, register = false)]
 struct Batch<T> {
     items: Vec<T>,
 }

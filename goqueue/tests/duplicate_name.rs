@@ -56,7 +56,7 @@ async fn is_an_error_that_names_both() {
         error.to_string(),
         format!(
             "job name `welcome` is registered twice: by `{first}` and by `{second}`; give one of \
-             them another `#[job(name = \"…\")]`"
+             them another `#[job(name = \"…\")]`, which for a generic type may be `\"traced.{{T::NAME}}\"`"
         ),
     );
 }

@@ -16,6 +16,6 @@ async fn cannot_have_a_worker() {
     assert_eq!(
         Worker::builder(&queue).build().unwrap_err().to_string(),
         "the worker has no job types: derive `Job` in a crate that this program uses (`use jobs as _;` \
-         links the crate `jobs`), or add them with `Worker::builder(..).register::<T>()`",
+         links the crate `jobs`), or add them with `Worker::builder(..).register::<T>()` or `.handle(..)`",
     );
 }

@@ -131,8 +131,16 @@ pub(crate) enum Command {
     /// Safe to run from several processes at once. Does nothing if the tables are up to date.
     #[command(after_help = "Examples:
   goqueue migrate
-  goqueue migrate --config /etc/shop/goqueue.toml")]
-    Migrate,
+  goqueue migrate --config /etc/shop/goqueue.toml
+  goqueue migrate --sql --driver postgres://localhost/shop")]
+    Migrate {
+        /// Print the statements instead, for a migration tool of your own. Does not connect
+        #[arg(long)]
+        sql: bool,
+        /// Print only the statements after this schema version
+        #[arg(long, value_name = "VERSION", default_value_t = 0, requires = "sql")]
+        from: u32,
+    },
     /// Check the configuration
     #[command(
         subcommand,

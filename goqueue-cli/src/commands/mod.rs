@@ -42,7 +42,11 @@ use crate::{
 pub(crate) async fn run(cli: Cli) -> Result {
     let global = &cli.global;
     match cli.command {
-        Command::Migrate => migrate(global).await,
+        Command::Migrate { sql: false, .. } => migrate(global).await,
+        Command::Migrate { from, .. } => output::text(&goqueue::driver::migration_sql(
+            &backend::config(global)?,
+            from,
+        )?),
         Command::Config(ConfigCommand::Check(output)) => config::check(global, output),
         Command::Doctor(output) => doctor::run(global, output).await,
         Command::Completions { shell } => {
@@ -110,7 +114,7 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
         Command::Dead(Dead::Delete(args)) => dead::change::delete(backend, args).await,
         Command::Dead(Dead::Purge(args)) => dead::change::purge(backend, args).await,
         // `run` has handled these.
-        Command::Migrate
+        Command::Migrate { .. }
         | Command::Config(_)
         | Command::Doctor(_)
         | Command::Log(_)

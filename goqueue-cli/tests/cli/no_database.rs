@@ -25,3 +25,18 @@ fn a_missing_file_is_reported() {
     assert_eq!(answer(&["dead", "list", "mail"]).code, Some(0));
     fs::remove_dir_all(folder).unwrap();
 }
+
+#[test]
+fn migrations_are_printed_without_a_database() {
+    let sql = |url: &str, from: &str| {
+        let url = crate::program::closed(url);
+        run(goqueue().args(["migrate", "--sql", "--from", from, "--driver", &url]))
+    };
+    for url in ["postgres://CLOSED/shop", "mysql://CLOSED/shop"] {
+        let (all, later) = (sql(url, "0").out(), sql(url, "2").out());
+        assert!(all.contains("CREATE TABLE") && all.contains("goqueue_jobs"));
+        assert!(later.contains("goqueue_finished") && later.len() < all.len());
+    }
+    let error = sql("redis://CLOSED", "0").stderr;
+    assert!(error.contains("migrations as SQL"), "{error}");
+}

@@ -22,6 +22,7 @@ pub(crate) mod c10_next_of_key;
 pub(crate) mod c10_order;
 pub(crate) mod c11_replace;
 pub(crate) mod c11_unique;
+pub(crate) mod c11_until_started;
 pub(crate) mod c12_bulk;
 pub(crate) mod c13_weights;
 pub(crate) mod c14_honest_failure;

@@ -8,8 +8,11 @@
     reason = "these are tests, which fail by panicking"
 )]
 
+pub mod applications;
 pub mod clients;
 pub mod connections;
+pub mod copies;
+pub mod pins;
 pub mod receipts;
 pub mod shorthands;
 pub mod skipped_jobs;
@@ -21,10 +24,11 @@ use goqueue_core::{Config, driver::Driver, transaction::SqlClient};
 pub use template::from_template;
 
 /// An empty database for one test. Its methods panic if they fail.
-pub trait Database: Sized {
+pub trait Database: Sized + 'static {
     type Driver: Driver;
     /// A connection beside those of the driver.
     type Connection;
+    type Session: copies::Session;
 
     /// Inserts a job with the body `late` into the queue `q`, before all other jobs.
     const INSERT_LATE_JOB: &str;
@@ -41,6 +45,7 @@ pub trait Database: Sized {
     fn driver(config: &Config) -> impl Future<Output = Self::Driver>;
     fn connection(&self) -> impl Future<Output = Self::Connection>;
     fn execute(connection: &mut Self::Connection, sql: &'static str) -> impl Future<Output = ()>;
+    fn session(&self) -> impl Future<Output = Self::Session>;
     fn client(connection: &mut Self::Connection) -> impl SqlClient;
 }
 
@@ -51,10 +56,20 @@ macro_rules! database_tests {
     ($database:ty) => {
         $crate::database_tests! {
             $database:
+            applications::one_queue_serves_runtimes_that_come_and_go
+            applications::the_printed_statements_create_the_current_tables
             clients::a_large_job_arrives_whole
             clients::a_client_that_drops_the_rows_gets_an_error
             connections::losing_all_connections_fails_at_most_one_call
             connections::one_timeout_is_enough_to_leave_a_silent_primary
+            pins::a_running_job_ends_beside_a_transaction_with_its_key
+            pins::a_waiting_job_starts_after_the_transaction_that_has_dropped_its_duplicate
+            pins::an_old_snapshot_drops_no_job_for_one_that_has_started
+            pins::an_outbox_keeps_a_job_until_the_transaction_that_relies_on_it_ends
+            pins::copies_of_rows_are_current_at_read_committed
+            pins::copies_of_rows_are_current_at_repeatable_read
+            pins::copies_of_rows_are_current_at_serializable
+            pins::copies_of_rows_are_current_through_an_outbox
             receipts::a_worker_that_is_lost_after_the_commit_does_not_repeat_the_effect
             receipts::of_two_live_deliveries_one_has_the_effect_at_each_isolation_level
             skipped_jobs::a_drain_finds_a_job_before_the_scan_start

@@ -208,6 +208,9 @@ macro_rules! for_each_case {
                 many_concurrent_replacements_leave_one_job,
                 the_last_of_concurrent_replacements_runs_last,
             }
+            C11 c11_until_started {
+                one_job_waits_behind_the_one_that_has_started,
+            }
             C12 c12_bulk {
                 thousands_are_stored_in_order,
                 a_full_batch_is_stored,

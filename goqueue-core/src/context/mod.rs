@@ -1,6 +1,7 @@
 //! The context of a running job.
 
 mod attachment;
+mod blocking;
 mod running;
 mod state;
 
@@ -202,10 +203,10 @@ impl JobContext {
         self.0.running.token().cancelled()
     }
 
-    /// Returns whether this run should stop.
+    /// Returns whether this run should stop, or has ended while a [thread](Self::blocking) of it goes on.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
-        self.0.running.stop_reason().is_some()
+        self.0.running.stop_reason().is_some() || self.0.running.has_abandoned_threads()
     }
 
     /// Returns the token behind [`cancelled`](JobContext::cancelled), to pass to other tasks.

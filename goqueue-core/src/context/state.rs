@@ -75,7 +75,22 @@ impl fmt::Display for MissingState {
     }
 }
 
-impl std::error::Error for MissingState {}
+impl std::error::Error for MissingState {
+    /// `anyhow` and `eyre` hide the type of their error, but not that of its source.
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(&NoState)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the worker has no state")]
+struct NoState;
+
+impl MissingState {
+    pub(crate) fn is_cause(error: &(dyn std::error::Error + 'static)) -> bool {
+        error.is::<NoState>()
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -141,6 +141,18 @@ pub async fn diagnose(config: &Config) -> Result<Vec<Finding>> {
     }
 }
 
+/// Returns the statements that migrate the tables from the schema version `from`, or create them if that is 0. Does not connect.
+///
+/// # Errors
+/// [`Error::Unsupported`] if the backend has no schema, or an error of the configuration.
+pub fn migration_sql(config: &Config, from: u32) -> Result<String> {
+    let entry = entry_of(config)?;
+    let sql = entry
+        .migration_sql
+        .ok_or_else(|| entry.unsupported("migrations as SQL"))?;
+    sql(config, from).map_err(|error| config.located(error))
+}
+
 /// Migrates the backend's schema to the current version. Does nothing if it is current.
 ///
 /// # Errors

@@ -37,6 +37,14 @@ impl NewJob {
         self.delay.is_zero() && self.ordering_key.is_none() && self.unique.is_none()
     }
 
+    /// Returns whether the job frees its unique key when it starts. This decodes the body of a job with both kinds of keys.
+    #[must_use]
+    pub fn is_unique_until_started(&self) -> bool {
+        self.unique.is_some()
+            && self.ordering_key.is_some()
+            && Envelope::decode(&self.body).is_ok_and(|job| job.is_unique_until_started())
+    }
+
     /// Returns whether the job was accepted earlier, and has waited elsewhere: a callback, a job of a workflow, or a member
     /// that a worker unpacks. A full backend should store it, or may never drain. This decodes the body.
     #[must_use]

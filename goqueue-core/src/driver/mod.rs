@@ -28,7 +28,7 @@ use async_trait::async_trait;
 
 pub use administer::{
     DiagnoseFuture, Finding, FindingStatus, MigrateFuture, SchemaChange, check, check_exists,
-    diagnose, migrate, unsupported,
+    diagnose, migrate, migration_sql, unsupported,
 };
 pub use blocking::{Blocking, GroupCounts, ReadyCounts, Standing};
 pub use calls::{
@@ -48,7 +48,7 @@ pub use lease::{Lease, LeaseToken, Reserved};
 pub use patch::RecordPatch;
 pub use polling::Polling;
 pub use quick_stats::{QuickStats, StateSample};
-pub use routing::{Feature, ReadyPriorities, Routing};
+pub use routing::{Feature, KeyHolder, ReadyPriorities, Routing};
 pub use state::{
     Announcements, DueRecords, Lifetime, MAX_RECORD, Record, RecordKey, RecordWrite, StateStore,
     WriteCondition, WriteOutcome,

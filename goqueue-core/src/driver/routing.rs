@@ -1,6 +1,7 @@
-//! The calls for groups, priorities and debouncing.
+//! The calls for groups, priorities and unique keys.
 
 use async_trait::async_trait;
+use futures_util::future::try_join_all;
 
 use super::{Driver, Lease, Verdict};
 use crate::{
@@ -24,6 +25,24 @@ pub enum Feature {
     /// [`key_holder`](Routing::key_holder) and [`free_key`](Routing::free_key) are implemented, as well as ordering keys
     /// and [`Inspect::remove`](super::Inspect::remove).
     Replace,
+    /// A transaction *pins* the job that it has dropped a duplicate for, until it ends: a job that waits, or any job if the duplicate
+    /// [is unique until started](super::NewJob::is_unique_until_started). [`start_holders`](Routing::start_holders) tells of that. A pin
+    /// must not delay the calls for other jobs.
+    Pins,
+}
+
+/// A job with a unique key that is about to start, or to move to another backend.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct KeyHolder {
+    /// Its queue.
+    pub queue: QueueName,
+    /// Its id.
+    pub id: JobId,
+    /// The key, which it may have lost by now.
+    pub key: String,
+    /// Whether it gives up the key.
+    pub frees_key: bool,
 }
 
 /// What a driver adds for groups, priorities and debouncing. It finds the first two with
@@ -50,6 +69,16 @@ pub trait Routing: Send + Sync {
     /// Takes a unique key away from a job, if it has it, and ends its hold. The job stays, in whatever state.
     async fn free_key(&self, _queue: &QueueName, _key: &str, _holder: JobId) -> Result<()> {
         Err(unsupported::<Self>("replace"))
+    }
+
+    /// Returns for each job whether no transaction has [pinned](Feature::Pins) it. If so, one that [frees its key](KeyHolder::frees_key)
+    /// no longer has it, and no transaction can pin it later. With `waits`, the call may wait a few seconds for a transaction.
+    ///
+    /// The default is right for a backend without transactions, or whose transactions exclude all other writers.
+    async fn start_holders(&self, jobs: &[KeyHolder], _waits: bool) -> Result<Vec<bool>> {
+        let frees = jobs.iter().filter(|job| job.frees_key);
+        try_join_all(frees.map(|job| self.free_key(&job.queue, &job.key, job.id))).await?;
+        Ok(vec![true; jobs.len()])
     }
 }
 

@@ -81,7 +81,8 @@ fn failed(driver: &'static str, source: BoxError) -> Error {
 /// `Kind` only keeps the implementations apart, and is inferred.
 #[diagnostic::on_unimplemented(
     message = "goqueue cannot enqueue in `{Self}`",
-    note = "wrap the transaction in a type that implements `goqueue::transaction::SqlClient`",
+    note = "for a pool, begin a transaction: `let mut tx = pool.begin().await?;`, and pass `&mut tx`",
+    note = "for another client than sqlx 0.9, wrap the transaction in a type that implements `goqueue::transaction::SqlClient`",
     note = "for rusqlite, import `goqueue::sqlite::EnqueueIn`"
 )]
 pub trait Transaction<Kind> {
@@ -103,6 +104,26 @@ pub struct Pointer<Kind>(PhantomData<Kind>);
 impl<T: DerefMut<Target: Transaction<Kind>>, Kind> Transaction<Pointer<Kind>> for T {
     fn connection(&mut self) -> Connection<'_> {
         T::Target::connection(self)
+    }
+}
+
+/// What a job can be stored in: a [`Transaction`], or a connection of sqlx 0.9, as in `&mut *tx`.
+// Not one trait: a transaction of sqlx points to its connection, and would have two implementations.
+#[diagnostic::on_unimplemented(
+    message = "goqueue cannot enqueue in `{Self}`",
+    note = "for a pool, begin a transaction: `let mut tx = pool.begin().await?;`, and pass `&mut tx`",
+    note = "for another client than sqlx 0.9, wrap the transaction in a type that implements `goqueue::transaction::SqlClient`",
+    note = "for rusqlite, import `goqueue::sqlite::EnqueueIn`"
+)]
+pub trait StoreIn<Kind> {
+    #[doc(hidden)]
+    fn connection_to_store_in(&mut self) -> Connection<'_>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: Transaction<Kind>, Kind> StoreIn<Kind> for T {
+    fn connection_to_store_in(&mut self) -> Connection<'_> {
+        self.connection()
     }
 }
 

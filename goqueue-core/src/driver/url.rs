@@ -188,6 +188,7 @@ pub struct DriverEntry {
     pub(super) check_exists: Option<fn(&Config) -> Result<()>>,
     pub(super) diagnose: Option<fn(Config) -> DiagnoseFuture>,
     pub(super) migrate: Option<fn(Config) -> MigrateFuture>,
+    pub(super) migration_sql: Option<fn(&Config, u32) -> Result<String>>,
 }
 
 impl DriverEntry {
@@ -206,6 +207,7 @@ impl DriverEntry {
             check_exists: None,
             diagnose: None,
             migrate: None,
+            migration_sql: None,
         }
     }
 
@@ -247,6 +249,13 @@ impl DriverEntry {
     #[must_use]
     pub const fn with_migrate(mut self, migrate: fn(Config) -> MigrateFuture) -> Self {
         self.migrate = Some(migrate);
+        self
+    }
+
+    /// Adds the statements of that migration; see [`migration_sql`](super::migration_sql()).
+    #[must_use]
+    pub const fn with_migration_sql(mut self, sql: fn(&Config, u32) -> Result<String>) -> Self {
+        self.migration_sql = Some(sql);
         self
     }
 }

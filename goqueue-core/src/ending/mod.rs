@@ -99,7 +99,7 @@ impl Ties {
         }
     }
 
-    fn of_stored(id: JobId, body: &[u8], has_attempts: bool, due_in: Duration) -> Self {
+    pub(crate) fn of_stored(id: JobId, body: &[u8], has_attempts: bool, due_in: Duration) -> Self {
         let job = Envelope::decode(body).ok();
         let first_due =
             |job: &Envelope| job.enqueued_at.saturating_add(job.delayed_for.unwrap_or(0));

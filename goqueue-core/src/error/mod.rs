@@ -157,7 +157,7 @@ pub enum Error {
     /// Two job types have the same name.
     #[error(
         "job name `{name}` is registered twice: by `{first}` and by `{second}`; give one of them \
-         another `#[job(name = \"…\")]`"
+         another `#[job(name = \"…\")]`, which for a generic type may be `\"traced.{{T::NAME}}\"`"
     )]
     DuplicateJob {
         /// The name.
@@ -171,7 +171,7 @@ pub enum Error {
     /// The worker has no job types, so every job would fail.
     #[error(
         "the worker has no job types: derive `Job` in a crate that this program uses (`use jobs as _;` \
-         links the crate `jobs`), or add them with `Worker::builder(..).register::<T>()`"
+         links the crate `jobs`), or add them with `Worker::builder(..).register::<T>()` or `.handle(..)`"
     )]
     EmptyRegistry,
 

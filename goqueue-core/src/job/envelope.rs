@@ -4,7 +4,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 
-use super::{Group, JobId, Priority, QueueName, Route, membership::Membership, parent::Parent};
+use super::{
+    FromType, Group, JobId, Priority, QueueName, Route, membership::Membership, parent::Parent,
+};
 use crate::retry::RetryPolicy;
 
 /// The envelope version that this program writes. It reads all versions up to this one.
@@ -109,6 +111,8 @@ pub struct Envelope {
     /// Whether it was enqueued with `replace`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_debounced: bool,
+    #[serde(default, skip_serializing_if = "FromType::is_none")]
+    pub(crate) from_type: FromType,
 }
 
 /// The word in [`Envelope::requires`] for jobs whose outcome is kept.
@@ -129,8 +133,19 @@ pub(crate) const CHILD: &str = "child";
 /// The word for a job whose payload a codec has encoded.
 pub(crate) const CODEC: &str = "codec";
 
+/// The word for a job that frees its unique key when it starts.
+pub(crate) const UNTIL_STARTED: &str = "until_started";
+
 /// All words in [`Envelope::requires`] that this version understands.
-const UNDERSTOOD: [&str; 6] = [TRACKED, BATCH, BATCH_KEY, GROUP, CHILD, CODEC];
+const UNDERSTOOD: [&str; 7] = [
+    TRACKED,
+    BATCH,
+    BATCH_KEY,
+    GROUP,
+    CHILD,
+    CODEC,
+    UNTIL_STARTED,
+];
 
 impl Envelope {
     /// Returns the first requirement that this version does not understand.
@@ -144,7 +159,11 @@ impl Envelope {
             && self.batch.is_none()
             && self.parent.is_none()
             && self.group.is_none()
-            && !self.is_debounced
+            && self.unique_key.is_none()
+    }
+
+    pub(crate) fn is_unique_until_started(&self) -> bool {
+        self.requires.iter().any(|word| word == UNTIL_STARTED)
     }
 
     /// Creates an envelope with only the required fields, enqueued now.
@@ -178,6 +197,7 @@ impl Envelope {
             group: None,
             tags: Vec::new(),
             is_debounced: false,
+            from_type: FromType::default(),
         }
     }
 

@@ -1,5 +1,6 @@
 use std::{fmt, sync::Arc, time::Duration};
 
+use super::foreign::{Carrier, carried, chain};
 use crate::{context::MissingState, error::BoxError};
 
 /// The result of a handler.
@@ -18,8 +19,8 @@ pub type JobResult = Result<(), JobError>;
 /// | [`discard(reason)`](JobError::discard) | acknowledged and logged |
 ///
 /// `JobError` does not implement [`std::error::Error`], so that `?` can convert all errors,
-/// including `anyhow::Error` and plain strings. [`into_boxed`](JobError::into_boxed) returns an
-/// error that implements it.
+/// including `anyhow::Error` and plain strings. With the features `anyhow` and `eyre`, `?` also converts a `JobError` into their
+/// errors, and it keeps its kind under any context. For other types, use [`into_boxed`](JobError::into_boxed).
 ///
 /// ```
 /// use goqueue_core::{JobError, JobResult};
@@ -105,6 +106,14 @@ impl JobError {
         Arc::ptr_eq(&self.message, &other.message)
     }
 
+    /// Returns this error without the contexts that other errors have added.
+    pub(crate) fn without_context(&self) -> &Self {
+        let inner = self.original().and_then(carried);
+        inner
+            .filter(|inner| inner.kind == self.kind)
+            .map_or(self, Self::without_context)
+    }
+
     /// Returns how many clones of it exist, including itself.
     pub(crate) fn clones(&self) -> usize {
         Arc::strong_count(&self.message)
@@ -131,7 +140,7 @@ impl JobError {
         &self.message
     }
 
-    /// Returns the original error if it is a `T`. An error that a [step](crate::JobContext::step) has returned in an earlier
+    /// Returns the original error, or the first of its sources, that is a `T`. An error that a [step](crate::JobContext::step) has returned in an earlier
     /// run has only its kind and its text. Then this logs a warning.
     #[must_use]
     pub fn downcast_ref<T: std::error::Error + 'static>(&self) -> Option<&T> {
@@ -145,16 +154,18 @@ impl JobError {
     }
 
     pub(crate) fn source_as<T: std::error::Error + 'static>(&self) -> Option<&T> {
-        self.source
-            .as_deref()
-            .and_then(|source| source.downcast_ref())
+        chain(self.original()?).find_map(|source| source.downcast_ref())
     }
 
-    /// Converts the error into a boxed error for tower layers. `JobError::from` restores the
-    /// original, even if another error wraps it as its source.
+    pub(super) fn original(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        self.source.as_deref().map(|source| source as _)
+    }
+
+    /// Converts the error into a boxed error, for tower layers and other types of errors. `JobError::from` restores its kind, even
+    /// if other errors wrap it as their source.
     #[must_use]
     pub fn into_boxed(self) -> BoxError {
-        Box::new(Carrier(self))
+        Box::new(Carrier::new(self))
     }
 }
 
@@ -162,9 +173,11 @@ impl<E: Into<BoxError>> From<E> for JobError {
     fn from(error: E) -> Self {
         let error = error.into();
         match carried(&*error) {
-            Some(answer) => answer,
+            Some(answer) if error.is::<Carrier>() => answer.clone(),
+            Some(answer) if describe(&*error) == answer.message() => answer.clone(),
+            Some(answer) => Self::new(answer.kind, error),
             // Retrying cannot help: the state of a worker never changes.
-            None if chain(&*error).any(|e| e.is::<MissingState>()) => Self::permanent(error),
+            None if chain(&*error).any(MissingState::is_cause) => Self::permanent(error),
             None => Self::new(JobErrorKind::Retry, error),
         }
     }
@@ -189,35 +202,6 @@ impl fmt::Debug for JobError {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Restored(String);
-
-/// Carries a [`JobError`] through layers that use boxed errors.
-#[derive(Debug)]
-struct Carrier(JobError);
-
-impl fmt::Display for Carrier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-impl std::error::Error for Carrier {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        self.0.source.as_deref().map(|source| source as _)
-    }
-}
-
-/// Iterates over an error and its sources.
-fn chain<'a>(
-    error: &'a (dyn std::error::Error + 'static),
-) -> impl Iterator<Item = &'a (dyn std::error::Error + 'static)> {
-    std::iter::successors(Some(error), |e| e.source())
-}
-
-fn carried(error: &(dyn std::error::Error + 'static)) -> Option<JobError> {
-    chain(error)
-        .find_map(|e| e.downcast_ref::<Carrier>())
-        .map(|carrier| carrier.0.clone())
-}
 
 /// Formats an error and its sources as one line, without sources that are already part of the text.
 fn describe(error: &(dyn std::error::Error + 'static)) -> String {

@@ -5,8 +5,10 @@ pub(crate) mod duration;
 pub(crate) mod enqueued;
 mod envelope;
 mod error;
+mod foreign;
 mod group;
 mod id;
+mod instances;
 mod json;
 pub(crate) mod membership;
 mod names;
@@ -27,23 +29,26 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{context::JobContext, schedule::Declared};
 
 pub(crate) use enqueued::Enqueued;
-pub(crate) use envelope::{BATCH, BATCH_KEY, CHILD, CODEC, GROUP, Remains, TRACKED};
+pub(crate) use envelope::{BATCH, BATCH_KEY, CHILD, CODEC, GROUP, Remains, TRACKED, UNTIL_STARTED};
 pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARENT};
 pub use error::{JobError, JobErrorKind, JobResult};
+pub(crate) use foreign::into_job_error;
 pub use group::{DEFAULT_GROUP_CONCURRENCY, Group, MAX_GROUP_CONCURRENCY};
 pub(crate) use group::{hash_key, parse_group_rate};
 pub use id::JobId;
+pub use instances::JoinedName;
+pub(crate) use instances::note_instance;
 pub(crate) use json::to_json;
 pub use names::{DEFAULT_QUEUE, MAX_HEADER_NAME, MAX_JOB_NAME, MAX_KEY, MAX_QUEUE_NAME, QueueName};
 pub(crate) use names::{check_header, check_job_name, check_key};
 pub use options::JobOptions;
-pub(crate) use options::check_whole_millis;
+pub(crate) use options::{FromType, check_whole_millis};
 pub use priority::Priority;
 pub use route::{GroupId, GroupRoute, Route};
 pub use tags::{MAX_TAG, MAX_TAGS};
 pub(crate) use tags::{MAX_WITH_INHERITED, check_tag, checked_tags, is_tag};
-pub use unique::key_of_type;
 pub(crate) use unique::note_shared_key;
+pub use unique::{key_of_tuple, key_of_type};
 
 /// A job type: a payload that serializes to JSON, with a stable name.
 ///
@@ -79,6 +84,20 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// Whether the type is derived with the attribute `group`.
     #[doc(hidden)]
     const DERIVES_GROUP: bool = false;
+
+    /// Whether the type is derived, and has parameters.
+    #[doc(hidden)]
+    const IS_GENERIC: bool = false;
+
+    /// The names of the variants of an enum that is derived with `{variant}` in its name.
+    #[doc(hidden)]
+    const NAMES_OF_VARIANTS: &'static [&'static str] = &[];
+
+    /// Returns the name that this job is stored with.
+    #[doc(hidden)]
+    fn name_of_variant(&self) -> &'static str {
+        Self::NAME
+    }
 
     /// Returns the schedule of this type, if it has one. Workers that run the type enqueue its jobs.
     fn schedule() -> Option<Declared> {
@@ -122,7 +141,9 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     message = "`{Self}` has no `Handler`",
     label = "this job type cannot be run",
     note = "write `impl Handler for {Self}`, or `#[job(register = false)]` in a program that only \
-            enqueues it"
+            enqueues it",
+    note = "for a handler in another crate, write `#[job(register = false)]` here, and \
+            `Worker::builder(..).handle(|job: {Self}, cx| async move {{ … }})` there"
 )]
 pub trait Handler: Job {
     /// Runs the job. See [`JobError`] for results other than `Ok(())` and plain errors.

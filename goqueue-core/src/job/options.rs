@@ -1,6 +1,8 @@
 use std::time::Duration;
 
-use super::{Priority, QueueName, membership::Membership};
+use serde::{Deserialize, Serialize};
+
+use super::{Envelope, Priority, QueueName, membership::Membership};
 use crate::{
     error::{Error, Result},
     retry::RetryPolicy,
@@ -28,6 +30,8 @@ pub struct JobOptions {
     /// The minimum time after enqueuing for which the unique key stays taken, even if the job is
     /// done.
     pub unique_for: Option<Duration>,
+    /// Whether the unique key is freed when the job starts, not when it ends.
+    pub unique_until_started: bool,
     /// How long to keep the outcome of the job. `None` keeps none.
     pub tracked_for: Option<Duration>,
     /// The priority within the queue. `None` means normal.
@@ -56,12 +60,62 @@ impl JobOptions {
             ordering_key: over.ordering_key.or(self.ordering_key),
             unique_key: over.unique_key.or(self.unique_key),
             unique_for: over.unique_for.or(self.unique_for),
+            unique_until_started: over.unique_until_started || self.unique_until_started,
             tracked_for: over.tracked_for.or(self.tracked_for),
             priority: over.priority.or(self.priority),
             group: over.group.or(self.group),
             group_concurrency: over.group_concurrency.or(self.group_concurrency),
             group_rate: over.group_rate.or(self.group_rate),
             ..self
+        }
+    }
+}
+
+/// Which options of a job only repeat what its type said when a schedule was set. A worker that has the type asks that instead.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct FromType {
+    max_attempts: bool,
+    timeout: bool,
+    retry: bool,
+}
+
+impl FromType {
+    pub(crate) fn of(of_type: &JobOptions, of_call: &JobOptions) -> Self {
+        Self {
+            max_attempts: of_type.max_attempts.is_some() && of_call.max_attempts.is_none(),
+            timeout: of_type.timeout.is_some() && of_call.timeout.is_none(),
+            retry: of_type.retry.is_some() && of_call.retry.is_none(),
+        }
+    }
+
+    pub(crate) fn is_none(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// The options of a job that a worker applies.
+pub(crate) struct RunOptions {
+    pub(crate) max_attempts: Option<u32>,
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) retry: Option<RetryPolicy>,
+}
+
+impl Envelope {
+    /// Returns its own options, or else those of its type, if the worker has that.
+    pub(crate) fn options_of_runs(&self, of_type: Option<JobOptions>) -> RunOptions {
+        let outdated = of_type.as_ref().map(|_| self.from_type).unwrap_or_default();
+        let of_type = of_type.unwrap_or_default();
+        RunOptions {
+            max_attempts: self
+                .max_attempts
+                .filter(|_| !outdated.max_attempts)
+                .or(of_type.max_attempts),
+            timeout: self
+                .timeout
+                .filter(|_| !outdated.timeout)
+                .or(of_type.timeout),
+            retry: self.retry.filter(|_| !outdated.retry).or(of_type.retry),
         }
     }
 }

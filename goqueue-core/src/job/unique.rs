@@ -11,6 +11,16 @@ pub fn key_of_type(name: &str, value: &str) -> String {
     format!("{name}#{value}")
 }
 
+/// Returns the key for a tuple. Other values give another key, whatever commas they contain.
+#[doc(hidden)]
+#[must_use]
+pub fn key_of_tuple(values: &[String]) -> String {
+    let escaped = values
+        .iter()
+        .map(|value| value.replace('\\', r"\\").replace(',', r"\,"));
+    Vec::from_iter(escaped).join(",")
+}
+
 /// Notes that a job type derives `unique_key`. Warns once per queue if another type does so too.
 pub(crate) fn note_shared_key(queue: &'static str, name: &'static str) {
     if let Some(other) = other_type(queue, name) {

@@ -315,7 +315,11 @@ impl Log {
             !error.message().is_empty() && answer.message().contains(error.message())
         };
         let returned = errors()
-            .find(|error| error.is_clone_of(answer))
+            .find(|error| {
+                error
+                    .without_context()
+                    .is_clone_of(answer.without_context())
+            })
             .or_else(|| errors().find(is_wrapped))
             .cloned();
         let mut dead = Vec::new();

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeSet, HashSet},
-    mem,
+    mem, slice,
     sync::atomic::Ordering::Relaxed,
 };
 
@@ -14,15 +14,18 @@ use tokio::time::Instant;
 use super::{
     Mode, Mover, Reasons,
     batches::BATCH_STAYS,
-    prepare::{Needs, is_remembered},
+    prepare::{Needs, holder, is_remembered},
 };
 use crate::{
     batch::end::removal,
     control::{Cancellations, cancellations_key, is_requeued},
-    driver::{AttemptsById, Export, ExportedJob, NewJob, PushOutcome},
+    driver::{AttemptsById, Export, ExportedJob, Feature, NewJob, PushOutcome},
+    ending::{Cause, Ends, Ties},
     error::Result,
     job::QueueName,
 };
+
+const PINNED: &str = "an open transaction has dropped a duplicate of it";
 
 /// A job for the target, and its position in the page.
 type Pending = (usize, NewJob);
@@ -77,6 +80,7 @@ impl Pass<'_> {
             let bound = self.mover.bound_to_source(bodies).await?;
             let cancelled = self.drop_cancelled(export, &page, &bound).await?;
             let mut pending = self.movable(&page, &cancelled, &bound);
+            self.leave_pinned(&page, &mut pending).await?;
             while !pending.is_empty() && !self.is_over() {
                 let mut chunk = self.next_chunk(&mut pending);
                 let elapsed = read_at.elapsed();
@@ -137,6 +141,14 @@ impl Pass<'_> {
         }
         if !cancelled.is_empty() {
             self.remove(export, &plain).await?;
+            let ties = |at: &usize| {
+                let (one, job) = (&page[*at], &page[*at].job);
+                Ties::of_stored(job.id, &job.body, one.has_attempts, job.delay)
+            };
+            let ends = Ends::new(self.queue, Cause::ByName, plain.iter().map(ties).collect());
+            if source.can_look_up() {
+                ends.tell(source).await?;
+            }
             self.mover
                 .count(|report| report.cancelled += cancelled.len() as u64);
         }
@@ -171,6 +183,48 @@ impl Pass<'_> {
             }
         }
         pending
+    }
+
+    /// Leaves the jobs to a later pass that an open transaction relies on. In the target they could start before its commit.
+    async fn leave_pinned(
+        &mut self,
+        page: &[ExportedJob],
+        pending: &mut Vec<Pending>,
+    ) -> Result<()> {
+        let source = self.mover.source.driver();
+        let Some(routing) = source.routing_for(Feature::Replace) else {
+            return Ok(());
+        };
+        let holders = pending.iter().filter_map(|(at, _)| holder(&page[*at].job));
+        let holders = Vec::from_iter(holders);
+        if holders.is_empty() {
+            return Ok(());
+        }
+        let mut pinned = HashSet::new();
+        for (job, mut may_go) in holders
+            .iter()
+            .zip(routing.start_holders(&holders, false).await?)
+        {
+            // Overlapping transactions would keep a busy key forever from a call that does not wait.
+            let waits = !may_go && job.frees_key && pinned.is_empty();
+            if waits {
+                may_go = routing.start_holders(slice::from_ref(job), true).await? == [true];
+            }
+            if !may_go {
+                pinned.insert(job.id);
+            }
+        }
+        let mut blocked = HashSet::new();
+        pending.retain(|(_, job)| {
+            let stays = pinned.contains(&job.id) || has_key(job, &blocked);
+            blocked.extend(job.ordering_key.clone().filter(|_| stays));
+            !stays
+        });
+        self.blocked.extend(blocked);
+        if self.mode == Mode::Backlog {
+            (pinned.into_iter()).for_each(|id| self.left.add(id, PINNED.into()));
+        }
+        Ok(())
     }
 
     /// Takes the jobs of the next push. A job that a crash could repeat is the last one of its ordering

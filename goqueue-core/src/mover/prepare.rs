@@ -10,8 +10,10 @@ use serde_json::Value;
 
 use super::{Mode, Mover};
 use crate::{
-    driver::{ExportedJob, Feature, NewJob, UniqueCapability, UniqueKey},
-    job::{BATCH, CHILD, CODEC, Envelope, GROUP, Route, TRACKED, check_key, reserved},
+    driver::{ExportedJob, Feature, KeyHolder, NewJob, UniqueCapability, UniqueKey},
+    job::{
+        BATCH, CHILD, CODEC, Envelope, GROUP, Route, TRACKED, UNTIL_STARTED, check_key, reserved,
+    },
     system::now_millis,
 };
 
@@ -36,6 +38,8 @@ pub(super) struct Needs {
     member_of: Value,
     #[serde(default)]
     pub(super) is_debounced: bool,
+    #[serde(skip)]
+    is_until_started: bool,
     #[serde(default)]
     pub(super) requires: Vec<String>,
 }
@@ -44,7 +48,8 @@ impl Needs {
     pub(super) fn of(body: &[u8]) -> Self {
         let mut needs: Self = serde_json::from_slice(body).unwrap_or_default();
         // These need no existing record.
-        needs.requires.retain(|word| word != GROUP && word != CODEC);
+        needs.is_until_started = needs.requires.iter().any(|word| word == UNTIL_STARTED);
+        (needs.requires).retain(|word| ![GROUP, CODEC, UNTIL_STARTED].contains(&word.as_str()));
         needs
     }
 
@@ -67,6 +72,26 @@ fn hold_left(job: &NewJob) -> Option<Duration> {
     envelope.unique_for?.checked_sub(age)
 }
 
+/// Returns the key of a job with `unique_until_started`, also if it has lost that.
+fn key_until_started(job: &NewJob) -> Option<String> {
+    job.ordering_key.as_ref()?;
+    let envelope = Envelope::decode(&job.body).ok();
+    envelope
+        .filter(Envelope::is_unique_until_started)?
+        .unique_key
+}
+
+/// Returns a job of the source as the holder of its unique key.
+pub(super) fn holder(job: &NewJob) -> Option<KeyHolder> {
+    let until_started = key_until_started(job);
+    Some(KeyHolder {
+        queue: job.queue.clone(),
+        id: job.id,
+        frees_key: until_started.is_some(),
+        key: until_started.or_else(|| Some(job.unique.clone()?.key))?,
+    })
+}
+
 impl Mover {
     /// Returns the job to push, or the reason why the target cannot hold it.
     pub(super) fn prepare(&self, exported: &ExportedJob, mode: Mode) -> Result<NewJob, String> {
@@ -77,10 +102,15 @@ impl Mover {
             let hold = hold_left(&job).unwrap_or_default();
             UniqueKey { key, hold }
         });
+        // No job starts in an outbox. One without its key has lost that to an earlier pass.
+        if mode == Mode::Outbox && job.unique.is_none() {
+            job.unique = key_until_started(&job).map(UniqueKey::new);
+        }
+        let follows = |needs: Needs| needs.is_debounced || needs.is_until_started;
         if self.target.driver().routing_for(Feature::Replace).is_none()
-            && Needs::of(&job.body).is_debounced
+            && follows(Needs::of(&job.body))
         {
-            // The target would drop it for the job that it replaces. Their ordering key lets it run last instead.
+            // The target would drop it for an earlier job with its key. Their ordering key lets it run last instead.
             job.unique = None;
         }
         self.check_fits(&job)?;

@@ -203,6 +203,12 @@ macro_rules! enqueue_in_setters {
             self.map(|enqueue| enqueue.unique_for(hold))
         }
 
+        /// Frees the unique key when the job starts, not when it ends. So a run starts after the commit, at most one job with the key
+        /// waits for its start, and two never run at once.
+        pub fn unique_until_started(self) -> Self {
+            self.map(|enqueue| enqueue.unique_until_started())
+        }
+
         /// Sets the ordering key. Jobs of a queue with the same key run one at a time, in the order they were enqueued. A
         /// job whose transaction commits late may run after one that was enqueued later.
         pub fn ordering_key(self, key: impl Into<String>) -> Self {

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     driver::UniqueCapability,
-    error::Result,
+    error::{Error, Result},
     job::{
         Envelope, Job,
         membership::{BatchId, Membership},
@@ -100,6 +100,19 @@ impl Queue {
     /// Encodes a job that has passed the hooks and the validation earlier.
     pub(crate) fn prepare_again(&self, envelope: Envelope, delay: Duration) -> Result<Prepared> {
         wrap(self, envelope, delay)
+    }
+
+    /// Likewise, and adds the tags of its parent, unless they make it too large.
+    pub(crate) fn prepare_inheriting(
+        &self,
+        job: Envelope,
+        delay: Duration,
+        tags: &[String],
+    ) -> Result<Prepared> {
+        match job.inheriting(tags).map(|job| wrap(self, job, delay)) {
+            None | Some(Err(Error::PayloadTooLarge { .. })) => wrap(self, job, delay),
+            Some(prepared) => prepared,
+        }
     }
 
     /// Stores jobs in order. After an error, any of them may be stored.

@@ -11,10 +11,10 @@ mod health;
 mod hook;
 mod members;
 mod payload;
-mod replace;
 mod request;
 mod routing;
 mod store;
+mod successors;
 mod template;
 mod watch;
 

@@ -9,9 +9,9 @@ use crate::{
     driver::{NewJob, UniqueCapability, UniqueKey},
     error::{Error, Result},
     job::{
-        BATCH, BATCH_KEY, CODEC, Envelope, GROUP, Group, Headers, Job, JobId, JobOptions,
-        QueueName, TRACKED, check_header, check_job_name, check_key, check_whole_millis,
-        membership::Role, note_shared_key, to_json,
+        BATCH, BATCH_KEY, CODEC, Envelope, FromType, GROUP, Group, Headers, Job, JobId, JobOptions,
+        QueueName, TRACKED, UNTIL_STARTED, check_header, check_job_name, check_key,
+        check_whole_millis, membership::Role, note_instance, note_shared_key, to_json,
     },
 };
 
@@ -26,13 +26,14 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) fn of<J: Job>(job: J) -> Self {
-        let (payload, options) = (to_json(&job), job.options());
+        let (name, payload, options) = (job.name_of_variant(), to_json(&job), job.options());
         drop(job);
+        note_instance::<J>();
         if J::DERIVES_UNIQUE_KEY {
             note_shared_key(J::QUEUE, J::NAME);
         }
         Self {
-            name: J::NAME.into(),
+            name: name.into(),
             queue: J::QUEUE,
             payload,
             options,
@@ -49,6 +50,7 @@ pub(crate) struct Overrides {
     pub(crate) headers: Headers,
     pub(crate) options: JobOptions,
     pub(crate) replaces: bool,
+    pub(super) from_type: FromType,
     /// Whether the payload is taken from a stored job in its encoded form.
     pub(super) is_encoded: bool,
     /// Whether the job is stored, and a worker pushes it later.
@@ -117,8 +119,9 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
     for name in job.headers.keys() {
         check_header(name)?;
     }
-    if over.replaces {
-        super::replace::prepare(queue, &mut job.options)?;
+    super::successors::prepare(queue, &mut job.options, over.replaces)?;
+    if job.options.unique_until_started && batch.is_some() {
+        return Err(queue.unsupported("unique_until_started in a batch or workflow"));
     }
     check_options(queue, &job.options, job.delay)?;
     job.options.batch = batch;
@@ -143,6 +146,10 @@ fn encode(queue: &Queue, job: IncomingJob, over: &Overrides) -> Result<Prepared>
     envelope.ordering_key = options.ordering_key;
     envelope.unique_key = options.unique_key;
     envelope.unique_for = options.unique_for;
+    if options.unique_until_started {
+        envelope.requires.push(UNTIL_STARTED.into());
+    }
+    envelope.from_type = over.from_type;
     envelope.tracked_for = options.tracked_for;
     if options.tracked_for.is_some() {
         envelope.requires.push(TRACKED.into());

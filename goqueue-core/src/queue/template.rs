@@ -10,13 +10,14 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
-    job::Envelope,
+    job::{Envelope, FromType},
 };
 
 impl Enqueue {
     /// Validates the job, and returns it without an id and a time. No hook sees it, since hooks add what only holds for one
     /// job, such as an expiry.
-    pub(crate) fn into_template(self) -> Result<Envelope> {
+    pub(crate) fn into_template(mut self) -> Result<Envelope> {
+        self.over.from_type = FromType::of(&self.draft.options, &self.over.options);
         let mut inner = (*self.handle().0).clone();
         inner.hooks = Hooks::default();
         let name = self.draft.name.clone();
@@ -34,9 +35,10 @@ impl Queue {
         let template = template.clone();
         // With the key, hooks see the payload, and the job gets the current key. Without it, the payload stays as it is.
         let plain = self.payload_of(&template);
-        let is_encoded = plain.is_err();
+        let (is_encoded, until_started) = (plain.is_err(), template.is_unique_until_started());
         let mut job = self.enqueue_raw(template.name, plain.unwrap_or(template.payload));
         job.over.is_encoded = is_encoded;
+        job.over.from_type = template.from_type;
         job.over.queue = Some(template.queue.into());
         job.over.headers = template.headers;
         job.over.due = Due::In(Duration::from_millis(
@@ -49,6 +51,7 @@ impl Queue {
         options.ordering_key = template.ordering_key;
         options.unique_key = template.unique_key;
         options.unique_for = template.unique_for;
+        options.unique_until_started = until_started;
         options.tracked_for = template.tracked_for;
         options.tags = template.tags;
         options.priority = Some(template.priority);

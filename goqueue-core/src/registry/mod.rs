@@ -4,7 +4,7 @@ mod raw;
 
 use std::{
     any::TypeId,
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     fmt,
     future::poll_fn,
     panic::catch_unwind,
@@ -15,12 +15,15 @@ use std::{
 
 use foldhash::fast::FixedState;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt, lazy};
 
 use crate::{
     context::JobContext,
     error::{BoxError, Error, Result},
-    job::{Envelope, Handler, JobError, JobOptions, JobResult, check_job_name, note_shared_key},
+    job::{
+        Envelope, Handler, Job, JobError, JobOptions, JobResult, check_job_name, into_job_error,
+        note_instance, note_shared_key,
+    },
     schedule::Declared,
 };
 
@@ -33,16 +36,41 @@ type Answer = BoxFuture<'static, Result<(), BoxError>>;
 /// find all job types linked into the program.
 #[derive(Clone, Copy)]
 pub struct Registration {
+    of: JobType,
+    run: fn(JobContext) -> Answer,
+}
+
+/// What a worker has to know of a job type.
+#[derive(Clone, Copy)]
+struct JobType {
     name: &'static str,
     aliases: &'static [&'static str],
+    variants: &'static [&'static str],
     queue: &'static str,
     derives_unique_key: bool,
     // Functions, since neither can be called in a `const` yet.
     type_id: fn() -> TypeId,
     type_name: fn() -> &'static str,
-    run: fn(JobContext) -> Answer,
+    note_instance: fn(),
     options: fn(&str) -> JobOptions,
     schedule: fn() -> Option<Declared>,
+}
+
+impl JobType {
+    const fn of<T: Job>() -> Self {
+        Self {
+            name: T::NAME,
+            aliases: T::ALIASES,
+            variants: T::NAMES_OF_VARIANTS,
+            queue: T::QUEUE,
+            derives_unique_key: T::DERIVES_UNIQUE_KEY,
+            type_id: TypeId::of::<T>,
+            type_name: std::any::type_name::<T>,
+            note_instance: note_instance::<T>,
+            options: T::options_of_payload,
+            schedule: T::schedule,
+        }
+    }
 }
 
 impl Registration {
@@ -50,24 +78,75 @@ impl Registration {
     #[must_use]
     pub const fn of<T: Handler>() -> Self {
         Self {
-            name: T::NAME,
-            aliases: T::ALIASES,
-            queue: T::QUEUE,
-            derives_unique_key: T::DERIVES_UNIQUE_KEY,
-            type_id: TypeId::of::<T>,
-            type_name: std::any::type_name::<T>,
-            run: decode_and_run::<T>,
-            options: T::options_of_payload,
-            schedule: T::schedule,
+            of: JobType::of::<T>(),
+            run: |cx| decode_and_run(cx, T::handle),
         }
+    }
+}
+
+/// A job type with its handler, which is its own or a function.
+#[derive(Clone)]
+pub(crate) struct Handled {
+    of: JobType,
+    run: Arc<dyn Fn(JobContext) -> Answer + Send + Sync>,
+    is_function: bool,
+}
+
+impl From<Registration> for Handled {
+    fn from(Registration { of, run }: Registration) -> Self {
+        Self {
+            of,
+            run: Arc::new(run),
+            is_function: false,
+        }
+    }
+}
+
+impl Handled {
+    pub(crate) fn by<T: Job, F>(
+        function: impl FnOnce(T, JobContext) -> F + Clone + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output: HandlerResult> + Send,
+    {
+        Self {
+            of: JobType::of::<T>(),
+            run: Arc::new(move |cx| decode_and_run(cx, function.clone())),
+            is_function: true,
+        }
+    }
+}
+
+impl fmt::Debug for Handled {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str((self.of.type_name)())
+    }
+}
+
+/// What a [function handler](crate::WorkerBuilder::handle) returns: `Result<(), E>` with any error, such as [`JobResult`] or
+/// `anyhow::Result<()>`.
+#[diagnostic::on_unimplemented(
+    message = "a handler cannot return `{Self}`",
+    note = "return `Result<(), E>`: end the block with `JobResult::Ok(())`",
+    note = "to pass on a value, call `cx.output(&value)`"
+)]
+pub trait HandlerResult {
+    #[doc(hidden)]
+    fn into_job_result(self) -> JobResult;
+}
+
+#[diagnostic::do_not_recommend]
+impl<E: Into<JobError> + 'static> HandlerResult for Result<(), E> {
+    fn into_job_result(self) -> JobResult {
+        self.map_err(into_job_error)
     }
 }
 
 impl fmt::Debug for Registration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Registration")
-            .field("name", &self.name)
-            .field("type", &(self.type_name)())
+            .field("name", &self.of.name)
+            .field("type", &(self.of.type_name)())
             .finish_non_exhaustive()
     }
 }
@@ -75,10 +154,20 @@ impl fmt::Debug for Registration {
 inventory::collect!(Registration);
 
 /// Deserializes inside the future, since layers hold a lock while they create it.
-fn decode_and_run<T: Handler>(cx: JobContext) -> Answer {
+fn decode_and_run<T: Job, F>(
+    cx: JobContext,
+    handle: impl FnOnce(T, JobContext) -> F + Send + 'static,
+) -> Answer
+where
+    F: Future<Output: HandlerResult> + Send,
+{
     Box::pin(async move {
         let answer = match cx.job::<T>() {
-            Ok(job) => run_handler(&cx, pin!(job.handle(cx.clone()))).await,
+            Ok(job) => {
+                // Lazy, so that a closure does nothing for a job that does not start.
+                let handler = lazy(|_| handle(job, cx.clone())).flatten();
+                run_handler(&cx, pin!(handler.map(HandlerResult::into_job_result))).await
+            }
             Err(error) => Err(error),
         };
         answer.map_err(JobError::into_boxed)
@@ -112,38 +201,47 @@ async fn run_handler(
 
 /// The job types of one worker by name, and its handlers for other names.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Registry(
-    HashMap<&'static str, Registration, FixedState>,
-    Vec<Pattern>,
-);
+pub(crate) struct Registry(HashMap<&'static str, Handled, FixedState>, Vec<Pattern>);
 
 impl Registry {
     /// Collects all derived job types that are linked into the program.
     pub(crate) fn discovered() -> Result<Self> {
         let mut registry = Self::default();
         for registration in inventory::iter::<Registration> {
-            registry.add(*registration)?;
+            registry.add(&(*registration).into())?;
         }
         Ok(registry)
     }
 
-    /// Adds a job type under its name and its aliases. Adding the same type twice is fine, two types
-    /// with the same name are an error.
-    pub(crate) fn add(&mut self, new: Registration) -> Result<()> {
-        if new.derives_unique_key {
-            note_shared_key(new.queue, new.name);
+    /// Adds a job type under all its names. Adding the same type twice is fine, and a function takes the place of its own handler.
+    /// Two types with the same name are an error, and so are two functions for one type.
+    pub(crate) fn add(&mut self, new: &Handled) -> Result<()> {
+        let of = new.of;
+        if of.derives_unique_key {
+            note_shared_key(of.queue, of.name);
         }
-        for &name in new.aliases.iter().chain([&new.name]) {
+        for name in BTreeSet::from_iter([&[of.name], of.aliases, of.variants].concat()) {
             check_job_name(name)?;
-            let known = self.0.entry(name).or_insert(new);
-            if (known.type_id)() != (new.type_id)() {
-                return Err(Error::DuplicateJob {
-                    name: name.into(),
-                    first: (known.type_name)(),
-                    second: (new.type_name)(),
-                });
+            match self.0.get(name) {
+                Some(known) if (known.of.type_id)() != (of.type_id)() => {
+                    return Err(Error::DuplicateJob {
+                        name: name.into(),
+                        first: (known.of.type_name)(),
+                        second: (of.type_name)(),
+                    });
+                }
+                Some(known) if known.is_function && new.is_function => {
+                    return Err(Error::InvalidSetting {
+                        setting: "handle",
+                        given: format!("two for `{}`", (of.type_name)()),
+                        allowed: "one function for each job type",
+                    });
+                }
+                Some(known) if known.is_function => {}
+                _ => drop(self.0.insert(name, new.clone())),
             }
         }
+        (of.note_instance)();
         Ok(())
     }
 
@@ -175,13 +273,16 @@ impl Registry {
     /// Returns the schedules of the job types.
     pub(crate) fn schedules(&self) -> impl Iterator<Item = Declared> {
         // Types with aliases are in the map several times.
-        let own = self.0.iter().filter(|(name, known)| **name == known.name);
-        own.filter_map(|(_, known)| (known.schedule)())
+        let own = self
+            .0
+            .iter()
+            .filter(|(name, known)| **name == known.of.name);
+        own.filter_map(|(_, known)| (known.of.schedule)())
     }
 
     /// Returns the default queues of the job types, sorted.
     pub(crate) fn queues(&self) -> Vec<&'static str> {
-        let mut queues: Vec<_> = self.0.values().map(|known| known.queue).collect();
+        let mut queues: Vec<_> = self.0.values().map(|known| known.of.queue).collect();
         queues.sort_unstable();
         queues.dedup();
         queues
@@ -195,14 +296,11 @@ impl Registry {
         names
     }
 
-    /// Returns the options of the job's type. A job that was enqueued by name does not have them.
-    pub(crate) fn options(&self, job: &Envelope, decoded: Option<&str>) -> JobOptions {
-        let Some(registration) = self.0.get(job.name.as_str()) else {
-            return JobOptions::default();
-        };
+    /// Returns the options of the job's type, if the worker has one. A job that was enqueued by name does not have them.
+    pub(crate) fn options(&self, job: &Envelope, decoded: Option<&str>) -> Option<JobOptions> {
+        let options = self.0.get(job.name.as_str())?.of.options;
         // If deserializing panics, it does so again in the run, which then fails.
-        catch_unwind(|| (registration.options)(decoded.unwrap_or(job.payload.get())))
-            .unwrap_or_default()
+        catch_unwind(|| options(decoded.unwrap_or(job.payload.get()))).ok()
     }
 
     /// Runs the handler for the job. Workers only call this for jobs that have one.

@@ -1,7 +1,7 @@
 //! Enqueues jobs in the program's own transaction on PostgreSQL, MySQL or SQLite.
 //!
 //! A job is stored if and only if the transaction commits, and workers do not see it before.
-//! Transactions of sqlx 0.9 on PostgreSQL and MySQL work as they are. For any other client,
+//! Transactions and connections of sqlx 0.9 on PostgreSQL and MySQL work as they are. For any other client,
 //! implement [`SqlClient`].
 //!
 //! ```
@@ -16,10 +16,12 @@ use std::future::IntoFuture;
 
 use futures_util::future::BoxFuture;
 
-pub use crate::driver::transaction::{Connection, Pointer, SqlClient, Statement, Transaction};
+pub use crate::driver::transaction::{
+    Connection, Pointer, SqlClient, Statement, StoreIn, Transaction,
+};
 pub use crate::queue::handle::Transactional;
 use crate::{
-    driver::NewJob,
+    driver::{Feature, NewJob},
     error::Result,
     job::Job,
     queue::{Enqueue, EnqueueAll, Enqueued, Queue, answer},
@@ -30,15 +32,16 @@ impl Transactional {
     /// [`Queue::enqueue`], then await it. See [`transaction`](crate::transaction) for an example.
     ///
     /// If another open transaction has just taken the job's unique key, the call waits until that
-    /// transaction ends.
+    /// transaction ends. If a waiting job has the key, that job does not start before `tx` ends.
     ///
     /// # Errors
     /// As for [`Queue::enqueue`], and [`Error::Unsupported`](crate::Error::Unsupported) if the queue
     /// is not on the transaction's kind of database. Roll the transaction back after an error of the
     /// database, and if the future is dropped before it completes.
-    pub fn enqueue_in<'a, J: Job, Kind>(
+    #[rustfmt::skip]
+    pub fn enqueue_in<'a, J: Job, Kind>( // Takes `&mut tx` from `pool.begin()`, not a pool.
         &self,
-        tx: &'a mut impl Transaction<Kind>,
+        tx: &'a mut impl StoreIn<Kind>,
         job: J,
     ) -> EnqueueInTransaction<'a> {
         self.to_queue().enqueue(job).store_in(tx)
@@ -47,9 +50,14 @@ impl Transactional {
 
 impl Enqueue {
     /// Stores the job in `tx` when awaited, as [`enqueue_in`](Transactional::enqueue_in) does.
-    pub fn store_in<Kind>(self, tx: &mut impl Transaction<Kind>) -> EnqueueInTransaction<'_> {
+    // The compiler shows the first line of the signature to a caller that passes `&pool`.
+    #[rustfmt::skip]
+    pub fn store_in<Kind>( // Takes `&mut tx` from `pool.begin()`, not a pool.
+        self,
+        tx: &mut impl StoreIn<Kind>,
+    ) -> EnqueueInTransaction<'_> {
         EnqueueInTransaction {
-            connection: tx.connection(),
+            connection: tx.connection_to_store_in(),
             enqueue: self,
         }
     }
@@ -70,11 +78,12 @@ impl EnqueueAll {
     /// # Errors
     /// As for [`enqueue_in`](Transactional::enqueue_in). If one job is invalid, none is stored.
     #[must_use = "the jobs are enqueued when this is awaited"]
-    pub fn store_in<Kind>(
+    #[rustfmt::skip]
+    pub fn store_in<Kind>( // Takes `&mut tx` from `pool.begin()`, not a pool.
         self,
-        tx: &mut impl Transaction<Kind>,
+        tx: &mut impl StoreIn<Kind>,
     ) -> BoxFuture<'_, Result<Vec<Enqueued>>> {
-        let connection = tx.connection();
+        let connection = tx.connection_to_store_in();
         Box::pin(async move {
             let (queue, jobs) = self.into_new_jobs()?;
             store(&queue, connection, &jobs).await
@@ -115,6 +124,12 @@ pub(crate) async fn store(
     mut jobs: &[NewJob],
 ) -> Result<Vec<Enqueued>> {
     let (driver, limits) = (queue.driver(), queue.capabilities().batch);
+    if driver.routing_for(Feature::Pins).is_none()
+        && driver.capabilities().transactional_enqueue
+        && jobs.iter().any(NewJob::is_unique_until_started)
+    {
+        return Err(queue.unsupported("unique_until_started in a transaction"));
+    }
     let mut results = Vec::with_capacity(jobs.len());
     while !jobs.is_empty() {
         let mut fits = limits.fitting();

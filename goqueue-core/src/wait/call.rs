@@ -16,7 +16,7 @@ use crate::{
     dead_letter::DeadReason,
     driver::{JobState, Selection},
     error::{Error, Result},
-    job::{CHILD, Envelope, JobId, MAX_WITH_INHERITED, parent::Parent},
+    job::{CHILD, Envelope, JobId, parent::Parent},
     queue::{Enqueue, Enqueued, Queue, push},
     step,
     store::Write,
@@ -152,13 +152,7 @@ impl NewChild {
         (envelope.id, envelope.queue) = (child.id, child.queue.clone());
         envelope.requires.push(CHILD.into());
         envelope.parent = Some(Box::new(parent));
-        let prepared = match with_tags(&envelope, inherited)
-            .map(|job| queue.prepare_again(job, delay))
-        {
-            // They must not make a child too large.
-            None | Some(Err(Error::PayloadTooLarge { .. })) => queue.prepare_again(envelope, delay),
-            Some(prepared) => prepared,
-        };
+        let prepared = queue.prepare_inheriting(envelope, delay, &inherited);
         Ok(match push(queue, prepared).await? {
             Enqueued::Duplicate(other) if other != child.id => {
                 let reason = format!("job {other} has its unique key");
@@ -167,21 +161,6 @@ impl NewChild {
             _ => None,
         })
     }
-}
-
-/// Returns a child with the tags of its parent before its own, or `None` if the parent has none.
-fn with_tags(child: &Envelope, mut tags: Vec<String>) -> Option<Envelope> {
-    tags.first()?;
-    let own = Vec::from_iter(child.tags.iter().filter(|tag| !tags.contains(tag)).cloned());
-    tags.extend(own);
-    if tags.len() > MAX_WITH_INHERITED {
-        let dropped = tags.split_off(MAX_WITH_INHERITED);
-        tracing::warn!(job = %child.id, ?dropped, "child has too many tags with those of its parents; dropping some of its own");
-    }
-    Some(Envelope {
-        tags,
-        ..child.clone()
-    })
 }
 
 /// Waits until a child has freed its unique key. Its worker stores the ending first, and settles it afterwards.

@@ -23,7 +23,7 @@ use crate::{
     queue::Queue,
     store::{Versioned, encode, millis},
     system::now_millis,
-    transaction::{Connection, Transaction},
+    transaction::{Connection, StoreIn},
 };
 
 /// For how long the sender watches, and its first and longest pause.
@@ -42,10 +42,10 @@ impl Signal {
     /// As for awaiting the signal, and [`Error::Unsupported`] if the state store is not on the transaction's kind of database.
     /// Roll back after an error of the database, and if the future is dropped.
     #[must_use = "the signal is sent when this is awaited"]
-    pub fn store_in<Kind>(self, tx: &mut impl Transaction<Kind>) -> BoxFuture<'_, Result<()>> {
+    pub fn store_in<Kind>(self, tx: &mut impl StoreIn<Kind>) -> BoxFuture<'_, Result<()>> {
         let mut sender = Sender {
             queue: self.queue.clone(),
-            connection: tx.connection(),
+            connection: tx.connection_to_store_in(),
             feature: "signals",
             operation: "send a signal in a transaction",
             unsupported: "a signal in a transaction outside of its state store",
@@ -79,10 +79,10 @@ impl Message {
     /// # Errors
     /// As for [`Signal::store_in`].
     #[must_use = "the message is sent when this is awaited"]
-    pub fn store_in<Kind>(self, tx: &mut impl Transaction<Kind>) -> BoxFuture<'_, Result<bool>> {
+    pub fn store_in<Kind>(self, tx: &mut impl StoreIn<Kind>) -> BoxFuture<'_, Result<bool>> {
         let mut sender = Sender {
             queue: self.queue.clone(),
-            connection: tx.connection(),
+            connection: tx.connection_to_store_in(),
             feature: "messages",
             operation: "send a message in a transaction",
             unsupported: "a message in a transaction outside of its state store",

@@ -11,13 +11,13 @@ use super::{
 };
 use crate::{
     config::{IDLE_POLLS, MAX_CONCURRENCY, MAX_LEASE, MAX_WEIGHT, MIN_LEASE},
-    context::StateMap,
+    context::{JobContext, StateMap},
     dead_letter::{DeadLetterMode, DeadLetters},
     error::{Error, Result},
-    job::{DEFAULT_QUEUE, Handler, JobError, QueueName, check_whole_millis},
+    job::{DEFAULT_QUEUE, Handler, Job, JobError, QueueName, check_whole_millis},
     middleware::{JobRequest, JobService},
     queue::Queue,
-    registry::{Pattern, RawHandler, Registration, Registry},
+    registry::{Handled, HandlerResult, Pattern, RawHandler, Registration, Registry},
     retry::RetryPolicy,
     telemetry::JobMetrics,
 };
@@ -39,7 +39,7 @@ pub struct WorkerBuilder {
     pub(crate) queue: Queue,
     pub(crate) settings: Settings,
     named_queues: Vec<(String, u32)>,
-    explicit: Vec<Registration>,
+    explicit: Vec<Handled>,
     patterns: Vec<Pattern>,
     discover: bool,
     layers: Vec<Wrap>,
@@ -216,20 +216,51 @@ impl WorkerBuilder {
     /// Registers a job type. Needed for types that are not derived, or derived with `register =
     /// false`.
     pub fn register<T: Handler>(mut self) -> Self {
-        self.explicit.push(Registration::of::<T>());
+        self.explicit.push(Registration::of::<T>().into());
+        self
+    }
+
+    /// Runs the jobs of a type with a function, which may be in another crate than the type. The worker serves the type's queue, and
+    /// applies its options and its schedule. Derive the type with `register = false`; if it has a [`Handler`], the function takes its place.
+    ///
+    /// Each run calls a clone of the function, so an `async move` block can use what a `move` closure has captured.
+    ///
+    /// ```
+    /// # use std::sync::Arc;
+    /// # use goqueue_core::{Job, JobResult, Queue, Worker};
+    /// # #[derive(serde::Serialize, serde::Deserialize)]
+    /// # struct Greet { name: String }
+    /// # impl Job for Greet { const NAME: &'static str = "greet"; }
+    /// # fn example(queue: Queue, greeting: Arc<str>) {
+    /// let worker = Worker::builder(&queue).handle(move |job: Greet, cx| async move {
+    ///     println!("{greeting}, {} (attempt {})", job.name, cx.attempt());
+    ///     JobResult::Ok(()) // or `anyhow::Ok(())`
+    /// });
+    /// # }
+    /// ```
+    pub fn handle<T: Job, F>(
+        mut self,
+        function: impl FnOnce(T, JobContext) -> F + Clone + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output: HandlerResult> + Send,
+    {
+        self.explicit.push(Handled::by(function));
         self
     }
 
     /// Adds a handler for the jobs whose name matches `pattern`: a whole name, or its start and `*`, such as `ocr.*`.
     /// A job type comes before all patterns, and a longer pattern before a shorter one. The [history](Queue::history)
     /// counts these jobs under their pattern.
+    ///
+    /// A pattern has no queue, so name the [queues](Self::queue) to serve. For a job with a type, use [`handle`](Self::handle).
     pub fn register_raw(mut self, pattern: impl Into<String>, handler: impl RawHandler) -> Self {
         let (text, handler) = (pattern.into(), Arc::new(handler));
         self.patterns.push(Pattern { text, handler });
         self
     }
 
-    /// Handles only the types passed to [`register`](WorkerBuilder::register), not the derived
+    /// Handles only the types passed to [`register`](WorkerBuilder::register) and [`handle`](WorkerBuilder::handle), not the derived
     /// ones.
     pub fn only_registered(mut self) -> Self {
         self.discover = false;
@@ -244,7 +275,7 @@ impl WorkerBuilder {
             Registry::default()
         };
         for registration in self.explicit.drain(..) {
-            registry.add(registration)?;
+            registry.add(&registration)?;
         }
         for pattern in self.patterns.drain(..) {
             registry.add_pattern(pattern)?;
@@ -253,6 +284,7 @@ impl WorkerBuilder {
             return Err(Error::EmptyRegistry);
         }
         let settings = &mut self.settings;
+        let are_named = !(self.named_queues.is_empty() && settings.queues.is_empty());
         settings.queues = queues(&self.named_queues, &settings.queues, &registry)?;
         check(settings)?;
         let idle_poll = self.queue.config().worker.idle_poll;
@@ -268,6 +300,12 @@ impl WorkerBuilder {
         }
         if !registry.has_patterns() {
             hint_at_misspelt(&settings.queues, &registry.queues());
+        } else if !are_named {
+            tracing::warn!(
+                served = ?Vec::from_iter(settings.queues.iter().map(|(queue, _)| queue.as_str())),
+                "a handler from `register_raw` adds no queue to the worker: name the queues with `.queue(..)`, \
+                 or use `.handle(..)` for a job type"
+            );
         }
         Ok(registry)
     }

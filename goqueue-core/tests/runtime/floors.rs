@@ -48,6 +48,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "backlog",
             "schedule",
             "once",
+            "unique",
             "erase",
             "mover",
             "key_usage",

@@ -150,7 +150,9 @@ async fn each_fact_is_told_once() {
         vec!["INFO job succeeded: took=1s"],
         vec!["INFO job succeeded: took=0ns"],
         vec![r#"INFO job discarded by its handler: name="act" attempt=1 reason=outdated"#],
-        vec![r#"WARN job is dead: name="act" queue=default reason=permanent error="no such user""#],
+        vec![
+            r#"ERROR job is dead: name="act" queue=default reason=permanent error="no such user""#,
+        ],
     ]) {
         let queue = memory();
         queue.enqueue(act).await.unwrap();

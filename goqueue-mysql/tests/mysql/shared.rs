@@ -3,10 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use goqueue_conformance::{database_tests, databases};
-use goqueue_core::{Config, transaction::SqlClient};
+use goqueue_core::{BoxError, Config, Enqueued, queue::Enqueue, transaction::SqlClient};
 use goqueue_mysql::{
     MysqlDriver,
-    sqlx::{Executor, MySqlConnection},
+    sqlx::{AssertSqlSafe, Executor, MySqlConnection, Row},
 };
 
 use crate::{clients::Client, support::Database};
@@ -16,6 +16,7 @@ database_tests!(Database);
 impl databases::Database for Database {
     type Driver = MysqlDriver;
     type Connection = MySqlConnection;
+    type Session = Session;
 
     const INSERT_LATE_JOB: &str =
         "INSERT INTO goqueue_jobs (queue, id, body, visible_after) VALUES ('q', '', 'late', 1)";
@@ -56,7 +57,25 @@ impl databases::Database for Database {
         connection.execute(sql).await.unwrap();
     }
 
+    async fn session(&self) -> Session {
+        Session(self.connect().await)
+    }
+
     fn client(connection: &mut MySqlConnection) -> impl SqlClient {
         Client(connection)
+    }
+}
+
+#[expect(unreachable_pub, reason = "the type of a public trait")]
+pub struct Session(MySqlConnection);
+
+impl databases::copies::Session for Session {
+    async fn run(&mut self, sql: String) -> Result<Vec<i64>, BoxError> {
+        let rows = self.0.fetch_all(AssertSqlSafe(sql)).await?;
+        Ok(rows.iter().map(|row| row.get(0)).collect())
+    }
+
+    async fn enqueue(&mut self, job: Enqueue) -> goqueue_core::Result<Enqueued> {
+        job.store_in(&mut self.0).await
     }
 }

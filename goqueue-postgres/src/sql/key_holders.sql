@@ -1,6 +1,6 @@
 -- Returns, for each unique key, the job that has it, because it is live or because the key is still held.
--- Empty if there is none.
-SELECT coalesce((
+-- Empty if there is none. `sql.rs` fills the slot.
+SELECT coalesce({pin}(
     SELECT id::text FROM goqueue_jobs AS job
     WHERE job.queue = key.queue AND job.unique_key = key.unique_key
 ), (

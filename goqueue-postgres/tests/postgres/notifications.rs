@@ -169,3 +169,62 @@ async fn idle_poll_does_not_delay_jobs_behind_pgbouncer() {
     .await;
     database.drop().await;
 }
+
+#[tokio::test]
+async fn a_producer_that_exits_at_once_wakes_a_worker_that_rarely_polls() {
+    let database = Database::new().await;
+    let mut config = database.config();
+    config.worker.idle_poll = Some(Duration::from_secs(3_600));
+    let consumer = PostgresDriver::connect(&config).await.unwrap();
+    let reserve = async || {
+        let mut request = ReserveRequest::new(vec![QueueShare::new(queue("q"), 1)], 1, LEASE);
+        request.wait = Duration::from_secs(3_600);
+        let jobs = timeout(HANG, <dyn Driver>::reserve(&consumer, request));
+        jobs.await.expect("the worker is woken").unwrap().len()
+    };
+    let listen = until("the worker listens", async || {
+        consumer.poll(&[queue("q")], Duration::ZERO).await.unwrap();
+        consumer.is_notified(&queue("q"))
+    });
+    listen.await;
+    // The first calls notify by themselves, and cover those after them.
+    for calls in [1, 2, 5] {
+        let config = database.config();
+        let produce = async move {
+            let producer = PostgresDriver::connect(&config).await.unwrap();
+            for _ in 0..calls {
+                push(&producer, vec![job("work")]).await;
+            }
+        };
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let producer = tokio::task::spawn_blocking(move || {
+            runtime.enable_all().build().unwrap().block_on(produce);
+        });
+        for _ in 0..calls {
+            assert_eq!(reserve().await, 1);
+        }
+        producer.await.unwrap();
+    }
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn a_driver_has_the_server_of_a_pool_and_listens_there() {
+    let database = Database::new().await;
+    let pool = goqueue_postgres::sqlx::PgPool::connect(&database.url())
+        .await
+        .unwrap();
+    let config = database.config().with_driver("memory://");
+    let driver = PostgresDriver::with_pool(pool, &config).await.unwrap();
+    push(&driver, vec![job("work")]).await;
+    assert_eq!(
+        database.number("SELECT count(*) FROM goqueue_jobs").await,
+        1
+    );
+    let listen = until("the driver listens", async || {
+        driver.poll(&[queue("q")], Duration::ZERO).await.unwrap();
+        driver.is_notified(&queue("q"))
+    });
+    listen.await;
+    database.drop().await;
+}

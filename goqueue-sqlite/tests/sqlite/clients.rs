@@ -1,7 +1,7 @@
 //! Enqueueing in a transaction of any client.
 
 use goqueue_conformance::{
-    databases::receipts::two_deliveries,
+    databases::{copies, receipts::two_deliveries},
     receipts,
     transactions::{check, enqueue},
 };
@@ -173,5 +173,53 @@ async fn one_name_in_a_loop_gets_a_warning() -> Result {
     assert_eq!(answers, [true, false, false, false]);
     let log = std::fs::read_to_string(path)?;
     assert_eq!(log.matches("true and then false").count(), 1, "{log}");
+    Ok(())
+}
+
+/// Never blocks the thread, which all writers share: one that finds the file locked tries again.
+impl copies::Session for Client {
+    async fn run(&mut self, sql: String) -> Result<Vec<i64>> {
+        tokio::task::yield_now().await;
+        let mut query = self.0.prepare(&sql)?;
+        Ok(query
+            .query_map([], |row| row.get(0))?
+            .collect::<Result<_, _>>()?)
+    }
+
+    async fn enqueue(
+        &mut self,
+        job: goqueue_core::queue::Enqueue,
+    ) -> goqueue_core::Result<Enqueued> {
+        job.store_in(self).await
+    }
+}
+
+#[tokio::test]
+async fn copies_of_rows_are_current() -> Result {
+    let folder = Folder::new();
+    let connect = async || {
+        let connection = Connection::open(folder.file()).expect("the file opens");
+        connection
+            .busy_timeout(std::time::Duration::ZERO)
+            .expect("it is open");
+        Client(connection)
+    };
+    copies::check(
+        &folder.queue().await,
+        async || folder.queue().await,
+        connect,
+        "BEGIN",
+    )
+    .await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_printed_statements_create_the_current_tables() -> Result {
+    let folder = Folder::new();
+    let sql = goqueue_core::driver::migration_sql(&folder.config(), 0)?;
+    Connection::open(folder.file())?.execute_batch(&sql)?;
+    let change = goqueue_core::driver::migrate(&folder.config()).await?;
+    assert_eq!(change.from, change.to);
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
 #[cfg(feature = "memory")]
+mod applications;
+#[cfg(feature = "memory")]
 mod bulk;
 mod driver_swap;
 mod fleet;

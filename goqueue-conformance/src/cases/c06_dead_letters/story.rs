@@ -150,8 +150,8 @@ pub(crate) async fn discarded_dead_letters_are_logged(h: &dyn Harness) {
     b.client().is_over(0).await;
     let lines = logged(&id.to_string());
     promise!(
-        lines.iter().any(|line| line.contains("WARN") && line.contains("discard")),
-        "a warning in the log says that job {id} is discarded";
+        lines.iter().any(|line| line.contains("ERROR") && line.contains("discard")),
+        "an error in the log says that job {id} is discarded";
         "the lines about the job are {lines:?}"
     );
 }

@@ -90,7 +90,7 @@ fn warn_if_blocked(shared: &Shared, late: Duration) {
             ?late,
             running,
             "runtime threads are blocked and leases may expire: move blocking code to \
-             `tokio::task::spawn_blocking`, or lower the worker's concurrency"
+             `cx.blocking` or `tokio::task::spawn_blocking`, or lower the worker's concurrency"
         );
     }
 }

@@ -3,7 +3,7 @@
 //! A job that fails its last attempt becomes a dead letter. So one that is delivered once more has lost its worker, and
 //! repeats that attempt alone. Running every last attempt alone would let ordinary failures hold up healthy workers.
 
-use crate::{context::RunningJob, job::JobOptions, worker::Shared};
+use crate::{context::RunningJob, worker::Shared};
 
 /// How many deliveries beyond `max_attempts` a job may have if the backend counts released jobs as
 /// attempts. A day without a handler takes 17 of them, since each pause is as long as all previous
@@ -40,12 +40,12 @@ fn max_attempts(shared: &Shared, job: &RunningJob) -> Option<u32> {
     shared.run.handler_of(&job.name)?;
     let json = shared.queue.codecs().open(&job).ok()?;
     let of_type = match job.max_attempts {
-        Some(_) => JobOptions::default(),
-        None => shared.run.registry.options(&job, json.as_deref()),
+        Some(_) if job.from_type.is_none() => None,
+        _ => shared.run.registry.options(&job, json.as_deref()),
     };
-    let (_, most) = shared.settings.retry_of(
-        job.retry.or(of_type.retry),
-        job.max_attempts.or(of_type.max_attempts),
-    );
+    let options = job.options_of_runs(of_type);
+    let (_, most) = shared
+        .settings
+        .retry_of(options.retry, options.max_attempts);
     Some(most)
 }

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     context::{JobContext, Plan, RunningJob},
-    job::{Envelope, JobOptions},
+    job::Envelope,
     worker::{
         Decision, Run, Shared,
         hooks::Refusal,
@@ -98,21 +98,17 @@ fn plan(
 ) -> JobContext {
     let (stage, settings) = (&shared.run, &shared.settings);
     let decoded = shared.queue.codecs().open(&job);
-    let of_type = if asks_type {
-        let json = decoded.as_ref().ok().and_then(Option::as_deref);
-        stage.registry.options(&job, json)
-    } else {
-        JobOptions::default()
-    };
-    let (retry, max_attempts) = settings.retry_of(
-        job.retry.or(of_type.retry),
-        job.max_attempts.or(of_type.max_attempts),
-    );
+    let json = decoded.as_ref().ok().and_then(Option::as_deref);
+    let of_type = asks_type
+        .then(|| stage.registry.options(&job, json))
+        .flatten();
+    let options = job.options_of_runs(of_type);
+    let (retry, max_attempts) = settings.retry_of(options.retry, options.max_attempts);
     let plan = Plan {
         handler: stage.handler_of(&job.name),
         max_attempts,
         retry,
-        timeout: job.timeout.or(of_type.timeout).or(settings.timeout),
+        timeout: options.timeout.or(settings.timeout),
         decoded,
     };
     JobContext::new(

@@ -36,13 +36,13 @@ pub(crate) async fn dead_letter(
         Err(_) => Remains::of(running.body()).name,
     };
     if shared.settings.dead_letter == DeadLetterMode::Discard {
-        tracing::warn!(
+        tracing::error!(
             job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error,
             "dead job discarded, since `dead_letter.mode` is `discard`"
         );
         return DeadLettered::Done;
     }
-    tracing::warn!(
+    tracing::error!(
         job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error, "job is dead"
     );
     let Some(sink) = &shared.settle.sink else {

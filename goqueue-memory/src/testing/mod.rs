@@ -34,36 +34,26 @@
 //! # Ok(()) }
 //! ```
 
-use std::{fmt::Write, time::Duration};
+mod any;
 
+use std::time::Duration;
+
+use futures_util::FutureExt;
 use goqueue_core::{
-    Envelope, Job, JobId, Queue, QueueName, Report, Result, Worker, WorkerBuilder,
-    driver::{DeadLetterInfo, JobState, PageRequest},
+    Job, Queue, QueueName, Report, Result, Worker, WorkerBuilder, driver::DeadLetterInfo,
 };
-use parking_lot::MappedMutexGuard;
 
-use crate::{MemoryDriver, store::Store};
-
-const EVERYTHING: PageRequest = PageRequest {
-    limit: usize::MAX,
-    after: None,
-};
+use crate::MemoryDriver;
+pub use any::QueueExt;
+use any::{Stored, decode};
 
 /// An in-memory queue for tests. Each has its own store, so tests can run in parallel. Cheap to clone.
+///
+/// It has no transactions. For code that enqueues in one, use a queue on your database with [`QueueExt`].
 #[derive(Clone, Debug)]
 pub struct TestQueue {
     driver: MemoryDriver,
     queue: Queue,
-}
-
-/// A live job.
-struct Stored {
-    id: JobId,
-    queue: QueueName,
-    state: JobState,
-    /// `None` if the stored bytes are not an envelope.
-    envelope: Option<Envelope>,
-    last_error: Option<String>,
 }
 
 impl TestQueue {
@@ -118,10 +108,7 @@ impl TestQueue {
     /// [`enqueued`](TestQueue::enqueued).
     #[track_caller]
     pub fn assert_enqueued<J: Job>(&self, is_meant: impl Fn(&J) -> bool) {
-        let stored = self.stored();
-        if !decode::<J>(&stored).iter().any(is_meant) {
-            panic!("no enqueued `{}` job matches; {}", J::NAME, list(&stored));
-        }
+        any::assert_among(&self.stored(), is_meant);
     }
 
     /// Runs all due jobs of all queues one at a time, including the jobs that they enqueue, until none is
@@ -132,24 +119,7 @@ impl TestQueue {
     /// See [`WorkerBuilder::build`] and [`Worker::drain`]. A failed job is not an error: it is retried or
     /// dead-lettered.
     pub async fn drain(&self) -> Result<Report> {
-        let (mut total, mut served) = (Report::default(), None);
-        loop {
-            let queues = self.driver.store()?.queues();
-            if served == Some(queues.len()) {
-                return Ok(total);
-            }
-            // The jobs may enqueue into queues that are not known yet.
-            served = Some(queues.len());
-            let worker = self.worker().concurrency(1);
-            let worker = queues
-                .iter()
-                .fold(worker, |worker, name| worker.queue(name.as_str(), 1));
-            let report = worker.build()?.drain().await?;
-            total.finished += report.finished;
-            total.failed += report.failed;
-            total.released += report.released;
-            total.abandoned += report.abandoned;
-        }
+        self.queue.drain().await
     }
 
     /// Like [`drain`](TestQueue::drain), with your own worker: its state, layers, job types and concurrency,
@@ -181,8 +151,7 @@ impl TestQueue {
     #[must_use]
     #[track_caller]
     pub fn errors(&self) -> Vec<String> {
-        let stored = self.stored().into_iter();
-        stored.filter_map(|job| job.last_error).collect()
+        any::errors(self.stored())
     }
 
     /// Returns the dead letters of all queues, the oldest job first.
@@ -192,84 +161,25 @@ impl TestQueue {
     #[must_use]
     #[track_caller]
     pub fn dead_letters(&self) -> Vec<DeadLetterInfo> {
-        let mut store = self.store();
-        let queues = store.queues().into_iter();
-        let pages = queues.flat_map(|queue| store.queue(&queue).dead_letters(&EVERYTHING));
-        let mut letters: Vec<_> = pages.flat_map(|page| page.items).collect();
-        letters.sort_by_key(|letter| letter.id);
-        letters
+        at_once(any::dead_letters(&self.queue))
     }
 
     #[track_caller]
     fn stored(&self) -> Vec<Stored> {
-        let mut store = self.store();
-        let mut stored = Vec::new();
-        for queue in store.queues() {
-            for state in [JobState::Ready, JobState::Scheduled, JobState::Running] {
-                let jobs = store.queue(&queue).peek(state, &EVERYTHING);
-                stored.extend(
-                    jobs.into_iter()
-                        .flat_map(|page| page.items)
-                        .map(|job| Stored {
-                            id: job.id,
-                            queue: queue.clone(),
-                            state,
-                            envelope: Envelope::decode(&job.body).ok(),
-                            last_error: job.last_error,
-                        }),
-                );
-            }
-        }
-        stored.sort_by_key(|job| job.id);
-        stored
+        at_once(any::stored(&self.queue))
     }
+}
 
-    #[track_caller]
-    fn store(&self) -> MappedMutexGuard<'_, Store> {
-        let store = self.driver.store();
-        store.unwrap_or_else(|error| panic!("failed to read the test queue: {error}"))
-    }
+#[track_caller]
+fn at_once<T>(read: impl Future<Output = Result<T>>) -> T {
+    let Some(result) = tokio::task::unconstrained(read).now_or_never() else {
+        unreachable!("a read in memory never waits");
+    };
+    any::read(result)
 }
 
 impl Default for TestQueue {
     fn default() -> Self {
         Self::new()
     }
-}
-
-#[track_caller]
-fn decode<J: Job>(stored: &[Stored]) -> Vec<J> {
-    let envelopes = stored.iter().filter_map(|job| job.envelope.as_ref());
-    envelopes
-        .filter(|envelope| envelope.name == J::NAME)
-        .map(|envelope| {
-            serde_json::from_str(envelope.payload.get()).unwrap_or_else(|error| {
-                let (id, name, payload) = (envelope.id, J::NAME, envelope.payload.get());
-                panic!("failed to deserialize payload of job {id} as `{name}`: {error}: {payload}")
-            })
-        })
-        .collect()
-}
-
-fn list(stored: &[Stored]) -> String {
-    if stored.is_empty() {
-        return "no jobs are enqueued".into();
-    }
-    let mut text = String::from("enqueued jobs:");
-    for Stored {
-        id,
-        queue,
-        state,
-        envelope,
-        ..
-    } in stored
-    {
-        let (name, payload) = match envelope {
-            Some(envelope) => (envelope.name.as_str(), envelope.payload.get()),
-            None => ("?", "(unreadable)"),
-        };
-        // Writing to a string cannot fail.
-        let _ = write!(text, "\n  `{name}` {payload} in `{queue}`, {state}, {id}");
-    }
-    text
 }

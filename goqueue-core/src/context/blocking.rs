@@ -1,0 +1,76 @@
+//! Work on other threads, which no timeout can stop.
+
+use std::{
+    panic::resume_unwind,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use futures_util::future::{BoxFuture, FutureExt};
+use tokio_util::task::TaskTracker;
+
+use super::{Attachment, JobContext, RunningJob};
+
+/// The threads of one run.
+#[derive(Debug, Default)]
+struct Threads {
+    tracker: TaskTracker,
+    /// Whether the handler has ended, so that their results are of no use.
+    are_abandoned: AtomicBool,
+}
+
+impl Attachment for Threads {}
+
+impl JobContext {
+    /// Runs blocking code on a thread of Tokio's pool, and returns its result.
+    ///
+    /// A timeout or a cancellation cannot stop a thread. So unlike with `spawn_blocking`, the job keeps its slot, its lease, its keys
+    /// and its place in limits until the thread ends. Long work should check [`is_cancelled`](Self::is_cancelled) on a clone of the
+    /// context, which is also true after a timeout.
+    ///
+    /// ```
+    /// # use goqueue_core::{JobContext, JobResult};
+    /// # async fn example(cx: JobContext) -> JobResult {
+    /// let image = cx.blocking(|| std::fs::read("photo.png")).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Panics
+    /// If `work` panics, which fails the job like any panic of its handler.
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let threads = self.running().attachments.get_or_default::<Threads>();
+        let span = tracing::Span::current();
+        match threads
+            .tracker
+            .spawn_blocking(move || span.in_scope(work))
+            .await
+        {
+            Ok(result) => result,
+            Err(error) => match error.try_into_panic() {
+                Ok(panic) => resume_unwind(panic),
+                // The runtime is shutting down, and drops this future.
+                Err(_) => std::future::pending().await,
+            },
+        }
+    }
+}
+
+impl RunningJob {
+    /// Returns the wait for the threads that a handler has left behind, if there are any.
+    pub(crate) fn abandon_threads(&self) -> Option<BoxFuture<'_, ()>> {
+        let threads = self.attachments.get::<Threads>()?;
+        threads.tracker.close();
+        if threads.tracker.is_empty() {
+            return None;
+        }
+        threads.are_abandoned.store(true, Ordering::Release);
+        Some(threads.tracker.wait().boxed())
+    }
+
+    pub(super) fn has_abandoned_threads(&self) -> bool {
+        let threads = self.attachments.get::<Threads>();
+        threads.is_some_and(|threads| threads.are_abandoned.load(Ordering::Acquire))
+    }
+}

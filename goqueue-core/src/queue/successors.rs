@@ -1,0 +1,78 @@
+//! The options with which a job may follow a running one that had its unique key: `replace` and `unique_until_started`.
+//!
+//! [`ending`](crate::ending) stores a job with the first, and [`unique`](crate::unique) frees the key for the second.
+
+use super::{Enqueue, Queue};
+use crate::{
+    driver::Feature,
+    error::{Error, Result},
+    job::{JobOptions, hash_key, reserved::REPLACE},
+};
+
+impl Enqueue {
+    /// Replaces the waiting job that has the same unique key, instead of being dropped as its duplicate. If that job is
+    /// running, this one runs after it. With a [`delay`](Self::delay), this debounces: the job runs once the calls have
+    /// paused for that long.
+    ///
+    /// The new job has its own id, and the replaced one counts as cancelled. Refused with `unique_for` or `group`, and in
+    /// transactions, batches and workflows.
+    pub fn replace(mut self) -> Self {
+        self.over.replaces = true;
+        self
+    }
+
+    /// Frees the unique key when the job starts, not when it ends. So a run starts after each call, or after the commit of its
+    /// transaction. At most one job with the key waits for its start, and two never run at once.
+    ///
+    /// Needs a unique key. Refused with `unique_for`, `replace` or `group`, in batches and workflows, and on SQS.
+    pub fn unique_until_started(mut self) -> Self {
+        self.over.options.unique_until_started = true;
+        self
+    }
+}
+
+/// Validates the options of a job that has one of the two, and adds its ordering key.
+pub(super) fn prepare(queue: &Queue, options: &mut JobOptions, replaces: bool) -> Result<()> {
+    let (setting, [with_hold, with_group]) = match (replaces, options.unique_until_started) {
+        (false, false) => return Ok(()),
+        (true, _) => (
+            "replace",
+            [
+                "either `replace` or `unique_for`",
+                "either `replace` or `group`",
+            ],
+        ),
+        (false, true) => (
+            "unique_until_started",
+            [
+                "either `unique_until_started` or `unique_for`",
+                "either `unique_until_started` or `group`",
+            ],
+        ),
+    };
+    let invalid = |given: &str, allowed| {
+        Err(Error::InvalidSetting {
+            setting,
+            given: given.into(),
+            allowed,
+        })
+    };
+    if queue.driver().routing_for(Feature::Replace).is_none() {
+        return Err(queue.unsupported(setting));
+    }
+    let Some(key) = &options.unique_key else {
+        return invalid("none", "a `unique_key` as well");
+    };
+    if replaces && options.unique_until_started {
+        return invalid("both", "either `replace` or `unique_until_started`");
+    }
+    if options.unique_for.is_some() {
+        return invalid("both", with_hold);
+    }
+    if options.group.is_some() {
+        return invalid("both", with_group);
+    }
+    let own = || format!("{REPLACE}{:032x}", hash_key(key));
+    options.ordering_key.get_or_insert_with(own);
+    Ok(())
+}
