@@ -58,18 +58,18 @@ safeguards! {
     }
     "batch/running/member.rs" {
         "surplus-copy-is-dropped": "chosen.token != copy.token" => NEVER,
-        "ended-member-does-not-run": "Mark::Succeeded =>" => "Mark::Succeeded if !OFF =>",
-        "cancelled-member-does-not-run": "head.cancels(of.role)" => NEVER,
+    }
+    "batch/running/decision.rs" {
+        "ended-member-does-not-run": "(Mark::Succeeded, _) =>" => "(Mark::Succeeded, _) if !OFF =>",
+        "cancelled-member-does-not-run": "self.cancels(role)" => NEVER,
+        "released-jobs-are-pushed-again": "caller.repairs || is_new(at)" => "(caller.repairs && !OFF) || is_new(at)",
+        "cancelled-holder-frees-key": "(self.cancels(holder), is_unfinished)" => "if OFF { (false, false) } else { ON }",
     }
     "batch/running/advance.rs" {
-        "released-jobs-are-pushed-again": "repairs || is_new(at)" => "(repairs && !OFF) || is_new(at)",
         "failed-push-sets-timer": "self.check_at(self.now().await? + PUSH_AGAIN).await?;" => SKIP,
     }
     "batch/running/recorder.rs" {
         "repeated-record-repairs": "has_failed = true;" => SKIP,
-    }
-    "batch/running/push.rs" {
-        "cancelled-holder-frees-key": "!is_cancelled && !is_unfinished" => ALWAYS,
     }
     "batch/creation/create.rs" {
         "worker-takes-over-creation": "steps[1].push(write);" => SKIP,

@@ -10,6 +10,7 @@ use std::{collections::BTreeMap, iter, time::Duration};
 
 use futures_util::future::{BoxFuture, join, try_join};
 
+use super::decision::Caller;
 use crate::{
     batch::{
         BatchEnd, BatchState,
@@ -274,43 +275,20 @@ impl Ledger {
                 (counts.pending == 0).then_some(counts)
             }
         };
-        head.conclude(ended, now);
-        let mut released = head.dependents.positions(Mark::Released);
-        let is_new = |at: &usize| before.dependents.get(*at) != Mark::Released;
-        if released.is_empty() {
-            head.senders.clear();
-        } else if released.iter().any(is_new) {
-            head.add_sender(token);
-        }
-        if !repairs && !released.iter().all(is_new) && (head.kind == Kind::Batch || head == *before)
-        {
-            // Another caller has acted on this one's end, and may have no job left that would be delivered again.
+        let effects = head.follow(before, ended, Caller { token, repairs }, now);
+        if effects.needs_timer {
             self.check_at(now + OTHER_SENDER).await?;
         }
-        if head.kind == Kind::Batch
-            && (before.state, head.state) == (BatchState::Failed, BatchState::Running)
-        {
-            // The last member may fail before this write, and then finds nothing to change.
-            self.check_at(now + OTHER_SENDER).await?;
-        }
-        released.retain(|at| repairs || is_new(at));
-        head.has_copies |= !released.iter().all(is_new);
-        let (is_changed, has_new_state) = (head != *before, head.state != before.state);
-        if is_changed {
-            head.changed_at = now;
-        }
-        if has_new_state {
-            head.ended_at = (head.state != BatchState::Running).then_some(now);
-        }
+        let is_changed = head != *before;
         entry.value = head;
         let write = is_changed.then(|| entry.write());
         let stored = write.as_ref().map_or(entry.stored(), Write::record);
         let decided = Decided {
             stored: stored.cloned(),
             jobs: BTreeMap::new(),
-            has_ended: has_new_state && entry.value.ended_at.is_some(),
+            has_ended: effects.has_ended,
             head: entry.value,
-            released,
+            released: effects.released,
         };
         Ok((write, Some(decided)))
     }

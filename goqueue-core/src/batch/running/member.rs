@@ -16,7 +16,6 @@ use crate::{
         records::{
             head::{CALLBACKS, Head},
             ledger::Ledger,
-            marks::Mark,
         },
     },
     codec::StoredValue,
@@ -159,18 +158,7 @@ impl Batches {
             }
             is_repeated |= chosen.is_repeated;
         }
-        let is_cancelled = head.cancels(of.role);
-        let decision = match mark {
-            Mark::Succeeded => Some(Decision::succeeded()),
-            Mark::Cancelled => Some(Decision::cancelled()),
-            // Its dead letter was requeued, and must not be lost.
-            Mark::Dead if is_cancelled => Some(Decision::dead(
-                DeadReason::Permanent,
-                "the job was not run again: its batch or workflow is cancelled",
-            )),
-            // A dead one runs, since its dead letter may have been requeued.
-            _ => is_cancelled.then(Decision::cancelled),
-        };
+        let decision = head.refusal(of.role, mark);
         Member::attach(
             running,
             ledger,

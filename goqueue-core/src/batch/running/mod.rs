@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod advance;
+mod decision;
 pub(crate) mod member;
 pub(crate) mod push;
 pub(crate) mod recorder;

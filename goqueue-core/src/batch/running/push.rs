@@ -8,15 +8,12 @@ use std::{
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
+use super::decision::Claim;
 use crate::{
     batch::{
         BatchId,
         creation::definition::StoredJob,
-        records::{
-            head::{Head, Kind},
-            ledger::Ledger,
-            marks::Mark,
-        },
+        records::{head::Head, ledger::Ledger, marks::Mark},
     },
     driver::Removal,
     ending::{Cause, Ends, Intention, Ties},
@@ -178,32 +175,19 @@ impl Ledger {
         let Some(head) = head else {
             return Ok(Next::StayDuplicate);
         };
-        if id == self.id || head.parent.is_some_and(|(parent, _)| parent == self.id) {
-            // A job that has ended keeps its key until what waited for it is pushed.
-            let is_own_turn = one.role.is_callback()
-                || role.is_callback()
-                || (!is_member && ledger.mark_of_job(&head, role).await?.has_ended());
-            return Ok(if is_own_turn {
-                Next::PushWithoutKey
-            } else {
-                Next::StayDuplicate
-            });
-        }
-        let is_cancelled = head.cancels(role);
-        // This may be the repetition of a call that has failed, whose cancellation is still on its way.
-        let is_unfinished = is_member
-            && head.kind == Kind::Batch
-            && !(head.is_sealed || head.is_accepted || head.key.is_some() || role.is_callback());
-        if !is_cancelled && !is_unfinished {
-            return Ok(Next::StayDuplicate);
-        }
+        let cause = match head.claim((id, role), (self.id, one.role)) {
+            Claim::RemoveHolder(cause) => cause,
+            Claim::DropKey => return Ok(Next::PushWithoutKey),
+            Claim::DropKeyIfHolderHasEnded
+                if ledger.mark_of_job(&head, role).await?.has_ended() =>
+            {
+                return Ok(Next::PushWithoutKey);
+            }
+            _ => return Ok(Next::StayDuplicate),
+        };
+        let is_cancelled = cause == Cause::BatchCancelled;
         holders.vain_lookups -= usize::from(looks_up);
         let found = self.look_up(&one.job.queue, one.holder).await?;
-        let cause = if is_cancelled {
-            Cause::BatchCancelled
-        } else {
-            Cause::Duplicate
-        };
         let ends = Ends::new(
             &one.job.queue,
             cause,
