@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 
 use crate::{
     attempts,
-    batch::{BatchId, records::head::Kind},
+    batch::{BatchId, BatchStart, records::head::Kind},
     driver::{Inspect, InspectCapability, JobState, RunField, RunPosition, Selection},
     error::Result,
     finished::FinishedOutcome,
-    job::{Envelope, JobId, QueueName, check_tag},
+    job::{Envelope, JobId, QueueName, check_tag, reserved},
     outcome::outcome_key,
     queue::Queue,
     step,
@@ -56,13 +56,20 @@ impl Erased {
     }
 }
 
+/// Returns whether a job has a tag, or has packed one that has it.
 fn has_tag(body: &[u8], tag: &str) -> bool {
-    Envelope::decode(body).is_ok_and(|job| job.tags.iter().any(|own| own == tag))
+    let has = |job: &Envelope| job.tags.iter().any(|own| own == tag);
+    let has_packed = |job: &Envelope| {
+        job.name == reserved::BATCH_START
+            && serde_json::from_str::<BatchStart>(job.payload.get())
+                .is_ok_and(|start| start.jobs().any(|packed| has(&packed.envelope)))
+    };
+    Envelope::decode(body).is_ok_and(|job| has(&job) || has_packed(&job))
 }
 
 impl Queue {
     /// Deletes the dead letters, finished jobs, and ended batches and workflows with a tag, and the results, errors and steps
-    /// of all jobs with it that have ended. Children have the tags of their parents. What has not ended stays, and is reported. Safe to repeat.
+    /// of all jobs with it that have ended. Children and added members have the tags of their parents. What has not ended stays, and is reported. Safe to repeat.
     ///
     /// It reads all waiting jobs, dead letters and records, so it takes long with a large backlog.
     ///

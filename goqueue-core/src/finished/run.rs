@@ -140,8 +140,12 @@ fn bytes(text: &str) -> Bytes {
 }
 
 impl Details {
-    /// Returns the beginning of the payload as it is stored. `None` without the key, or if a codec fails.
+    /// Returns the beginning of the payload as it is stored. `None` without the key, or if a codec fails. A packed batch has the payloads of other jobs, with
+    /// other tags, and keeps none.
     fn keep_payload(&mut self, job: &Envelope, codecs: &Codecs) -> Option<Bytes> {
+        if job.batch.as_ref().is_some_and(|of| of.role == Role::Start) {
+            return None;
+        }
         let decoded = codecs.open(job).ok()?;
         let text = decoded.as_deref().unwrap_or(job.payload.get());
         let start = &text[..text.floor_char_boundary(MAX_PAYLOAD)];
@@ -168,8 +172,7 @@ impl Details {
             .map(|(_, value)| value)
             .chain(keys)
             .any(|text| text.contains('\0'));
-        let starts_batch = job.batch.as_ref().is_some_and(|of| of.role == Role::Start);
-        self.is_once = size > MAX_HEADERS || has_nul || starts_batch;
+        self.is_once = size > MAX_HEADERS || has_nul;
         let has_options = size > 0
             || job.max_attempts.is_some()
             || job.retry.is_some()
@@ -186,7 +189,10 @@ impl Details {
                 .headers
                 .retain(|name, _| !OF_ONE_JOB.contains(&name.as_str()));
             (options.batch, options.parent, options.delayed_for) = (None, None, None);
-            (options.tags, options.requires) = Default::default();
+            options.tags.clear();
+            options
+                .requires
+                .retain(|word| word == crate::job::UNTIL_STARTED);
             self.options = Some(options);
         }
     }

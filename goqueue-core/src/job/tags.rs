@@ -1,10 +1,11 @@
 //! Tags: texts by which jobs, batches and workflows are found and erased.
 
+use super::Envelope;
 use crate::error::{Error, Result};
 
 /// The maximum number of tags of a job, including those of its batch or workflow.
 pub const MAX_TAGS: usize = 8;
-/// The same for a child, including those of its parents.
+/// The same for a child or an added member, including those of its parents.
 pub(crate) const MAX_WITH_INHERITED: usize = 4 * MAX_TAGS;
 /// The maximum length of a tag, in bytes.
 pub const MAX_TAG: usize = 128;
@@ -37,4 +38,21 @@ pub(crate) fn checked_tags(mut tags: Vec<String>) -> Result<Vec<String>> {
         });
     }
     Ok(tags)
+}
+
+impl Envelope {
+    /// Returns this job with the tags of its parent before its own, or `None` if it has all of them.
+    pub(crate) fn inheriting(&self, inherited: &[String]) -> Option<Self> {
+        inherited.iter().find(|tag| !self.tags.contains(tag))?;
+        let own = self.tags.iter().filter(|tag| !inherited.contains(tag));
+        let mut tags = Vec::from_iter(inherited.iter().chain(own).cloned());
+        if tags.len() > MAX_WITH_INHERITED {
+            let dropped = tags.split_off(MAX_WITH_INHERITED);
+            tracing::warn!(job = %self.id, ?dropped, "child has too many tags with those of its parents; dropping some of its own");
+        }
+        Some(Self {
+            tags,
+            ..self.clone()
+        })
+    }
 }

@@ -150,6 +150,11 @@ impl JobRef {
     /// # Errors
     /// An invalid queue name, or the error of the backend.
     pub async fn status(&self) -> Result<JobStatus> {
+        self.status_with(|_| {}).await
+    }
+
+    /// Also passes the job to `see`, if it is in its queue.
+    pub(super) async fn status_with(&self, see: impl FnOnce(&JobInfo)) -> Result<JobStatus> {
         let name = QueueName::new(&self.name)?;
         let in_workflow = WorkflowJob::find(&self.queue, &name, self.id, false).await?;
         if in_workflow.as_ref().is_some_and(|job| job.is_waiting) {
@@ -165,6 +170,7 @@ impl JobRef {
             return Ok(ended);
         }
         if let Some(job) = self.info().await? {
+            see(&job);
             return Ok(match job.state {
                 JobState::Running => JobStatus::Running(self.progress().await?),
                 _ if self.is_in_cancelled_batch(&job).await? => JobStatus::Cancelled,

@@ -1,9 +1,17 @@
 //! Follows a job until it has ended.
 
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep};
+
 use super::{JobRef, JobStatus, outcome_key};
 use crate::{
-    driver::RecordKey,
+    driver::{JobInfo, RecordKey},
     error::Result,
+    job::Envelope,
     queue::{Queue, Updates, Watched},
 };
 
@@ -20,29 +28,55 @@ impl JobRef {
     /// # Ok(()) }
     /// ```
     pub fn watch(&self) -> Updates<JobStatus> {
-        self.updates()
+        let is_tracked = Arc::default();
+        let job = self.clone();
+        Followed { job, is_tracked }.updates()
     }
 }
 
-impl Watched for JobRef {
+/// How long after the removal of a tracked job its outcome may follow, and the pause between two reads.
+const OUTCOME_FOLLOWS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(100));
+
+#[derive(Clone)]
+struct Followed {
+    job: JobRef,
+    /// Set when the job is first seen in its queue.
+    is_tracked: Arc<OnceLock<bool>>,
+}
+
+impl Watched for Followed {
     type Status = JobStatus;
 
     fn handle(&self) -> &Queue {
-        &self.queue
+        &self.job.queue
     }
 
     fn identity(&self) -> String {
-        format!("job {} {}", self.id(), self.name)
+        format!("job {} {}", self.job.id(), self.job.name)
     }
 
     fn announced(&self) -> RecordKey {
-        outcome_key(self.id())
+        outcome_key(self.job.id())
     }
 
     async fn current(&self) -> Result<JobStatus> {
-        match self.status().await? {
+        let is_tracked = |info: &JobInfo| {
+            Envelope::decode(&info.body).is_ok_and(|job| job.tracked_for.is_some())
+        };
+        let see = |info: &JobInfo| _ = self.is_tracked.get_or_init(|| is_tracked(info));
+        match self.job.status_with(see).await? {
+            JobStatus::Gone if self.is_tracked.get() == Some(&true) => {
+                let (began, (longest, pause)) = (Instant::now(), OUTCOME_FOLLOWS);
+                while began.elapsed() < longest {
+                    sleep(pause).await;
+                    if let Some(ended) = self.job.outcome().await? {
+                        return Ok(ended);
+                    }
+                }
+                Ok(JobStatus::Gone)
+            }
             // Without a store, it would never be known.
-            JobStatus::Unknown => self.queue.store("results").map(|_| JobStatus::Unknown),
+            JobStatus::Unknown => self.job.queue.store("results").map(|_| JobStatus::Unknown),
             status => Ok(status),
         }
     }

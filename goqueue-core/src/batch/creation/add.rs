@@ -29,7 +29,7 @@ use crate::{
     context::JobContext,
     error::{Error, Result},
     job::{
-        JobError,
+        Envelope, JobError,
         membership::{JobCopy, Membership, Role},
     },
     queue::{Enqueue, Enqueued, IntoEnqueue, Prepared},
@@ -45,6 +45,8 @@ pub struct CurrentBatch {
     member: Arc<Member>,
     /// The labels of the payload of the running job, which are the same in each attempt.
     labels: String,
+    /// Those of its tags that its batch lacks.
+    tags: Vec<String>,
 }
 
 /// What one run has added.
@@ -111,6 +113,12 @@ impl JobContext {
             },
             member: Arc::clone(member),
             labels: self.envelope().labels().into(),
+            tags: Vec::from_iter(
+                self.tags()
+                    .iter()
+                    .filter(|tag| !member.head.tags.contains(tag))
+                    .cloned(),
+            ),
         })
     }
 }
@@ -125,7 +133,7 @@ impl Deref for CurrentBatch {
 
 impl CurrentBatch {
     /// Adds a member. If an earlier attempt of this job has added one with the same name, queue and payload, returns that
-    /// one instead.
+    /// one instead. It inherits the tags of this job.
     ///
     /// # Errors
     /// As for [`Queue::enqueue`](crate::Queue::enqueue), and [`Error::BatchClosed`] in a callback or a cancelled batch.
@@ -175,7 +183,19 @@ impl CurrentBatch {
         let prefix = format!("{parent:x}-");
         let fingerprints = jobs.iter().map(Enqueue::fingerprint);
         let keys = added.keys(&prefix, fingerprints, self.queue.codecs(), &self.labels)?;
-        let prepare = |job: Enqueue, of| job.inheriting(&head.tags).prepare_as(&ledger.queue, of);
+        let prepare = |job: Enqueue, of| {
+            let own = job.inheriting(&head.tags).prepare_as(&ledger.queue, of)?;
+            match self
+                .tags
+                .first()
+                .and_then(|_| Envelope::decode(&own.job.body).ok())
+            {
+                Some(job) => ledger
+                    .queue
+                    .prepare_inheriting(job, own.job.delay, &self.tags),
+                None => Ok(own),
+            }
+        };
         ledger.add(head, keys, jobs, prepare).await
     }
 }

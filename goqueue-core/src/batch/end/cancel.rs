@@ -38,6 +38,9 @@ const SEARCHED: usize = 100;
 /// How long before that, in milliseconds.
 const BUILDING: u64 = 3_600_000;
 
+/// The longest time for which `cancel` removes jobs that have keys. Until they are gone, new jobs with those keys are dropped.
+const FREEING_KEYS: Duration = Duration::from_secs(60);
+
 /// The record of a cancellation that came before the batch.
 #[derive(Serialize, Deserialize)]
 struct Early {
@@ -48,6 +51,8 @@ struct Early {
 enum Cause {
     Request,
     FailedCreation,
+    /// The workflow of this fan-out is cancelled. Timers do this too, and must not take long.
+    Workflow,
 }
 
 impl Ledger {
@@ -67,7 +72,7 @@ impl Ledger {
             return Ok(false);
         };
         self.cancel_fans(&head).await?;
-        self.end_first_jobs(&head).await;
+        self.end_first_jobs(&head, cause).await;
         Ok(head.cancelled_at.is_some())
     }
 
@@ -77,7 +82,7 @@ impl Ledger {
         self.check_at(now + CANCEL_WAIT).await?;
         let cancel = |head: &mut Head| {
             match cause {
-                Cause::Request => head.spared.clear(),
+                Cause::Request | Cause::Workflow => head.spared.clear(),
                 Cause::FailedCreation if head.is_relied_on() => return,
                 Cause::FailedCreation => {}
             }
@@ -94,8 +99,8 @@ impl Ledger {
             for at in 0..head.dependents.0.len() {
                 if head.dependents.get(at).has_fanned_out() {
                     let fan = self.fan(at);
-                    if let Some(head) = fan.cancel_only(Cause::Request).await? {
-                        fan.end_first_jobs(&head).await;
+                    if let Some(head) = fan.cancel_only(Cause::Workflow).await? {
+                        fan.end_first_jobs(&head, Cause::Workflow).await;
                     }
                 }
             }
@@ -105,13 +110,14 @@ impl Ledger {
 
     /// Ends the first jobs of a cancelled batch, and more if they may hold keys. A timer ends the others. Boxed, since their ends may
     /// cancel further batches.
-    fn end_first_jobs<'a>(&'a self, head: &'a Head) -> BoxFuture<'a, ()> {
+    fn end_first_jobs<'a>(&'a self, head: &'a Head, cause: Cause) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let most = if head.has_keys { usize::MAX } else { STEP };
-            if let Err(error) = self
-                .end_jobs(head, &mut Search::from(0, SHORT_SEARCH), most)
-                .await
-            {
+            let (most, limit) = match (head.has_keys, cause) {
+                (true, Cause::Request) => (usize::MAX, FREEING_KEYS),
+                (true, _) => (usize::MAX, SHORT_SEARCH),
+                (false, _) => (STEP, SHORT_SEARCH),
+            };
+            if let Err(error) = self.end_jobs(head, &mut Search::from(0, limit), most).await {
                 tracing::debug!(%error, batch = %self.id, "failed to remove cancelled jobs; a worker does it");
             }
         })

@@ -1,0 +1,103 @@
+//! What a caller sees just after an end: keys, the last status, and data with a tag.
+
+use goqueue_core::{Config, finished::FinishedJob, mover::Mover};
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn the_keys_of_a_cancelled_batch_are_free_when_the_call_returns() {
+    let rig = Rig::slow(100);
+    let job = |number: u32| rig.queue.enqueue(task("member")).unique_by(number);
+    let batch = rig
+        .queue
+        .batch("b")
+        .enqueue_all((0..1_500).map(job))
+        .await
+        .unwrap();
+    assert!(batch.cancel().await.unwrap());
+    assert_eq!(waiting(&rig.queue).await, 0);
+    assert!(!job(1_499).await.unwrap().is_duplicate());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watcher_waits_for_the_outcome_of_a_tracked_job_that_is_removed() {
+    let rig = Rig::new();
+    let id = rig
+        .queue
+        .enqueue(task("watched"))
+        .tracked(HOUR)
+        .await
+        .unwrap()
+        .id();
+    let mut updates = rig.queue.job("default", id).watch();
+    assert_eq!(updates.next().await.unwrap().unwrap(), JobStatus::Waiting);
+    rig.faults.slow(Op::StateWrite, Duration::from_secs(1));
+    let job = rig.queue.job("default", id);
+    let (cancelled, last) = tokio::join!(job.cancel(), updates.next());
+    assert_eq!(
+        (cancelled.unwrap(), last.unwrap().unwrap()),
+        (Cancelled::Cancelled, JobStatus::Cancelled)
+    );
+}
+
+#[derive(Serialize, Deserialize)]
+struct Adding(String);
+
+impl Job for Adding {
+    const NAME: &'static str = "adding";
+}
+
+#[tokio::test(start_paused = true)]
+async fn erase_reaches_a_packed_member_and_what_it_adds() {
+    let mut rig = Rig::new();
+    rig.queue = rig
+        .queue
+        .with_config(Config::from_toml("finished.keep = '1d'").unwrap());
+    let queue = &rig.queue;
+    let member = queue.enqueue(Adding("marker".into())).tag("customer:7");
+    let packed = queue.batch("b").into_job([member]).unwrap();
+    let id = queue.enqueue(packed).await.unwrap().id();
+    let erased = queue.erase("customer:7").await.unwrap();
+    assert_eq!(
+        Vec::from_iter(erased.live_jobs.iter().map(|(_, id)| *id)),
+        [id]
+    );
+
+    let add = async |Adding(text), cx: JobContext| {
+        cx.batch()?.enqueue(Task(text, 0)).await?;
+        JobResult::Ok(())
+    };
+    rig.start(|worker| worker.handle(add));
+    pass(5).await;
+    let with_marker = async || {
+        let has = |job: &&FinishedJob| {
+            job.payload
+                .as_ref()
+                .is_some_and(|text| text.contains("marker"))
+        };
+        queue
+            .finished()
+            .await
+            .unwrap()
+            .items
+            .iter()
+            .filter(has)
+            .count()
+    };
+    assert_eq!(with_marker().await, 2);
+    assert!(!queue.erase("customer:7").await.unwrap().has_live());
+    assert_eq!(with_marker().await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_job_that_a_mover_drops_is_listed_as_finished() {
+    let config = Config::from_toml("finished.keep = '1d'").unwrap();
+    let (source, target) = (Rig::new().queue.with_config(config), Rig::new().queue);
+    let id = source.enqueue(task("a")).delay(HOUR).await.unwrap().id();
+    pass(1).await;
+    source.cancel_named("default", Task::NAME).await.unwrap();
+    let report = Mover::new(&source, &target).run().await.unwrap();
+    assert_eq!((report.cancelled, report.jobs), (1, 0));
+    let finished = source.finished().await.unwrap().items;
+    assert_eq!(Vec::from_iter(finished.iter().map(|job| job.id)), [id]);
+}
