@@ -13,6 +13,7 @@ pub enum Feature {
     OrderingKeys,
     UniqueKeys,
     Replace,
+    UntilStarted,
     Groups,
     GroupRates,
     HoldGroups,

@@ -114,6 +114,7 @@ spec! {
         unique: Option<u8>,
         unique_for: Option<Span>,
         replace: bool,
+        until_started: bool,
         group: Option<u8>,
         priority: i8,
         tracked: Option<Span>,

@@ -1,5 +1,7 @@
 //! A fixed set of seeds, and faulty drivers that the checker must detect.
 
+use std::collections::BTreeSet;
+
 use clap::ValueEnum;
 use goqueue_sim::{Feature, Options, Pairs, Planted, Program, Target, generate, shrink, simulate};
 
@@ -12,7 +14,8 @@ fn fixed_set() -> Vec<Program> {
         .map(|seed| generate(seed, Target::Virtual, &[]))
         .collect();
     // Large programs take too long without optimisation.
-    left.retain(|program| program.workers() <= 8 && program.jobs() <= 60);
+    let is_small = |program: &Program| program.workers() <= 8 && program.jobs() <= 60;
+    left.retain(is_small);
     let (mut chosen, mut pairs) = (Vec::new(), Pairs::default());
     while let Some(best) = left
         .iter()
@@ -21,6 +24,14 @@ fn fixed_set() -> Vec<Program> {
     {
         pairs.add(&best.features);
         chosen.push(best.clone());
+    }
+    for (one, other) in pairs.missing() {
+        let mut programs = (1..=3_000).map(|seed| generate(seed, Target::Virtual, &[one, other]));
+        let has_both = |used: &BTreeSet<Feature>| used.contains(&one) && used.contains(&other);
+        if let Some(found) = programs.find(|one| is_small(one) && has_both(&one.features)) {
+            pairs.add(&found.features);
+            chosen.push(found);
+        }
     }
     println!("{} programs; {pairs}", chosen.len());
     assert_eq!(pairs.missing(), []);
@@ -33,7 +44,7 @@ fn part_keeps_all_promises(part: usize) {
         assert_eq!(
             violations,
             [],
-            "run `cargo xtask simulate --seed {}`",
+            "run `cargo xtask simulate --seed {}`:\n{program}",
             program.seed()
         );
     }

@@ -76,6 +76,8 @@ impl Model<'_> {
                     || job.unique_for.is_some()
                     || job.group.is_some()
                     || !is_alone))
+            || (job.until_started
+                && (job.unique.is_none() || job.group.is_some() || is_in_batch || !is_full))
             || (job.order.is_some() && !can.ordering)
             || (job.unique.is_some() && can.unique == UniqueCapability::None)
             || (!is_full

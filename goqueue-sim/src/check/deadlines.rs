@@ -30,8 +30,9 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
         };
         let expired = model.expiry(&format!("name=\"{key:?}\""));
         if let Some(time) = expired {
-            if !model.is_idle(key, time, Duration::ZERO)
-                && !model.excuses(ShortWaitUnnoted, model.may_be_idle(key, time))
+            if model.waits_in_paused_queue(key, time)
+                || (!model.is_idle(key, time, Duration::ZERO)
+                    && !model.excuses(ShortWaitUnnoted, model.may_be_idle(key, time)))
             {
                 let why = "although its jobs had ended or waited as planned";
                 found.add(
@@ -84,6 +85,18 @@ impl Model<'_> {
         has_state(BatchState::Expired)
             || (has_state(BatchState::Failed) && has_fan_expired())
             || self.may_be_idle(batch, time)
+    }
+
+    /// Returns whether a member has been in a paused queue for a while.
+    fn waits_in_paused_queue(&self, batch: Key, time: Time) -> bool {
+        let since = time.saturating_sub(LATE);
+        let waits = |life: &Life<'_>| {
+            life.stored_by().is_some_and(|at| at < since)
+                && !life.is_requeued
+                && life.passes.first().is_some_and(|pass| pass.start > time)
+                && self.is_paused(life.spec.queue, (since, time))
+        };
+        self.is_calm((since, time)) && self.members(batch).any(waits)
     }
 
     /// Returns whether a batch has a deadline of its own, and may have gone as long without an end or a planned wait.

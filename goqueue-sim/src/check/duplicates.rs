@@ -4,9 +4,9 @@ use super::{
     at,
     exceptions::Exception::*,
     fates::BATCH_NOTICE,
-    model::{Life, Model, Place},
+    model::{Life, Model, Op, Pass, Place},
 };
-use crate::history::{Key, Pid, Time, Told};
+use crate::history::{Call, Key, Pid, Time, Told};
 
 impl Model<'_> {
     /// Returns why it is wrong that a job was dropped as a duplicate.
@@ -66,8 +66,22 @@ impl Model<'_> {
                 .any(|label| life.key.with(*label) == holder.key),
             _ => false,
         };
+        let is_done = |op: &Op| {
+            matches!(op.call, Call::CancelBatch(_)) && op.has_succeeded() && op.to < life.offered.0
+        };
+        let is_cancelled = matches!(life.place, Place::Member | Place::Node)
+            && matches!(holder.place, Place::Member | Place::Node)
+            && !holder.is_requeued
+            && holder.batch != life.batch
+            && (holder.batch).is_some_and(|batch| self.batch_removals(batch).any(is_done))
+            && !holder.runs().any(Pass::has_succeeded)
+            && self.is_calm((life.offered.0, time))
+            && self.can_remove(time);
         let gone = self.first_copy_gone(holder).filter(|gone| *gone < asked);
-        let why = if gone.is_some_and(|gone| {
+        let has_started = |run: &Pass| run.start < asked && !self.excuses_copy(holder);
+        let why = if holder.spec.until_started && holder.runs().any(has_started) {
+            "which had started"
+        } else if gone.is_some_and(|gone| {
             !self.excuses_copy(holder) && !self.excuses(RemovalDelayed, !self.is_calm((gone, time)))
         }) {
             "which was gone"
@@ -79,6 +93,8 @@ impl Model<'_> {
             && !self.excuses(WorkersAway, self.workers.keys().any(is_delayed))
         {
             "which never ran, since the creation of its batch had failed"
+        } else if is_cancelled && !self.excuses_copy(holder) {
+            "whose batch was cancelled"
         } else if waits_for_it
             && self.removals(holder).next().is_none()
             && holder.until == Time::MAX

@@ -128,7 +128,7 @@ impl Model<'_> {
         let own = spec.order.map(|key| OrderKey::Own(spec.queue, key));
         let of_replace = spec
             .unique
-            .filter(|_| spec.replace)
+            .filter(|_| spec.replace || spec.until_started)
             .map(|key| OrderKey::OfReplace(spec.queue, key));
         of_schedule
             .then_some(OrderKey::OfSchedule)
@@ -193,7 +193,8 @@ impl Model<'_> {
         let own = self.ops.iter().filter(|op| match op.call {
             Call::Cancel(key) => key == life.key && op.may_have_effect(),
             Call::CancelNamed(queue, kind) => (queue, kind) == (life.spec.queue, life.spec.kind),
-            Call::Purge(queue) => queue == life.spec.queue,
+            // A purge leaves the jobs that it has released.
+            Call::Purge(queue) => queue == life.spec.queue && !self.is_sent_by(life, op.pid),
             _ => false,
         });
         let of_batch = life

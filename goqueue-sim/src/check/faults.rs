@@ -2,15 +2,16 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use goqueue::JobId;
+use goqueue::{JobErrorKind, JobId};
 
 use super::{
     exceptions::Exception::{self, *},
-    model::{Life, Model, Place},
+    fates::{KEPT, TICK},
+    model::{Life, Model, Pass, Place},
     spans::{Period, gap},
 };
 use crate::{
-    history::{Call, Event, Key, Pid, Time},
+    history::{Call, Ending, Event, Key, Pid, Time},
     world::{LEASE, OBSERVER, RECOVERY, traffic::Handling},
 };
 
@@ -120,6 +121,53 @@ impl Model<'_> {
             })
     }
 
+    /// Returns whether the success of a run was certainly stored before another delivery, which then has to find it.
+    pub(super) fn has_stored_success(&self, life: &Life<'_>, run: &Pass, next: &Pass) -> bool {
+        let reserved = self.contacts(life.key).filter(|(pid, (at, _), how)| {
+            (*pid, *how) == (next.pid, Handling::Reserves) && *at <= next.start
+        });
+        let reserved = reserved
+            .map(|(_, (at, _), _)| *at)
+            .max()
+            .unwrap_or_default();
+        let mut contacts = self.contacts(life.key);
+        let is_stored = contacts.any(|(pid, (at, _), how)| {
+            (*pid, *how) == (run.pid, Handling::Acknowledges)
+                && (run.end.saturating_sub(TICK)..reserved).contains(at)
+        });
+        // The end of a child is deleted with the steps of its parent.
+        let goes_on = |parent: &Life<'_>| {
+            let is_over = |run: &Pass| {
+                let goes_on = matches!(
+                    run.ending,
+                    None | Some(Ending::Failed(JobErrorKind::Snooze(_), _))
+                );
+                run.end <= next.start && !goes_on
+            };
+            !self.may_be_removed(parent) && !parent.runs().any(is_over)
+        };
+        let is_in_batch = life.batch.is_some_and(|batch| {
+            self.batches[&batch].spec.keep.is_none() && next.start < run.end + KEPT
+        });
+        is_stored
+            && run.has_succeeded()
+            && !life.is_requeued
+            && (is_in_batch || self.parent_of(life).is_some_and(goes_on))
+    }
+
+    /// Returns whether a process has tried to store a job.
+    pub(super) fn is_sent_by(&self, life: &Life<'_>, pid: Pid) -> bool {
+        let mut contacts = self.contacts(life.key);
+        contacts.any(|(sender, _, how)| *sender == pid && matches!(how, Handling::Sends(_)))
+    }
+
+    /// Returns whether a worker has reserved a job by a time, or a mover has sent it on.
+    pub(super) fn was_reserved(&self, life: &Life<'_>, by: Time) -> bool {
+        let mut contacts = self.contacts(life.key);
+        contacts.any(|(_, (at, _), how)| *how == Handling::Reserves && *at <= by)
+            || self.has_moved((life.offered.0, by))
+    }
+
     /// Returns the time from the first attempt to store a job to the last, as far as it is known.
     pub(super) fn sending(&self, life: &Life<'_>) -> Period {
         let sends = self
@@ -158,7 +206,7 @@ impl Model<'_> {
                 .keep
                 .is_some_and(|keep| self.history.is_real || is_later(keep.0))
         };
-        if self.may_be_called_again(life) {
+        if self.may_be_called_again(life) && self.may_be_sent_twice(life) {
             Some(ChildCalledAgain)
         } else if (first.outbox || self.has_moved((life.offered.0, whole.1))) && is_repeated() {
             Some(MovedTwice)

@@ -68,6 +68,14 @@ impl Model<'_> {
         })
     }
 
+    /// Returns whether a queue was certainly paused during a whole period.
+    pub(super) fn is_paused(&self, queue: usize, period: Period) -> bool {
+        let covers = |(stop, (from, to)): (Stop, Period)| {
+            stop == Stop(queue, None) && from < period.0 && period.1 < to
+        };
+        !self.has_moved((Time::ZERO, period.1)) && self.certain_stops().any(covers)
+    }
+
     /// Returns the periods in which the holds of some groups may keep their jobs waiting.
     pub(super) fn held_back(&self, applies: impl Fn(usize, u8) -> bool) -> Vec<Period> {
         let holds = self.possible_stops();
@@ -94,7 +102,7 @@ impl Model<'_> {
     }
 
     /// Returns whether a job was in its handler during a whole call.
-    fn runs_during(&self, life: &Life<'_>, op: &Op) -> bool {
+    pub(super) fn runs_during(&self, life: &Life<'_>, op: &Op) -> bool {
         life.runs()
             .any(|run| run.start < op.from && op.to < run.end)
             && !self.is_touched(life, (Time::ZERO, op.to))

@@ -97,7 +97,11 @@ fn check_unique(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
             run.start > *stored
                 && !model.excuses(RunsWithoutLease, model.is_disturbed(run.pid, run.period()))
         };
+        // Such a job frees its key when a worker is about to start it.
+        let may_have_started = other.spec.until_started
+            && (model.history.is_real || model.was_reserved(other, *stored));
         if other.offered.0 < life.offered.0
+            && !may_have_started
             && other.runs().any(|run| is_later(&run))
             && !model.excuses_copy(other)
         {

@@ -45,8 +45,9 @@ fn check_repeats(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
         let is_settled = first.outcome().is_some_and(|outcome| outcome.is_final());
         let (between, is_same) = ((first.start, next.start), first.id == next.id);
         let is_lost = || {
-            (!is_settled && model.is_disturbed(first.pid, between))
-                || model.is_disturbed(next.pid, between)
+            let is_hit = (!is_settled && model.is_disturbed(first.pid, between))
+                || model.is_disturbed(next.pid, between);
+            is_hit && !model.has_stored_success(life, first, next)
         };
         // A worker that was late may have lost its lease before it started.
         let was_late =

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     history::{Call, Event, Key, Line, Progress, Reply, Time},
     program::SCHEDULED,
+    world::RECOVERY,
 };
 
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {
@@ -164,6 +165,28 @@ fn wrong_status(model: &Model<'_>, key: Key, op: &Op, status: &JobStatus) -> Opt
         {
             Some("it is tracked, and was removed")
         }
+        JobStatus::Cancelled
+            if model.runs_during(life, op)
+                && (life.batch, life.spec.unique) == (None, None)
+                && model.parent_of(life).is_none()
+                && (model.removals(life)).all(|one| matches!(one.call, Call::Purge(_))) =>
+        {
+            Some("it was running, and a purge leaves such jobs")
+        }
+        // Whoever has removed it, a worker has stored its outcome by now.
+        JobStatus::Gone
+            if model.has_outcome(life, op)
+                && life.stored_by().is_some_and(|at| at < op.from)
+                && (life.batch, life.spec.unique, life.outbox) == (None, None, false)
+                && life.passes.is_empty()
+                && model.can_remove(life.offered.0)
+                && !model.history.is_real
+                && !model.has_moved((life.offered.0, op.to))
+                && model.is_calm((op.from, op.to))
+                && (model.removals(life)).all(|one| one.to + RECOVERY < op.from) =>
+        {
+            Some("it is tracked")
+        }
         status if status.has_ended() && starts_later() => {
             let is_gone = *status == JobStatus::Gone;
             // A job that was skipped runs after all if a dead letter of its workflow is retried.
@@ -215,6 +238,36 @@ fn wrong_output(
         .map(|_| "that run has not counted, since the job ran again")
 }
 
+impl Model<'_> {
+    /// Returns which call a worker should have finished by now for a batch that is still running.
+    fn left_unfinished(&self, key: Key, time: Time, seen: &Progress) -> Option<&'static str> {
+        let (batch, since) = (&self.batches[&key], time.checked_sub(RECOVERY)?);
+        if !self.is_direct(key) || !self.is_calm((since, time)) {
+            return None;
+        }
+        if seen.is_incomplete && batch.offered + RECOVERY < since {
+            return Some("its creator had given up long before");
+        }
+        let is_cancelled = |(_, seen): &(Time, Option<&Progress>)| {
+            seen.is_some_and(|seen| seen.state == BatchState::Cancelled)
+        };
+        (self.accepted(key).is_some()
+            && batch.seen.iter().any(is_cancelled)
+            && self.batch_removals(key).all(|op| op.to < since))
+        .then_some("it had been cancelled long before")
+    }
+
+    /// Returns whether a batch was created by one call, which was not to be repeated, and has stayed where it is.
+    fn is_direct(&self, key: Key) -> bool {
+        let batch = &self.batches[&key];
+        let is_repeatable = batch.spec.into_job || batch.spec.has_key || key.label == SCHEDULED;
+        !is_repeatable
+            && !self.history.is_real
+            && batch.creators.len() == 1
+            && !self.has_moved((batch.offered, self.end))
+    }
+}
+
 fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found) {
     let is_untouched = model.is_left_alone(key);
     // After a fault, the job that finishes the unpacking may be held back like any other.
@@ -226,6 +279,15 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
                 .map_or(model.end, |at| at + model.notice()),
         ));
     let is_packed = batch.spec.into_job && model.batch_removals(key).next().is_some();
+    let nodes = model.members(key).filter(|one| one.place == Place::Node);
+    if let Some(first) = nodes.filter_map(|one| Some(one.pushes.first()?.0)).min()
+        && model.is_direct(key)
+        && model.accepted(key).is_none()
+        && first > batch.offered + RECOVERY * 4
+    {
+        let text = format!("{key:?} began at {}, long after its call", at(first));
+        found.add("workflow starts late", text);
+    }
     for (time, progress) in batch
         .seen
         .iter()
@@ -278,6 +340,10 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
             && !model.excuses(CreatorLost, model.has_just_lost_creator(key, time))
         {
             ("batch hangs", "nothing is pending")
+        } else if state == BatchState::Running
+            && let Some(why) = model.left_unfinished(key, time, progress)
+        {
+            ("batch hangs", why)
         } else {
             continue;
         };

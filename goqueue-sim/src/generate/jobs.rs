@@ -81,13 +81,15 @@ impl Generator {
         }
         if allows(self, can.all && place == Place::Alone) && self.uses(Replace, 55) {
             (job.unique, job.replace) = (Some(100 + self.rng.u8(..self.keys)), true);
+        } else if allows(self, can.all && !is_in_batch) && self.uses(UntilStarted, 55) {
+            (job.unique, job.until_started) = (Some(80 + self.rng.u8(..self.keys)), true);
         } else if allows(self, can.all || (can.unique && !is_in_batch)) && self.uses(UniqueKeys, 50)
         {
             job.unique = Some(self.rng.u8(..self.keys * 2));
             job.unique_for = (can.all && self.chance(20)).then(|| self.wait());
         }
         let has_limits = self.setup.group_concurrency.is_some() || self.setup.group_rate.is_some();
-        let is_free = job.order.is_none() && !job.replace;
+        let is_free = job.order.is_none() && !job.replace && !job.until_started;
         if allows(self, is_free && (can.all || !(can.ordering || has_limits)))
             && (self.uses(Groups, 60) | self.uses(GroupRates, 60) | self.uses(HoldGroups, 60))
         {
@@ -224,7 +226,7 @@ impl Generator {
             if !self.chance(percent) {
                 spec.script.clear();
             }
-            if has_own_key && !spec.replace {
+            if has_own_key && !spec.replace && !spec.until_started {
                 spec.unique = spec.unique.map(|_| 120 + number);
             }
             let label = self.label();

@@ -1,6 +1,7 @@
 //! Makes a program from a seed. A new feature adds itself here and to [`Feature`].
 
 mod jobs;
+mod scenes;
 mod schedules;
 mod steps;
 mod traps;
@@ -94,11 +95,15 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
     };
     let all = Feature::all();
     let mut on: BTreeSet<_> = (0..count).map(|_| all[rng.usize(..all.len())]).collect();
+    let is_focused = !is_real && traps::focus(&mut rng, &mut on);
+    let is_scene = !is_real && with.is_empty() && seed.is_multiple_of(3);
+    if is_scene {
+        on.retain(|one| rng.u8(..5) == 0 && !scenes::UNFIT.contains(one) && *one != Traps);
+    }
     on.extend(with);
     let mut imitates = None;
     let can = match target {
         Target::Virtual => {
-            traps::focus(&mut rng, &mut on);
             imitates = on
                 .contains(&Sqs)
                 .then(|| [Imitation::Sqs, Imitation::SqsFifo][rng.usize(..2)]);
@@ -141,7 +146,7 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
         }
     };
     let mut generator = Generator {
-        keys: rng.u8(1..4) * if is_real { 3 } else { 1 },
+        keys: rng.u8(1..if is_focused { 3 } else { 4 }) * if is_real { 3 } else { 1 },
         queues: rng.usize(1..3),
         rng,
         is_real,
@@ -171,7 +176,10 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
         ];
         generator.setup.limit = None;
     }
-    let mut steps = generator.steps();
+    let mut steps = match is_scene {
+        true => generator.scene(),
+        false => generator.steps(),
+    };
     if let Target::Real(_, scenario) = target {
         generator.add_server_faults(&mut steps, scenario);
     }

@@ -1,4 +1,4 @@
-//! Aims half of the programs at one feature, one way to interfere with it, and the calls that both make.
+//! Aims two thirds of the programs at one feature, one way to interfere with it, and the calls that both make.
 
 use std::collections::BTreeSet;
 
@@ -20,17 +20,20 @@ const SUBJECTS: &[&[Feature]] = &[
     &[Workflows, Adding],
     &[Workflows, Waits],
     &[Waits],
-    &[Waits],
-    &[Waits, Steps],
-    &[Tracking, Replace, Failures],
+    &[Waits, LongJobs],
+    &[Waits, Steps, Snoozes],
+    &[Replace, Failures, LongJobs],
+    &[Replace, Delays, Tracking],
 ];
 const INTERFERENCES: &[&[Feature]] = &[
     &[Cancel],
     &[Cancel, Delays],
-    &[Cancel, Delays, Tracking],
+    &[Cancel, Delays, Tracking, Finished],
+    &[Cancel, Sqs],
     &[Purge, Delays],
     &[Pause, Deadlines],
     &[RetryDead],
+    &[Months],
     &[],
     &[],
 ];
@@ -48,7 +51,7 @@ const BATCHES: &[&str] = &[
 ];
 const OTHERS: &[(&[Feature], &[&str])] = &[
     (&[Cancel, Purge, Replace], &["ending", "remove", "remove"]),
-    (&[Replace], &["free_key"]),
+    (&[Replace, UntilStarted], &["free_key"]),
     (&[Tracking], &["job"]),
     (&[Steps, Waits], &["step", "step", "steps"]),
     (
@@ -64,13 +67,16 @@ const OTHERS: &[(&[Feature], &[&str])] = &[
     ),
 ];
 
-/// Adds features that meet too rarely by chance.
-pub(super) fn focus(rng: &mut Rng, on: &mut BTreeSet<Feature>) {
-    if rng.bool() {
+/// Replaces most features with some that meet too rarely by chance. Returns whether it has.
+pub(super) fn focus(rng: &mut Rng, on: &mut BTreeSet<Feature>) -> bool {
+    let is_focused = rng.u8(..3) > 0;
+    if is_focused {
+        on.retain(|_| rng.u8(..5) == 0);
         on.extend(SUBJECTS[rng.usize(..SUBJECTS.len())]);
         on.extend(INTERFERENCES[rng.usize(..INTERFERENCES.len())]);
         on.extend((rng.u8(..4) > 0).then_some(Traps));
     }
+    is_focused
 }
 
 impl Generator {
@@ -84,17 +90,21 @@ impl Generator {
             let is_on = features.iter().any(|one| self.on.contains(one));
             calls.extend(names.iter().filter(|_| is_on));
         }
-        let count = self.one_of(&[2, 4, 8]);
-        (0..count).map(|_| self.trap(&calls)).collect()
+        let count = self.one_of(&[2, 4, 8, 12]);
+        let trap = |_| {
+            let (call, first) = (self.one_of(&calls), self.one_of(&[2, 6, 20]));
+            self.trap(call, first)
+        };
+        (0..count).map(trap).collect()
     }
 
-    fn trap(&mut self, calls: &[&str]) -> Trap {
+    /// Returns a trap for one of the `first` calls with this name.
+    pub(super) fn trap(&mut self, call: &str, first: u32) -> Trap {
         // The longest outlasts a lease, and the time after which a worker takes over from a caller.
         let stall = Blow::Stall(self.span(&[200, 2 * SECOND, 25 * SECOND]));
-        let most = self.one_of(&[2, 6, 20]);
         Trap {
-            call: self.one_of(calls).into(),
-            skips: self.rng.u32(..most),
+            call: call.into(),
+            skips: self.rng.u32(..first),
             is_after: self.chance(50),
             blow: self.one_of(&[Blow::Kill, Blow::Kill, Blow::Fail, Blow::Fail, stall]),
         }

@@ -41,8 +41,9 @@ impl Generator {
             job.unique,
             job.unique_for,
             job.replace,
+            job.until_started,
             job.expires,
-        ) = (None, None, None, false, None);
+        ) = (None, None, None, false, false, None);
         (job.priority, job.group) = if self.can.all {
             (job.priority, job.group)
         } else {

@@ -61,6 +61,7 @@ impl World {
         options.ordering_key = spec.order.map(|key| format!("order-{key}"));
         options.unique_key = spec.unique.map(|key| format!("unique-{key}"));
         options.unique_for = spec.unique.and(spec.unique_for).map(|span| span.0);
+        options.unique_until_started = spec.until_started;
         options.tracked_for = spec.tracked.map(|span| span.0);
         options.tags.extend(self.tag(job).map(Into::into));
         options.priority = match spec.priority {

@@ -37,13 +37,43 @@ impl Process {
         self.note(Event::Answered(reply));
     }
 
-    pub(super) async fn hold(&self, asked: Call, call: impl Future<Output = Result<()>>) {
-        // A process of its own in the history, since several handlers of a worker may ask at once.
-        let asker = Self {
+    /// Returns a process of its own in the history, since several handlers of a worker may ask at once.
+    fn asker(&self) -> Self {
+        Self {
             pid: self.world.process(Client::Producers, None).pid,
             ..self.clone()
+        }
+    }
+
+    pub(super) async fn hold(&self, asked: Call, call: impl Future<Output = Result<()>>) {
+        self.asker()
+            .ask(asked, async { call.await.map(done) })
+            .await;
+    }
+
+    /// Records that a worker requeues a dead child, whose parent was retried.
+    pub(super) async fn note_requeued_child(
+        &self,
+        which: &Selection,
+        requeue: impl Future<Output = Result<u64>>,
+    ) -> Result<u64> {
+        let child = match (self.client, which) {
+            (Client::Worker(_), Selection::Ids(ids)) => ids
+                .first()
+                .and_then(|id| self.world.known.lock().keys.get(id).copied()),
+            _ => None,
         };
-        asker.ask(asked, async { call.await.map(done) }).await;
+        let Some(child) = child else {
+            return requeue.await;
+        };
+        let asker = self.asker();
+        asker.note(Event::Asked(Call::RetryDead(child)));
+        let requeued = requeue.await;
+        asker.note(Event::Answered(match &requeued {
+            Ok(count) => done_if(*count > 0),
+            Err(error) => Reply::Failed(error.to_string()),
+        }));
+        requeued
     }
 
     /// Returns the latest job with this label whose id is known.

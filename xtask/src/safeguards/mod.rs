@@ -113,7 +113,12 @@ fn copy_with_switches(root: &Path, copy: &Path) -> Result<()> {
     let mut list = Command::new("git");
     list.args(["ls-files", "--cached", "--others", "--exclude-standard"]);
     let listed = String::from_utf8(list.current_dir(root).output()?.stdout)?;
-    for file in listed.lines().filter(|file| root.join(file).is_file()) {
+    let (exists, last_list) = (|file: &&str| root.join(file).is_file(), copy.join("copied"));
+    let copied = fs::read_to_string(&last_list).unwrap_or_default();
+    for file in copied.lines().filter(|file| !exists(file)) {
+        let _ = fs::remove_file(copy.join(file));
+    }
+    for file in listed.lines().filter(exists) {
         let (mut content, to) = (fs::read(root.join(file))?, copy.join(file));
         if let Some(file) = file
             .strip_prefix(CORE)
@@ -126,7 +131,7 @@ fn copy_with_switches(root: &Path, copy: &Path) -> Result<()> {
             fs::write(to, content)?;
         }
     }
-    Ok(())
+    Ok(fs::write(last_list, listed)?)
 }
 
 fn with_switches(file: &str, mut text: String) -> Result<String> {

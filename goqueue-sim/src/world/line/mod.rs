@@ -14,11 +14,11 @@ use goqueue::{
     Envelope, Error, JobId, QueueName, Result,
     driver::{
         Announcements, Blocking, Capabilities, Claim, ClaimRequest, DeadLetterInfo, Dispatcher,
-        Driver, DueRecords, Feature, FinishedStore, GroupCounts, Inspect, JobInfo, JobState, Lease,
-        LeaseOutcome, LongPoll, Maintenance, NewJob, Page, PageRequest, Polling, PushOutcome,
-        QueueStats, ReadyCounts, ReadyPriorities, Record, RecordKey, RecordPatch, RecordWrite,
-        Removal, Reserved, Routing, RunField, RunHead, RunPosition, Selection, Settlement,
-        Standing, StateStore, StoredRun, Transfer, WriteOutcome,
+        Driver, DueRecords, Feature, FinishedStore, GroupCounts, Inspect, JobInfo, JobState,
+        KeyHolder, Lease, LeaseOutcome, LongPoll, Maintenance, NewJob, Page, PageRequest, Polling,
+        PushOutcome, QueueStats, ReadyCounts, ReadyPriorities, Record, RecordKey, RecordPatch,
+        RecordWrite, Removal, Reserved, Routing, RunField, RunHead, RunPosition, Selection,
+        Settlement, Standing, StateStore, StoredRun, Transfer, Verdict, WriteOutcome,
     },
     job::GroupId,
     transaction::Connection,
@@ -164,10 +164,10 @@ impl Driver for Line {
     }
 
     async fn push_leased(&self, job: NewJob, lease: Duration) -> Result<Option<Reserved>> {
+        self.process.sends(self.site, [job.id]);
         self.process.handles(Handling::Reserves, [job.id]);
-        self.process
-            .call(false, self.inner.push_leased(job, lease))
-            .await
+        let push = self.inner.push_leased(job, lease);
+        self.process.change(false, &["push"], push).await
     }
 
     async fn push_in(
@@ -213,6 +213,8 @@ impl Driver for Line {
     async fn settle(&self, mut settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
         let world = &self.process.world;
         for Settlement { lease, verdict } in &mut settlements {
+            let acknowledged = (*verdict == Verdict::Ack).then_some(lease.id);
+            self.process.handles(Handling::Acknowledges, acknowledged);
             self.imitates.inspect(|one| one.change_verdict(verdict));
             if let Some(fault) = world.planted {
                 let is_first = world.known.lock().settled.insert(lease.id);
@@ -312,7 +314,6 @@ forward! {
         looks_up.run_now(queue: &QueueName, ids: &[JobId]) -> u64;
         inspects.dead_letters(queue: &QueueName, page: PageRequest) -> Page<DeadLetterInfo>;
         inspects.dead_letter(queue: &QueueName, id: JobId) -> Option<DeadLetterInfo>;
-        inspects.requeue_dead(queue: &QueueName, which: Selection) -> u64;
         inspects.delete_dead(queue: &QueueName, which: Selection) -> u64;
         inspects.purge(queue: &QueueName) -> u64;
     }
@@ -325,6 +326,11 @@ forward! {
     async fn quick_peek(&self, queue: &QueueName, state: JobState, page: PageRequest) -> Result<Page<JobInfo>> {
         let peek = self.looks_up()?.peek(queue, state, page);
         self.process.list_jobs(Listed::JobsQuickly, peek).await
+    }
+
+    async fn requeue_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
+        let requeue = self.process.call(false, self.inspects()?.requeue_dead(queue, which.clone()));
+        self.process.note_requeued_child(&which, requeue).await
     }
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
@@ -377,6 +383,11 @@ impl Routing for Line {
         self.process
             .call(false, self.routes()?.key_holder(queue, key))
             .await
+    }
+
+    async fn start_holders(&self, jobs: &[KeyHolder], waits: bool) -> Result<Vec<bool>> {
+        let start = self.routes()?.start_holders(jobs, waits);
+        self.process.change(false, &["free_key"], start).await
     }
 
     async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {
