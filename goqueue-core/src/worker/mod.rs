@@ -131,6 +131,8 @@ impl Worker {
     /// released unfinished, without counting an attempt if the backend supports it. With
     /// [`shutdown_signal`], a second signal aborts the worker like [`WorkerHandle::abort`].
     ///
+    /// The worker also waits for the threads of [`blocking`](crate::JobContext::blocking), unless it is aborted.
+    ///
     /// Dropping the returned future (a timeout, another `select!` branch, an aborted task) aborts
     /// the worker too: it reserves no more jobs, running handlers are dropped, and their jobs are
     /// released in the background within seconds. [`WorkerHandle::ended`] waits for that.
@@ -292,9 +294,9 @@ fn part<T: Send + 'static>(
 }
 
 /// Waits for running jobs, cancels those that do not end in time, and settles all of them. The
-/// grace periods limit the duration, whatever handlers and backend do. Returns when the last one ends.
+/// grace periods limit the duration, except for the threads of `cx.blocking`. Returns when the last one ends.
 async fn wind_down(shared: &Shared, callers: &TaskTracker, settling: &TaskTracker) -> Instant {
-    for tracker in [callers, settling, &shared.tasks] {
+    for tracker in [callers, settling, &shared.tasks, &shared.threads] {
         tracker.close();
     }
     let grace_ends = from_now(shared.settings.shutdown_grace);
@@ -319,7 +321,13 @@ async fn wind_down(shared: &Shared, callers: &TaskTracker, settling: &TaskTracke
         shared.tasks.wait().await;
     };
     // Twice the grace period: a handler may use all of it, and its verdict must still be sent.
-    let deadline = from_now(CANCEL_GRACE * 2 + BACKEND_GRACE - EXIT);
-    let _ = timeout_at(deadline, all_end).await;
-    deadline
+    let mut all_end = std::pin::pin!(all_end);
+    loop {
+        let deadline = from_now(CANCEL_GRACE * 2 + BACKEND_GRACE - EXIT);
+        if timeout_at(deadline, &mut all_end).await.is_ok() || shared.threads.is_empty() {
+            return deadline;
+        }
+        // The leases are renewed meanwhile. The runtime could not end before these threads either.
+        shared.threads.wait().await;
+    }
 }

@@ -40,6 +40,8 @@ pub(crate) struct Shared {
     pub(crate) slots: Slots,
     /// Work for single jobs, which a stopping worker waits for.
     pub(crate) tasks: TaskTracker,
+    /// Runs that only wait for their blocking work, which no grace period limits.
+    pub(crate) threads: TaskTracker,
     /// Stops reserving jobs. A child of `abort`, so that aborting also stops.
     pub(crate) stop: CancellationToken,
     pub(super) hooks: Hooks,
@@ -86,6 +88,7 @@ impl Shared {
             slots: Slots::new(settings.concurrency),
             settings,
             tasks: TaskTracker::new(),
+            threads: TaskTracker::new(),
             hooks,
             run,
             settle,

@@ -415,3 +415,30 @@ async fn the_job_of_a_stored_schedule_has_the_present_options_of_its_type() {
     tokio::spawn(worker.build().unwrap().run());
     assert_eq!(seen.recv().await, Some((Some(HOUR), 3)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stopping_worker_keeps_a_job_until_its_thread_ends() {
+    let (test, (started, mut starts)) = (TestQueue::new(), mpsc::unbounded_channel());
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let released = Arc::new(Mutex::new(released));
+    test.queue().enqueue(Charge(0)).await.unwrap();
+    let worker = worker(&test).handle(move |_: Charge, cx| async move {
+        let _ = started.send(());
+        let _ = cx.blocking(move || released.lock().unwrap().recv()).await;
+        JobResult::Ok(())
+    });
+    let worker = worker.build().unwrap();
+    let (handle, run) = (worker.handle(), tokio::spawn(worker.run()));
+    starts.recv().await.unwrap();
+    handle.shutdown();
+    // A paused clock does not advance by itself beside a blocking thread.
+    for _ in 0..3_000 {
+        tokio::time::advance(Duration::from_millis(100)).await;
+    }
+    let name = goqueue::QueueName::new(BILLING).unwrap();
+    let stats = test.queue().inspect().unwrap().stats(&name).await.unwrap();
+    assert_eq!((run.is_finished(), stats.running), (false, 1));
+    drop(release);
+    let report = run.await.unwrap().unwrap();
+    assert_eq!((report.released, report.abandoned), (1, 0));
+}

@@ -28,7 +28,7 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
         let (job, name) = (context.id(), context.name());
         tracing::warn!(%job, name, "a run has ended before its blocking work; the job waits for that");
         // Also when the worker stops: if the job were released, its next run could begin beside the thread.
-        threads.await;
+        shared.threads.track_future(threads).await;
     }
     running.attachments.iter().for_each(|value| value.end());
     let Some(answer) = answer else {
