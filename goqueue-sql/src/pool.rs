@@ -8,12 +8,13 @@
 //! the server has. So beyond two connections, a few calls a second wait briefly for one. Real load exceeds that at once.
 //!
 //! A connection only works while the runtime that has opened it does, and tests share a pool among runtimes that come and go. So a
-//! call takes the connection of another runtime only if it can open none.
+//! call takes the connection of another runtime only if it can open none, and that runtime has been running for a while, as the
+//! threads of a web server do. Otherwise it replaces that connection.
 
 #[cfg(test)]
 mod tests;
 
-use std::{fmt, mem, time::Duration};
+use std::{fmt, mem, sync::Arc, time::Duration};
 
 use deadpool::{
     Runtime,
@@ -102,7 +103,9 @@ pub struct Pool<C: Connector> {
 
 /// A runtime, with its task that closes expired connections. That task ends with it.
 #[derive(Clone)]
-struct Home(runtime::Id, AbortHandle);
+struct Home(runtime::Id, AbortHandle, LastCheck);
+
+type LastCheck = Arc<Mutex<Option<Instant>>>;
 
 impl Home {
     fn is_current(&self) -> bool {
@@ -111,6 +114,11 @@ impl Home {
 
     fn has_ended(&self) -> bool {
         self.1.is_finished()
+    }
+
+    /// Returns whether it has run long enough for a check, and still runs its tasks.
+    fn is_steady(&self) -> bool {
+        (self.2.lock()).is_some_and(|at| at.elapsed() < CHECK_INTERVAL + TRUSTED_FOR)
     }
 }
 
@@ -238,9 +246,12 @@ impl<C: Connector> Pool<C> {
                 Err(PoolError::Backend(error)) if foreign.is_empty() => return Err(error),
                 Err(_) if foreign.is_empty() => return Ok(None),
                 Err(_) => {
-                    let mut borrowed = Pooled(Some(foreign.swap_remove(0)));
+                    let mut borrowed = Pooled(foreign.pop());
                     foreign.clear();
-                    if self.inner.manager().check(borrowed.entry()).await {
+                    let entry = borrowed.entry();
+                    if entry.home.as_ref().is_some_and(Home::is_steady)
+                        && self.inner.manager().check(entry).await
+                    {
                         return Ok(Some(borrowed));
                     }
                 }
@@ -254,11 +265,10 @@ impl<C: Connector> Pool<C> {
         if let Some(home) = homes.iter().find(|home| home.is_current()) {
             return home.clone();
         }
-        let checks = self
-            .dropped
-            .clone()
-            .run_until_cancelled_owned(close_expired(self.inner.clone()));
-        let home = Home(Handle::current().id(), tokio::spawn(checks).abort_handle());
+        let last_check = LastCheck::default();
+        let checks = close_expired(self.inner.clone(), Arc::clone(&last_check));
+        let checks = tokio::spawn(self.dropped.clone().run_until_cancelled_owned(checks));
+        let home = Home(Handle::current().id(), checks.abort_handle(), last_check);
         homes.push(home.clone());
         home
     }
@@ -329,10 +339,11 @@ fn is_within(counter: &Mutex<(Instant, u32)>, (most, window): (u32, Duration)) -
     *calls <= most
 }
 
-async fn close_expired<C: Connector>(pool: managed::Pool<Manager<C>>) {
+async fn close_expired<C: Connector>(pool: managed::Pool<Manager<C>>, last_check: LastCheck) {
     let limits = pool.manager().limits;
     while !pool.is_closed() {
         sleep(CHECK_INTERVAL.min(limits.idle_timeout / 2)).await;
+        *last_check.lock() = Some(Instant::now());
         let kept = pool.retain(|entry, _| {
             entry.used.elapsed() < limits.idle_timeout
                 && entry.opened.elapsed() < limits.max_lifetime

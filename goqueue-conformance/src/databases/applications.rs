@@ -80,8 +80,8 @@ pub async fn one_queue_serves_runtimes_that_come_and_go<D: Database>() {
             assert_eq!(worker.build().unwrap().drain().await.unwrap().finished, 1);
         };
         thread::scope(|scope| {
-            for first in [0, 100, 200] {
-                scope.spawn(move || (first..first + 8).for_each(|number| in_test(test(number))));
+            for first in [0, 100, 200, 300, 400, 500] {
+                scope.spawn(move || (first..first + 4).for_each(|number| in_test(test(number))));
             }
         });
     };

@@ -152,3 +152,20 @@ async fn a_privilege_that_stays_missing_costs_few_logins() {
         sleep(RENEWALS.1).await;
     }
 }
+
+#[test]
+fn the_connection_of_another_runtime_is_replaced_unless_that_has_been_running_for_a_while() {
+    let runtime = || {
+        let mut builder = runtime::Builder::new_current_thread();
+        builder.enable_time().start_paused(true).build().unwrap()
+    };
+    for (age, is_borrowed) in [(Duration::ZERO, false), (CHECK_INTERVAL + SECOND, true)] {
+        let (first, second) = (runtime(), runtime());
+        let (pool, _server) = first.block_on(async {
+            let full = full().await;
+            sleep(age).await;
+            full
+        });
+        assert_eq!(second.block_on(call(&pool)) <= 3, is_borrowed);
+    }
+}
