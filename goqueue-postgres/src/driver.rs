@@ -26,6 +26,7 @@ use crate::{
     backlogs::Backlogs,
     config::{self, PostgresConfig},
     connections::Connections,
+    error::Fault,
     notifications,
     notifications::{Changes, Listener},
     ordering, push,
@@ -135,12 +136,17 @@ impl PostgresDriver {
     /// Connects to the server and database of an existing pool, with the same options. `config.driver` is ignored.
     ///
     /// The driver opens its own connections, up to `postgres.max_connections`, each with the options that the pool has then. It does
-    /// not call the pool's `after_connect`: if that sets the search path, set `postgres.schema` too.
+    /// not call the pool's `after_connect`, but uses the schema that the pool's connections use, unless `postgres.schema` is set.
     ///
     /// # Errors
     /// As for [`connect`](Self::connect).
     pub async fn with_pool(pool: sqlx::PgPool, config: &Config) -> Result<Self> {
-        let settings = PostgresConfig::of(config)?;
+        let mut settings = PostgresConfig::of(config)?;
+        if settings.schema.is_none() {
+            let schema = sqlx::query_scalar(sql!("schema_of_pool")).fetch_one(&pool);
+            settings.schema =
+                (schema.await).map_err(|error| Fault::from(error).during("connect"))?;
+        }
         let servers = Servers::of_pool(pool, config, &settings)?;
         Self::connect_with(servers, settings, config).await
     }

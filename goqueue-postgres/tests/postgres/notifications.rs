@@ -228,3 +228,20 @@ async fn a_driver_has_the_server_of_a_pool_and_listens_there() {
     listen.await;
     database.drop().await;
 }
+
+#[tokio::test]
+async fn a_driver_has_the_schema_that_a_pool_sets_after_connecting() {
+    use goqueue_postgres::sqlx::postgres::PgPoolOptions;
+    let database = own_database().await;
+    let options = PgPoolOptions::new().after_connect(|connection, _| {
+        let set = "CREATE SCHEMA IF NOT EXISTS app; SET search_path = app";
+        Box::pin(async move { connection.execute(set).await.map(drop) })
+    });
+    let pool = options.connect(&database.url()).await.unwrap();
+    let config = database.config();
+    let driver = PostgresDriver::with_pool(pool, &config).await.unwrap();
+    push(&driver, vec![job("work")]).await;
+    let stored = database.number("SELECT count(*) FROM app.goqueue_jobs");
+    assert_eq!(stored.await, 1);
+    database.drop().await;
+}
