@@ -248,7 +248,12 @@ impl Model<'_> {
         let is_awaited = |member: &Life<'_>| {
             is_on_end || (follows_failure && matches!(member.place, Place::Added(_)))
         };
-        (is_on_end && self.accepted(batch).is_none())
+        // A worker withdraws a batch whose creator is lost long before its deadline, unless the call may be repeated or another batch relies on it.
+        let is_withdrawn = self.is_direct(batch)
+            && time > self.batches[&batch].offered + DEADLINE / 2
+            && self.is_calm((time.saturating_sub(DEADLINE / 2), time))
+            && (self.members(batch)).all(|one| one.spec.unique.is_none() && one.passes.is_empty());
+        (is_on_end && self.accepted(batch).is_none() && !is_withdrawn)
             || (self.members(batch).any(is_awaited)
                 && (self.may_be_idle(batch, time)
                     || self.excuses_any(self.unplanned_wait(batch, time))))

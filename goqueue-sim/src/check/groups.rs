@@ -102,7 +102,7 @@ impl Model<'_> {
     }
 
     /// Returns whether a job was in its handler during a whole call.
-    pub(super) fn runs_during(&self, life: &Life<'_>, op: &Op) -> bool {
+    fn runs_during(&self, life: &Life<'_>, op: &Op) -> bool {
         life.runs()
             .any(|run| run.start < op.from && op.to < run.end)
             && !self.is_touched(life, (Time::ZERO, op.to))

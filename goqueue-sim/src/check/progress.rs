@@ -14,7 +14,7 @@ use super::{
     spans::{Period, gap},
 };
 use crate::{
-    history::{Call, Event, Key, Time},
+    history::{Call, Event, Key, Time, Told},
     program::{Kind, QUEUES},
     world::{GRACE, PATIENCE, RECOVERY, REMOVAL},
 };
@@ -136,11 +136,21 @@ impl Reasons<'_> {
 
     /// Checks that a job of a batch or workflow is enqueued soon after the last event that it can have waited for.
     fn check_release(&self, life: &Life<'_>, found: &mut Found) {
-        let (model, Some(batch), Some((pushed, _))) = (self.model, life.batch, life.pushes.first())
+        let (model, Some(batch), Some((tried, _))) = (self.model, life.batch, life.pushes.first())
         else {
             return;
         };
-        let is_first = model.first_push(batch) == Some(*pushed);
+        let is_first = model.first_push(batch) == Some(*tried);
+        // A push that has failed has to be repeated, unless it has stored the job after all.
+        let is_unseen = |at: &Time| life.passes.iter().all(|pass| pass.start >= *at);
+        let answered = life
+            .pushes
+            .iter()
+            .find(|(_, told)| !matches!(told, Told::Failed(_)));
+        let pushed = (answered.map(|(at, _)| at).filter(|at| is_unseen(at)))
+            .filter(|_| !model.history.is_real && !model.batches[&batch].spec.into_job)
+            .filter(|_| life.place != Place::Member && model.accepted(batch).is_some())
+            .unwrap_or(tried);
         if matches!(life.place, Place::Added(_)) {
             return;
         }

@@ -166,14 +166,17 @@ fn wrong_status(model: &Model<'_>, key: Key, op: &Op, status: &JobStatus) -> Opt
             Some("it is tracked, and was removed")
         }
         JobStatus::Cancelled
-            if model.runs_during(life, op)
+            if life.runs().any(|run| {
+                (run.start < op.from && op.to < run.end)
+                    && !model.is_disturbed(run.pid, run.period())
+            }) && !model.history.is_real
                 && (life.batch, life.spec.unique) == (None, None)
                 && model.parent_of(life).is_none()
                 && (model.removals(life)).all(|one| matches!(one.call, Call::Purge(_))) =>
         {
             Some("it was running, and a purge leaves such jobs")
         }
-        // Whoever has removed it, a worker has stored its outcome by now.
+        // Even if the caller that has removed it was lost, a worker has stored its outcome by now.
         JobStatus::Gone
             if model.has_outcome(life, op)
                 && life.stored_by().is_some_and(|at| at < op.from)
@@ -239,26 +242,22 @@ fn wrong_output(
 }
 
 impl Model<'_> {
-    /// Returns which call a worker should have finished by now for a batch that is still running.
-    fn left_unfinished(&self, key: Key, time: Time, seen: &Progress) -> Option<&'static str> {
-        let (batch, since) = (&self.batches[&key], time.checked_sub(RECOVERY)?);
-        if !self.is_direct(key) || !self.is_calm((since, time)) {
-            return None;
-        }
-        if seen.is_incomplete && batch.offered + RECOVERY < since {
-            return Some("its creator had given up long before");
+    /// Returns whether a worker should have finished the cancellation of a batch by now, even if its caller was lost.
+    fn was_cancelled_long_before(&self, key: Key, time: Time) -> bool {
+        let batch = &self.batches[&key];
+        if !self.is_direct(key) || !self.is_calm((time, time)) {
+            return false;
         }
         let is_cancelled = |(_, seen): &(Time, Option<&Progress>)| {
             seen.is_some_and(|seen| seen.state == BatchState::Cancelled)
         };
-        (self.accepted(key).is_some()
+        self.accepted(key).is_some()
             && batch.seen.iter().any(is_cancelled)
-            && self.batch_removals(key).all(|op| op.to < since))
-        .then_some("it had been cancelled long before")
+            && (self.batch_removals(key)).all(|op| self.is_overdue(op.to, RECOVERY / 2, time))
     }
 
     /// Returns whether a batch was created by one call, which was not to be repeated, and has stayed where it is.
-    fn is_direct(&self, key: Key) -> bool {
+    pub(super) fn is_direct(&self, key: Key) -> bool {
         let batch = &self.batches[&key];
         let is_repeatable = batch.spec.into_job || batch.spec.has_key || key.label == SCHEDULED;
         !is_repeatable
@@ -340,10 +339,8 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
             && !model.excuses(CreatorLost, model.has_just_lost_creator(key, time))
         {
             ("batch hangs", "nothing is pending")
-        } else if state == BatchState::Running
-            && let Some(why) = model.left_unfinished(key, time, progress)
-        {
-            ("batch hangs", why)
+        } else if state == BatchState::Running && model.was_cancelled_long_before(key, time) {
+            ("batch hangs", "it had been cancelled long before")
         } else {
             continue;
         };

@@ -15,7 +15,7 @@ use crate::{
     History,
     history::{Call, Ending, Event, Key, Pid, Reply, Time},
     program::{JobSpec, WaitSpec},
-    world::{REMOVAL, WaitEvent, Waited},
+    world::{RECOVERY, REMOVAL, WaitEvent, Waited},
 };
 
 /// What the history says about waits and signals.
@@ -176,14 +176,16 @@ impl<'a> Model<'a> {
                 if !has_begun || wait.returned.iter().any(|(time, _)| is_in_pass(time)) {
                     return None;
                 }
+                let mut signals = self.waits.signals.iter();
+                let own = signals.find(|signal| wait.has_received(signal.offered));
+                // What has arrived was stored soon after it was offered, even if its sender was lost.
+                let stored = own.map(|own| own.offered + RECOVERY * 2);
                 match spec {
                     WaitSpec::Sleep(_) => None,
-                    WaitSpec::Signal(key, _) => self.waits.accepted(*key, pass.end),
-                    WaitSpec::Message(key, _) => {
-                        let mut signals = self.waits.signals.iter();
-                        let own = signals.find(|signal| wait.has_received(signal.offered));
-                        own.map_or_else(|| self.unread(*key, pass.end), |own| own.message_sent)
-                    }
+                    WaitSpec::Signal(key, _) => self.waits.accepted(*key, pass.end).or(stored),
+                    WaitSpec::Message(key, _) => own
+                        .map_or_else(|| self.unread(*key, pass.end), |own| own.message_sent)
+                        .or(stored),
                     WaitSpec::Call(child) => {
                         self.end_of_child(self.first(life.key.with(child.label))?)
                     }

@@ -5,7 +5,7 @@ use crate::{
     Feature::{self, *},
     program::{
         Action, Answer, BatchSpec, Blow, JobSpec, Kind, Labelled, Outage, Route, Step, Trap,
-        WaitSpec,
+        WaitSpec, WorkerSpec,
     },
 };
 
@@ -15,13 +15,14 @@ pub(super) const UNFIT: &[Feature] = &[Sqs, Outbox, Move, Fleet, Bystanders];
 impl Generator {
     pub(super) fn scene(&mut self) -> Vec<Step> {
         self.used.insert(Traps);
-        match self.rng.u8(..13) {
+        match self.rng.u8(..15) {
             0 | 1 => self.child_ends(),
             2 | 3 => self.wait_ends(),
             4 => self.running_job_is_replaced(),
             5 | 6 => self.waiting_job_is_removed(),
             7..10 => self.batch_begins_and_ends(),
-            10 | 11 => self.batch_is_cancelled(),
+            10..13 => self.batch_is_cancelled(),
+            13 => self.reserved_job_is_cancelled(),
             _ if self.chance(50) => self.steps_grow_old(),
             _ => self.batch_is_paused(),
         }
@@ -43,6 +44,11 @@ impl Generator {
 
     fn wait_ends(&mut self) -> Vec<Step> {
         self.used.insert(Waits);
+        let (mut job, timeout) = (self.simple(), self.span(&[HOUR]));
+        let (wait, record) = match self.chance(50) {
+            true => (WaitSpec::Signal(0, timeout), "signal"),
+            false => (WaitSpec::Message(0, timeout), "message"),
+        };
         if self.chance(50) {
             // The wait ends while its job still counts as running.
             let stall = Blow::Stall(self.span(&[6 * SECOND]));
@@ -51,14 +57,17 @@ impl Generator {
                 true => self.before("run_now", 1, Blow::Kill),
                 false => self.aim(&[("run_now", 2)]),
             }
+        } else if self.chance(50) {
+            // The sender is lost as soon as it has stored its value.
+            self.setup.traps.push(Trap {
+                call: record.into(),
+                is_after: true,
+                ..Trap::default()
+            });
         } else {
-            self.aim(&[("run_now", 1), ("step", 3), ("waketimer", 2)]);
+            self.aim(&[("run_now", 1), ("step", 3), (record, 1)]);
         }
-        let (mut job, timeout) = (self.simple(), self.span(&[HOUR]));
-        job.spec.waits.push(match self.chance(50) {
-            true => WaitSpec::Signal(0, timeout),
-            false => WaitSpec::Message(0, timeout),
-        });
+        job.spec.waits.push(wait);
         let signal = Action::Signal { key: 0, keep: None };
         vec![self.enqueue(&[0], job), self.after(&[2 * SECOND], signal)]
     }
@@ -103,12 +112,32 @@ impl Generator {
         ]
     }
 
+    fn reserved_job_is_cancelled(&mut self) -> Vec<Step> {
+        self.used
+            .extend([Prefetch, Steps, Snoozes, LongJobs, Cancel]);
+        self.setup.workers = vec![WorkerSpec {
+            prefetch: 2,
+            ..WorkerSpec::default()
+        }];
+        let [mut first, mut second] = [self.simple(), self.simple()];
+        first.spec.steps = 1;
+        first.spec.script = vec![Answer::Snooze(self.span(&[2 * SECOND]))];
+        second.spec.work = self.span(&[MINUTE]);
+        let cancel = Action::CancelNamed(0, Kind::Plain);
+        vec![
+            self.enqueue(&[0], first),
+            self.enqueue(&[SECOND], second),
+            self.after(&[0, SECOND, 2 * SECOND], cancel),
+        ]
+    }
+
     fn batch_begins_and_ends(&mut self) -> Vec<Step> {
         let mut batch = self.simple_batch();
         batch.spec.keep = self.chance(50).then(|| self.span(&[SECOND]));
         let mut steps = vec![self.create(&[0], batch, Route::default())];
         match self.rng.u8(..8) {
             0 => self.before("push", 1, Blow::Fail),
+            3 | 4 => self.aim(&[("push", 3)]),
             1 | 2 => {
                 // No worker can take over for a long time.
                 self.used.insert(Outages);
@@ -125,29 +154,34 @@ impl Generator {
     }
 
     fn batch_is_cancelled(&mut self) -> Vec<Step> {
-        self.used.extend([Cancel, UniqueKeys]);
+        self.used.extend([Cancel, Purge, UniqueKeys]);
         let (mut first, mut second) = (self.simple_batch(), self.simple_batch());
         let holder = &mut first.spec.jobs[0].spec;
-        match self.chance(50) {
-            true => holder.delay = self.span(&[MINUTE, HOUR]),
-            false => holder.work = self.span(&[MINUTE]),
+        let is_running = self.chance(50);
+        match is_running {
+            true => holder.work = self.span(&[MINUTE]),
+            false => holder.delay = self.span(&[HOUR]),
         }
+        let key = (is_running || self.chance(30)).then_some(0);
         for batch in [&mut first, &mut second] {
-            batch.spec.jobs[0].spec.unique = Some(0);
+            batch.spec.jobs[0].spec.unique = key;
         }
         let mut route = Route::default();
-        if self.chance(30) {
+        if self.chance(20) {
             // Its job is in no queue yet.
             self.used.extend([IntoJob, Transactions]);
             (first.spec.into_job, route.transaction) = (true, Some(self.span(&[3 * SECOND])));
-        } else if self.chance(60) {
+        } else if !is_running || self.chance(30) {
             self.aim(&[("remove", 1), ("remove", 1), ("batchhead", 4)]);
         }
-        let cancel = Action::CancelBatch(first.label);
+        let cancel = match self.chance(25) {
+            true => Action::Purge(0),
+            false => Action::CancelBatch(first.label),
+        };
         vec![
             self.create(&[0], first, route),
             self.after(&[SECOND], cancel),
-            self.create(&[SECOND, 40 * SECOND], second, Route::default()),
+            self.create(&[SECOND, SECOND, 40 * SECOND], second, Route::default()),
         ]
     }
 
