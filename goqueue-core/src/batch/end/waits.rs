@@ -15,7 +15,7 @@ use crate::{
         creation::definition::StoredJob,
         records::{head::Head, ledger::Ledger, marks::Mark},
     },
-    driver::{JobInfo, Standing},
+    driver::{JobInfo, JobState, Standing},
     error::Result,
     job::{Envelope, JobId, QueueName},
     retry::whole_millis,
@@ -42,12 +42,12 @@ fn is_planned(info: &JobInfo, job: &Envelope) -> bool {
 /// Returns when a job in a queue is due, or 0 if it has no wait that the head may lack.
 fn due_at(head: &Head, progress: u64, now: u64, info: &JobInfo, job: &Envelope) -> u64 {
     let is_unnoted = head.queues.is_none();
+    // The lease of a running job is no wait.
+    let is_due = info.due_in.is_zero() || info.state == JobState::Running;
     match job.delayed_for {
         // It was pushed at the last progress or before.
-        Some(delay) if info.due_in.is_zero() && is_unnoted => {
-            progress.saturating_add(delay).min(now)
-        }
-        _ if info.due_in.is_zero() => 0,
+        Some(delay) if is_due && is_unnoted => progress.saturating_add(delay).min(now),
+        _ if is_due => 0,
         _ if is_unnoted || is_planned(info, job) => now.saturating_add(whole_millis(info.due_in)),
         _ => 0,
     }

@@ -1,6 +1,7 @@
 //! What a caller sees just after an end: keys, the last status, and data with a tag.
 
-use goqueue_core::{Config, finished::FinishedJob, mover::Mover};
+use goqueue_core::{BatchState, Config, finished::FinishedJob, mover::Mover};
+use goqueue_memory::MemoryDriver;
 
 use super::*;
 
@@ -92,7 +93,8 @@ async fn erase_reaches_a_packed_member_and_what_it_adds() {
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_job_that_a_mover_drops_is_listed_as_finished() {
     let config = Config::from_toml("finished.keep = '1d'").unwrap();
-    let (source, target) = (Rig::new().queue.with_config(config), Rig::new().queue);
+    let memory = || Queue::new(MemoryDriver::new());
+    let (source, target) = (memory().with_config(config), memory());
     let id = source.enqueue(task("a")).delay(HOUR).await.unwrap().id();
     pass(1).await;
     source.cancel_named("default", Task::NAME).await.unwrap();
@@ -100,4 +102,16 @@ async fn a_cancelled_job_that_a_mover_drops_is_listed_as_finished() {
     assert_eq!((report.cancelled, report.jobs), (1, 0));
     let finished = source.finished().await.unwrap().items;
     assert_eq!(Vec::from_iter(finished.iter().map(|job| job.id)), [id]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_hangs_after_its_delay_does_not_stop_the_deadline() {
+    let rig = Rig::new();
+    let member = rig.queue.enqueue(Adding("hangs".into())).delay(HOUR / 60);
+    let batch = rig.queue.batch("b").deadline(Duration::from_secs(10));
+    let batch = batch.enqueue_all([member]).await.unwrap();
+    let hang = async |_: Adding, _| std::future::pending::<JobResult>().await;
+    rig.start(|worker| worker.handle(hang));
+    pass(120).await;
+    assert_eq!(batch.status().await.unwrap().state, BatchState::Expired);
 }
