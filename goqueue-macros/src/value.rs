@@ -31,7 +31,13 @@ impl Value {
     /// Returns the value if it names a constant, or is a macro such as `concat!`.
     pub(crate) fn constant(&self) -> Option<TokenStream> {
         let expr = ungrouped(&self.expr);
-        matches!(expr, Expr::Path(_) | Expr::Macro(_)).then(|| quote!(#expr))
+        // A word in lower case is more likely a text without its quotes.
+        let is_word = !quote!(#expr).to_string().contains(char::is_uppercase);
+        match expr {
+            Expr::Path(path) if is_word && path.path.get_ident().is_some() => None,
+            Expr::Path(_) | Expr::Macro(_) => Some(quote!(#expr)),
+            _ => None,
+        }
     }
 
     pub(crate) fn flag(&self) -> Result<bool> {
