@@ -40,6 +40,12 @@ impl Handler for Noop {
     }
 }
 
+/// The handler of [`Noop`] as a function.
+pub(crate) async fn noop(_job: Noop, _cx: JobContext) -> JobResult {
+    RAN.fetch_add(1, Ordering::Relaxed);
+    Ok(())
+}
+
 /// Returns the number of no-op jobs that have run in this process.
 pub(crate) fn ran() -> usize {
     RAN.load(Ordering::Relaxed)

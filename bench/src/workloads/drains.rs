@@ -10,7 +10,7 @@ use crate::{
     measures::{BULK, CONCURRENCY},
     report::{Figure, Target, print},
     sample::{Failure, Meter, Sample, percentile, round},
-    work::{Noop, have_run, ran},
+    work::{Noop, have_run, noop, ran},
 };
 
 /// Stores a [`Noop`] with options.
@@ -43,6 +43,7 @@ struct Drain {
     batch: usize,
     concurrency: usize,
     prefetch: u16,
+    has_function: bool,
 }
 
 impl Drain {
@@ -53,6 +54,7 @@ impl Drain {
             batch: BULK,
             concurrency: CONCURRENCY,
             prefetch: 0,
+            has_function: false,
         }
     }
 
@@ -85,10 +87,13 @@ impl Drain {
             let batch = first..new.end.min(first + self.batch);
             queue.enqueue_all(batch.map(move |n| self.job(n))).await?;
         }
-        let worker = Worker::builder(queue)
+        let mut worker = Worker::builder(queue)
             .concurrency(self.concurrency)
-            .prefetch(self.prefetch)
-            .build()?;
+            .prefetch(self.prefetch);
+        if self.has_function {
+            worker = worker.handle(noop);
+        }
+        let worker = worker.build()?;
         let (before, meter) = (ran(), Meter::start());
         worker
             .run_until(have_run(before, jobs.min(self.backlog)))
@@ -175,6 +180,16 @@ pub(super) async fn tracked(setup: &Setup) -> Result<Vec<Figure>, Failure> {
     plain
         .against(&[("tracked jobs", tracked)], setup, 1.7)
         .await
+}
+
+pub(super) async fn function(setup: &Setup) -> Result<Vec<Figure>, Failure> {
+    let plain = Drain::plain(setup);
+    let function = Drain {
+        has_function: true,
+        ..plain
+    };
+    let others = [("a function as the handler", function)];
+    plain.against(&others, setup, 1.0).await
 }
 
 pub(super) async fn prefetch(setup: &Setup) -> Result<Vec<Figure>, Failure> {

@@ -5,6 +5,7 @@ mod dashboard;
 mod drains;
 mod schedules;
 mod transactions;
+mod until_started;
 
 use std::fs;
 
@@ -37,6 +38,8 @@ pub(crate) enum Workload {
     Tracked(Setup),
     /// Drain plain jobs with and without a prefetch
     Prefetch(Setup),
+    /// Drain plain jobs with a function as their handler, compared with a `Handler`
+    Function(Setup),
     /// Measure `status` and `cancel` beside a backlog and beside a tenth of it, and then its counts
     Lookups(Setup),
     /// Measure quick and exact counts of a backlog
@@ -54,6 +57,8 @@ pub(crate) enum Workload {
     },
     /// Measure pick-up and commit rate of jobs in transactions (PostgreSQL)
     Transactions(Setup),
+    /// Measure transactions that change a row and enqueue with `unique_until_started`, compared with a plain job (PostgreSQL)
+    UntilStarted(Setup),
     /// Measure how late the jobs of schedules start that are due together
     Schedules(Setup),
 }
@@ -86,6 +91,8 @@ impl Workload {
         let (Self::Ordered { setup, .. }
         | Self::Tracked(setup)
         | Self::Prefetch(setup)
+        | Self::Function(setup)
+        | Self::UntilStarted(setup)
         | Self::Lookups(setup)
         | Self::Counts(setup)
         | Self::Dashboard { setup, .. }
@@ -119,6 +126,8 @@ impl Workload {
             },
             Self::Tracked(setup) => drains::tracked(setup).await,
             Self::Prefetch(setup) => drains::prefetch(setup).await,
+            Self::Function(setup) => drains::function(setup).await,
+            Self::UntilStarted(setup) => until_started::run(setup).await,
             Self::Lookups(setup) => backlog::lookups(setup).await,
             Self::Counts(setup) => backlog::counts(setup).await,
             Self::Dashboard {
