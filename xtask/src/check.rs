@@ -12,7 +12,9 @@ use crate::cargo;
 use crate::group::{Group, code, until_interrupted};
 
 /// The crate whose features choose the drivers.
-const FACADE: &str = "goqueue";
+pub(crate) const FACADE: &str = "goqueue";
+/// The features that are checked together with one of the core.
+const SHARED_CHECKS: [&str; 5] = ["mysql", "opentelemetry", "redis", "sqlite", "sqs"];
 const GUIDE: &str = "docs/src/getting-started.md";
 
 /// Packages with another crate that uses SQLite. A program can contain only one version of
@@ -38,7 +40,7 @@ const BESIDE_SQLITE: [(&str, &str); 5] = [
 ];
 
 /// The arguments of cargo for a check.
-type Step = Vec<String>;
+pub(crate) type Step = Vec<String>;
 
 fn step(arguments: &str) -> Step {
     arguments.split(' ').map(String::from).collect()
@@ -59,18 +61,28 @@ pub(crate) fn lints(advisories: bool) -> Vec<Step> {
     steps
 }
 
-/// Returns the checks of the facade without features and with each one alone. The lints check all of them together.
+/// Returns the checks of the facade without features and with each one. The lints check all of them together.
+///
+/// Most features have the core checked again, which takes the most time. So each of its own features shares the check of another one.
 pub(crate) fn features(workspace: &Metadata) -> Vec<Step> {
     let mut selections = vec!["--no-default-features".into()];
     let facade = workspace
         .packages
         .iter()
         .find(|package| *package.name == FACADE);
-    for feature in facade.into_iter().flat_map(|facade| facade.features.keys()) {
-        if feature != "default" {
-            selections.push(format!("--no-default-features --features {feature}"));
-        }
+    let features = facade.into_iter().flat_map(|facade| &facade.features);
+    let (of_core, others): (Vec<_>, Vec<_>) = features
+        .filter(|(name, _)| *name != "default")
+        .partition(|(_, enables)| enables.iter().any(|one| one.starts_with("goqueue-core/")));
+    let mut of_core = of_core.into_iter().map(|(name, _)| format!(",{name}"));
+    for (feature, _) in others {
+        let shares = SHARED_CHECKS.contains(&feature.as_str());
+        let second = shares.then(|| of_core.next()).flatten().unwrap_or_default();
+        selections.push(format!(
+            "--no-default-features --features {feature}{second}"
+        ));
     }
+    selections.extend(of_core.map(|one| format!("--no-default-features --features log{one}")));
     let clippy = |features| {
         step(&format!(
             "clippy --package {FACADE} {features} -- --deny warnings"
@@ -136,7 +148,7 @@ pub(crate) fn beside_sqlite(workspace: &Metadata) -> Result<Vec<Step>, Box<dyn E
 }
 
 /// Writes a separate package without a lock file, and returns the path of its manifest.
-fn package(
+pub(crate) fn package(
     workspace: &Metadata,
     name: &str,
     dependencies: &str,
@@ -149,9 +161,7 @@ fn package(
     fs::write(package.join("src/main.rs"), program)?;
     fs::write(
         &manifest,
-        format!(
-            "[package]\nname = \"{name}\"\nedition = \"2024\"\n\n{dependencies}\n[workspace]\n"
-        ),
+        format!("[package]\nname = \"{name}\"\nedition = \"2024\"\n{dependencies}\n[workspace]\n"),
     )?;
     Ok(manifest.into())
 }

@@ -51,7 +51,9 @@ impl Group {
     /// Starts a process without standard input.
     pub(crate) fn spawn(&mut self, command: &mut Command) -> io::Result<&mut Child> {
         self.include(command);
-        Ok(self.children.push_mut(command.spawn()?))
+        let at = self.children.len();
+        self.children.push(command.spawn()?);
+        Ok(&mut self.children[at])
     }
 
     /// Starts a process and waits until it has ended.

@@ -4,6 +4,7 @@ mod book;
 mod check;
 mod compat;
 mod group;
+mod oldest;
 mod package;
 mod recipes;
 mod safeguards;
@@ -87,9 +88,11 @@ enum Task {
     /// Run all checks of `.ci/run` except the tests
     ///
     /// In addition to `check`, this builds the first program of the guide with the latest version of
-    /// every dependency, resolves the SQLite driver beside other crates that use SQLite, and lints the
-    /// benchmark's programs for other queues. All require network access.
+    /// every dependency, resolves the SQLite driver beside other crates that use SQLite, lints the
+    /// benchmark's programs for other queues, and runs `oldest`. All require network access.
     Ci(CheckArgs),
+    /// Check the facade with the stated Rust version and its lowest direct dependencies, for Linux and Windows
+    Oldest,
     /// Build the guides as a site and check its links; needs mdBook
     Book,
     /// Check that programs of the releases keep compiling and running; installs cargo-semver-checks
@@ -100,7 +103,7 @@ enum Task {
     },
     /// Write the missing fixtures in `goqueue-compat`, with programs built from the releases
     Fixtures,
-    /// Test the recipes for sqlx, SeaORM, Diesel and tokio-postgres
+    /// Test the recipes for SQL clients and for existing applications
     Recipes,
     /// Package the crates, and use them outside the checkout: from the archives and from a git URL
     Package(package::Options),
@@ -167,6 +170,7 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
         Task::Compat { only } => Ok(compat::check(&only, &workspace).await),
         Task::Book => book::build(&workspace).map(|()| 0),
         Task::Fixtures => compat::fixtures(&workspace).await,
+        Task::Oldest => check::run(&oldest::checks(&workspace)?, &workspace).await,
         Task::Recipes => recipes::test(&workspace).await,
         Task::Package(options) => package::check(&options, &workspace).map(|()| 0),
         Task::Check(ref args) | Task::Ci(ref args) => {
@@ -180,6 +184,7 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
                     steps.extend(check::peers(&workspace));
                     steps.push(check::first_program(&workspace)?);
                     steps.extend(check::beside_sqlite(&workspace)?);
+                    steps.extend(oldest::checks(&workspace)?);
                 }
             }
             check::run(&steps, &workspace).await

@@ -1,4 +1,4 @@
-//! Lints and tests the recipes for SQL clients, which are a package outside the workspace.
+//! Lints and tests the recipes of the guides, which are packages outside the workspace.
 
 use std::error::Error;
 

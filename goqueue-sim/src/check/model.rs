@@ -227,8 +227,9 @@ impl<'a> Model<'a> {
         creator: Pid,
     ) -> &mut Life<'a> {
         let lives = self.by_key.entry(key).or_default();
-        lives.push(self.lives.len());
-        self.lives.push_mut(Life {
+        let number = self.lives.len();
+        lives.push(number);
+        self.lives.push(Life {
             key,
             spec: &self.history.specs.jobs[&key.label],
             place,
@@ -243,7 +244,8 @@ impl<'a> Model<'a> {
             pushes: Vec::new(),
             passes: Vec::new(),
             letter: None,
-        })
+        });
+        &mut self.lives[number]
     }
 
     fn requeue(&mut self, key: Key, at: Time, pid: Pid) {

@@ -1,4 +1,5 @@
-# conda.sh PACKAGE VERSION: installs a package of conda-forge to the directory conda/PACKAGE-VERSION in the cache.
+# conda.sh PACKAGE VERSION [OTHER]: installs a package of conda-forge to the directory conda/PACKAGE-VERSION in the cache,
+# and another one beside it.
 prefix=$cache/conda/$1-$2
 [ -e "$prefix/installed" ] && exit
 if ! conda=$(command -v micromamba || command -v mamba || command -v conda); then
@@ -7,7 +8,7 @@ if ! conda=$(command -v micromamba || command -v mamba || command -v conda); the
 fi
 echo "installing $1 $2 to $prefix"
 rm -rf "$prefix"
-"$conda" create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$1=$2"
+"$conda" create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$1=$2" ${3:+"$3"}
 if [ "$1" = mysql-server ]; then
     # Servers start with a copy of this empty database, which is faster than creating one.
     "$prefix/bin/mysqld" --no-defaults --initialize-insecure --user="$(id -un)" --datadir="$prefix/bin/data" \
