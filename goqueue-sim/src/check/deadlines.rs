@@ -248,8 +248,9 @@ impl Model<'_> {
         let is_awaited = |member: &Life<'_>| {
             is_on_end || (follows_failure && matches!(member.place, Place::Added(_)))
         };
-        // A worker withdraws a batch whose creator is lost long before its deadline, unless the call may be repeated or another batch relies on it.
-        let is_withdrawn = self.is_direct(batch)
+        // A batch whose creator is lost stays incomplete until its deadline. A workflow starts soon, or is withdrawn.
+        let is_withdrawn = self.batches[&batch].spec.is_workflow
+            && self.is_direct(batch)
             && time > self.batches[&batch].offered + DEADLINE / 2
             && self.is_calm((time.saturating_sub(DEADLINE / 2), time))
             && (self.members(batch)).all(|one| one.spec.unique.is_none() && one.passes.is_empty());

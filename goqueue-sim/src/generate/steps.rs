@@ -170,7 +170,9 @@ impl Generator {
     fn production(&mut self) -> Action {
         if self.has_batches() && self.chance(if self.is_real { 25 } else { 50 }) {
             let mut batch = Box::new(self.batch(false));
-            batch.spec.into_job = self.uses(IntoJob, 60);
+            // Packed without any job, it would go to the queue `default`, which no worker serves.
+            let has_jobs = !batch.spec.jobs.is_empty() || batch.spec.callbacks().next().is_some();
+            batch.spec.into_job = self.uses(IntoJob, 60) && has_jobs;
             let repeats = self.uses(Repeats, 70);
             batch.spec.has_key = repeats && self.chance(70);
             if batch.spec.has_key {

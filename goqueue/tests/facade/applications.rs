@@ -138,10 +138,8 @@ async fn a_handler_may_return_the_results_of_anyhow_and_eyre() {
             0 => drop(cx.state::<String>()?),
             1 => drop(cx.state::<String>().context("no gateway")?),
             2 => {
-                cx.step("pay", async || {
-                    JobResult::Err(JobError::permanent(Declined))
-                })
-                .await?
+                let pay = async || JobResult::Err(JobError::permanent(Declined));
+                cx.step("pay", pay).await?;
             }
             _ => anyhow::bail!(Declined),
         }
