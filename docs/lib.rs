@@ -23,6 +23,9 @@ mod guides {
     #[doc = include_str!("src/web-applications.md")]
     mod web_applications {}
 
+    #[doc = include_str!("src/existing-applications.md")]
+    mod existing_applications {}
+
     #[doc = include_str!("src/backends.md")]
     mod backends {}
 

@@ -20,12 +20,12 @@ pub struct Database {
     pub queue: Queue,
 }
 
-fn name() -> String {
+pub fn name() -> String {
     format!("recipes{}", JobId::new().as_uuid().simple())
 }
 
 /// Creates a database on the server in this variable, and returns its URL.
-async fn create(variable: &str) -> Result<String> {
+pub async fn create(variable: &str) -> Result<String> {
     let server = env::var(variable).map_err(|_| "run these tests with `cargo xtask recipes`")?;
     let (db, name) = (sea_orm::Database::connect(&server).await?, name());
     db.execute_unprepared(&format!("CREATE DATABASE {name}"))

@@ -3,11 +3,13 @@
 #![cfg(test)]
 #![deny(warnings)]
 
+mod application;
 mod database;
 #[path = "../../goqueue-conformance/src/receipts.rs"]
 mod receipts;
 #[path = "../../goqueue-conformance/src/transactions.rs"]
 mod transactions;
+mod with_diesel_async;
 mod with_sea_orm;
 mod with_sqlx;
 mod with_tokio_postgres;
@@ -82,6 +84,33 @@ async fn sea_orm_mysql() -> Result {
 #[tokio::test]
 async fn sea_orm_sqlite() -> Result {
     sea_orm(Database::sqlite().await?).await
+}
+
+#[tokio::test]
+async fn diesel_async_postgres() -> Result {
+    use diesel_async::{AsyncConnection, AsyncPgConnection, SimpleAsyncConnection};
+    use with_diesel_async::{Tx, example};
+    let database = Database::postgres().await?;
+    let (queue, mut db) = (
+        &database.queue,
+        AsyncPgConnection::establish(&database.url).await?,
+    );
+    let end = |commit| if commit { "COMMIT" } else { "ROLLBACK" };
+    check(queue, async |commit| {
+        db.batch_execute("BEGIN").await?;
+        enqueue(queue, &mut Tx(&mut db)).await?;
+        Ok(db.batch_execute(end(commit)).await?)
+    })
+    .await?;
+    receipts::check(queue, async |cx, commit| {
+        db.batch_execute("BEGIN").await?;
+        let is_due = receipts::claim(cx, &mut Tx(&mut db)).await?;
+        db.batch_execute(end(commit)).await?;
+        Ok(is_due)
+    })
+    .await?;
+    example(&mut db, queue, Ping).await?;
+    database.has_one_ping().await
 }
 
 macro_rules! sqlx_0_8 {

@@ -83,20 +83,30 @@ fn the_driver_of_the_guide_is_the_one_that_is_tested() {
 /// The blocks are marked `rs`, so that rustdoc leaves them to `cargo xtask recipes`.
 #[test]
 fn the_recipes_of_the_guide_are_those_that_are_tested() {
-    let guide = fs::read_to_string(guides().join("sql-clients.md")).unwrap();
-    let blocks = guide.split("```rs\n").skip(1);
-    let shown: BTreeSet<_> = blocks
-        .map(|rest| rest.split_once("```").unwrap().0.to_owned())
-        .collect();
-    let files = fs::read_dir(guides().join("../../recipes/src"))
-        .unwrap()
-        .flatten();
-    let recipes = files.filter(|file| file.file_name().to_string_lossy().starts_with("with_"));
-    assert_eq!(
-        shown,
-        recipes
+    let shown = |page: &str| -> BTreeSet<_> {
+        let guide = fs::read_to_string(guides().join(page)).unwrap();
+        let blocks = guide.split("```rs\n").skip(1);
+        let block = |rest: &str| rest.split_once("```").unwrap().0.to_owned();
+        blocks.map(block).collect()
+    };
+    let tested = |folders: &[(&str, &str)]| -> BTreeSet<_> {
+        let files = folders.iter().flat_map(|(folder, start)| {
+            let files = fs::read_dir(guides().join("../../recipes").join(folder));
+            let files = files.unwrap().flatten();
+            files.filter(move |file| file.file_name().to_string_lossy().starts_with(start))
+        });
+        files
             .map(|file| fs::read_to_string(file.path()).unwrap())
             .collect()
+    };
+    assert_eq!(shown("sql-clients.md"), tested(&[("src", "with_")]));
+    assert_eq!(
+        shown("existing-applications.md"),
+        tested(&[
+            ("src/application", "with_"),
+            ("shop-jobs/src", "lib"),
+            ("shop-handlers/src", "lib")
+        ])
     );
 }
 
