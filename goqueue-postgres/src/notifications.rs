@@ -57,7 +57,7 @@ const OTHERS: &str = "*";
 /// The pauses after which workers poll again for the jobs of those transactions, in intervals.
 const FOLLOW_UPS: [u32; 3] = [1, 4, 16];
 
-/// Asks workers to poll once more after [`ONCE_MORE_AFTER`]. It is no valid name of a queue either.
+/// Asks workers to poll once more after [`ONCE_MORE_AFTER`]. A queue cannot have this name.
 const ONCE_MORE: &str = "+";
 const ONCE_MORE_AFTER: Duration = Duration::from_secs(1);
 /// For how long that covers the jobs of later calls.

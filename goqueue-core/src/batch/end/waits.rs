@@ -42,7 +42,7 @@ fn is_planned(info: &JobInfo, job: &Envelope) -> bool {
 /// Returns when a job in a queue is due, or 0 if it has no wait that the head may lack.
 fn due_at(head: &Head, progress: u64, now: u64, info: &JobInfo, job: &Envelope) -> u64 {
     let is_unnoted = head.queues.is_none();
-    // The lease of a running job is no wait.
+    // For a running job, `due_in` is the rest of its lease, which does not count as a wait.
     let is_due = info.due_in.is_zero() || info.state == JobState::Running;
     match job.delayed_for {
         // It was pushed at the last progress or before.
