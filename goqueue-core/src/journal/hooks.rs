@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use super::{
     Journal,
     idle::Loss,
-    tidy::keep_or_delete,
+    tidy::{keep, keep_or_delete},
     work::{self, Work},
 };
 use crate::{
@@ -153,6 +153,15 @@ impl AtEnd for Journals {
             if let Err(error) = Box::pin(note).await {
                 tracing::debug!(%error, job = %cx.id(), "failed to store the time of a retry; a signal or a child may shorten it");
             }
+        }
+    }
+
+    /// Stores the index, by which the process that removes the job finds its steps. After an error, that follows the settling.
+    async fn stays(&self, shared: &Shared, job: &RunningJob, outcome: JobOutcome) {
+        if job.attachments.get::<Journal>().is_some() && !shared.is_store_away() {
+            let queue = &shared.queue;
+            let kept = queue.within_deadline("update steps", keep(queue, job, outcome));
+            shared.unless_aborted(kept).await;
         }
     }
 

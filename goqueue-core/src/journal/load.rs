@@ -41,6 +41,8 @@ pub(super) struct Records {
     pub(super) strays: BTreeSet<String>,
     /// How many names `may_exist` had when the index was last written or found complete.
     indexed: usize,
+    /// How many names were added to the index after the run.
+    pub(super) kept: Option<usize>,
 }
 
 impl Records {

@@ -67,8 +67,8 @@ impl State {
                         || now.saturating_add(millis(delay)) < index.due_at + millis(DAY))
             });
         let names = || records.may_exist.union(&records.strays);
-        (!is_current || !names().all(|name| records.is_indexed(name)))
-            .then(|| names().cloned().collect())
+        let is_needed = !is_current || !names().all(|name| records.is_indexed(name));
+        (is_needed && records.kept != Some(names().count())).then(|| names().cloned().collect())
     }
 
     fn take_remains(&mut self, job: JobId) -> Remains {
@@ -139,6 +139,33 @@ pub(super) fn leave(&Work { journal, cx, .. }: &Work<'_>) {
     }
 }
 
+/// Stores the index of a job that may run again, unless that is up to date.
+pub(super) async fn keep(queue: &Queue, job: &RunningJob, outcome: JobOutcome) -> Result<()> {
+    let delay = match outcome {
+        JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay) => delay,
+        // A dead letter keeps its steps, since it may be requeued.
+        JobOutcome::Dead(_) => queue.config().dead_letter.retention,
+        _ => Duration::ZERO,
+    };
+    let Some(journal) = job.attachments.get::<Journal>() else {
+        return Ok(());
+    };
+    let Some(names) = journal.lock().to_keep(delay, queue.can_look_up()) else {
+        return Ok(());
+    };
+    let (lease, count) = (job.lease(), names.len());
+    index::keep(
+        queue.store("steps")?,
+        lease.id,
+        lease.queue.clone(),
+        names,
+        delay,
+    )
+    .await?;
+    journal.lock().records.kept = Some(count);
+    Ok(())
+}
+
 /// Keeps the steps of the jobs that will run again, and deletes the others.
 pub(super) async fn keep_or_delete(queue: Queue, jobs: Vec<(Arc<RunningJob>, JobOutcome)>) {
     let (queue, mut plain) = (&queue, Vec::new());
@@ -148,25 +175,15 @@ pub(super) async fn keep_or_delete(queue: Queue, jobs: Vec<(Arc<RunningJob>, Job
             continue;
         };
         work::until_idle(journal).await;
-        let (job, mut state) = (running.lease().id, journal.lock());
-        // A dead letter keeps its steps, since it may be requeued.
-        let delay = match outcome {
-            JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay) => delay,
-            JobOutcome::Dead(_) => queue.config().dead_letter.retention,
-            _ if outcome.is_final() => {
-                match state.take_remains(job) {
-                    remains if remains.is_plain() => plain.push(remains),
-                    remains => updates.push(Box::pin(remains.delete_alone(queue))),
-                }
-                continue;
-            }
-            _ => Duration::ZERO,
-        };
-        if let Some(names) = state.to_keep(delay, queue.can_look_up()) {
-            let name = running.lease().queue.clone();
-            updates.push(Box::pin(async move {
-                index::keep(queue.store("steps")?, job, name, names, delay).await
-            }));
+        if !outcome.is_final() || matches!(outcome, JobOutcome::Dead(_)) {
+            updates.push(Box::pin(
+                async move { keep(queue, &running, outcome).await },
+            ));
+            continue;
+        }
+        match journal.lock().take_remains(running.lease().id) {
+            remains if remains.is_plain() => plain.push(remains),
+            remains => updates.push(Box::pin(remains.delete_alone(queue))),
         }
     }
     updates.push(Box::pin(delete(queue, plain)));

@@ -31,6 +31,7 @@ use crate::{
     driver::{Record, RecordKey, ReserveRequest, Reserved},
     error::Result,
     job::QueueName,
+    telemetry::JobOutcome,
 };
 
 /// The features of a worker. Each list is called in its order.
@@ -126,6 +127,9 @@ pub(crate) trait AtEnd: Send + Sync {
 
     /// Called with the decision to run a job again later, which it may change.
     async fn revise(&self, _shared: &Shared, _job: &JobContext, _decision: &mut Decision) {}
+
+    /// Called when a run has left its job for later, or as a dead letter. Once that is settled, anyone may remove the job.
+    async fn stays(&self, _shared: &Shared, _job: &RunningJob, _outcome: JobOutcome) {}
 
     /// Called when the decision stands, before recorders and settler. Not called for jobs that were only released.
     fn ended(&self, _run: &Run) {}

@@ -45,6 +45,12 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
             hook.revise(shared, context, &mut decision).await;
         }
     }
+    if let JobOutcome::Retried(_) | JobOutcome::Snoozed(_) | JobOutcome::Dead(_) = decision.outcome
+    {
+        for hook in &shared.hooks.at_end {
+            hook.stays(shared, running, decision.outcome).await;
+        }
+    }
     decision
 }
 
