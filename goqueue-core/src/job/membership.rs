@@ -5,12 +5,20 @@ use std::{fmt, str::FromStr};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::JobId;
 use crate::error::Error;
 
 /// The id of a batch or workflow. A UUIDv7, so that ids sort by creation time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct BatchId(pub(crate) Uuid);
+
+impl BatchId {
+    /// Returns the id of the job that has the role [`Role::Start`].
+    pub(crate) fn start(self) -> JobId {
+        Uuid::from_u128(self.0.as_u128() | 1).into()
+    }
+}
 
 impl FromStr for BatchId {
     type Err = Error;

@@ -104,8 +104,10 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
             });
         }
     };
+    let packed = batch.as_ref().filter(|of| of.role == Role::Start);
+    let id = over.id.or(packed.map(|of| of.id.start()));
     let mut job = IncomingJob {
-        id: over.id.unwrap_or_default(),
+        id: id.unwrap_or_default(),
         driver: queue.capabilities().driver,
         name: draft.name,
         queue: to,

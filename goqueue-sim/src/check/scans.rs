@@ -9,13 +9,11 @@ use goqueue::BatchState;
 use super::{
     Found, at,
     deadlines::DEADLINE,
-    exceptions::Exception::PackedBatchSearched,
     fates::TICK,
     model::{Batch, Model, Op},
 };
 use crate::{
     history::{Call, Event, Key, Progress, Time},
-    program::SCHEDULED,
     world::{
         REMOVAL,
         traffic::{Listed, Listing},
@@ -40,18 +38,6 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
                 .ops
                 .iter()
                 .rfind(|op| op.pid == pid && op.from <= listing.at + TICK);
-            let is_packed = |op: &Op| match op.call {
-                Call::CancelBatch(batch) => {
-                    model.batches[&batch].spec.into_job || batch.label == SCHEDULED
-                }
-                _ => false,
-            };
-            if model.excuses(
-                PackedBatchSearched,
-                of == Listed::Jobs && op.is_some_and(is_packed),
-            ) {
-                continue;
-            }
             let who = op.map_or(format!("process {pid}"), |op| format!("{:?}", op.call));
             let rule = if model.workers.contains_key(&pid) {
                 "worker scans"

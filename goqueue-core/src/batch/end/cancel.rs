@@ -231,27 +231,14 @@ impl Ledger {
 
     /// Cancels a batch that has no head, if a [`BatchStart`] may still create it.
     pub(crate) async fn cancel_early(&self, kind: Kind) -> Result<bool> {
-        let (mut start, now) = (None, self.now().await?);
-        let mut search = Search::from(0, SHORT_SEARCH);
-        // The id of an earlier release does not tell whether it was packed.
-        let may_be_packed = self.id.is_packed(kind) || !self.id.names_its_jobs();
-        while may_be_packed
-            && start.is_none()
-            && let Some(jobs) = self.next_listed(None, &mut search).await?
-        {
-            let is_start = |job: &&Found| {
-                (job.envelope.batch.as_ref())
-                    .is_some_and(|of| (of.id, of.role) == (self.id, Role::Start))
-            };
-            let job = jobs.iter().find(is_start);
-            let decode =
-                |job: &Found| serde_json::from_str::<BatchStart>(job.envelope.payload.get()).ok();
-            start = job.and_then(|job| Some((decode(job)?, (job.queue.clone(), job.info.id))));
-        }
+        let now = self.now().await?;
+        let start = self.find_start(kind).await?.and_then(|job| {
+            let start: BatchStart = serde_json::from_str(job.envelope.payload.get()).ok()?;
+            Some((start, (job.queue, job.info.id)))
+        });
         let start = start.filter(|(start, _)| start.kind() == kind);
-        // It may be in an open transaction, in an outbox, or in a part of a queue that was not read.
-        let may_come =
-            self.id.is_packed(kind) && (search.is_cut || now < self.id.time() + KEEP_PENDING);
+        // It may be in an open transaction or in an outbox.
+        let may_come = self.id.is_packed(kind) && now < self.id.time() + KEEP_PENDING;
         if start.is_some() || may_come {
             let write = Write::insert(self.early_key(), &Early { at: now });
             let keep = Duration::from_millis(KEEP_CANCELLED);

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::{
     batch::records::{
-        head::{CALLBACKS, Head},
+        head::{CALLBACKS, Head, Kind},
         ledger::Ledger,
         marks::Mark,
         pages::{FIRST_ADDED, PAGE},
@@ -240,6 +240,31 @@ impl Ledger {
         let lookups = stream::iter(Vec::from_iter(places.into_iter().map(find)));
         let found: Vec<_> = lookups.buffered(AT_ONCE).try_collect().await?;
         Ok(Vec::from_iter(found.into_iter().flatten()))
+    }
+
+    /// Returns the job that will create the batch.
+    pub(crate) async fn find_start(&self, kind: Kind) -> Result<Option<Found>> {
+        let is_start = |job: &Found| {
+            (job.envelope.batch.as_ref())
+                .is_some_and(|of| (of.id, of.role) == (self.id, Role::Start))
+        };
+        if self.id.is_packed(kind) && self.queue.can_look_up() {
+            for queue in self.queues(None).await? {
+                if let Some(info) = self.look_up(&queue, self.id.start()).await? {
+                    return Ok(Found::new(&queue, info).filter(is_start));
+                }
+            }
+        }
+        // The id of an earlier release tells neither whether the batch was packed, nor into which job.
+        let mut search = Search::from(0, SHORT_SEARCH);
+        while !self.id.names_its_jobs()
+            && let Some(jobs) = self.next_listed(None, &mut search).await?
+        {
+            if let Some(job) = jobs.into_iter().find(is_start) {
+                return Ok(Some(job));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the queues that `head` names, or else all.

@@ -220,3 +220,21 @@ async fn a_worker_without_the_turn_reviews_few_bytes() {
         "{counts:?}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn cancelling_a_packed_batch_lists_no_job() {
+    let (rig, counts) = rig();
+    add_delayed(&rig.queue, 500, 1).await;
+    let start = rig.queue.batch("b").into_job([task("member")]).unwrap();
+    let batch = rig.queue.batch_by_id(start.id());
+    rig.queue.enqueue(start).delay(HOUR).await.unwrap();
+    assert!(batch.cancel().await.unwrap());
+    assert_eq!(counts.listed.load(Relaxed), 0);
+    rig.start(|worker| worker);
+    pass(7_200).await;
+    let state = batch.status().await.unwrap().state;
+    assert_eq!(
+        (state, rig.runs("member")),
+        (goqueue_core::BatchState::Cancelled, 0)
+    );
+}
