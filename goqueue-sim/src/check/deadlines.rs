@@ -39,9 +39,7 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
                     "batch expires",
                     format!("batch {key:?} expired at {}, {why}", at(time)),
                 );
-            } else if model.is_behind_rate(key, time, deadline.0)
-                && !model.excuses(ExpiresBehindRate, true)
-            {
+            } else if model.is_behind_rate(key, time, deadline.0) {
                 found.add(
                     "batch expires",
                     format!("batch {key:?} expired at {}, behind a rate", at(time)),
@@ -80,7 +78,7 @@ impl Model<'_> {
         // Only the log shows the batch of the members that a job of a workflow has added.
         let has_fan_expired = || {
             let expired = self.expiry(&format!("name=\"{batch:?}: "));
-            expired.is_some_and(|time| self.unplanned_wait(batch, time).is_some())
+            expired.is_some() && self.unplanned_wait(batch).is_some()
         };
         has_state(BatchState::Expired)
             || (has_state(BatchState::Failed) && has_fan_expired())
@@ -174,7 +172,11 @@ impl Model<'_> {
             .ops
             .iter()
             .any(|op| matches!(op.call, Call::Pause(..) | Call::HoldLimit(_)));
-        if stops || !self.members(batch).all(is_plain) {
+        let has_rate = |life: &Life<'_>| {
+            self.setup.is_limited(life.spec.queue)
+                && self.setup.limit().is_some_and(|limit| limit.rate.is_some())
+        };
+        if stops || !self.members(batch).all(is_plain) || self.members(batch).any(has_rate) {
             return None;
         }
         let mut busy = [&self.faults.absences[..], &self.faults.jumps].concat();
@@ -202,14 +204,10 @@ impl Model<'_> {
     }
 
     /// Returns why the jobs of a batch may have waited for the whole default deadline, without stopping it.
-    pub(super) fn unplanned_wait(&self, batch: Key, time: Time) -> Option<Exception> {
+    pub(super) fn unplanned_wait(&self, batch: Key) -> Option<Exception> {
         let offered = self.batches[&batch].offered;
-        let own = self
-            .members(batch)
-            .find_map(|member| self.unplanned_wait_of(member, offered));
-        own.or(self
-            .is_behind_rate(batch, time, DEADLINE)
-            .then_some(ExpiresBehindRate))
+        self.members(batch)
+            .find_map(|member| self.unplanned_wait_of(member, offered))
     }
 
     fn unplanned_wait_of(&self, member: &Life<'_>, offered: Time) -> Option<Exception> {
@@ -256,7 +254,6 @@ impl Model<'_> {
             && (self.members(batch)).all(|one| one.spec.unique.is_none() && one.passes.is_empty());
         (is_on_end && self.accepted(batch).is_none() && !is_withdrawn)
             || (self.members(batch).any(is_awaited)
-                && (self.may_be_idle(batch, time)
-                    || self.excuses_any(self.unplanned_wait(batch, time))))
+                && (self.may_be_idle(batch, time) || self.excuses_any(self.unplanned_wait(batch))))
     }
 }

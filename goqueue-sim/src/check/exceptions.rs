@@ -104,8 +104,6 @@ exceptions! {
     MemberDisplaced: Stated("While a batch is being created, a member of another batch with the same unique key may take the place of its member."),
     /// A member starts after `cancel` with the id of a call that was repeated.
     IdOfLostCall: Stated("If the creation of a batch is repeated, cancel it with the id from the call that succeeded, or by its key."),
-    /// The cancellation of a packed batch lists unrelated jobs.
-    PackedBatchSearched: Stated("`cancel` of a batch from `into_job` that is not unpacked reads the queues to find its job."),
     /// A member runs after the jobs that waited for its end.
     DeadRunsAgain: Stated("If a worker is lost after its batch has counted a job as dead, that job may run again like a retried dead letter."),
     /// A job of a cancelled batch is dead without a permanent error of its own.
@@ -118,8 +116,6 @@ exceptions! {
     ShortWaitUnnoted: Stated("A planned wait may leave the deadline as it is, if it would move it by at most a sixteenth and at most a minute."),
     /// A batch expires, and no worker knows one of its members.
     ExpiresWithoutHandler: Stated("The deadline of a batch runs on while no worker has the handler of a member."),
-    /// A batch expires while a member waits for a rate that is used up.
-    ExpiresBehindRate: Stated("It also runs on while members wait for a rate."),
     /// A step or wait is repeated by a job that had ended.
     StepsDeletedAtEnd: Stated("A job that a fault brings back after its end repeats its steps and waits, since they were deleted."),
     /// A job that a fault or a move has touched leaves its steps.

@@ -89,6 +89,10 @@ fn check_unique(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
     if life.outbox || model.rivals(life).chain([life]).any(|one| one.spec.replace) {
         return;
     }
+    // Its first start has freed the key for good.
+    if life.is_requeued && life.spec.until_started {
+        return;
+    }
     for other in model
         .rivals(life)
         .filter(|other| !other.outbox && other.batch.is_none() && is_before(other, life))

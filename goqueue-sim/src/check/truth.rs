@@ -320,7 +320,7 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
         } else if state == BatchState::Expired
             && is_untouched
             && batch.spec.deadline.is_none()
-            && !model.excuses_any(model.unplanned_wait(key, time))
+            && !model.excuses_any(model.unplanned_wait(key))
         {
             ("batch expires", "its jobs only waited as planned")
         } else if state == BatchState::Cancelled

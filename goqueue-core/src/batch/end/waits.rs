@@ -1,4 +1,4 @@
-//! Planned waits: delays, snoozes, retry delays, pauses and holds. Neither the deadline nor the time for which records are
+//! Planned waits: delays, snoozes, retry delays, pauses, holds and rates. Neither the deadline nor the time for which records are
 //! kept runs during them.
 //!
 //! The process that plans a wait notes its end in the head. Pauses, and waits that an earlier release has planned, are looked up
@@ -94,7 +94,9 @@ impl Ledger {
     ) -> Result<u64> {
         let (mut until, mut queues) = (head.waits_until, BTreeSet::new());
         let (mut groups, mut ordering, mut is_held) = (BTreeSet::new(), BTreeMap::new(), false);
+        let mut with_ready = BTreeSet::new();
         let mut see = |info: &JobInfo, job: &Envelope| {
+            with_ready.extend((info.state == JobState::Ready).then(|| job.queue.clone()));
             until = until.max(due_at(head, progress, now, info, job));
             queues.insert(job.queue.clone());
             groups.extend((job.group.as_ref()).map(|group| (job.queue.clone(), group.key.clone())));
@@ -146,7 +148,9 @@ impl Ledger {
             let mut held = self.queue.group_holds(queue).await?.into_keys();
             is_held |= held.any(|key| groups.contains(&(queue.clone(), key)));
         }
-        let is_paused = is_held || self.is_any_paused(&queues).await?;
+        let is_paused = is_held
+            || self.is_any_paused(&queues).await?
+            || self.is_any_slowed(&with_ready).await?;
         // Nothing tells when a pause has ended, so the time starts over when that is noticed.
         if is_paused || head.was_paused {
             until = until.max(now);
@@ -231,6 +235,18 @@ impl Ledger {
             is_held = is_held || !self.queue.group_holds(queue).await?.is_empty();
         }
         Ok(is_held)
+    }
+
+    /// Returns whether a rate holds back one of these queues. Half of its starts are enough, since each is free for a moment
+    /// before a worker takes it.
+    async fn is_any_slowed(&self, queues: &BTreeSet<QueueName>) -> Result<bool> {
+        if queues.is_empty() {
+            return Ok(false);
+        }
+        Ok(self.queue.limits().await?.iter().any(|info| {
+            (info.limit.rate).is_some_and(|rate| info.starts >= rate.count().div_ceil(2))
+                && queues.iter().any(|queue| info.limit.covers(queue))
+        }))
     }
 
     pub(crate) async fn is_any_paused(&self, queues: &BTreeSet<QueueName>) -> Result<bool> {

@@ -1,6 +1,9 @@
 //! What a caller sees just after an end: keys, the last status, and data with a tag.
 
-use goqueue_core::{BatchState, Config, finished::FinishedJob, mover::Mover};
+use goqueue_core::{
+    BatchState, Config, JobError, driver::Selection, finished::FinishedJob, limit::Limit,
+    mover::Mover,
+};
 use goqueue_memory::MemoryDriver;
 
 use super::*;
@@ -114,4 +117,60 @@ async fn a_member_that_hangs_after_its_delay_does_not_stop_the_deadline() {
     rig.start(|worker| worker.handle(hang));
     pass(120).await;
     assert_eq!(batch.status().await.unwrap().state, BatchState::Expired);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_behind_a_rate_stops_the_deadline() {
+    let rig = Rig::new();
+    let limit = Limit::new(["default"]).rate("1/1m".parse().unwrap());
+    rig.queue.set_limit("slow", limit).await.unwrap();
+    let others = (0..30).map(|_| task("other"));
+    rig.queue.enqueue_all(others).await.unwrap();
+    let batch = rig.queue.batch("b").deadline(HOUR / 12);
+    let batch = batch.enqueue_all([task("member")]).await.unwrap();
+    rig.start(|worker| worker);
+    let status = batch.wait(HOUR).await.unwrap();
+    assert_eq!(
+        (status.state, rig.runs("other")),
+        (BatchState::Succeeded, 30)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_removed_just_after_a_failed_run_leaves_no_step() {
+    for is_permanent in [false, true] {
+        let rig = Rig::slow(10);
+        let fail = move |_: Adding, cx: JobContext| async move {
+            cx.step("one", || async { Ok::<_, JobError>(1) }).await?;
+            match is_permanent {
+                true => Err(JobError::permanent("for good")),
+                false => Err(JobError::retry_in(HOUR, "for now")),
+            }
+        };
+        let id = rig
+            .queue
+            .enqueue(Adding("fails".into()))
+            .await
+            .unwrap()
+            .id();
+        rig.start(|worker| worker.handle(fail));
+        while rig.faults.calls(Op::Settle) == 0 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        let other = rig.process().queue;
+        if is_permanent {
+            let (inspect, name) = (other.inspect().unwrap(), QueueName::new("default").unwrap());
+            let deleted = inspect.delete_dead(&name, Selection::Ids(vec![id])).await;
+            assert_eq!(deleted.unwrap(), 1);
+        } else {
+            let cancelled = other.job("default", id).cancel().await.unwrap();
+            assert_eq!(cancelled, Cancelled::Cancelled);
+        }
+        pass(5).await;
+        assert_eq!(
+            rig.queue.steps(id).await.unwrap().len(),
+            0,
+            "{is_permanent}"
+        );
+    }
 }
