@@ -103,22 +103,26 @@ pub struct Pool<C: Connector> {
 
 /// A runtime, with its task that closes expired connections. That task ends with it.
 #[derive(Clone)]
-struct Home(runtime::Id, AbortHandle, LastCheck);
+struct Home {
+    runtime: runtime::Id,
+    checks: AbortHandle,
+    last_check: LastCheck,
+}
 
 type LastCheck = Arc<Mutex<Option<Instant>>>;
 
 impl Home {
     fn is_current(&self) -> bool {
-        self.0 == Handle::current().id()
+        self.runtime == Handle::current().id()
     }
 
     fn has_ended(&self) -> bool {
-        self.1.is_finished()
+        self.checks.is_finished()
     }
 
     /// Returns whether it has run long enough for a check, and still runs its tasks.
     fn is_steady(&self) -> bool {
-        (self.2.lock()).is_some_and(|at| at.elapsed() < CHECK_INTERVAL + TRUSTED_FOR)
+        (self.last_check.lock()).is_some_and(|at| at.elapsed() < CHECK_INTERVAL + TRUSTED_FOR)
     }
 }
 
@@ -268,7 +272,11 @@ impl<C: Connector> Pool<C> {
         let last_check = LastCheck::default();
         let checks = close_expired(self.inner.clone(), Arc::clone(&last_check));
         let checks = tokio::spawn(self.dropped.clone().run_until_cancelled_owned(checks));
-        let home = Home(Handle::current().id(), checks.abort_handle(), last_check);
+        let home = Home {
+            runtime: Handle::current().id(),
+            checks: checks.abort_handle(),
+            last_check,
+        };
         homes.push(home.clone());
         home
     }
