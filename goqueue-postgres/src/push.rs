@@ -169,11 +169,26 @@ fn ids_of(rows: &[String], jobs: usize) -> Result<Vec<Option<JobId>>> {
     rows.iter().map(id).collect()
 }
 
-/// Stores jobs that are unique until they start, in the caller's transaction. Mostly takes one statement.
-pub(crate) async fn push_until_started(
+/// Stores jobs that are unique until they start, in the caller's transaction. Mostly takes one statement, or two for a duplicate.
+pub(crate) async fn push_until_started<'a>(
     runner: &mut Runner<'_>,
-    jobs: &[NewJob],
+    jobs: &'a [NewJob],
 ) -> Result<Vec<PushOutcome>> {
+    let with_keys = |jobs: &[&'a NewJob]| {
+        let mut arrays = arrays(jobs);
+        arrays.push(Array::Texts(
+            jobs.iter().map(|job| unique_key(job)).collect(),
+        ));
+        arrays
+    };
+    if let [job] = jobs {
+        let stored = runner
+            .values(sql!("push_if_free"), &with_keys(&[job]))
+            .await?;
+        if !stored.is_empty() {
+            return Ok(vec![PushOutcome::Stored]);
+        }
+    }
     let mut holders = vec![None; jobs.len()];
     loop {
         let open = holders
@@ -184,10 +199,7 @@ pub(crate) async fn push_until_started(
         if left.is_empty() {
             break;
         }
-        let mut arrays = arrays(&left);
-        arrays.push(Array::Texts(
-            left.iter().map(|job| unique_key(job)).collect(),
-        ));
+        let arrays = with_keys(&left);
         let rows = runner.values(sql!("push_until_started"), &arrays).await?;
         for (holder, id) in open.into_iter().zip(ids_of(&rows, left.len())?) {
             *holder = id;
