@@ -18,6 +18,7 @@ pub(super) enum Part {
     Sqlite,
     OpenTransaction,
     Options,
+    Applications,
     Limits,
     Batches,
     Steps,
@@ -41,6 +42,7 @@ impl Part {
             Self::Sqlite => "SQLite",
             Self::OpenTransaction => "Under an open PostgreSQL transaction",
             Self::Options => "The price of each option",
+            Self::Applications => "A run after each change, and functions as handlers",
             Self::Limits => "Limits, groups and priorities",
             Self::Batches => "Batches and workflows",
             Self::Steps => "Steps and children",
@@ -133,6 +135,13 @@ impl Part {
                 let load = format!("--seconds {open_seconds} --rate {}", options.open_rate);
                 (queue, format!("open-transaction --queue {queue} {load}"))
             })),
+            Self::Applications => steps.extend([
+                (
+                    Self::Postgres.title(),
+                    sized("until-started --backend postgres", jobs / 5),
+                ),
+                ("memory", sized("function --backend memory", jobs * 5)),
+            ]),
             Self::Steps => steps.push((ANY, sized("steps", jobs / 5))),
             Self::Waits => {
                 steps.push((ANY, format!("waits --waiting {backlog}")));
