@@ -335,7 +335,14 @@ impl Model<'_> {
                 _ => return false,
             },
         };
-        due > op.to && !self.may_run_now(life) && !self.is_touched(life, (life.offered.0, op.to))
+        // A signal or a child may have made it due, and a worker starts it some calls after the reservation.
+        let soon = op.from..op.to + self.setup.round_trip.0 * 10 + TICK;
+        let is_woken =
+            life.may_be_woken() && life.passes.iter().any(|pass| soon.contains(&pass.start));
+        due > op.to
+            && !is_woken
+            && !self.may_run_now(life)
+            && !self.is_touched(life, (life.offered.0, op.to))
     }
 
     pub(super) fn may_run_now(&self, life: &Life<'_>) -> bool {

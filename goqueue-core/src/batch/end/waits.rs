@@ -148,9 +148,13 @@ impl Ledger {
             let mut held = self.queue.group_holds(queue).await?.into_keys();
             is_held |= held.any(|key| groups.contains(&(queue.clone(), key)));
         }
-        let is_paused = is_held
-            || self.is_any_paused(&queues).await?
-            || self.is_any_slowed(&with_ready).await?;
+        // Without lookups, no job was seen.
+        let with_ready = match self.queue.can_look_up() {
+            true => &with_ready,
+            false => &queues,
+        };
+        let is_paused =
+            is_held || self.is_any_paused(&queues).await? || self.is_any_slowed(with_ready).await?;
         // Nothing tells when a pause has ended, so the time starts over when that is noticed.
         if is_paused || head.was_paused {
             until = until.max(now);

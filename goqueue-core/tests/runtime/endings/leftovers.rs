@@ -7,6 +7,7 @@ use goqueue_core::{
 use goqueue_memory::MemoryDriver;
 
 use super::*;
+use crate::rig::without_lookups;
 
 #[tokio::test(start_paused = true)]
 async fn the_keys_of_a_cancelled_batch_are_free_when_the_call_returns() {
@@ -121,19 +122,21 @@ async fn a_member_that_hangs_after_its_delay_does_not_stop_the_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_behind_a_rate_stops_the_deadline() {
-    let rig = Rig::new();
-    let limit = Limit::new(["default"]).rate("1/1m".parse().unwrap());
-    rig.queue.set_limit("slow", limit).await.unwrap();
-    let others = (0..30).map(|_| task("other"));
-    rig.queue.enqueue_all(others).await.unwrap();
-    let batch = rig.queue.batch("b").deadline(HOUR / 12);
-    let batch = batch.enqueue_all([task("member")]).await.unwrap();
-    rig.start(|worker| worker);
-    let status = batch.wait(HOUR).await.unwrap();
-    assert_eq!(
-        (status.state, rig.runs("other")),
-        (BatchState::Succeeded, 30)
-    );
+    let without = without_lookups(Arc::new(MemoryDriver::new()));
+    for rig in [Rig::new(), Rig::on(Arc::clone(without.driver()))] {
+        let limit = Limit::new(["default"]).rate("1/1m".parse().unwrap());
+        rig.queue.set_limit("slow", limit).await.unwrap();
+        let others = (0..30).map(|_| task("other"));
+        rig.queue.enqueue_all(others).await.unwrap();
+        let batch = rig.queue.batch("b").deadline(HOUR / 12);
+        let batch = batch.enqueue_all([task("member")]).await.unwrap();
+        rig.start(|worker| worker);
+        let status = batch.wait(HOUR).await.unwrap();
+        assert_eq!(
+            (status.state, rig.runs("other")),
+            (BatchState::Succeeded, 30)
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]
