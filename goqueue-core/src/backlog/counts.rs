@@ -20,8 +20,8 @@ pub struct Backlog {
     /// The counts by state, from a call just before.
     #[serde(skip)]
     pub counts: QuickStats,
-    /// The ready jobs that free workers could start now. A job that has just become due counts until a worker has looked at
-    /// its key or group.
+    /// The ready jobs that free workers could start now, or within half a minute if the queue has a rate. A job that has just
+    /// become due counts until a worker has looked at its key or group.
     pub startable: u64,
     /// The running jobs.
     pub running: u64,
@@ -84,15 +84,14 @@ fn complete(mut counts: ReadyCounts, ready: u64) -> ReadyCounts {
     counts
 }
 
-/// Returns how many more jobs a limit lets start now.
+/// Returns how many more jobs a limit lets start. A rate that is always used up still needs workers, so it counts for some time.
 fn room(info: &LimitInfo) -> u64 {
     if info.held_until.is_some() {
         return 0;
     }
     let permits = (info.limit.concurrency).map(|most| most.saturating_sub(info.permits));
-    let starts = (info.limit.rate).map(|rate| rate.count().saturating_sub(info.starts));
-    let room = permits.into_iter().chain(starts).min();
-    room.map_or(u64::MAX, u64::from)
+    let room = permits.map(u64::from).into_iter().chain(info.starts_soon);
+    room.min().unwrap_or(u64::MAX)
 }
 
 impl Queue {

@@ -17,6 +17,9 @@ use crate::{
     store::{Entry, Store, millis},
 };
 
+/// About the time that an autoscaler takes to add a worker.
+const SOON: Duration = Duration::from_secs(30);
+
 /// A limit and its use. Times are in milliseconds since the Unix epoch, by the clock of the state store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -37,6 +40,8 @@ pub struct LimitInfo {
     pub held_until: Option<u64>,
     /// The workers with permits, by machine.
     pub holders: Vec<LimitHolder>,
+    /// How many starts the rate allows within the next half minute.
+    pub(crate) starts_soon: Option<u64>,
 }
 
 /// A worker that holds permits of a limit.
@@ -65,6 +70,13 @@ impl LimitInfo {
             until: holder.until,
         }));
         holders.sort();
+        let starts_soon = limit.rate.map(|rate| {
+            let (soon, window) = (millis(SOON), millis(rate.window()).max(1));
+            let mut later = usage.clone();
+            later.advance(&limit, now + soon % window, &[]);
+            let free = rate.count().saturating_sub(later.taken(None).starts);
+            u64::from(rate.count()) * (soon / window) + u64::from(free)
+        });
         let reached = limit.rate.filter(|rate| taken.starts >= rate.count());
         Self {
             is_set_at_run_time: catalog.set.contains_key(&name),
@@ -73,6 +85,7 @@ impl LimitInfo {
             next_start_at: reached.map(|_| usage.next_start(&limit, now)),
             held_until: usage.held_until,
             holders,
+            starts_soon,
             name,
             limit,
         }
