@@ -35,6 +35,8 @@ mod once;
 mod outcome;
 pub mod queue;
 pub mod registry;
+#[doc(hidden)]
+pub mod remote;
 pub mod retry;
 pub mod schedule;
 pub mod state;

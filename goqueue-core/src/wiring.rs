@@ -30,6 +30,7 @@ use crate::{
         recorder::{Outcomes, StoredOutcomes},
     },
     queue::Queue,
+    remote::Endpoints,
     schedule::scheduler::Scheduler,
     step::StepKeeper,
     unique::KeyStarts,
@@ -133,6 +134,12 @@ impl WorkerBuilder {
                 history,
             ],
         };
+        if let Some(endpoints) = Endpoints::of(&registry, &self.settings).map(Arc::new) {
+            self.state.insert_unlisted(endpoints.clone());
+            hooks.before_claim.push(endpoints.clone());
+            hooks.watches.push(endpoints.clone());
+            hooks.background.push(endpoints);
+        }
         FinishedJobs::add_to(&mut hooks, &self.queue)?;
         Ok(self.assemble(registry, hooks))
     }

@@ -130,6 +130,10 @@ impl Driver for FaultyDriver {
         self.inner.routing()
     }
 
+    fn transfer(&self) -> Option<&dyn goqueue_core::driver::Transfer> {
+        self.inner.transfer()
+    }
+
     fn state(&self) -> Option<&dyn StateStore> {
         self.inner.state().map(|_| self as &dyn StateStore)
     }

@@ -128,6 +128,28 @@ pub enum Reason {
         /// When the wait times out.
         until: u64,
     },
+    /// No worker reaches the endpoint to which it is forwarded.
+    #[non_exhaustive]
+    EndpointDown {
+        /// The name of the endpoint.
+        endpoint: String,
+        /// The last error of one worker.
+        error: String,
+    },
+    /// Its endpoint has asked for a rest.
+    #[non_exhaustive]
+    EndpointResting {
+        /// The name of the endpoint.
+        endpoint: String,
+        /// The end of the rest.
+        until: u64,
+    },
+    /// Its endpoint has as many jobs as it may accept.
+    #[non_exhaustive]
+    EndpointFull {
+        /// The name of the endpoint.
+        endpoint: String,
+    },
 }
 
 /// Formats a time. The format ends with the year 9999.
@@ -204,6 +226,18 @@ impl fmt::Display for Reason {
                     f,
                     "The limit `{limit}` allows no start until {}.",
                     time(*until)
+                )
+            }
+            Self::EndpointDown { endpoint, error } => {
+                write!(f, "Its endpoint `{endpoint}` is down: {error}.")
+            }
+            Self::EndpointResting { endpoint, until } => {
+                write!(f, "Its endpoint `{endpoint}` rests until {}.", time(*until))
+            }
+            Self::EndpointFull { endpoint } => {
+                write!(
+                    f,
+                    "Its endpoint `{endpoint}` has as many jobs as it may accept."
                 )
             }
             Self::NoWorker => write!(f, "No worker has reported that it serves its queue."),

@@ -9,6 +9,8 @@ use crate::{
     limit::LimitInfo,
     outcome::JobStatus,
     queue::Queue,
+    registry::{choose, endpoint::EndpointState},
+    remote::heartbeat_key,
     store::millis,
     system::unix_millis,
     wait::{StepInfo, StepKind, StepState},
@@ -50,6 +52,21 @@ fn is_busy(worker: &WorkerInfo) -> bool {
     worker.running >= worker.concurrency || worker.saturation >= OVERLOADED
 }
 
+/// Returns why the endpoint of a job does not take it, unless one of these workers would run it.
+fn of_endpoint(workers: &[WorkerInfo], job: (&str, &QueueName)) -> Option<Reason> {
+    let reason = |worker: &WorkerInfo| {
+        let chosen = choose(&worker.endpoints, |one| (&one.jobs, &one.queues), job)?;
+        let endpoint = chosen.name.clone();
+        match chosen.state.clone() {
+            EndpointState::Down { error } => Some(Reason::EndpointDown { endpoint, error }),
+            EndpointState::Resting { until } => Some(Reason::EndpointResting { endpoint, until }),
+            EndpointState::Full => Some(Reason::EndpointFull { endpoint }),
+            EndpointState::Up => None,
+        }
+    };
+    Option::<Vec<_>>::from_iter(workers.iter().map(reason))?.pop()
+}
+
 impl Queue {
     /// Returns all reasons why a job is not running: first its own, then those of its group, its queue and the workers. The list
     /// is empty if the job is running. Returns `None` if it has ended or does not exist.
@@ -65,11 +82,13 @@ impl Queue {
                 && reference.status().await? == JobStatus::Waiting;
             return Ok(is_waiting.then(|| vec![Reason::Dependencies]));
         };
-        if info.state == JobState::Running {
+        if info.state == JobState::Running || self.is_at_endpoint(id).await? {
             return Ok(Some(Vec::new()));
         }
         let job = Envelope::decode(&info.body).ok();
-        let (key, group) = job.map_or((None, None), |job| (job.ordering_key, job.group));
+        let (job_name, key, group) = job.map_or_else(Default::default, |job| {
+            (job.name, job.ordering_key, job.group)
+        });
         let standing = match self.inspect()?.blocking() {
             Some(driver) if key.is_some() || group.is_some() => driver.standing(name, id).await?,
             _ => None,
@@ -98,11 +117,16 @@ impl Queue {
             let due_in_ms = millis(info.due_in);
             reasons.push(Reason::Scheduled { due_in_ms });
         }
+        let workers = self.workers_of(name).await?;
+        let is_in_wait = matches!(reasons.first(), Some(Reason::Signal { .. }));
+        if let Some(workers) = workers.as_ref().filter(|_| !is_in_wait) {
+            reasons.extend(of_endpoint(workers, (&job_name, name)));
+        }
         if !is_scheduled {
             let limits = super::limits(self).await?.into_iter();
             let own = limits.filter(|info| info.limit.covers(name));
             reasons.extend(own.filter_map(of_limit));
-            reasons.extend(self.why_unserved(name, reasons.is_empty()).await?);
+            reasons.extend(of_workers(workers.as_deref(), reasons.is_empty()));
         }
         Ok(Some(reasons))
     }
@@ -142,18 +166,31 @@ impl Queue {
         })
     }
 
-    /// Returns what the workers have to do with the wait of a ready job. `is_free` says that nothing else holds it back.
-    async fn why_unserved(&self, queue: &QueueName, is_free: bool) -> Result<Option<Reason>> {
+    /// Returns whether a heartbeat says that an endpoint works on a job.
+    async fn is_at_endpoint(&self, job: JobId) -> Result<bool> {
+        match self.optional_store() {
+            Some(store) => Ok(store.read_one(&heartbeat_key(job)).await?.is_some()),
+            None => Ok(false),
+        }
+    }
+
+    /// Returns `None` if workers cannot report themselves.
+    async fn workers_of(&self, queue: &QueueName) -> Result<Option<Vec<WorkerInfo>>> {
         if self.optional_store().is_none() {
-            return Ok(is_free.then_some(Reason::Turn));
+            return Ok(None);
         }
         let mut workers = self.workers().await?;
         workers.retain(|worker| worker.queues.contains(queue));
-        Ok(match is_free {
-            _ if workers.is_empty() => Some(Reason::NoWorker),
-            true if workers.iter().all(is_busy) => Some(Reason::WorkersBusy),
-            true => Some(Reason::Turn),
-            false => None,
-        })
+        Ok(Some(workers))
+    }
+}
+
+/// Returns what the workers have to do with the wait of a ready job. `is_free` says that nothing else holds it back.
+fn of_workers(workers: Option<&[WorkerInfo]>, is_free: bool) -> Option<Reason> {
+    match workers {
+        Some([]) => Some(Reason::NoWorker),
+        _ if !is_free => None,
+        Some(workers) if workers.iter().all(is_busy) => Some(Reason::WorkersBusy),
+        _ => Some(Reason::Turn),
     }
 }

@@ -108,6 +108,11 @@ impl RunningJob {
         &self.reserved.lease
     }
 
+    /// Returns whether the job stays in its queue during this run, which then has no lease.
+    pub(crate) fn is_in_place(&self) -> bool {
+        self.lease().token.is_in_place()
+    }
+
     pub(crate) fn attempt(&self) -> u32 {
         self.reserved.attempt
     }

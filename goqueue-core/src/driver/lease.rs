@@ -97,7 +97,18 @@ enum Token {
     Shared(Arc<dyn Any + Send + Sync>),
 }
 
+/// Stands for the lease of a job that a worker runs without reserving it.
+struct InPlace;
+
 impl LeaseToken {
+    pub(crate) fn in_place() -> Self {
+        Self::shared(Arc::new(InPlace))
+    }
+
+    pub(crate) fn is_in_place(&self) -> bool {
+        matches!(&self.0, Token::Shared(value) if value.is::<InPlace>())
+    }
+
     /// Creates a token from a driver-specific value, for data about a delivery that the backend
     /// does not store. It is equal to its clones and to no other token.
     #[must_use]

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     codec::StoredValue,
-    context::{Attachment, JobContext, RunningJob},
+    context::{Attachment, JobContext, RunningJob, StopReason},
     error::Result,
     queue::Queue,
     system::{now_millis, random_number},
@@ -102,7 +102,8 @@ impl FinishedJobs {
     /// Passes a run to the writer, unless its handler was not called and the job goes on.
     fn add(&self, run: &Run, trace: &Trace) {
         let (running, outcome) = (&run.running, run.decision.outcome);
-        let started_at = trace.started_at.get().copied();
+        let is_called = running.stop_reason() != Some(StopReason::Uncalled);
+        let started_at = trace.started_at.get().copied().filter(|_| is_called);
         if run.is_surplus() || (started_at.is_none() && !outcome.is_final()) {
             return;
         }

@@ -20,7 +20,7 @@ pub(crate) struct GroupRates;
 
 impl BeforeRun for GroupRates {
     fn check<'a>(&'a self, shared: &'a Shared, context: &'a JobContext) -> Option<Check<'a>> {
-        if is_suspect(shared, context.running()) {
+        if is_suspect(shared, context.running()) || context.running().is_in_place() {
             return None;
         }
         self.check_suspect(shared, context)

@@ -20,6 +20,7 @@ use crate::{
     error::{Error, Result},
     job::{Envelope, JobId, QueueName},
     queue::Queue,
+    remote::{heartbeat_key, progress_in},
     store::decode,
 };
 
@@ -160,11 +161,12 @@ impl JobRef {
         if in_workflow.as_ref().is_some_and(|job| job.is_waiting) {
             return Ok(JobStatus::Waiting);
         }
+        let (outcome, at_endpoint) = self.outcome_and_heartbeat().await?;
         if !self.queue.can_look_up() {
-            return Ok(self.outcome().await?.unwrap_or(JobStatus::Unknown));
+            return Ok(outcome.or(at_endpoint).unwrap_or(JobStatus::Unknown));
         }
         // A dead letter may have been requeued.
-        if let Some(ended) = self.outcome().await?
+        if let Some(ended) = outcome
             && !matches!(ended, JobStatus::Dead { .. })
         {
             return Ok(ended);
@@ -172,9 +174,11 @@ impl JobRef {
         if let Some(job) = self.info().await? {
             see(&job);
             return Ok(match job.state {
-                JobState::Running => JobStatus::Running(self.progress().await?),
+                JobState::Running if at_endpoint.is_none() => {
+                    JobStatus::Running(self.progress().await?)
+                }
                 _ if self.is_in_cancelled_batch(&job).await? => JobStatus::Cancelled,
-                JobState::Ready | JobState::Scheduled => JobStatus::Waiting,
+                _ => at_endpoint.unwrap_or(JobStatus::Waiting),
             });
         }
         self.status_outside(&name, in_workflow.is_some()).await
@@ -239,8 +243,19 @@ impl JobRef {
     }
 
     pub(crate) async fn outcome(&self) -> Result<Option<JobStatus>> {
-        let record = self.record().await?.filter(|record| !record.is_requeued);
-        Ok(record.and_then(|record| record.outcome.map(JobStatus::from)))
+        Ok(outcome_in(self.record().await?))
+    }
+
+    /// Also returns the status of a job whose endpoint reports that it works on it.
+    async fn outcome_and_heartbeat(&self) -> Result<(Option<JobStatus>, Option<JobStatus>)> {
+        let Some(store) = self.queue.optional_store() else {
+            return Ok((None, None));
+        };
+        let (key, beat) = (outcome_key(self.id), heartbeat_key(self.id));
+        let records = store.poll_shared(vec![key.clone(), beat]).await?;
+        let running = |beat| JobStatus::Running(progress_in(&self.queue, self.id, beat));
+        let outcome = outcome_in(decode(&key, records[0].as_ref())?);
+        Ok((outcome, records[1].as_ref().map(running)))
     }
 
     /// Waits for the result of a tracked job: the value that its handler passed to
@@ -302,6 +317,11 @@ impl JobRef {
             source: serde_json::Error::custom(without_values(&error, output.encoded.is_some())),
         })
     }
+}
+
+fn outcome_in(record: Option<JobRecord>) -> Option<JobStatus> {
+    let record = record.filter(|record| !record.is_requeued)?;
+    record.outcome.map(JobStatus::from)
 }
 
 /// What one poll for a result has found.

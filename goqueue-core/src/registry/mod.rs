@@ -1,5 +1,6 @@
 //! The job types of a worker.
 
+pub(crate) mod endpoint;
 mod raw;
 
 use std::{
@@ -21,14 +22,14 @@ use crate::{
     context::JobContext,
     error::{BoxError, Error, Result},
     job::{
-        Envelope, Handler, Job, JobError, JobOptions, JobResult, check_job_name, into_job_error,
-        note_instance, note_shared_key,
+        Envelope, Handler, Job, JobError, JobOptions, JobResult, QueueName, check_job_name,
+        into_job_error, note_instance, note_shared_key,
     },
     schedule::Declared,
 };
 
-pub(crate) use raw::Pattern;
 pub use raw::RawHandler;
+pub(crate) use raw::{Pattern, choose};
 
 type Answer = BoxFuture<'static, Result<(), BoxError>>;
 
@@ -166,7 +167,8 @@ where
             Ok(job) => {
                 // Lazy, so that a closure does nothing for a job that does not start.
                 let handler = lazy(|_| handle(job, cx.clone())).flatten();
-                run_handler(&cx, pin!(handler.map(HandlerResult::into_job_result))).await
+                let handler = pin!(handler.map(HandlerResult::into_job_result));
+                run_handler(&cx, handler, false).await
             }
             Err(error) => Err(error),
         };
@@ -174,12 +176,13 @@ where
     })
 }
 
-/// Inside the layers, so that they see a suspended handler as one that has snoozed.
+/// Inside the layers, so that they see a suspended handler as one that has snoozed. A remote handler counts its start itself.
 async fn run_handler(
     cx: &JobContext,
     mut handler: Pin<&mut (impl Future<Output = JobResult> + Send)>,
+    is_remote: bool,
 ) -> JobResult {
-    if !cx.running().attachments.iter().all(|value| value.start()) {
+    if !is_remote && !cx.running().attachments.iter().all(|value| value.start()) {
         return Err(cx.running().leave_uncalled());
     }
     let alone = poll_fn(|task| {
@@ -248,7 +251,11 @@ impl Registry {
     /// Adds a raw handler, after the job types.
     pub(crate) fn add_pattern(&mut self, new: Pattern) -> Result<()> {
         new.check()?;
-        if self.names().contains(&new.text) {
+        let shares_queue = |known: &Pattern| {
+            new.queues().is_empty() || new.queues().iter().any(|queue| known.is_for(queue))
+        };
+        let is_same = |known: &Pattern| known.text == new.text && shares_queue(known);
+        if self.0.contains_key(new.text.as_str()) || self.1.iter().any(is_same) {
             return Err(new.invalid("one that no other handler of the worker has"));
         }
         self.1.push(new);
@@ -263,11 +270,23 @@ impl Registry {
         !self.1.is_empty()
     }
 
-    /// Returns the pattern that matches a name most closely.
-    pub(crate) fn pattern_of(&self, name: &str) -> Option<&Pattern> {
-        let all = self.1.iter();
-        let matching = all.filter_map(|one| Some((one.closeness(name)?, one)));
-        Some(matching.max_by_key(|(closeness, _)| *closeness)?.1)
+    pub(crate) fn has_types(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    pub(crate) fn patterns(&self) -> &[Pattern] {
+        &self.1
+    }
+
+    /// Returns the pattern that matches a job most closely.
+    pub(crate) fn pattern_of(&self, name: &str, queue: &QueueName) -> Option<&Pattern> {
+        choose(&self.1, |one| (&one.text, one.queues()), (name, queue))
+    }
+
+    /// Returns whether a job goes to an endpoint.
+    pub(crate) fn is_remote(&self, name: &str, queue: &QueueName) -> bool {
+        let pattern = self.pattern_of(name, queue);
+        !self.0.contains_key(name) && pattern.is_some_and(|one| one.handler.remote().is_some())
     }
 
     /// Returns the schedules of the job types.
@@ -293,6 +312,7 @@ impl Registry {
         let mut names: Vec<_> = self.0.keys().map(|name| (*name).to_owned()).collect();
         names.extend(self.1.iter().map(|pattern| pattern.text.clone()));
         names.sort_unstable();
+        names.dedup();
         names
     }
 
@@ -312,11 +332,12 @@ impl Registry {
     }
 
     fn run_raw(&self, cx: JobContext) -> Answer {
-        let pattern = self.pattern_of(cx.name());
+        let pattern = self.pattern_of(cx.name(), &cx.running().lease().queue);
         let handler = pattern.map(|pattern| Arc::clone(&pattern.handler));
         Box::pin(async move {
             let handler = handler.ok_or_else(|| format!("no handler for job `{}`", cx.name()))?;
-            let answer = run_handler(&cx, pin!(handler.handle(cx.clone()))).await;
+            let is_remote = handler.remote().is_some();
+            let answer = run_handler(&cx, pin!(handler.handle(cx.clone())), is_remote).await;
             answer.map_err(JobError::into_boxed)
         })
     }

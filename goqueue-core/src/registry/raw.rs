@@ -4,10 +4,11 @@ use std::{fmt, sync::Arc};
 
 use async_trait::async_trait;
 
+use super::endpoint::{EndpointInfo, Remote};
 use crate::{
     context::JobContext,
     error::{Error, Result},
-    job::{JobResult, check_job_name},
+    job::{JobResult, QueueName, check_job_name},
 };
 
 /// A handler that gets the payload as JSON, from [`JobContext::payload`]. Add it with
@@ -23,6 +24,12 @@ pub trait RawHandler: Send + Sync + 'static {
     /// The error for [`WorkerBuilder::build`](crate::WorkerBuilder::build) to return.
     fn check(&self) -> Result<()> {
         Ok(())
+    }
+
+    /// Returns the endpoint, if the handler passes its jobs on.
+    #[doc(hidden)]
+    fn remote(&self) -> Option<&dyn Remote> {
+        None
     }
 }
 
@@ -50,13 +57,48 @@ impl Pattern {
         }
     }
 
-    /// Returns how closely a name matches, if it does.
-    pub(super) fn closeness(&self, name: &str) -> Option<usize> {
-        match self.text.strip_suffix('*') {
-            Some(start) => name.starts_with(start).then_some(start.len()),
-            None => (name == self.text).then_some(usize::MAX),
-        }
+    /// Returns the queues in which it comes first. Empty for all.
+    pub(super) fn queues(&self) -> &[QueueName] {
+        self.handler.remote().map_or(&[], Remote::queues)
     }
+
+    pub(crate) fn is_for(&self, queue: &QueueName) -> bool {
+        self.queues().is_empty() || self.queues().contains(queue)
+    }
+
+    pub(crate) fn endpoint(&self) -> Option<EndpointInfo> {
+        self.handler.remote().map(|remote| EndpointInfo {
+            name: remote.name().into(),
+            jobs: self.text.clone(),
+            queues: remote.queues().into(),
+            state: remote.state(),
+        })
+    }
+}
+
+/// Returns the handler for a job: one for its queue before the others, and then the longest pattern. `of` has the pattern and the
+/// queues of a handler.
+pub(crate) fn choose<'a, T>(
+    handlers: &'a [T],
+    of: impl Fn(&T) -> (&str, &[QueueName]),
+    (name, queue): (&str, &QueueName),
+) -> Option<&'a T> {
+    let rank = |handler: &'a T| {
+        let (pattern, queues) = of(handler);
+        let closeness = match pattern.strip_suffix('*') {
+            Some(start) => name.starts_with(start).then_some(start.len()),
+            None => (name == pattern).then_some(usize::MAX),
+        };
+        let is_own = queues.is_empty() || queues.contains(queue);
+        Some(((is_own, closeness?), handler))
+    };
+    Some(
+        handlers
+            .iter()
+            .filter_map(rank)
+            .max_by_key(|(rank, _)| *rank)?
+            .1,
+    )
 }
 
 impl fmt::Debug for Pattern {

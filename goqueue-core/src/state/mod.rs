@@ -6,5 +6,6 @@ pub use crate::{
     codec::MAX_OUTPUT,
     control::{MAX_CANCELLED, Pause, PauseInfo},
     outcome::{Cancelled, JobDetails, JobRef, JobStatus, Progress},
+    registry::endpoint::{EndpointInfo, EndpointState},
     worker::monitor::info::WorkerInfo,
 };

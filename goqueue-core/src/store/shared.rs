@@ -54,6 +54,14 @@ impl<'a> Store<'a> {
         Ok(records.await?.pop().flatten())
     }
 
+    /// Like [`read_shared`](Self::read_shared), for several records.
+    pub(crate) fn poll_shared(
+        self,
+        keys: Vec<RecordKey>,
+    ) -> impl Future<Output = Result<Vec<Option<Record>>>> {
+        self.share(READ, &self.combiners.calls.polls, keys.into(), serve_reads)
+    }
+
     /// Like [`read`](Self::read). A key may be given twice.
     pub(crate) fn read_all_shared(
         self,

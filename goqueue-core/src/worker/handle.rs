@@ -3,7 +3,7 @@ use std::{sync::Arc, time::Duration};
 use super::{
     Health, HealthStatus, Report, WorkerStats, builder::check_concurrency, shared::Shared,
 };
-use crate::error::Result;
+use crate::{error::Result, registry::endpoint::EndpointInfo};
 
 /// The shortest delay of its own timers from which on a worker counts as stalled.
 const STALL: Duration = Duration::from_secs(10);
@@ -71,6 +71,12 @@ impl WorkerHandle {
             status => status == HealthStatus::Healthy,
         };
         has_backend && !self.0.stop.is_cancelled()
+    }
+
+    /// Returns the endpoints to which the worker forwards jobs, with their states. Makes no call.
+    #[must_use]
+    pub fn endpoints(&self) -> Vec<EndpointInfo> {
+        self.0.endpoints()
     }
 
     /// Returns false if the worker has ended, or if its own timers are late by more than a lease and ten seconds, since its

@@ -15,6 +15,7 @@ mod dormancy;
 mod fetch;
 mod handle;
 pub(crate) mod hooks;
+mod in_place;
 mod lease;
 pub(crate) mod monitor;
 mod outage;

@@ -8,13 +8,17 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::{Notify, Semaphore},
+    time::{Instant, sleep},
+};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     Report, RunningSet, Slots,
     dormancy::Dormancy,
     hooks::Hooks,
+    in_place,
     monitor::{health::HealthCell, stats::StatsCell},
     outage::Outage,
     poll::Poll,
@@ -28,6 +32,7 @@ use crate::{
     driver::Driver,
     job::QueueName,
     queue::Queue,
+    registry::{Pattern, endpoint::EndpointInfo},
 };
 
 /// What all stages of a worker need, and all that its features see of it. It has no field of any feature.
@@ -38,6 +43,10 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) running: RunningSet,
     pub(crate) slots: Slots,
+    /// The slots for runs whose jobs stay in their queues.
+    pub(super) in_place: Arc<Semaphore>,
+    /// Notified when the report of the worker should not wait for its time.
+    pub(crate) has_news: Notify,
     /// Work for single jobs, which a stopping worker waits for.
     pub(crate) tasks: TaskTracker,
     /// Runs that only wait for their blocking work, which no grace period limits.
@@ -86,6 +95,8 @@ impl Shared {
             queue,
             running: RunningSet::new(settings.lease),
             slots: Slots::new(settings.concurrency),
+            in_place: Arc::new(Semaphore::new(in_place::AT_ONCE)),
+            has_news: Notify::new(),
             settings,
             tasks: TaskTracker::new(),
             threads: TaskTracker::new(),
@@ -114,6 +125,11 @@ impl Shared {
 
     pub(crate) fn driver(&self) -> &dyn Driver {
         &**self.queue.driver()
+    }
+
+    pub(super) fn endpoints(&self) -> Vec<EndpointInfo> {
+        let patterns = self.run.registry().patterns().iter();
+        Vec::from_iter(patterns.filter_map(Pattern::endpoint))
     }
 
     /// Returns whether jobs of a queue may start now.

@@ -43,6 +43,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "batch",
             "workflow",
             "control",
+            "remote",
             "outcome",
             "inspect",
             "backlog",

@@ -101,6 +101,7 @@ async fn extend_due(shared: &Shared, lease: Duration) -> bool {
     let mut due = shared.running.matching(|job| {
         job.expires_at().saturating_duration_since(now) <= lease * 3 / 4
             && job.stop_reason() != Some(StopReason::LeaseLost)
+            && !job.is_in_place()
     });
     due.sort_unstable_by_key(|job| job.expires_at());
     let calls = due.chunks(CHUNK).map(|jobs| extend(shared, jobs, lease));

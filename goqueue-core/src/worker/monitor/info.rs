@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{error::Result, job::QueueName, queue::Queue};
+use crate::{error::Result, job::QueueName, queue::Queue, registry::endpoint::EndpointInfo};
 
 /// Workers report themselves at this interval.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(15);
@@ -38,6 +38,9 @@ pub struct WorkerInfo {
     pub started_at: u64,
     /// When it reported this.
     pub reported_at: u64,
+    /// The endpoints to which it forwards jobs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<EndpointInfo>,
     /// How much later its next report may come, if it is dormant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rests_for: Option<u64>,

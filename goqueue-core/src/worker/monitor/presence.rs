@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::info::{REPORT_INTERVAL, WORKER, WorkerInfo};
 use crate::{
@@ -13,6 +13,8 @@ use crate::{
 
 /// Workers that end sooner do not report themselves.
 const FIRST_AFTER: Duration = Duration::from_secs(5);
+/// How long news wait for their report, so that a state which keeps changing costs few writes.
+const NEWS_AFTER: Duration = Duration::from_secs(1);
 /// How long a reading of the store's clock is used.
 const TRUSTED_FOR: Duration = Duration::from_secs(120);
 
@@ -43,16 +45,22 @@ impl Background for Presence {
         let (began, id) = (Instant::now(), crate::system::random_uuid().to_string());
         let (mut places, clock) = (Places::default(), Clock::default());
         let reports = async {
-            sleep(FIRST_AFTER).await;
+            let _ = timeout(FIRST_AFTER, shared.has_news.notified()).await;
             loop {
                 let report = report(shared, store, &clock, &mut places, &id, began);
-                match report.await {
-                    Ok(true) => shared.rest(REPORT_INTERVAL).await,
-                    Ok(false) => sleep(REPORT_INTERVAL).await,
-                    Err(error) => {
-                        tracing::debug!(%error, "failed to report the worker");
-                        sleep(REPORT_INTERVAL).await;
-                    }
+                let is_dormant = report.await.unwrap_or_else(|error| {
+                    tracing::debug!(%error, "failed to report the worker");
+                    false
+                });
+                let news = async {
+                    shared.has_news.notified().await;
+                    sleep(NEWS_AFTER).await;
+                };
+                tokio::select! {
+                    biased;
+                    () = shared.rest(REPORT_INTERVAL), if is_dormant => {}
+                    () = sleep(REPORT_INTERVAL), if !is_dormant => {}
+                    () = news => {}
                 }
             }
         };
@@ -90,6 +98,7 @@ async fn report(
         failed: stats.failed(),
         started_at: now.saturating_sub(age),
         reported_at: now,
+        endpoints: shared.endpoints(),
         rests_for: is_dormant.then(|| millis(shared.longest_rest())),
     };
     if let Some(Place { number, version }) = places.held.clone()

@@ -35,9 +35,9 @@ pub(super) fn limit_of_suspect(shared: &Shared, job: &RunningJob) -> Option<u32>
 
 /// `None` if this worker cannot run the job.
 fn max_attempts(shared: &Shared, job: &RunningJob) -> Option<u32> {
-    let job = job.envelope().ok();
+    let (queue, job) = (&job.lease().queue, job.envelope().ok());
     let job = job.filter(|job| job.not_understood().is_none())?;
-    shared.run.handler_of(&job.name)?;
+    shared.run.handler_of(&job.name, queue)?;
     let json = shared.queue.codecs().open(&job).ok()?;
     let of_type = match job.max_attempts {
         Some(_) if job.from_type.is_none() => None,

@@ -39,6 +39,11 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
     {
         Box::pin(shared.abort.run_until_cancelled(refunds)).await;
     }
+    let ends = |decision: &Decision| decision.outcome.is_final();
+    if running.is_in_place() && !matches!(&ended, Ok(end) | Err(Refusal::Decided(end)) if ends(end))
+    {
+        return shared.running.remove(&running);
+    }
     let mut run = match ended {
         Ok(decision) | Err(Refusal::Decided(decision)) => Run::new(running, decision),
         Err(Refusal::Surplus(decision)) => Run::new(running, decision).unrecorded(),
@@ -105,7 +110,7 @@ fn plan(
     let options = job.options_of_runs(of_type);
     let (retry, max_attempts) = settings.retry_of(options.retry, options.max_attempts);
     let plan = Plan {
-        handler: stage.handler_of(&job.name),
+        handler: stage.handler_of(&job.name, &running.lease().queue),
         max_attempts,
         retry,
         timeout: options.timeout.or(settings.timeout),

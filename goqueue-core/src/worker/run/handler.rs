@@ -156,6 +156,10 @@ fn is_failure(answer: &JobResult) -> bool {
 fn stopped(running: &RunningJob, error: Option<JobError>) -> Decision {
     let mut decision = match running.stop_reason() {
         Some(StopReason::Cancelled) => Decision::cancelled(),
+        Some(StopReason::Uncalled) => match error.as_ref().map(JobError::kind) {
+            Some(JobErrorKind::Snooze(delay)) => Decision::released_for(delay),
+            _ => Decision::released(),
+        },
         _ => Decision::released(),
     };
     decision.error = error.map(|error| error.message().into());

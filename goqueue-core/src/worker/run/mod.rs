@@ -28,6 +28,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use super::Shared;
 use crate::{
     context::{RunningJob, Slot, StateMap},
+    job::QueueName,
     middleware::JobService,
     registry::Registry,
 };
@@ -65,11 +66,15 @@ impl Stage {
         &self.job_names
     }
 
+    pub(super) fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
     /// Returns the position of a job's type among the job names, or else that of its pattern.
-    fn handler_of(&self, name: &str) -> Option<usize> {
+    fn handler_of(&self, name: &str, queue: &QueueName) -> Option<usize> {
         let names = &self.job_names;
         let find = |name: &str| names.binary_search_by(|one| one.as_str().cmp(name)).ok();
-        find(name).or_else(|| find(&self.registry.pattern_of(name)?.text))
+        find(name).or_else(|| find(&self.registry.pattern_of(name, queue)?.text))
     }
 }
 

@@ -45,7 +45,10 @@ pub(crate) async fn dead_letter(
     tracing::error!(
         job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error, "job is dead"
     );
-    let Some(sink) = &shared.settle.sink else {
+    // Without a lease, no settlement stores it.
+    let transfer = shared.driver().transfer().filter(|_| running.is_in_place());
+    let own = transfer.map(|transfer| transfer.sink());
+    let Some(sink) = shared.settle.sink.as_deref().or(own.as_deref()) else {
         return DeadLettered::ByDriver;
     };
     let letter = DeadLetter {
@@ -60,7 +63,7 @@ pub(crate) async fn dead_letter(
     };
     tokio::select! {
         biased;
-        () = store(&**sink, letter) => DeadLettered::Done,
+        () = store(sink, letter) => DeadLettered::Done,
         () = running.token().cancelled() => DeadLettered::Interrupted,
         () = shared.abort.cancelled() => DeadLettered::Interrupted,
     }

@@ -30,7 +30,7 @@ pub(super) use self::{
     result::measure,
     route::{record, submit},
 };
-use super::{Settings, Shared, fetch::GATHER, hooks::Hooks, pass_panic_on};
+use super::{Settings, Shared, fetch::GATHER, hooks::Hooks, in_place, pass_panic_on};
 use crate::{
     dead_letter::DeadLetters,
     driver::LeaseOutcome,
@@ -160,8 +160,13 @@ impl Settler {
 
 /// Settles one batch, for as long as it takes. A batch that the backend refuses is split until
 /// single settlements remain, which are retried in the background.
-async fn settle(shared: &Arc<Shared>, group: Vec<Run>, refused: &mut JoinSet<()>) {
-    let mut groups = vec![group];
+async fn settle(shared: &Arc<Shared>, mut group: Vec<Run>, refused: &mut JoinSet<()>) {
+    let mut unleased = Vec::from_iter(group.extract_if(.., |run| run.running.is_in_place()));
+    if !unleased.is_empty() {
+        Box::pin(in_place::remove(shared, &mut unleased)).await;
+        finish(shared, &mut unleased);
+    }
+    let mut groups = Vec::from_iter((!group.is_empty()).then_some(group));
     while let Some(mut group) = groups.pop() {
         let Err(error) = settle_group(shared, &mut group).await else {
             continue;

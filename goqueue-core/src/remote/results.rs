@@ -1,0 +1,142 @@
+//! Ends jobs whose result has come, without a new turn.
+//!
+//! A callback makes its job due, and mostly a worker reserves it at once. But a limit, a backlog or an endpoint that is away may
+//! keep the job waiting. So the callback also leaves a note, and changes a record that the workers of the queue watch. The
+//! worker that deletes the note runs the job [in place](Shared::run_in_place). If that fails, the job ends in its turn.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    time::Duration,
+};
+
+use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::{sync::Notify, time::sleep};
+
+use crate::{
+    driver::{JobState, Record, RecordKey},
+    error::Result,
+    job::{JobId, QueueName},
+    store::{Pages, Store, Versioned, Write},
+    wait::wake::run_now,
+    worker::Shared,
+};
+
+const NOTE: &str = "result";
+/// The time in which a job may be reserved as usual.
+const HEAD_START: Duration = Duration::from_millis(500);
+/// How often a note is left for later, or for another worker.
+const TRIES: u8 = 30;
+const PAGE: usize = 200;
+const AT_ONCE: usize = 16;
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Note {
+    pub(super) job: JobId,
+    /// Otherwise the job is retried, which needs a turn. It only has to be due for that.
+    pub(super) is_final: bool,
+    pub(super) tries: u8,
+}
+
+fn bell_key(queue: &QueueName) -> RecordKey {
+    RecordKey::new("results", queue.as_str())
+}
+
+impl Note {
+    pub(super) async fn leave(self, store: Store<'_>, queue: &QueueName) -> Result<()> {
+        let key = RecordKey::new(NOTE, format!("{queue}/{}", self.job));
+        store.write_one(Write::set(key, &self).listed()).await?;
+        let bell = Write::set(bell_key(queue), &BTreeMap::<(), ()>::new());
+        store.write_one(bell).await.map(drop)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Results {
+    /// The versions of the watched records, and the queues that may have notes.
+    state: Mutex<(Vec<Option<u64>>, BTreeSet<QueueName>)>,
+    has_notes: Notify,
+}
+
+impl Results {
+    pub(super) fn keys(shared: &Shared) -> Vec<RecordKey> {
+        let queues = shared.settings.queues.iter();
+        Vec::from_iter(queues.map(|(queue, _)| bell_key(queue)))
+    }
+
+    pub(super) fn update(&self, shared: &Shared, records: &[Option<Record>]) {
+        let (versions, rung) = &mut *self.state.lock();
+        versions.resize(records.len(), None);
+        for (((queue, _), record), known) in
+            (shared.settings.queues.iter().zip(records)).zip(versions)
+        {
+            let version = record.as_ref().map(|record| record.version);
+            if mem::replace(known, version) != version {
+                rung.insert(queue.clone());
+                self.has_notes.notify_one();
+            }
+        }
+    }
+
+    pub(super) async fn run(&self, shared: &Shared) {
+        loop {
+            self.has_notes.notified().await;
+            let queues = mem::take(&mut self.state.lock().1);
+            sleep(HEAD_START).await;
+            for queue in queues {
+                if let Err(error) = take_notes(shared, &queue).await {
+                    tracing::debug!(%error, %queue, "failed to read which jobs have results; retrying");
+                    self.state.lock().1.insert(queue);
+                    self.has_notes.notify_one();
+                }
+            }
+        }
+    }
+}
+
+async fn take_notes(shared: &Shared, queue: &QueueName) -> Result<()> {
+    let (store, prefix) = (shared.patient.store("callbacks")?, format!("{queue}/"));
+    let mut pages = Pages::after(prefix.clone(), PAGE);
+    while let Some(mut page) = pages.next(|page| store.list(NOTE, page)).await? {
+        page.retain(|(key, _)| key.id.starts_with(&prefix));
+        let delete =
+            |(key, record): &(RecordKey, Record)| Write::delete_if(key.clone(), record.version);
+        let deleted = store.write(Vec::from_iter(page.iter().map(delete))).await?;
+        let own = page.iter().zip(deleted).filter(|(_, is_own)| *is_own);
+        let notes =
+            own.filter_map(|((key, record), _)| Versioned::<Note>::decode_or_warn(key, record));
+        let follow = |note: Versioned<Note>| follow(shared, store, queue, note.value);
+        let all = stream::iter(Vec::from_iter(notes.map(follow)));
+        all.buffer_unordered(AT_ONCE).count().await;
+        if page.len() < PAGE {
+            break;
+        }
+    }
+    Ok(())
+}
+
+async fn follow(shared: &Shared, store: Store<'_>, queue: &QueueName, mut note: Note) {
+    let is_done = async {
+        let Some(job) = shared.patient.look_up(queue, note.job).await? else {
+            return Ok(true);
+        };
+        if job.state == JobState::Running {
+            return Ok(false);
+        }
+        if note.is_final {
+            return Ok(shared.run_in_place(queue, job).await);
+        }
+        run_now(&shared.patient, queue, &[note.job])
+            .await
+            .map(|_| true)
+    };
+    if is_done.await.is_ok_and(|is_done| is_done) || note.tries >= TRIES {
+        return;
+    }
+    note.tries += 1;
+    if let Err(error) = note.leave(store, queue).await {
+        tracing::debug!(%error, job = %note.job, "failed to note a result; the job ends in its turn");
+    }
+}

@@ -1,0 +1,286 @@
+//! The callbacks of a job that its endpoint has accepted.
+//!
+//! The result is the value of a signal, for which the job waits. A heartbeat is a record that expires with the time for the next
+//! callback. So a job whose wait has timed out only has to look for that record, however long it has been running.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Place, results::Note};
+use crate::{
+    codec::StoredValue,
+    context::JobContext,
+    control::{Cancellations, cancellations_key},
+    driver::{Record, RecordKey},
+    error::Result,
+    job::{Envelope, JobId, QueueName, reserved::CALLBACK, status::Progress},
+    queue::Queue,
+    store::{Write, decode, millis},
+    wait::{signal::signal_key, wake::run_now},
+};
+
+const FEATURE: &str = "callbacks";
+/// How long a result refuses further ones. A job that waits gets its own copy at once.
+const KEEP: Duration = Duration::from_secs(24 * 3600);
+/// How often a job that nothing can wake looks for its result.
+const POLL: Duration = Duration::from_secs(5);
+
+/// What a callback has to know of its request. Nothing is stored about one that is not answered yet, so this is in the URL.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Ticket {
+    #[serde(skip)]
+    request: JobId,
+    #[serde(rename = "j")]
+    job: JobId,
+    #[serde(rename = "q")]
+    queue: QueueName,
+    /// The time for the next callback, in milliseconds.
+    #[serde(rename = "t")]
+    timeout: u64,
+    #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
+    place: Option<Place>,
+    #[serde(rename = "o")]
+    needs_output: bool,
+    #[serde(rename = "l")]
+    is_last_attempt: bool,
+}
+
+/// What has become of a callback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// It is stored.
+    Stored,
+    /// Its request has a result, or has timed out.
+    Late,
+    /// The job was cancelled, or has left its queue in another way.
+    Cancelled,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Heartbeat {
+    request: JobId,
+    /// By the clock of the store.
+    until: u64,
+    progress: StoredValue,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Refusal {
+    why: String,
+}
+
+pub(crate) fn heartbeat_key(job: JobId) -> RecordKey {
+    RecordKey::new("heartbeat", job.to_string())
+}
+
+fn refusal_key(request: JobId) -> RecordKey {
+    RecordKey::new("refusal", request.to_string())
+}
+
+/// Returns the progress in the record of a heartbeat.
+pub(crate) fn progress_in(queue: &Queue, job: JobId, record: &Record) -> Option<Progress> {
+    let beat: Heartbeat = decode(&heartbeat_key(job), Some(record)).ok()??;
+    beat.progress.decode(queue.codecs(), "progress").ok()?
+}
+
+/// What is stored about a request.
+struct Standing {
+    has_result: bool,
+    /// The tags of the job, unless it is gone or cancelled.
+    tags: Option<Vec<String>>,
+    heartbeat: Option<Heartbeat>,
+}
+
+impl Ticket {
+    /// Returns the key of the signal with the result of a request.
+    #[must_use]
+    pub fn signal(request: JobId) -> String {
+        format!("{CALLBACK}{request}")
+    }
+
+    /// Stores the result of a request, and returns whether it is the first one.
+    ///
+    /// # Errors
+    /// As for [`Queue::signal`].
+    pub async fn send(queue: &Queue, request: JobId, result: impl Serialize) -> Result<bool> {
+        queue.signal(Self::signal(request), result).keep(KEEP).await
+    }
+
+    /// Sets the request, which is not serialized.
+    #[must_use]
+    pub fn of(self, request: JobId) -> Self {
+        Self { request, ..self }
+    }
+
+    /// Returns [`JobContext::needs_output`].
+    #[must_use]
+    pub fn needs_output(&self) -> bool {
+        self.needs_output
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.timeout)
+    }
+
+    async fn standing(&self, queue: &Queue) -> Result<Standing> {
+        // The job first: if it ends with its result in between, that is found.
+        let found = match queue.can_look_up() {
+            true => queue.look_up(&self.queue, self.job).await?.map(Some),
+            false => Some(None),
+        };
+        let job = (found.as_ref()).and_then(|info| Envelope::decode(&info.as_ref()?.body).ok());
+        let keys = [
+            signal_key(&Self::signal(self.request)),
+            heartbeat_key(self.job),
+            cancellations_key(&self.queue),
+        ];
+        let records = queue.store(FEATURE)?.read(&keys).await?;
+        let list: Cancellations = decode(&keys[2], records[2].as_ref())?.unwrap_or_default();
+        let is_named = job.as_ref().is_some_and(|job| list.by_name(job).is_some());
+        let is_cancelled = list.has_job(self.job) || (is_named && !list.has_requeued);
+        Ok(Standing {
+            has_result: records[0].is_some(),
+            tags: (found.is_some() && !is_cancelled)
+                .then(|| job.map_or(Vec::new(), |job| job.tags)),
+            heartbeat: decode(&keys[1], records[1].as_ref())?,
+        })
+    }
+
+    /// Gives the job its whole time for the next callback again. Without `progress`, the last one stays.
+    ///
+    /// # Errors
+    /// The error of the backend.
+    pub async fn beat(&self, queue: &Queue, progress: Option<Progress>) -> Result<Answer> {
+        let (store, standing) = (queue.store(FEATURE)?, self.standing(queue).await?);
+        let last = standing.heartbeat;
+        // Ids of requests sort by time.
+        if standing.has_result
+            || last
+                .as_ref()
+                .is_some_and(|last| last.request > self.request)
+        {
+            return Ok(Answer::Late);
+        }
+        let Some(tags) = standing.tags else {
+            return Ok(Answer::Cancelled);
+        };
+        let progress = progress.map(|given| Progress::new(given.done, given.total, given.text));
+        let progress = match (progress, last) {
+            (None, Some(last)) if last.request == self.request => last.progress,
+            (progress, _) => {
+                StoredValue::new(queue.codecs(), "progress", &progress).unwrap_or_default()
+            }
+        };
+        let beat = Heartbeat {
+            request: self.request,
+            until: store.now().await?.saturating_add(self.timeout),
+            progress,
+        };
+        let write = Write::set(heartbeat_key(self.job), &beat).tagged(&tags);
+        store.write_one(write.expires_in(self.timeout())).await?;
+        if let Some(place) = &self.place {
+            place.keep(queue, self.request, self.timeout()).await?;
+        }
+        Ok(Answer::Stored)
+    }
+
+    /// Stores the result, and has a worker end the job. `may_retry` if it is an error that is not permanent.
+    ///
+    /// # Errors
+    /// The error of the backend. A repeated call completes this one.
+    pub async fn end(
+        &self,
+        queue: &Queue,
+        result: impl Serialize,
+        may_retry: bool,
+    ) -> Result<Answer> {
+        let (store, standing) = (queue.store(FEATURE)?, self.standing(queue).await?);
+        let answer = match standing.tags {
+            _ if standing.has_result => Answer::Late,
+            None => Answer::Cancelled,
+            Some(_) if Self::send(queue, self.request, result).await? => Answer::Stored,
+            Some(_) => Answer::Late,
+        };
+        let has_beat = (standing.heartbeat).is_some_and(|beat| beat.request == self.request);
+        let is_final = !may_retry || self.is_last_attempt;
+        if standing.tags.is_some() && queue.can_look_up() && (is_final || has_beat) {
+            let note = Note {
+                job: self.job,
+                is_final,
+                tries: 0,
+            };
+            note.leave(store, &self.queue).await?;
+        }
+        if has_beat {
+            // Its wait may have timed out, and then the signal has not woken it.
+            if queue.can_look_up() {
+                run_now(queue, &self.queue, &[self.job]).await?;
+            }
+            store.forget(&[heartbeat_key(self.job)]).await?;
+        }
+        Ok(answer)
+    }
+
+    /// Frees the place of a request that its endpoint no longer works on.
+    pub async fn leave(&self, queue: &Queue) {
+        if let Some(place) = &self.place {
+            place.free(queue, self.request).await;
+        }
+    }
+
+    /// Notes why a callback was refused, for the error of a job that gets no other.
+    ///
+    /// # Errors
+    /// The error of the state store.
+    pub async fn refuse(&self, queue: &Queue, why: String) -> Result<()> {
+        let write = Write::set(refusal_key(self.request), &Refusal { why });
+        let write = write.expires_in(self.timeout().saturating_mul(2).max(POLL * 100));
+        queue.store(FEATURE)?.write_one(write).await.map(drop)
+    }
+}
+
+impl JobContext {
+    /// Returns the ticket for a request of this run.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ticket(&self, request: JobId, timeout: Duration, place: Option<Place>) -> Ticket {
+        Ticket {
+            request,
+            job: self.id(),
+            queue: self.running().lease().queue.clone(),
+            timeout: millis(timeout),
+            place,
+            needs_output: self.needs_output(),
+            is_last_attempt: self.is_last_attempt(),
+        }
+    }
+
+    /// Returns when to look again for the result of a request whose wait has timed out, if a heartbeat has given it more time.
+    #[doc(hidden)]
+    pub async fn time_for(&self, request: JobId) -> Result<Option<Duration>> {
+        let queue = self.queue_handle();
+        let keys = [
+            heartbeat_key(self.id()),
+            signal_key(&Ticket::signal(request)),
+        ];
+        let (store, records) = (
+            queue.store(FEATURE)?,
+            queue.store(FEATURE)?.read(&keys).await?,
+        );
+        let beat: Option<Heartbeat> = decode(&keys[0], records[0].as_ref())?;
+        let Some(beat) = beat.filter(|beat| beat.request == request && records[1].is_none()) else {
+            return Ok(None);
+        };
+        let left = beat.until.checked_sub(store.now().await?);
+        let longest = if queue.can_look_up() { KEEP } else { POLL };
+        Ok(left.map(|left| Duration::from_millis(left + 1).min(longest)))
+    }
+
+    /// Returns why the last invalid callback of a request was refused.
+    #[doc(hidden)]
+    pub async fn refusal_for(&self, request: JobId) -> Result<Option<String>> {
+        let (store, key) = (self.queue_handle().store(FEATURE)?, refusal_key(request));
+        Ok(store.get(&key).await?.map(|Refusal { why }| why))
+    }
+}

@@ -1,0 +1,79 @@
+//! Runs a job that stays in its queue, for a handler that only has to take a result.
+//!
+//! No driver can claim a job by its id. So such a run has no lease, no slot and no permit. It passes the hooks, the middleware and
+//! the recorders like any other, and its job is then removed. If it does not end the job, nothing has happened. Another worker may
+//! reserve the job meanwhile, as after a lost lease.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use tokio::time::Instant;
+
+use super::{Ready, Run, Shared};
+use crate::{
+    context::{RunningJob, Slot},
+    driver::{JobInfo, Lease, LeaseToken, Removal, Reserved},
+    job::{Envelope, QueueName},
+    store::millis,
+    system::now_millis,
+    telemetry::JobOutcome,
+};
+
+/// The most such runs of a worker.
+pub(super) const AT_ONCE: usize = 64;
+
+impl Shared {
+    /// Starts such a run. Returns false if the job is not for an endpoint of this worker.
+    pub(crate) async fn run_in_place(&self, queue: &QueueName, job: JobInfo) -> bool {
+        let is_remote = |job: Envelope| self.run.registry().is_remote(&job.name, queue);
+        if !Envelope::decode(&job.body).is_ok_and(is_remote) {
+            return false;
+        }
+        if self.driver().transfer().is_none() {
+            // Nothing could store its dead letter, so it waits for its turn.
+            return true;
+        }
+        let Ok(permit) = self.in_place.acquire().await else {
+            return false;
+        };
+        permit.forget();
+        let reserved = Reserved {
+            body: job.body,
+            attempt: job.attempts.saturating_add(1),
+            lost: 0,
+            lease: Lease {
+                queue: queue.clone(),
+                id: job.id,
+                token: LeaseToken::in_place(),
+            },
+        };
+        self.start(vec![Ready {
+            running: self.running.add(reserved, Instant::now()),
+            slot: Slot(Arc::clone(&self.in_place)),
+            task: self.tasks.token(),
+        }]);
+        true
+    }
+}
+
+/// Returns whether `unique_for` still keeps the key of a job, which removing it would free.
+fn has_hold(job: &RunningJob) -> bool {
+    let hold = |job: &Envelope| millis(job.unique_for.unwrap_or(Duration::ZERO));
+    (job.envelope()).is_ok_and(|job| job.enqueued_at.saturating_add(hold(&job)) > now_millis())
+}
+
+/// Removes the jobs of such runs, in place of their settlement. One that stays counts as lost, and ends again in its turn.
+pub(super) async fn remove(shared: &Shared, runs: &mut [Run]) {
+    let remove = async |run: &mut Run| {
+        let lease = run.running.lease();
+        // A recorder may have given up, and released the job.
+        let outcome = run.decision.outcome;
+        let stays =
+            !outcome.is_final() || (outcome == JobOutcome::Succeeded && has_hold(&run.running));
+        let removal = shared.patient.remove_copy(&lease.queue, lease.id);
+        if stays || !matches!(removal.await, Ok(Removal::Removed(_))) {
+            run.decision.outcome = JobOutcome::LeaseLost;
+        }
+    };
+    join_all(Vec::from_iter(runs.iter_mut().map(remove))).await;
+}
