@@ -34,7 +34,9 @@ fn main() -> ExitCode {
         args::Command::Stats(stats) if stats.takes_screen() => "off",
         _ if cli.global.verbose => "debug",
         // Logs each change, with its author.
-        args::Command::Web(_) | args::Command::Serve(_) => "warn,goqueue_web=info",
+        args::Command::Web(_) | args::Command::Serve(_) => {
+            "warn,goqueue_web=info,goqueue_serve=info"
+        }
         // Logs why it waits, and each duplicate that it drops.
         args::Command::Move(_) => "warn,goqueue_core::mover=info",
         _ => "warn",

@@ -15,6 +15,8 @@
 
 mod api;
 mod body;
+mod fields;
+mod files;
 pub mod forward;
 mod listen;
 mod probes;

@@ -11,9 +11,9 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use crate::{
-    Api, Callbacks, Probes, forward,
+    Api, Callbacks, Probes, files, forward,
+    listen::serve_at_most,
     problem::Problem,
-    serve,
     settings::{Settings, local_url},
     tokens::Right,
 };
@@ -36,6 +36,7 @@ pub struct Server {
     api: Api,
     probes: Probes,
     worker: Option<Worker>,
+    most_connections: usize,
 }
 
 impl Server {
@@ -76,15 +77,20 @@ impl Server {
         if let Some(worker) = &worker {
             probes = probes.worker(worker.handle());
         }
+        // A request to an endpoint may leave an idle connection beside it.
+        let requests = worker
+            .as_ref()
+            .map_or(0, |worker| worker.handle().concurrency() * 2);
+        let most_connections = files::connections(requests);
         let api = Api::guarded(queue, settings.guard.clone())
             .max_body(settings.max_body)
-            .max_streams(settings.max_streams);
+            .max_streams(settings.max_streams.min(files::streams(most_connections)));
         let dashboard = Dashboard::new(queue, settings.guard.for_dashboard());
         // The metrics name queues and groups.
         let (guard, unguarded) = (settings.guard, probes.clone());
         let metrics = move |request: Request| async move {
             let (parts, body) = request.into_parts();
-            guard.check(&parts, Right::Read)?;
+            guard.check(&parts, Right::Metrics)?;
             Ok::<_, Problem>(unguarded.oneshot(Request::from_parts(parts, body)).await)
         };
         let routes = Router::from(Callbacks::new(queue))
@@ -100,6 +106,7 @@ impl Server {
             api,
             probes,
             worker,
+            most_connections,
         })
     }
 
@@ -132,7 +139,12 @@ impl Server {
             ended.cancel();
             result
         };
-        let served = serve(self.listener, self.routes, ended.cancelled());
+        let served = serve_at_most(
+            self.most_connections,
+            self.listener,
+            self.routes,
+            ended.cancelled(),
+        );
         tokio::join!(work, served).0
     }
 }

@@ -36,10 +36,11 @@ struct Raw {
 #[derive(Default, Deserialize)]
 #[serde(
     deny_unknown_fields,
-    expecting = "a table with `enqueue`, `read` or `admin`"
+    expecting = "a table with `enqueue`, `metrics`, `read` or `admin`"
 )]
 struct TokenFiles {
     enqueue: Option<PathBuf>,
+    metrics: Option<PathBuf>,
     read: Option<PathBuf>,
     admin: Option<PathBuf>,
 }
@@ -127,6 +128,7 @@ impl TokenFiles {
     fn guard(&self) -> Result<Guard, ConfigError> {
         let files = [
             (Right::Enqueue, &self.enqueue),
+            (Right::Metrics, &self.metrics),
             (Right::Read, &self.read),
             (Right::Admin, &self.admin),
         ];
@@ -151,6 +153,14 @@ pub(crate) fn secret_lines(text: &str) -> impl Iterator<Item = &str> {
     lines.filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
+/// Groups the lines that may be one value, since `openssl` and `base64` have wrapped it.
+pub(crate) fn wrapped<'a>(lines: &'a [&'a str]) -> impl Iterator<Item = &'a [&'a str]> {
+    lines.chunk_by(|line, _| {
+        let line = line.strip_prefix("whsec_").unwrap_or(line);
+        matches!(line.len(), 64 | 76) && !line.ends_with('=')
+    })
+}
+
 fn read_tokens(path: &Path) -> io::Result<Vec<String>> {
     let refuse = |problem: &str| Err(io::Error::other(problem));
     if unexpanded(path).is_some() {
@@ -158,7 +168,11 @@ fn read_tokens(path: &Path) -> io::Result<Vec<String>> {
     }
     let (mut file, mut text) = (File::open(path)?.take(LARGEST_FILE + 1), String::new());
     file.read_to_string(&mut text)?;
-    let tokens = Vec::from_iter(secret_lines(&text).map(String::from));
+    let lines = Vec::from_iter(secret_lines(&text));
+    let joined = wrapped(&lines)
+        .filter(|parts| parts.len() > 1)
+        .map(<[_]>::concat);
+    let tokens = Vec::from_iter(lines.iter().map(|line| (*line).to_owned()).chain(joined));
     if file.limit() == 0 {
         refuse("it is larger than 64 KiB")
     } else if tokens.is_empty() {

@@ -8,6 +8,7 @@ use goqueue_web::{
     has_known_host, has_password, is_own_form,
 };
 use http::{StatusCode, header, request::Parts};
+use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use crate::problem::Problem;
@@ -16,8 +17,11 @@ use crate::problem::Problem;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Right {
     Enqueue,
+    /// Numbers, and no data of jobs.
+    Metrics,
+    /// Includes `Metrics`.
     Read,
-    /// Includes the other two.
+    /// Includes all others.
     Admin,
 }
 
@@ -25,9 +29,18 @@ impl Right {
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Enqueue => "enqueue",
+            Self::Metrics => "metrics",
             Self::Read => "read",
             Self::Admin => "admin",
         }
+    }
+
+    pub(crate) fn changes(self) -> bool {
+        matches!(self, Self::Enqueue | Self::Admin)
+    }
+
+    fn includes(self, needed: Self) -> bool {
+        self == needed || self == Self::Admin || (self, needed) == (Self::Read, Self::Metrics)
     }
 }
 
@@ -46,6 +59,11 @@ impl Tokens {
     /// Adds a token that may create jobs, batches and workflows, and send signals.
     pub fn enqueue(self, token: impl Into<String>) -> Self {
         self.with(Right::Enqueue, token)
+    }
+
+    /// Adds a token that may only read the counts of queues, for Prometheus and autoscalers.
+    pub fn metrics(self, token: impl Into<String>) -> Self {
+        self.with(Right::Metrics, token)
     }
 
     /// Adds a token that may read everything, including payloads and outputs.
@@ -110,7 +128,7 @@ impl Guard {
                     "expected `localhost` or an IP address as `Host`; other names need tokens",
                 );
             }
-            Self::Local if needed != Right::Read && !is_own_form(request) => {
+            Self::Local if needed.changes() && !is_own_form(request) => {
                 return forbidden("expected no request from a page of another site");
             }
             Self::Local => return Ok(()),
@@ -120,13 +138,23 @@ impl Guard {
             let detail = "expected the header `Authorization: Bearer TOKEN` with a valid token";
             return Err(Problem::new(StatusCode::UNAUTHORIZED, detail));
         }
-        if rights.any(|right| right == needed || right == Right::Admin) {
+        if rights.any(|right| right.includes(needed)) {
             return Ok(());
         }
         forbidden(&format!(
             "expected a token with the right `{}`",
             needed.as_str()
         ))
+    }
+
+    /// Tells callers apart in the log, by the start of the SHA-256 of their token.
+    pub(crate) fn caller(&self, request: &Parts) -> String {
+        let Self::Tokens(Tokens(tokens)) = self else {
+            return "local".into();
+        };
+        let own = tokens.iter().find(|(_, token)| has_bearer(request, token));
+        let hash = Sha256::digest(own.map_or("", |(_, token)| token));
+        format!("{:02x}{:02x}", hash[0], hash[1])
     }
 
     /// Returns the same rules for the dashboard. Browsers send a token as the password.

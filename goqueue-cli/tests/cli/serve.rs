@@ -3,7 +3,7 @@
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
-    process::{Child, Stdio},
+    process::{Child, Command, Stdio},
     time::Duration,
 };
 
@@ -35,7 +35,10 @@ impl Drop for Served {
 
 impl Served {
     fn start(place: &Place) -> Self {
-        let mut command = place.command(&["serve", "--listen", "127.0.0.1:0"]);
+        Self::by(place.command(&["serve", "--listen", "127.0.0.1:0"]))
+    }
+
+    fn by(mut command: Command) -> Self {
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
         let (mut line, output) = (String::new(), process.stdout.as_mut().unwrap());
         BufReader::new(output).read_line(&mut line).unwrap();
@@ -276,6 +279,59 @@ async fn tokens_guard_the_api_the_metrics_and_the_dashboard() {
         &" ".repeat(2_001),
     );
     assert!(large.1.contains("at most 2000 bytes"), "{large:?}");
+    place.leave().await;
+}
+
+#[tokio::test]
+async fn streams_and_idle_connections_leave_room_below_the_limit_of_open_files() {
+    let place = Place::new(Kind::Sqlite).await;
+    let (serve, mut command) = (
+        place.command(&["serve", "--listen", "127.0.0.1:0"]),
+        Command::new("sh"),
+    );
+    command.args(["-c", r#"ulimit -n 256 && exec "$@""#, "sh"]);
+    command.arg(serve.get_program()).args(serve.get_args());
+    let (served, job) = (Served::by(command), json!({ "name": "n" }));
+    let id = served.json("POST /v1/queues/a/jobs", "", &job)["id"].take();
+    let events = format!("GET /v1/queues/a/jobs/{}/events", id.as_str().unwrap());
+    let (mut streams, mut refused) = (Vec::new(), 0);
+    for _ in 0..300 {
+        let (mut stream, mut line) = (served.begin(&events, "", ""), String::new());
+        stream.read_line(&mut line).unwrap();
+        match line.contains(" 200 ") {
+            true => streams.push(stream),
+            false => refused += usize::from(line.contains(" 503 ")),
+        }
+    }
+    assert_eq!((streams.len(), refused), (96, 204));
+    let _idle = Vec::from_iter((0..100).map(|_| TcpStream::connect(&served.address).unwrap()));
+    assert_eq!(served.ask("GET /live", "", "").0, 200);
+    served.json("POST /v1/queues/a/jobs", "", &job);
+    place.leave().await;
+}
+
+#[tokio::test]
+async fn a_change_is_logged_without_its_token() {
+    let token = "a-token-that-may-do-everything";
+    let settings = format!("serve.tokens.admin = '{}'", file("logged", token).display());
+    let place = Place::with(Kind::Sqlite, &settings).await;
+    let mut command = place.command(&["serve", "--listen", "127.0.0.1:0"]);
+    command.stderr(Stdio::piped());
+    let mut served = Served::by(command);
+    let header = format!("Authorization: Bearer {token}\r\n");
+    assert_eq!(served.ask("POST /v1/queues/a/pause", &header, "").0, 204);
+    let mut lines = BufReader::new(served.process.stderr.take().unwrap()).lines();
+    let line = lines.find_map(|line| {
+        line.ok()
+            .filter(|line| line.contains("change through the API"))
+    });
+    let line = line.unwrap();
+    assert!(
+        line.contains("POST /v1/queues/a/pause")
+            && line.contains("status=204")
+            && !line.contains(token),
+        "{line}"
+    );
     place.leave().await;
 }
 

@@ -2,35 +2,39 @@
 
 use std::collections::BTreeMap;
 
-use goqueue_core::{BatchId, BatchStatus, driver::Page};
+use goqueue_core::{BatchId, BatchStatus, driver::Page, workflow::MAX_JOBS};
 use goqueue_web::report::batch::{shown_json, status_json};
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Deserializer, de::Error as _};
+use serde_json::{json, value::RawValue};
 use utoipa::ToSchema;
 
 use super::{
     Call, Reply,
     call::{Millis, Paging, created, ok, set},
-    new_job::NewJob,
+    new_job::{NewJob, Tags},
     replies,
 };
-use crate::problem::Problem;
+use crate::{
+    fields::{AtMost, items},
+    problem::Problem,
+};
 
 /// Declares the body that creates a batch or workflow. `#[serde(flatten)]` would not keep the bytes of payloads.
 macro_rules! definition {
-    ($name:ident, $job:ident) => {
+    ($name:ident, $job:ident, $jobs:ty) => {
         #[derive(Deserialize, ToSchema)]
         #[serde(deny_unknown_fields)]
         struct $name {
             /// A name for people, which need not be unique.
             name: String,
             /// Its jobs.
-            jobs: Vec<$job>,
+            #[schema(value_type = Vec<$job>)]
+            jobs: $jobs,
             /// While one with this key is kept, the request returns that one, and completes it if it is incomplete.
             key: Option<String>,
             /// Tags that all its jobs inherit.
-            #[serde(default)]
-            tags: Vec<String>,
+            #[schema(value_type = Option<Vec<String>>, required = false)]
+            tags: Tags,
             /// Is enqueued when all jobs have succeeded.
             on_success: Option<NewJob>,
             /// Is enqueued at the first end, of any kind.
@@ -45,8 +49,25 @@ macro_rules! definition {
     };
 }
 
-definition!(NewBatch, NewJob);
-definition!(NewWorkflow, NewNode);
+definition!(NewBatch, NewJob, Vec<ValidJob>);
+definition!(NewWorkflow, NewNode, AtMost<NewNode, MAX_JOBS>);
+
+/// A job that was read, checked and dropped. The jobs of a batch would otherwise take many times the memory of its body.
+struct ValidJob;
+
+impl<'de> Deserialize<'de> for ValidJob {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let checked = NewJob::deserialize(from)?.check();
+        checked.map_err(|problem| D::Error::custom(problem.detail()))?;
+        Ok(Self)
+    }
+}
+
+#[derive(Deserialize)]
+struct Members<'a> {
+    #[serde(borrow)]
+    jobs: Vec<&'a RawValue>,
+}
 
 /// Returns the builder with the options of a definition. The two builders have the same setters, but no common trait.
 macro_rules! builder {
@@ -54,7 +75,7 @@ macro_rules! builder {
         let callback = |job: Option<NewJob>| job.map(|job| job.traced(&$call)).transpose();
         let key = $given.key.as_deref().or($call.idempotency_key()?);
         let mut builder = $call.backend().$begin($given.name);
-        builder = $given.tags.into_iter().fold(builder, |to, tag| to.tag(tag));
+        builder = items($given.tags).fold(builder, |to, tag| to.tag(tag));
         builder = set(builder, key, |to, key| to.key(key));
         builder = set(builder, callback($given.on_success)?, |to, job| {
             to.on_success(job)
@@ -79,11 +100,11 @@ struct NewNode {
     /// The job.
     job: NewJob,
     /// The names of earlier jobs that have to succeed first.
-    #[serde(default)]
-    after: Vec<String>,
+    #[schema(value_type = Option<Vec<String>>)]
+    after: Option<AtMost<String, MAX_JOBS>>,
     /// The names of earlier jobs that have to end first.
-    #[serde(default)]
-    after_end: Vec<String>,
+    #[schema(value_type = Option<Vec<String>>)]
+    after_end: Option<AtMost<String, MAX_JOBS>>,
 }
 
 /// Create a batch
@@ -93,12 +114,19 @@ struct NewNode {
 pub(super) async fn create_batch(call: Call) -> Reply {
     let given: NewBatch = call.json()?;
     let batch = builder!(call, batch, given);
-    let jobs: Result<Vec<_>, _> = given
-        .jobs
-        .into_iter()
-        .map(|job| job.traced(&call))
-        .collect();
-    let id = batch.enqueue_all(jobs?).await?.id();
+    let Members { jobs } = call.json()?;
+    let job = |json: &RawValue| {
+        serde_json::from_str::<NewJob>(json.get())
+            .ok()?
+            .traced(&call)
+            .ok()
+    };
+    debug_assert_eq!(jobs.len(), given.jobs.len());
+    // Each has been checked.
+    let id = batch
+        .enqueue_all(jobs.into_iter().filter_map(job))
+        .await?
+        .id();
     created(json!({ "id": id }))
 }
 
@@ -109,23 +137,23 @@ pub(super) async fn create_batch(call: Call) -> Reply {
 pub(super) async fn create_workflow(call: Call) -> Reply {
     let given: NewWorkflow = call.json()?;
     let (mut flow, mut ids) = (builder!(call, workflow, given), BTreeMap::new());
-    for node in given.jobs {
-        let find = |name: &String| {
+    for node in given.jobs.0 {
+        let find = |name: String| {
             let detail = || {
                 format!(
                     "expected an earlier job for `{}` to wait for, got `{name}`",
                     node.name
                 )
             };
-            ids.get(name)
+            ids.get(&name)
                 .copied()
                 .ok_or_else(|| Problem::bad_request(detail()))
         };
         let mut job = flow.add(&node.name, node.job.traced(&call)?);
-        for name in &node.after {
+        for name in items(node.after) {
             job = job.after(find(name)?);
         }
-        for name in &node.after_end {
+        for name in items(node.after_end) {
             job = job.after_end(find(name)?);
         }
         ids.insert(node.name, job.id());

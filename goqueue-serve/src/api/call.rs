@@ -1,18 +1,21 @@
 //! A request that has passed the guard, and what handlers take from it.
 
-use std::{str::FromStr, sync::Arc, time::Duration};
+use std::{
+    str::FromStr,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use axum::{
     extract::{FromRequestParts, Query, RawPathParams, Request},
     response::{IntoResponse, Response},
 };
-use bytes::Bytes;
 use goqueue_core::{Error, JobRef, Queue, QueueName, driver::PageRequest};
 use http::{StatusCode, request::Parts};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use utoipa::{IntoParams, ToSchema};
 
-use super::Shared;
+use super::{Shared, query};
 use crate::{body, problem::Problem, tokens::Right};
 
 pub(super) type Reply = Result<Response, Problem>;
@@ -26,7 +29,7 @@ pub(super) struct Call {
     pub(super) shared: Arc<Shared>,
     parts: Parts,
     path: RawPathParams,
-    pub(super) body: Bytes,
+    pub(super) body: body::Content,
 }
 
 impl Call {
@@ -35,14 +38,16 @@ impl Call {
         shared: Arc<Shared>,
         request: Request,
         right: Right,
+        parameters: &[String],
     ) -> Result<Self, Problem> {
         let (mut parts, body) = request.into_parts();
         shared.guard.check(&parts, right)?;
+        query::check(&parts.uri, parameters)?;
         let path = RawPathParams::from_request_parts(&mut parts, &()).await;
         let path = path.map_err(|_| Problem::bad_request("expected a path in UTF-8"))?;
-        let body = match right {
-            Right::Read => Bytes::new(),
-            Right::Enqueue | Right::Admin => body::read(body, shared.max_body).await?,
+        let body = match right.changes() {
+            false => body::Content::default(),
+            true => body::read(body, shared.max_body).await?,
         };
         Ok(Self {
             shared,
@@ -50,6 +55,12 @@ impl Call {
             path,
             body,
         })
+    }
+
+    /// Returns the request and its caller, for the log.
+    pub(super) fn summary(&self) -> (String, String) {
+        let request = format!("{} {}", self.parts.method, self.parts.uri.path());
+        (request, self.shared.guard.caller(&self.parts))
     }
 
     pub(super) fn backend(&self) -> &Queue {
@@ -145,21 +156,41 @@ pub(super) struct Paging {
     after: Option<String>,
 }
 
-/// A number of milliseconds, up to 200 years.
+/// A number of milliseconds, up to 200 years. A fraction is rounded.
 #[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
-#[serde(try_from = "u64")]
+#[serde(try_from = "f64")]
 pub(super) struct Millis(u64);
 
-impl TryFrom<u64> for Millis {
+impl TryFrom<f64> for Millis {
     type Error = String;
 
-    fn try_from(millis: u64) -> Result<Self, String> {
+    fn try_from(millis: f64) -> Result<Self, String> {
         const MOST: u64 = 200 * 365 * 24 * 3_600_000;
         match millis {
-            0..=MOST => Ok(Self(millis)),
+            _ if (0.0..=MOST as f64).contains(&millis) => Ok(Self(millis.round() as u64)),
+            ..0.0 => Err(format!("expected 0 or more ms, got {millis}")),
             _ => Err(format!(
                 "expected at most {MOST} ms (200 years), got {millis}"
             )),
+        }
+    }
+}
+
+/// A time, in milliseconds since the Unix epoch.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(try_from = "Millis")]
+pub(super) struct Time(pub(super) SystemTime);
+
+impl TryFrom<Millis> for Time {
+    type Error = String;
+
+    fn try_from(Millis(millis): Millis) -> Result<Self, String> {
+        match millis {
+            // As milliseconds, these are times before 1974.
+            1_000_000_000..100_000_000_000 => Err(format!(
+                "expected milliseconds since the Unix epoch, got {millis}, which looks like seconds"
+            )),
+            _ => Ok(Self(UNIX_EPOCH + Duration::from_millis(millis))),
         }
     }
 }

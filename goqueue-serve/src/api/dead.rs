@@ -7,7 +7,7 @@ use http::StatusCode;
 use super::{
     Call, Reply,
     call::{Paging, ok},
-    replies,
+    pages, replies,
 };
 use crate::problem::Problem;
 
@@ -28,20 +28,18 @@ fn changed(call: &Call, matched: u64, done: u64) -> Reply {
 
 /// List the dead letters of a queue
 #[utoipa::path(get, path = "/v1/queues/{queue}/dead-letters", params(Paging),
-    responses((status = 200, description = "The dead letters, the oldest job first", body = replies::DeadLetters)))]
+    responses((status = 200, description = "The dead letters, the oldest job first. A page may be short although others follow", body = replies::DeadLetters)))]
 pub(super) async fn list_dead_letters(call: Call) -> Reply {
     let (queue, backend) = (call.queue()?, call.backend());
-    let page = backend
-        .inspect()?
-        .dead_letters(&queue, call.page()?)
-        .await?;
+    let (queue, inspect) = (&queue, backend.inspect()?);
+    let page = call.read_page(|page| async move {
+        let page = inspect.dead_letters(queue, page).await?;
+        Ok(pages::map(page, |info| job::dead_letter_in(backend, &info)))
+    });
+    let page = page.await?;
     ok(json::DeadLetters {
         queue: queue.to_string(),
-        dead_letters: Vec::from_iter(
-            page.items
-                .iter()
-                .map(|info| job::dead_letter_in(backend, info)),
-        ),
+        dead_letters: page.items,
         next: page.next,
     })
 }

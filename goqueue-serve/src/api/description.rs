@@ -1,5 +1,7 @@
 //! Adds what all operations have in common to the description that utoipa generates.
 
+use std::sync::Arc;
+
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use utoipa::{PartialSchema, openapi::OpenApi};
@@ -23,11 +25,17 @@ impl Description {
         all["components"]["schemas"]["Problem"] = json!(Problem::schema());
         all["components"]["securitySchemes"]["token"] =
             json!({ "type": "http", "scheme": "bearer" });
+        super::hooks::describe(&mut all);
         Self(all)
     }
 
-    /// Adds the right, the parameters of the path and the errors to the operation of a handler. Returns its method and path.
-    pub(super) fn complete(&mut self, handler: &str, right: Right) -> (Method, String) {
+    /// Adds the right, the parameters of the path and the errors to the operation of a handler. Returns its method, its path and
+    /// the parameters of its query.
+    pub(super) fn complete(
+        &mut self,
+        handler: &str,
+        right: Right,
+    ) -> (Method, String, Arc<[String]>) {
         let paths = self.0["paths"].as_object_mut().into_iter().flatten();
         let mut operations = paths.flat_map(|(path, methods)| {
             let methods = methods.as_object_mut().into_iter().flatten();
@@ -46,7 +54,20 @@ impl Description {
             .as_array()
             .cloned()
             .unwrap_or_default();
+        let in_query = own.iter().filter(|one| one["in"] == "query");
+        let in_query = in_query
+            .filter_map(|one| Some(one["name"].as_str()?.to_owned()))
+            .collect();
         operation["parameters"] = names.map(parameter).chain(own).collect();
+        // OpenAPI 3.1 has no field for the data of an event.
+        if let Some(stream) = operation.pointer_mut("/responses/200/content/text~1event-stream") {
+            let data = match handler {
+                "watch_job" => "JobEvent",
+                _ => "Batch",
+            };
+            let schema = |name: &str| json!({ "$ref": format!("#/components/schemas/{name}") });
+            stream["x-events"] = json!({ "status": schema(data), "problem": schema("Problem") });
+        }
         let of_changes: &[u16] = if method == Method::GET {
             &[]
         } else {
@@ -58,7 +79,7 @@ impl Description {
                 "content": { PROBLEM_JSON: { "schema": { "$ref": "#/components/schemas/Problem" } } },
             });
         }
-        (method, path.clone())
+        (method, path.clone(), in_query)
     }
 
     pub(super) fn to_json(&self) -> String {

@@ -16,24 +16,30 @@ use http::StatusCode;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio::sync::OwnedSemaphorePermit;
+use utoipa::ToSchema;
 
-use super::{Call, Reply};
+use super::{Call, Reply, replies};
 use crate::problem::Problem;
 
 /// How long to try to read the output of a job that is done.
 const OUTPUT_WAIT: Duration = Duration::from_secs(10);
 
-#[derive(Serialize)]
-struct JobEvent {
+/// The data of an event `status` of a job.
+#[derive(Serialize, ToSchema)]
+pub(super) struct JobEvent {
+    /// As in the status of a job, or `gone`.
     status: String,
+    /// Whether this is the last event.
     ended: bool,
+    #[schema(value_type = Option<replies::Progress>, required)]
     progress: Option<Progress>,
+    #[schema(value_type = Value)]
     output: Option<Box<RawValue>>,
 }
 
 /// Follow a job until it has ended
 ///
-/// Each event `status` has JSON with `status`, `ended`, `progress` and `output`. An event `problem` ends the stream early.
+/// The data of each event `status` is a `JobEvent`. An event `problem` ends the stream early.
 #[utoipa::path(get, path = "/v1/queues/{queue}/jobs/{id}/events",
     responses((status = 200, description = "The current status, and then each change", content_type = "text/event-stream")))]
 pub(super) async fn watch_job(call: Call) -> Reply {
@@ -67,7 +73,7 @@ async fn job_event(job: JobRef, status: JobStatus) -> goqueue_core::Result<Event
 
 /// Follow a batch until it has ended
 ///
-/// Each event `status` has the JSON of the batch. An event `problem` ends the stream early.
+/// Each event `status` has a `Batch` as its data. An event `problem` ends the stream early.
 #[utoipa::path(get, path = "/v1/batches/{id}/events",
     responses((status = 200, description = "The current status, and then each change", content_type = "text/event-stream")))]
 pub(super) async fn watch_batch(call: Call) -> Reply {
@@ -76,7 +82,7 @@ pub(super) async fn watch_batch(call: Call) -> Reply {
 
 /// Follow a workflow until it has ended
 ///
-/// Each event `status` has the JSON of the workflow, without `jobs`. An event `problem` ends the stream early.
+/// Each event `status` has a `Batch` as its data, which is a workflow without `jobs`. An event `problem` ends the stream early.
 #[utoipa::path(get, path = "/v1/workflows/{id}/events",
     responses((status = 200, description = "The current status, and then each change", content_type = "text/event-stream")))]
 pub(super) async fn watch_workflow(call: Call) -> Reply {
@@ -91,7 +97,7 @@ async fn watch_counts(call: &Call, updates: Updates<BatchStatus>) -> Reply {
 }
 
 fn permit(call: &Call) -> Result<OwnedSemaphorePermit, Problem> {
-    let detail = "too many open streams; `serve.max_streams` sets the limit";
+    let detail = "too many open streams; `serve.max_streams` and `ulimit -n` set the limit";
     let permit = Arc::clone(&call.shared.streams).try_acquire_owned();
     permit.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail))
 }

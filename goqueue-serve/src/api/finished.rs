@@ -1,7 +1,5 @@
 //! Finished jobs.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use goqueue_core::finished::FinishedQuery;
 use goqueue_web::report::finished::{Finished, FinishedPage};
 use serde::Deserialize;
@@ -9,8 +7,8 @@ use utoipa::IntoParams;
 
 use super::{
     Call, Reply,
-    call::{Millis, Paging, ok, set},
-    replies,
+    call::{Paging, Time, ok, set},
+    pages, replies,
 };
 use crate::problem::Problem;
 
@@ -28,10 +26,10 @@ struct Filter {
     outcome: Option<String>,
     /// Only jobs that ended from this time on.
     #[param(value_type = Option<u64>)]
-    since: Option<Millis>,
+    since: Option<Time>,
     /// Only jobs that ended up to this time.
     #[param(value_type = Option<u64>)]
-    until: Option<Millis>,
+    until: Option<Time>,
 }
 
 /// Search the finished jobs
@@ -40,19 +38,22 @@ struct Filter {
 #[utoipa::path(get, path = "/v1/finished-jobs", params(Filter, Paging),
     responses((status = 200, description = "The newest first. A page may be short although others follow", body = replies::FinishedJobs)))]
 pub(super) async fn list_finished_jobs(call: Call) -> Reply {
-    let (filter, page): (Filter, _) = (call.query()?, call.page()?);
-    let time = |millis: Option<Millis>| millis.map(|millis| UNIX_EPOCH + Duration::from(millis));
-    let outcome = filter.outcome.map(|outcome| outcome.parse()).transpose()?;
-    let mut query = call.backend().finished().limit(page.limit);
-    query = set(query, filter.tag, FinishedQuery::tag);
-    query = set(query, filter.name, FinishedQuery::name);
-    query = set(query, filter.queue, FinishedQuery::queue);
-    query = set(query, outcome, FinishedQuery::outcome);
-    query = set(query, time(filter.since), FinishedQuery::since);
-    query = set(query, time(filter.until), FinishedQuery::until);
-    let page = set(query, page.after, FinishedQuery::after).await?;
+    let filter: Filter = call.query()?;
+    let outcome = filter.outcome.as_deref().map(str::parse).transpose()?;
+    let page = call.read_page(|page| {
+        let mut query = call.backend().finished().limit(page.limit);
+        query = set(query, filter.tag.clone(), FinishedQuery::tag);
+        query = set(query, filter.name.clone(), FinishedQuery::name);
+        query = set(query, filter.queue.clone(), FinishedQuery::queue);
+        query = set(query, outcome, FinishedQuery::outcome);
+        query = set(query, filter.since.map(|time| time.0), FinishedQuery::since);
+        query = set(query, filter.until.map(|time| time.0), FinishedQuery::until);
+        query = set(query, page.after, FinishedQuery::after);
+        async { Ok(pages::map(query.await?, Finished::from)) }
+    });
+    let page = page.await?;
     ok(FinishedPage {
-        jobs: page.items.into_iter().map(Finished::from).collect(),
+        jobs: page.items,
         next: page.next,
     })
 }

@@ -18,9 +18,9 @@ use super::{
     Call, Reply,
     call::{Paging, created, ok},
     new_job::NewJob,
-    replies,
+    pages, replies,
 };
-use crate::problem::Problem;
+use crate::{fields::AtMost, problem::Problem};
 
 const MOST_JOBS: usize = 1_000;
 /// How long an `Idempotency-Key` is remembered.
@@ -56,11 +56,7 @@ pub(super) async fn enqueue(call: Call) -> Reply {
         let job = prepare(&call, &queue, 0, call.json()?)?;
         return created(reply(job.await?));
     }
-    let jobs: Vec<NewJob> = call.json()?;
-    if jobs.len() > MOST_JOBS {
-        let detail = format!("expected at most {MOST_JOBS} jobs, got {}", jobs.len());
-        return Err(Problem::bad_request(detail));
-    }
+    let AtMost::<NewJob, MOST_JOBS>(jobs) = call.json()?;
     let jobs = jobs.into_iter().enumerate();
     let jobs: Result<Vec<_>, _> = jobs
         .map(|(at, job)| prepare(&call, &queue, at, job))
@@ -103,15 +99,20 @@ struct InState {
 
 /// List the live jobs of a queue
 #[utoipa::path(get, path = "/v1/queues/{queue}/jobs", params(InState, Paging),
-    responses((status = 200, description = "The jobs, in the order they will run", body = replies::Jobs)))]
+    responses((status = 200, description = "The jobs, in the order they will run. A page may be short although others follow", body = replies::Jobs)))]
 pub(super) async fn list_jobs(call: Call) -> Reply {
     let (queue, backend, InState { state }) = (call.queue()?, call.backend(), call.query()?);
     let state = state.map_or(Ok(JobState::Ready), |state| state.parse())?;
-    let page = backend.inspect()?.peek(&queue, state, call.page()?).await?;
+    let (queue, inspect) = (&queue, backend.inspect()?);
+    let page = call.read_page(|page| async move {
+        let page = inspect.peek(queue, state, page).await?;
+        Ok(pages::map(page, |info| job::job_in(backend, &info)))
+    });
+    let page = page.await?;
     ok(json::Peek {
         queue: queue.to_string(),
         state: state.to_string(),
-        jobs: Vec::from_iter(page.items.iter().map(|info| job::job_in(backend, info))),
+        jobs: page.items,
         next: page.next,
     })
 }

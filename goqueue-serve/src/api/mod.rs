@@ -6,8 +6,11 @@ mod dead;
 mod description;
 mod events;
 mod finished;
+mod hooks;
 mod jobs;
 mod new_job;
+mod pages;
+mod query;
 mod queues;
 mod replies;
 mod routes;
@@ -28,7 +31,10 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 
-use crate::tokens::{Guard, Tokens};
+use crate::{
+    files,
+    tokens::{Guard, Tokens},
+};
 use call::{Call, Reply};
 
 pub(crate) const DEFAULT_MAX_BODY: usize = 4 << 20;
@@ -65,11 +71,12 @@ impl Api {
     }
 
     pub(crate) fn guarded(queue: &Queue, guard: Guard) -> Self {
+        let streams = DEFAULT_MAX_STREAMS.min(files::streams(files::connections(0)));
         Self(Arc::new(Shared {
             queue: queue.clone(),
             guard,
             max_body: DEFAULT_MAX_BODY,
-            streams: Arc::new(Semaphore::new(DEFAULT_MAX_STREAMS as usize)),
+            streams: Arc::new(Semaphore::new(streams as usize)),
             closed: CancellationToken::new(),
         }))
     }
@@ -81,7 +88,7 @@ impl Api {
         self
     }
 
-    /// Sets how many streams of events may be open at once. The default is 2,000.
+    /// Sets how many streams of events may be open at once. The default is 2,000, or what the limit of open files allows.
     #[must_use]
     pub fn max_streams(mut self, streams: u32) -> Self {
         let streams = Semaphore::MAX_PERMITS.min(streams as usize);
@@ -111,6 +118,9 @@ where
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
         request.extensions_mut().insert(Arc::clone(&self.0));
+        if let Some(uri) = query::with_escaped_key(request.uri()) {
+            *request.uri_mut() = uri;
+        }
         routes::ROUTER.clone().call(request)
     }
 }

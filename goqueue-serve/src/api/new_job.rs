@@ -1,9 +1,6 @@
 //! A job with its options, as a request has it.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use goqueue_core::{Priority, Queue, RetryPolicy, job::reserved, queue::Enqueue};
 use serde::Deserialize;
@@ -12,9 +9,15 @@ use utoipa::ToSchema;
 
 use super::{
     Call,
-    call::{Millis, set},
+    call::{Millis, Time, set},
 };
-use crate::problem::Problem;
+use crate::{
+    fields::{AtMost, Whole, items},
+    problem::Problem,
+};
+
+/// Tags as they are read. The core has a lower limit for different ones.
+pub(super) type Tags = Option<AtMost<String, 1_000>>;
 
 /// A job to enqueue.
 #[derive(Deserialize, ToSchema)]
@@ -31,15 +34,16 @@ pub(super) struct NewJob {
     pub(super) queue: Option<String>,
     /// Delays the job by this long.
     delay_ms: Option<Millis>,
-    /// Delays the job until this time.
-    at: Option<Millis>,
+    /// Delays the job until this time, in milliseconds since the Unix epoch.
+    #[schema(value_type = Option<Millis>)]
+    at: Option<Time>,
     /// Keeps its progress, and its outcome and output for this long after its end.
     tracked_ms: Option<Millis>,
     /// The timeout of one run.
     timeout_ms: Option<Millis>,
     /// The most attempts, including the first run.
-    #[schema(minimum = 1)]
-    max_attempts: Option<u32>,
+    #[schema(value_type = Option<u32>, minimum = 1)]
+    max_attempts: Option<Whole<u32>>,
     /// The delays between attempts.
     retry: Option<Retry>,
     /// `high`, `normal` or `low`.
@@ -52,27 +56,25 @@ pub(super) struct NewJob {
     /// Keeps the unique key taken for at least this long.
     unique_for_ms: Option<Millis>,
     /// Replaces the waiting job that has the unique key.
-    #[serde(default)]
-    replace: bool,
+    replace: Option<bool>,
     /// Jobs of a queue with the same key run one at a time, in order.
     ordering_key: Option<String>,
     /// Its group, such as a tenant. The groups of a queue take turns.
     group: Option<String>,
     /// How many jobs of the group may run at once.
-    #[schema(minimum = 1, maximum = 1000)]
-    group_concurrency: Option<u32>,
+    #[schema(value_type = Option<u32>, minimum = 1, maximum = 1000)]
+    group_concurrency: Option<Whole<u32>>,
     /// How many jobs of the group may start in a time, such as `10/s`.
     group_rate: Option<String>,
     /// Up to 8 texts, such as `order:4711`, by which the job is found and erased.
-    #[serde(default)]
-    tags: Vec<String>,
+    #[schema(value_type = Option<Vec<String>>, required = false)]
+    tags: Tags,
     /// Texts that are stored beside the payload.
-    #[serde(default)]
-    headers: BTreeMap<String, String>,
+    headers: Option<BTreeMap<String, String>>,
 }
 
 /// Delays that grow exponentially.
-#[derive(Deserialize, ToSchema)]
+#[derive(Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Retry {
     /// The delay after the first attempt.
@@ -83,18 +85,18 @@ pub(super) struct Retry {
     /// The longest delay. The default is six hours.
     max_delay_ms: Option<Millis>,
     /// Shortens each delay by up to this share.
-    #[serde(default)]
     #[schema(minimum = 0, maximum = 1)]
-    jitter: f64,
+    jitter: Option<f64>,
 }
 
 impl Retry {
     fn policy(self) -> Result<RetryPolicy, Problem> {
-        if !(0.0..=1.0).contains(&self.jitter) {
-            let detail = format!("invalid `jitter`: expected 0 to 1, got {}", self.jitter);
+        let jitter = self.jitter.unwrap_or_default();
+        if !(0.0..=1.0).contains(&jitter) {
+            let detail = format!("invalid `jitter`: expected 0 to 1, got {jitter}");
             return Err(Problem::bad_request(detail));
         }
-        let policy = RetryPolicy::exponential(self.initial_delay_ms.into()).jitter(self.jitter);
+        let policy = RetryPolicy::exponential(self.initial_delay_ms.into()).jitter(jitter);
         let policy = set(policy, self.multiplier, RetryPolicy::multiplier);
         Ok(set(
             policy,
@@ -109,21 +111,22 @@ impl NewJob {
         self.unique_key.is_some()
             || self.unique_by.is_some()
             || self.unique_for_ms.is_some()
-            || self.replace
+            || self.replace == Some(true)
     }
 
     /// Like [`into_enqueue`](Self::into_enqueue), and the job continues the trace of the request unless it has its own.
     pub(super) fn traced(mut self, call: &Call) -> Result<Enqueue, Problem> {
-        if !self.headers.contains_key("traceparent") {
+        let headers = self.headers.get_or_insert_default();
+        if !headers.contains_key("traceparent") {
             for name in ["traceparent", "tracestate"] {
                 let given = call.header(name).map(|value| (name.into(), value.into()));
-                self.headers.extend(given);
+                headers.extend(given);
             }
         }
         self.into_enqueue(call.backend())
     }
 
-    pub(super) fn into_enqueue(self, backend: &Queue) -> Result<Enqueue, Problem> {
+    pub(super) fn check(&self) -> Result<(), Problem> {
         let conflict = |names| {
             Err(Problem::bad_request(format!(
                 "expected either {names}, got both"
@@ -140,15 +143,24 @@ impl NewJob {
             self.unique_key.as_deref(),
             self.ordering_key.as_deref(),
         )?;
+        self.retry.clone().map(Retry::policy).transpose().map(drop)
+    }
+
+    pub(super) fn into_enqueue(self, backend: &Queue) -> Result<Enqueue, Problem> {
+        self.check()?;
         let time = |millis: Option<Millis>| millis.map(Duration::from);
         let payload = self.payload.unwrap_or_else(|| RawValue::NULL.to_owned());
         let mut job = backend.enqueue_raw(self.name, payload);
         job = set(job, self.queue, Enqueue::queue);
         job = set(job, time(self.delay_ms), Enqueue::delay);
-        job = set(job, time(self.at).map(|at| UNIX_EPOCH + at), Enqueue::at);
+        job = set(job, self.at.map(|at| at.0), Enqueue::at);
         job = set(job, time(self.tracked_ms), Enqueue::tracked);
         job = set(job, time(self.timeout_ms), Enqueue::timeout);
-        job = set(job, self.max_attempts, Enqueue::max_attempts);
+        job = set(
+            job,
+            self.max_attempts.map(Whole::get),
+            Enqueue::max_attempts,
+        );
         job = set(
             job,
             self.retry.map(Retry::policy).transpose()?,
@@ -160,12 +172,20 @@ impl NewJob {
         job = set(job, time(self.unique_for_ms), Enqueue::unique_for);
         job = set(job, self.ordering_key, Enqueue::ordering_key);
         job = set(job, self.group, Enqueue::group);
-        job = set(job, self.group_concurrency, Enqueue::group_concurrency);
+        job = set(
+            job,
+            self.group_concurrency.map(Whole::get),
+            Enqueue::group_concurrency,
+        );
         job = set(job, self.group_rate, Enqueue::group_rate);
-        job = self.tags.into_iter().fold(job, Enqueue::tag);
-        for (name, value) in self.headers {
+        job = items(self.tags).fold(job, Enqueue::tag);
+        for (name, value) in self.headers.into_iter().flatten() {
             job = job.header(name, value);
         }
-        Ok(if self.replace { job.replace() } else { job })
+        Ok(if self.replace == Some(true) {
+            job.replace()
+        } else {
+            job
+        })
     }
 }

@@ -8,12 +8,14 @@ use std::{
 use axum::{
     Router,
     extract::Request,
+    response::Response,
     routing::{MethodFilter, get, on},
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Method, StatusCode, Uri, header};
 use tokio::time::timeout;
+use tracing::Level;
 use utoipa::OpenApi;
 
 use super::{
@@ -41,7 +43,8 @@ macro_rules! routes {
 
 routes! {
     Enqueue: jobs::enqueue, signals::send_signal, signals::send_message, batches::create_batch, batches::create_workflow;
-    Read: jobs::list_jobs, jobs::get_job, events::watch_job, queues::list_queues, queues::get_queue, queues::get_scale,
+    Metrics: queues::list_queues, queues::get_queue, queues::get_scale;
+    Read: jobs::list_jobs, jobs::get_job, events::watch_job,
         dead::list_dead_letters, dead::get_dead_letter, schedules::list_schedules, schedules::get_schedule,
         finished::list_finished_jobs, finished::get_finished_job,
         batches::list_batches, batches::get_batch, events::watch_batch,
@@ -56,9 +59,10 @@ routes! {
 pub(super) static ROUTER: LazyLock<Router> = LazyLock::new(|| {
     let (mut description, mut router) = (Description::new(&Generated::openapi()), Router::new());
     for &(right, name, handler) in ROUTES {
-        let (method, path) = description.complete(name, right);
+        let (method, path, parameters) = description.complete(name, right);
         let method = MethodFilter::try_from(method).expect("a standard method");
-        let answer = move |request: Request| answer(request, right, handler);
+        let answer =
+            move |request: Request| answer(request, right, Arc::clone(&parameters), handler);
         router = router.route(&path, on(method, answer));
     }
     let json = Bytes::from(description.to_json());
@@ -70,13 +74,32 @@ pub(super) static ROUTER: LazyLock<Router> = LazyLock::new(|| {
         .with_state(())
 });
 
-async fn answer(mut request: Request, right: Right, handler: Handler) -> Reply {
+async fn answer(
+    mut request: Request,
+    right: Right,
+    parameters: Arc<[String]>,
+    handler: Handler,
+) -> Reply {
     let shared: Option<Arc<Shared>> = request.extensions_mut().remove();
-    let call = Call::read(shared.expect("added by `Api`"), request, right).await?;
-    timeout(TIMEOUT, handler(call)).await.unwrap_or_else(|_| {
+    let call = Call::read(shared.expect("added by `Api`"), request, right, &parameters).await?;
+    // New jobs and signals are too many for a log that is always on.
+    let is_logged = right == Right::Admin || (right.changes() && tracing::enabled!(Level::DEBUG));
+    let change = is_logged.then(|| call.summary());
+    let reply = timeout(TIMEOUT, handler(call)).await.unwrap_or_else(|_| {
         let detail = format!("no answer from the backend within {TIMEOUT:?}");
         Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail))
-    })
+    });
+    if let Some((request, token)) = change {
+        let status = reply
+            .as_ref()
+            .map_or_else(Problem::status, Response::status)
+            .as_u16();
+        match right {
+            Right::Admin => tracing::info!(request, token, status, "change through the API"),
+            _ => tracing::debug!(request, token, status, "change through the API"),
+        }
+    }
+    reply
 }
 
 async fn wrong_method(method: Method) -> Problem {

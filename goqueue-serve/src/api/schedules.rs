@@ -61,13 +61,11 @@ struct NewSchedule {
     /// The time zone of `cron`, such as `Europe/Berlin`. The default is UTC.
     timezone: Option<String>,
     /// Which missed times to run: `"latest"` (the default), `"none"`, or `{"all": N}` for up to N.
-    #[serde(default)]
-    #[schema(value_type = Value)]
-    catch_up: CatchUp,
+    #[schema(value_type = Value, required = false)]
+    catch_up: Option<CatchUp>,
     /// What to do while the last job has not ended: `skip` (the default), `queue` or `allow`.
-    #[serde(default)]
-    #[schema(value_type = String, pattern = "^(skip|queue|allow)$")]
-    overlap: Overlap,
+    #[schema(value_type = Option<String>, pattern = "^(skip|queue|allow)$")]
+    overlap: Option<Overlap>,
     /// Delays each time by up to this long.
     jitter_ms: Option<Millis>,
 }
@@ -84,7 +82,8 @@ pub(super) async fn set_schedule(call: Call) -> Reply {
     };
     rule = set(rule, given.timezone, Schedule::timezone);
     rule = set(rule, given.jitter_ms.map(Into::into), Schedule::jitter);
-    rule = rule.catch_up(given.catch_up).overlap(given.overlap);
+    rule = set(rule, given.catch_up, Schedule::catch_up);
+    rule = set(rule, given.overlap, Schedule::overlap);
     let job = given.job.into_enqueue(call.backend())?;
     call.backend()
         .set_schedule(call.param("name"), rule, job)

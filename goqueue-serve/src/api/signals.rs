@@ -10,7 +10,7 @@ use utoipa::IntoParams;
 
 use super::{
     Call, Reply,
-    call::{ok, set},
+    call::{Millis, ok, set},
     replies,
 };
 use crate::problem::Problem;
@@ -19,8 +19,8 @@ use crate::problem::Problem;
 #[into_params(parameter_in = Query)]
 struct Keep {
     /// For how long jobs that begin to wait later still get the value. The default is 30 days.
-    #[param(minimum = 1)]
-    keep_ms: Option<u64>,
+    #[param(value_type = Option<u64>, minimum = 1)]
+    keep_ms: Option<Millis>,
 }
 
 fn value(call: &Call) -> Result<&RawValue, Problem> {
@@ -38,7 +38,7 @@ fn value(call: &Call) -> Result<&RawValue, Problem> {
 pub(super) async fn send_signal(call: Call) -> Reply {
     let (key, Keep { keep_ms }) = (call.param("key"), call.query()?);
     reserved::check_signal(key)?;
-    let keep = keep_ms.map(std::time::Duration::from_millis);
+    let keep = keep_ms.map(Into::into);
     let is_first = set(
         call.backend().signal(key, value(&call)?),
         keep,

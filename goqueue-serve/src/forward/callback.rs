@@ -1,11 +1,10 @@
-//! Receives the results of jobs whose endpoint has answered 202.
+//! Receives the progress and the results of jobs whose endpoint has answered 202.
 
 use std::{
     convert::Infallible,
     fmt,
     sync::Arc,
     task::{Context, Poll},
-    time::Duration,
 };
 
 use axum::{
@@ -16,83 +15,27 @@ use axum::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use goqueue_core::{
-    BoxError, JobContext, JobError, JobResult, Queue, Result, job::reserved::CALLBACK,
-    state::MAX_OUTPUT,
+    BoxError, JobId, Queue,
+    remote::{Answer, Ticket},
 };
 use http::{Method, Request, StatusCode, header};
-use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use tower::Service;
 
-use super::{reply::printable, token::Tokens};
+use super::{
+    outcome::{Callback, LARGEST, Outcome},
+    token::Tokens,
+};
 use crate::{body, problem::Problem};
 
 /// What comes between the public URL and the token.
-pub(super) const PATH: &str = "/v1/callbacks/";
-/// How long a result refuses further ones. A job that waits gets its own copy at once.
-const KEEP: Duration = Duration::from_secs(24 * 3600);
-
-/// The body of a callback, and the value of its signal.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an object with `output` or `error`")]
-pub(super) struct Outcome {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    output: Option<Box<RawValue>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    permanent: bool,
-}
-
-impl Outcome {
-    pub(super) fn failure(error: String) -> Self {
-        Self {
-            error: Some(error),
-            ..Self::default()
-        }
-    }
-
-    fn parse(json: &[u8]) -> Result<Self, Problem> {
-        // serde would also read a list as a struct.
-        if !json.trim_ascii_start().starts_with(b"{") {
-            return Err(Problem::bad_request(
-                "expected a JSON object with `output` or `error`, or `{}`",
-            ));
-        }
-        let outcome: Self = body::parse(json)?;
-        match (&outcome.output, &outcome.error, outcome.permanent) {
-            (Some(_), Some(_), _) => Err(Problem::bad_request(
-                "expected `output` or `error`, got both",
-            )),
-            (_, None, true) => Err(Problem::bad_request("expected `error` beside `permanent`")),
-            _ => Ok(outcome),
-        }
-    }
-
-    pub(super) fn into_result(self, cx: &JobContext) -> JobResult {
-        match (self.error, self.output) {
-            (Some(error), _) if self.permanent => Err(JobError::permanent(printable(&error))),
-            (Some(error), _) => Err(printable(&error).into()),
-            (None, Some(output)) => cx.output(&output),
-            (None, None) => Ok(()),
-        }
-    }
-}
-
-pub(super) fn signal_key(request: &str) -> String {
-    format!("{CALLBACK}{request}")
-}
-
-/// Returns whether this is the first result of the request.
-pub(super) async fn send(queue: &Queue, request: &str, outcome: &Outcome) -> Result<bool> {
-    queue.signal(signal_key(request), outcome).keep(KEEP).await
-}
+pub(crate) const PATH: &str = "/v1/callbacks/";
 
 /// The tower service behind the `callback` of forwarded jobs: `POST /v1/callbacks/{token}`.
 ///
-/// The body is `{"output": …}`, `{}`, `{"error": "…"}` or `{"error": "…", "permanent": true}`, in at most 48 KiB. The answer
-/// is 202 once the result is stored, 410 if the request has a result or has timed out, and 404 for a token that no worker has
-/// issued. The token is all the authorization that a caller needs. Any process of the same backend accepts it.
+/// The body is `{"output": …}`, `{}`, `{"error": "…"}` or `{"error": "…", "permanent": true}`. Until then, `{"progress": {…}}` shows
+/// that the work goes on. The answer is 202 once that is stored, 410 if the job is cancelled or its request has a result or has timed
+/// out, and 404 for a token that no worker has issued. The token is all the authorization that a caller needs. Any process of the
+/// same backend accepts it.
 ///
 /// ```
 /// # fn example(queue: &goqueue_core::Queue) {
@@ -122,14 +65,62 @@ impl Callbacks {
             return Ok(([(header::ALLOW, "POST")], problem).into_response());
         }
         let token = head.uri.path().rsplit('/').next().unwrap_or_default();
-        let request = self.tokens.verify(&self.queue, token).await?;
-        let request = request.ok_or_else(|| Problem::not_found("no such callback"))?;
-        let outcome = Outcome::parse(&body::read(content, MAX_OUTPUT).await?)?;
-        if send(&self.queue, request, &outcome).await? {
-            return Ok(StatusCode::ACCEPTED.into_response());
-        }
-        let detail = "this attempt already has a result, or has timed out";
+        let query = head.uri.query().unwrap_or_default();
+        let verified = self.tokens.verify(&self.queue, token, query).await?;
+        let (request, ticket) = verified.ok_or_else(|| Problem::not_found("no such callback"))?;
+        let needs_output = ticket.as_ref().is_none_or(Ticket::needs_output);
+        let callback = Callback::parse(&body::read_start(content, LARGEST).await?, needs_output);
+        let (answer, problem) = match (callback, &ticket) {
+            (Ok(Callback::Progress(progress)), Some(ticket)) => {
+                let answer = ticket.beat(&self.queue, progress).await?;
+                if answer == Answer::Cancelled {
+                    ticket.leave(&self.queue).await;
+                }
+                (answer, None)
+            }
+            (Ok(Callback::Progress(_)), None) => {
+                let detail =
+                    "expected the whole URL of the callback, with its query, for `progress`";
+                return Err(Problem::bad_request(detail));
+            }
+            (Ok(Callback::Result(outcome, problem)), ticket) => {
+                (self.end(request, ticket.as_ref(), &outcome).await?, problem)
+            }
+            (Err(problem), ticket) => {
+                if let Some(ticket) = ticket {
+                    ticket.refuse(&self.queue, problem.detail().into()).await?;
+                }
+                return Err(problem);
+            }
+        };
+        let detail = match (answer, problem) {
+            (Answer::Stored, None) => return Ok(StatusCode::ACCEPTED.into_response()),
+            (Answer::Stored, Some(problem)) => return Err(problem),
+            (Answer::Late, _) => "this attempt already has a result, or has timed out",
+            (Answer::Cancelled, _) => "the job was cancelled, or has ended in another way",
+        };
         Err(Problem::new(StatusCode::GONE, detail))
+    }
+
+    async fn end(
+        &self,
+        request: JobId,
+        ticket: Option<&Ticket>,
+        outcome: &Outcome,
+    ) -> Result<Answer, Problem> {
+        let Some(ticket) = ticket else {
+            let is_first = Ticket::send(&self.queue, request, outcome).await?;
+            return Ok(if is_first {
+                Answer::Stored
+            } else {
+                Answer::Late
+            });
+        };
+        let answer = ticket
+            .end(&self.queue, outcome, outcome.may_retry())
+            .await?;
+        ticket.leave(&self.queue).await;
+        Ok(answer)
     }
 }
 

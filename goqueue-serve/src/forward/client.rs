@@ -1,34 +1,51 @@
 //! The HTTP client. It keeps connections open, follows no redirect and uses no proxy.
+//!
+//! It has a pool of its own, since the caller has to know whether a request was sent, and on which kind of connection.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{Request, Response};
+use goqueue_core::JobError;
+use http::Uri;
 use http_body_util::Full;
-use hyper::body::Incoming;
+use hyper::client::conn::http1::{self, SendRequest};
 use hyper_rustls::HttpsConnector;
-use hyper_util::{
-    client::legacy::{self, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
+use hyper_util::client::legacy::connect::HttpConnector;
+use parking_lot::Mutex;
 use rustls::{
     ClientConfig, RootCertStore,
     crypto::CryptoProvider,
     pki_types::{CertificateDer, pem::PemObject},
 };
+use tokio::time::{Instant, timeout};
+use tower::ServiceExt;
 
 use super::endpoint::Invalid;
 
-/// Servers close an idle connection after as little as two seconds. A request that is sent just then fails its attempt.
-const IDLE: Duration = Duration::from_secs(1);
+/// Servers close an idle connection after as little as two seconds.
+pub(super) const IDLE: Duration = Duration::from_secs(1);
+/// The greatest age at which a connection gets a request. New ones also reach the servers that a balancer has added since.
+const OLDEST: Duration = Duration::from_secs(20);
 /// Ends a request to a machine that is gone, also if the job has no timeout.
 const KEEPALIVE: Duration = Duration::from_secs(15);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) struct Client(legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
+pub(super) struct Client {
+    uri: Uri,
+    connector: HttpsConnector<HttpConnector>,
+    /// With the times since when they are idle, the latest last.
+    idle: Mutex<Vec<(Instant, Connection)>>,
+}
+
+pub(super) struct Connection {
+    pub(super) sender: SendRequest<Full<Bytes>>,
+    opened_at: Instant,
+    pub(super) has_replied: bool,
+}
 
 impl Client {
-    pub(super) fn new(is_https: bool, ca: Option<&[u8]>) -> Result<Self, Invalid> {
-        let roots = match (is_https, ca) {
+    pub(super) fn new(uri: Uri, ca: Option<&[u8]>) -> Result<Self, Invalid> {
+        let roots = match (uri.scheme_str() == Some("https"), ca) {
             (true, Some(pem)) => own_roots(pem)?,
             (true, None) => system_roots()?,
             (false, None) => RootCertStore::empty(),
@@ -45,20 +62,61 @@ impl Client {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         tcp.set_keepalive(Some(KEEPALIVE));
         tcp.set_keepalive_interval(Some(KEEPALIVE));
-        let client = legacy::Client::builder(TokioExecutor::new())
-            .pool_idle_timeout(IDLE)
-            .pool_timer(TokioTimer::new())
-            .build(HttpsConnector::from((tcp, tls)));
-        Ok(Self(client))
+        Ok(Self {
+            uri,
+            connector: HttpsConnector::from((tcp, tls)),
+            idle: Mutex::default(),
+        })
     }
 
-    pub(super) async fn send(
-        &self,
-        request: Request<Full<Bytes>>,
-    ) -> Result<Response<Incoming>, legacy::Error> {
-        self.0.request(request).await
+    /// Returns an idle connection, or else a new one.
+    pub(super) async fn connection(&self) -> Result<Connection, String> {
+        loop {
+            let Some((since, mut idle)) = self.idle.lock().pop() else {
+                // Boxed, so that it does not enlarge the future of every job.
+                return Box::pin(self.connect()).await;
+            };
+            if since.elapsed() < IDLE && idle.is_young() && idle.sender.ready().await.is_ok() {
+                return Ok(idle);
+            }
+        }
+    }
+
+    async fn connect(&self) -> Result<Connection, String> {
+        let connect = async {
+            let stream = self.connector.clone().oneshot(self.uri.clone()).await?;
+            let (mut sender, task) = http1::handshake(stream).await?;
+            tokio::spawn(task);
+            sender.ready().await?;
+            Ok::<_, JobError>(sender)
+        };
+        match timeout(CONNECT_TIMEOUT, connect).await {
+            Ok(Ok(sender)) => Ok(Connection {
+                sender,
+                opened_at: Instant::now(),
+                has_replied: false,
+            }),
+            Ok(Err(error)) => Err(error.message().into()),
+            Err(_) => Err(format!("no connection within {CONNECT_TIMEOUT:?}")),
+        }
+    }
+
+    /// Takes back a connection whose last reply was read to its end.
+    pub(super) fn put(&self, connection: Connection) {
+        self.idle.lock().push((Instant::now(), connection));
+    }
+
+    pub(super) fn close_idle(&self) {
+        self.idle.lock().retain(|(since, _)| since.elapsed() < IDLE);
+    }
+}
+
+impl Connection {
+    fn is_young(&self) -> bool {
+        self.opened_at.elapsed() < OLDEST
     }
 }
 

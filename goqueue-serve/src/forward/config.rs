@@ -13,13 +13,11 @@ use goqueue_core::{
     config::{ConfigError, deserialize_duration_opt, unexpanded},
     job::DEFAULT_QUEUE,
 };
+use goqueue_web::credential::is_placeholder;
 use serde::Deserialize;
 
-use super::{
-    Endpoint, Forwarder,
-    endpoint::{Invalid, Target},
-};
-use crate::settings::secret_lines;
+use super::{Endpoint, Forwarder, endpoint::Invalid, signature::Secret};
+use crate::settings::{secret_lines, wrapped};
 
 /// The largest file with secrets or certificates, in bytes.
 const LARGEST: u64 = 1 << 20;
@@ -34,6 +32,11 @@ struct Table {
     ca_file: Option<PathBuf>,
     #[serde(default, deserialize_with = "deserialize_duration_opt")]
     callback_timeout: Option<Duration>,
+    max_accepted: Option<u32>,
+    #[serde(default)]
+    headers: BTreeMap<String, String>,
+    #[serde(default)]
+    header_files: BTreeMap<String, PathBuf>,
 }
 
 #[derive(Deserialize)]
@@ -69,8 +72,11 @@ pub fn worker(queue: &Queue, public_url: &str) -> Result<Option<WorkerBuilder>> 
             let problem = format!("expected {}, got {}", invalid.allowed, invalid.given);
             config.located(ConfigError::new(key, problem).into())
         };
-        queues.extend(table.queues().map_err(located)?);
-        let target = table.target(public_url).map_err(located)?;
+        let own = table.queues().map_err(located)?;
+        queues.extend(own.clone());
+        let endpoint = table.endpoint(public_url);
+        let target = endpoint.and_then(|endpoint| endpoint.into_target(&name, own));
+        let target = target.map_err(located)?;
         builder = builder.register_raw(table.jobs, Forwarder(Ok(target)));
     }
     for name in queues {
@@ -102,11 +108,11 @@ impl Table {
         names.into_iter().map(parse).collect()
     }
 
-    fn target(&self, public_url: &str) -> Result<Target, Invalid> {
+    fn endpoint(&self, public_url: &str) -> Result<Endpoint, Invalid> {
         let mut endpoint = Endpoint::new(&self.url).public_url(public_url);
         if let Some(file) = &self.secret {
             let text = read("secret", file)?;
-            let keys = Vec::from_iter(secret_lines(&text).flat_map(str::split_whitespace));
+            let keys = keys_in(&text);
             if keys.is_empty() {
                 let given = "an empty file, or only comments";
                 return Err(Invalid::new("secret", "a key in base64", given));
@@ -119,8 +125,43 @@ impl Table {
         if let Some(timeout) = self.callback_timeout {
             endpoint = endpoint.callback_timeout(timeout);
         }
-        endpoint.into_target()
+        if let Some(jobs) = self.max_accepted {
+            endpoint = endpoint.max_accepted(jobs);
+        }
+        for (name, value) in &self.headers {
+            endpoint = endpoint.header(name, value);
+        }
+        for (name, file) in &self.header_files {
+            let text = read("header_files", file)?;
+            let value = match Vec::from_iter(secret_lines(&text))[..] {
+                [value] if !is_placeholder(value) => value,
+                _ => {
+                    let (allowed, given) = (
+                        "a file with one value",
+                        format!("none or several for `{name}`"),
+                    );
+                    return Err(Invalid::new("header_files", allowed, given));
+                }
+            };
+            endpoint = endpoint.header(name, value);
+        }
+        Ok(endpoint)
     }
+}
+
+/// Returns the keys of a file. Lines that may be one wrapped key are also taken as that, and only as that if one is no key.
+fn keys_in(text: &str) -> Vec<String> {
+    let lines = Vec::from_iter(secret_lines(text).flat_map(str::split_whitespace));
+    let mut keys = Vec::new();
+    for parts in wrapped(&lines) {
+        let is_key = |text: &str| Secret::parse(text).is_ok();
+        let whole = Some(parts.concat()).filter(|whole| parts.len() > 1 && is_key(whole));
+        if whole.is_none() || parts.iter().all(|part| is_key(part)) {
+            keys.extend(parts.iter().map(|part| (*part).to_owned()));
+        }
+        keys.extend(whole);
+    }
+    keys
 }
 
 /// The error does not quote the path, since it may be the secret itself.

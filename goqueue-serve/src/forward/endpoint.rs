@@ -2,13 +2,27 @@
 
 use std::{fmt, time::Duration};
 
-use goqueue_core::{Error, config::redact};
-use http::Uri;
-use url::Url;
+use goqueue_core::{Error, QueueName, config::redact, remote::Places};
+use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
+use url::{Position, Url};
 
-use super::{client::Client, signature::Secret, token::Tokens};
+use super::{client::Client, gate::Gate, signature::Secret, token::Tokens};
 
 const CALLBACK_TIMEOUT: Duration = Duration::from_secs(3600);
+const MOST_ACCEPTED: u32 = 10_000;
+const USER_AGENT: &str = concat!("goqueue/", env!("CARGO_PKG_VERSION"));
+/// The headers that describe the body, the connection or the job.
+const OWN_HEADERS: [&str; 9] = [
+    "connection",
+    "content-length",
+    "content-type",
+    "transfer-encoding",
+    "traceparent",
+    "tracestate",
+    "webhook-id",
+    "webhook-signature",
+    "webhook-timestamp",
+];
 
 /// A URL that runs jobs. See [`forward`](super).
 #[derive(Clone)]
@@ -19,11 +33,21 @@ pub struct Endpoint {
     roots: Option<Vec<u8>>,
     public_url: Option<String>,
     callback_timeout: Duration,
+    headers: Vec<(String, String)>,
+    max_accepted: Option<u32>,
 }
 
 /// An endpoint whose settings are valid.
 pub(super) struct Target {
-    pub(super) uri: Uri,
+    pub(super) name: String,
+    /// The queues in which it comes before other endpoints.
+    pub(super) queues: Vec<QueueName>,
+    /// With the query.
+    pub(super) path: Uri,
+    /// Those that every request has.
+    pub(super) headers: HeaderMap,
+    pub(super) gate: Gate,
+    pub(super) places: Option<Places>,
     pub(super) secrets: Vec<Secret>,
     pub(super) client: Client,
     /// Without a final slash.
@@ -79,6 +103,8 @@ impl Endpoint {
             roots: None,
             public_url: None,
             callback_timeout: CALLBACK_TIMEOUT,
+            headers: Vec::new(),
+            max_accepted: None,
         }
     }
 
@@ -102,26 +128,88 @@ impl Endpoint {
         self
     }
 
-    /// Sets how long a job waits for its callback before the attempt fails: at least 1 ms, by default an hour.
+    /// Sets how long a job waits for its next callback before the attempt fails: at least 1 ms, by default an hour. A callback with
+    /// progress begins this time again.
     pub fn callback_timeout(mut self, timeout: Duration) -> Self {
         self.callback_timeout = timeout;
         self
     }
 
-    pub(super) fn into_target(self) -> Result<Target, Invalid> {
-        let mut url = parse_url("url", &self.url)?;
-        url.set_fragment(None);
-        let uri = url.as_str().parse::<Uri>();
-        let uri = uri.map_err(|error| Invalid::new("url", URL, error))?;
+    /// Adds a header to each request, such as `Authorization`. Its value is never logged.
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.headers.push((name.into(), value.into()));
+        self
+    }
+
+    /// Sets how many jobs the endpoint may have at once, from 1 to 10,000, over all workers that forward the same pattern. A job
+    /// counts from its request until its result, so also after a 202. Needs [`public_url`](Self::public_url).
+    pub fn max_accepted(mut self, jobs: u32) -> Self {
+        self.max_accepted = Some(jobs);
+        self
+    }
+
+    fn all_headers(&self, url: &Url) -> Result<HeaderMap, Invalid> {
+        let usual = [
+            (
+                header::HOST.as_str(),
+                &url[Position::BeforeHost..Position::AfterPort],
+            ),
+            (header::USER_AGENT.as_str(), USER_AGENT),
+        ];
+        let given = self.headers.iter().map(|(name, value)| (&**name, &**value));
+        let mut all = HeaderMap::new();
+        for (name, value) in usual.into_iter().chain(given) {
+            let invalid =
+                |allowed| Invalid::new("headers", allowed, format!("the header `{name}`"));
+            let name = HeaderName::try_from(name).map_err(|_| invalid("valid names"))?;
+            if OWN_HEADERS.contains(&name.as_str()) {
+                return Err(invalid("only headers that goqueue does not set itself"));
+            }
+            let value = HeaderValue::try_from(value);
+            let mut value = value.map_err(|_| invalid("values of one line each"))?;
+            value.set_sensitive(true);
+            all.insert(name, value);
+        }
+        all.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/json"),
+        );
+        Ok(all)
+    }
+
+    pub(super) fn into_target(self, name: &str, queues: Vec<QueueName>) -> Result<Target, Invalid> {
+        let url = parse_url("url", &self.url)?;
+        let uri = |text: &str| {
+            text.parse::<Uri>()
+                .map_err(|error| Invalid::new("url", URL, error))
+        };
+        match self.max_accepted {
+            Some(jobs) if !(1..=MOST_ACCEPTED).contains(&jobs) => {
+                return Err(Invalid::new("max_accepted", "1 to 10000", jobs));
+            }
+            Some(_) if self.public_url.is_none() => {
+                return Err(Invalid::new(
+                    "public_url",
+                    "one beside `max_accepted`",
+                    "none",
+                ));
+            }
+            _ => {}
+        }
         if self.callback_timeout < Duration::from_millis(1) {
             let given = format!("{:?}", self.callback_timeout);
             return Err(Invalid::new("callback_timeout", "at least 1ms", given));
         }
         let secrets = self.secrets.iter().map(|key| Secret::parse(key));
         Ok(Target {
-            uri,
+            name: name.into(),
+            queues,
+            path: uri(&url[Position::BeforePath..Position::AfterQuery])?,
+            headers: self.all_headers(&url)?,
+            gate: Gate::new(name),
+            places: self.max_accepted.map(|jobs| Places::new(name, jobs)),
             secrets: secrets.collect::<Result<_, _>>()?,
-            client: Client::new(url.scheme() == "https", self.roots.as_deref())?,
+            client: Client::new(uri(&url[..Position::AfterPort])?, self.roots.as_deref())?,
             public_url: self.public_url.as_deref().map(base_url).transpose()?,
             callback_timeout: self.callback_timeout,
             tokens: Tokens::default(),

@@ -12,6 +12,8 @@ use tokio::time::timeout;
 /// How much of a failure's body goes into the error, and how long it may take to arrive.
 const EXCERPT: usize = 1024;
 const EXCERPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The body of a 202 is only read so that its connection can be used again.
+const ACCEPTED_TIMEOUT: Duration = Duration::from_millis(50);
 /// The bounds of a snooze. Without the first, `Retry-After: 0` would keep a worker and the endpoint busy.
 const SHORTEST_SNOOZE: Duration = Duration::from_secs(1);
 const LONGEST_SNOOZE: Duration = Duration::from_secs(24 * 3600);
@@ -23,30 +25,63 @@ pub(super) enum Success {
     Accepted,
 }
 
-pub(super) async fn read(reply: Response<Incoming>, cx: &JobContext) -> Result<Success, JobError> {
+/// What a reply says.
+pub(super) enum Reply {
+    /// It comes from the handler, and is about this job.
+    Of(Result<Success, JobError>),
+    /// The endpoint wants no job for this long.
+    Rest(Duration),
+    /// A proxy may have answered in place of the handler. Has the error.
+    Doubtful(String),
+}
+
+/// Also returns whether the body was read to its end.
+pub(super) async fn read(reply: Response<Incoming>, cx: &JobContext) -> (Reply, bool) {
     let (head, mut body) = reply.into_parts();
     let (status, mut bytes) = (head.status, Vec::new());
-    match (status, retry_after(&head.headers)) {
-        (StatusCode::OK | StatusCode::NO_CONTENT, _) => {
-            let read = read_beyond(MAX_OUTPUT, &mut body, &mut bytes).await;
-            read.map_err(|error| {
-                format!(
-                    "failed to read the reply of the endpoint: {}",
-                    JobError::from(error)
-                )
-            })?;
-            set_output(cx, &bytes).map(|()| Success::Done)
-        }
-        (StatusCode::ACCEPTED, _) => Ok(Success::Accepted),
-        (StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE, Some(delay)) => {
-            let longest = cx.queue_handle().capabilities().delay.max;
-            Err(JobError::snooze(delay.min(longest.unwrap_or(delay))))
-        }
-        _ => {
-            let _ = timeout(EXCERPT_TIMEOUT, read_beyond(EXCERPT, &mut body, &mut bytes)).await;
-            Err(failure(status, &bytes[..bytes.len().min(EXCERPT)]))
-        }
+    if status.is_success() && status != StatusCode::ACCEPTED {
+        let read = read_beyond(MAX_OUTPUT, &mut body, &mut bytes).await;
+        let is_whole = read.is_ok() && bytes.len() <= MAX_OUTPUT;
+        let output = read.map_err(|error| {
+            let error = JobError::from(error);
+            format!("failed to read the reply of the endpoint: {error}").into()
+        });
+        let done = match output.and_then(|()| set_output(cx, &bytes)) {
+            Err(error) if cx.needs_output() => Err(error),
+            _ => Ok(Success::Done),
+        };
+        return (Reply::Of(done), is_whole);
     }
+    let patience = match status {
+        StatusCode::ACCEPTED => ACCEPTED_TIMEOUT,
+        _ => EXCERPT_TIMEOUT,
+    };
+    let read = timeout(patience, read_beyond(EXCERPT, &mut body, &mut bytes)).await;
+    let is_whole = matches!(read, Ok(Ok(()))) && bytes.len() <= EXCERPT;
+    let excerpt = String::from_utf8_lossy(&bytes[..bytes.len().min(EXCERPT)]);
+    let error = || failure(status, excerpt.trim());
+    let reply = match (status, retry_after(&head.headers)) {
+        (StatusCode::ACCEPTED, _) => Reply::Of(Ok(Success::Accepted)),
+        (StatusCode::TOO_MANY_REQUESTS, Some(delay)) => Reply::Of(Err(snooze(cx, delay))),
+        (StatusCode::SERVICE_UNAVAILABLE, Some(delay)) => Reply::Rest(delay),
+        (StatusCode::SERVICE_UNAVAILABLE | StatusCode::BAD_GATEWAY, _) => Reply::Doubtful(error()),
+        (StatusCode::UNPROCESSABLE_ENTITY, _) if !is_of_fastapi(&excerpt) => {
+            Reply::Of(Err(JobError::permanent(error())))
+        }
+        _ => Reply::Of(Err(error().into())),
+    };
+    (reply, is_whole)
+}
+
+pub(super) fn snooze(cx: &JobContext, delay: Duration) -> JobError {
+    let longest = cx.queue_handle().capabilities().delay.max;
+    JobError::snooze(delay.min(longest.unwrap_or(delay)))
+}
+
+/// Returns whether this is how FastAPI refuses a body that its model does not fit. No handler has decided that, and after a
+/// deploy the job may fit.
+fn is_of_fastapi(body: &str) -> bool {
+    body.starts_with(r#"{"detail":[{"#) && body.contains(r#""loc":["#)
 }
 
 /// Reads to the end, or until there is one byte more than `limit`.
@@ -78,17 +113,13 @@ fn set_output(cx: &JobContext, body: &[u8]) -> Result<(), JobError> {
     }
 }
 
-fn failure(status: StatusCode, body: &[u8]) -> JobError {
-    let mut error = format!("endpoint answered {status}");
-    let text = String::from_utf8_lossy(body);
-    if status.is_redirection() {
-        error.push_str(" (redirects are not followed)");
-    } else if !text.trim().is_empty() {
-        error = format!("{error}: {}", printable(text.trim()));
-    }
-    match status {
-        StatusCode::UNPROCESSABLE_ENTITY => JobError::permanent(error),
-        _ => error.into(),
+fn failure(status: StatusCode, body: &str) -> String {
+    match body {
+        _ if status.is_redirection() => {
+            format!("endpoint answered {status} (redirects are not followed)")
+        }
+        "" => format!("endpoint answered {status}"),
+        _ => format!("endpoint answered {status}: {}", printable(body)),
     }
 }
 

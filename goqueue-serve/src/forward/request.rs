@@ -1,34 +1,140 @@
 //! Posts one job.
 
-use std::time::UNIX_EPOCH;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use bytes::Bytes;
-use goqueue_core::{JobContext, JobError, job::Headers, system};
+use goqueue_core::{
+    JobContext, JobError,
+    job::Headers,
+    remote::{Family, Part},
+    system,
+};
 use goqueue_middleware::trace::outgoing_context;
-use http::{HeaderValue, Request, header};
+use goqueue_web::report::batch::status_json;
+use http::{HeaderValue, Method, Request};
 use http_body_util::Full;
 use serde::Serialize;
-use serde_json::value::RawValue;
+use serde_json::{Value, value::RawValue};
+use tokio::time::Instant;
+use utoipa::ToSchema;
 
 use super::{
     endpoint::Target,
-    reply::{self, Success},
+    gate::{Away, TRIAL},
+    reply::{self, Reply, Success},
     signature::sign,
 };
 
-const USER_AGENT: HeaderValue =
-    HeaderValue::from_static(concat!("goqueue/", env!("CARGO_PKG_VERSION")));
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
+/// A server that closes a used connection within this time has most likely done so before the request came.
+const CROSSED: Duration = Duration::from_secs(1);
 
-#[derive(Serialize)]
-struct Body<'a> {
+/// A job, as its endpoint gets it.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ForwardedJob)]
+pub(crate) struct Forwarded<'a> {
+    /// The same in every attempt.
     id: &'a str,
     name: &'a str,
     queue: &'a str,
+    /// The number of this delivery, from 1.
     attempt: u32,
+    /// The bytes that were enqueued.
+    #[schema(value_type = Value)]
     payload: &'a RawValue,
+    #[schema(value_type = BTreeMap<String, String>)]
     headers: &'a Headers,
+    /// Where to post progress and the result after a 202. Null if the job cannot wait for that.
+    #[schema(required)]
     callback: Option<&'a str>,
+    max_attempts: u32,
+    /// Whether a failure makes the job a dead letter.
+    last_attempt: bool,
+    enqueued_at: u64,
+    /// The time for the reply.
+    #[schema(required)]
+    timeout_ms: Option<u64>,
+    /// After a 202, the time for each next callback.
+    #[schema(required)]
+    callback_timeout_ms: Option<u64>,
+    #[schema(value_type = Vec<String>)]
+    tags: &'a [String],
+    #[schema(required)]
+    batch: Option<OfBatch>,
+    #[schema(required)]
+    workflow: Option<OfWorkflow>,
+}
+
+/// The batch of a member or a callback.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ForwardedBatch)]
+struct OfBatch {
+    id: String,
+    name: String,
+    /// For `on_success`, `on_end` and `on_first_failure`, the state and the counts, as `GET /v1/batches/{id}` has them.
+    #[schema(value_type = Value)]
+    status: Option<Value>,
+}
+
+/// The workflow of a job or a callback.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ForwardedWorkflow)]
+struct OfWorkflow {
+    id: String,
+    name: String,
+    /// As for a batch.
+    #[schema(value_type = Value)]
+    status: Option<Value>,
+    /// The name of this job in the workflow. Null for a callback.
+    #[schema(required)]
+    job: Option<String>,
+    /// The outputs of the earlier jobs, by name. Null for one that has none, or has not succeeded.
+    #[schema(value_type = BTreeMap<String, Value>)]
+    outputs: BTreeMap<String, Box<RawValue>>,
+    /// How many earlier jobs are left out, because the request would be too large.
+    omitted_outputs: usize,
+}
+
+impl From<Part> for OfBatch {
+    fn from(part: Part) -> Self {
+        Self {
+            id: part.id.to_string(),
+            name: part.name,
+            status: part.status.as_ref().map(status_json),
+        }
+    }
+}
+
+impl From<Part> for OfWorkflow {
+    fn from(part: Part) -> Self {
+        Self {
+            id: part.id.to_string(),
+            name: part.name,
+            status: part.status.as_ref().map(status_json),
+            job: part.job,
+            outputs: part.outputs,
+            omitted_outputs: part.omitted,
+        }
+    }
+}
+
+/// A request that has had no reply from the handler.
+struct Miss {
+    error: String,
+    sent_at: Instant,
+    kind: MissKind,
+}
+
+#[derive(PartialEq)]
+enum MissKind {
+    /// The connection was closed before the request was written.
+    Unsent,
+    /// It may have been closed as idle while the request was on its way.
+    Crossed,
+    Closed,
+    ByProxy,
 }
 
 pub(super) async fn send(
@@ -36,27 +142,91 @@ pub(super) async fn send(
     cx: &JobContext,
     callback: Option<&str>,
 ) -> Result<Success, JobError> {
-    let reply = target.client.send(build(target, cx, callback)?).await;
-    let reply = reply.map_err(|error| {
-        // Its own text is only "client error".
-        let error = JobError::from(error);
-        let cause = error.message().split_once(": ").map(|(_, cause)| cause);
-        format!(
-            "no reply from the endpoint: {}",
-            cause.unwrap_or(error.message())
-        )
+    let family = match cx.batch().is_ok() {
+        // Boxed, so that it does not enlarge the future of every job.
+        true => Box::pin(cx.family()).await?,
+        false => Family::default(),
+    };
+    let mut connection = target.client.connection().await.map_err(|error| {
+        target.gate.leave(Away::Unreachable(error), None);
+        cx.leave_for_endpoint(Duration::ZERO)
     })?;
-    reply::read(reply, cx).await
+    let request = build(target, cx, callback, family)?;
+    cx.start()?;
+    let sent_at = Instant::now();
+    let (error, kind) = match connection.sender.try_send_request(request).await {
+        Ok(reply) => {
+            let (reply, is_whole) = reply::read(reply, cx).await;
+            connection.has_replied = true;
+            if is_whole {
+                target.client.put(connection);
+            }
+            match reply {
+                Reply::Of(result) => {
+                    target.gate.replied(sent_at);
+                    return result;
+                }
+                Reply::Rest(time) => {
+                    target.gate.rest(time);
+                    return Err(reply::snooze(cx, time));
+                }
+                Reply::Doubtful(error) => (error, MissKind::ByProxy),
+            }
+        }
+        Err(mut error) => {
+            let (is_unsent, error) = (error.take_message().is_some(), error.into_error());
+            let is_garbled = error.is_parse();
+            let error = format!("no reply from the endpoint: {}", JobError::from(error));
+            match connection.has_replied && sent_at.elapsed() < CROSSED {
+                _ if is_garbled => return Err(error.into()),
+                _ if is_unsent => (error, MissKind::Unsent),
+                true => (error, MissKind::Crossed),
+                false => (error, MissKind::Closed),
+            }
+        }
+    };
+    let miss = Miss {
+        error,
+        sent_at,
+        kind,
+    };
+    Err(Box::pin(judge(target, cx, miss)).await)
+}
+
+/// Decides whether a miss costs the job an attempt.
+async fn judge(target: &Target, cx: &JobContext, miss: Miss) -> JobError {
+    let (gate, is_closed) = (&target.gate, miss.kind != MissKind::ByProxy);
+    let probe = || async move {
+        if is_closed {
+            target.probe().await;
+        }
+    };
+    let is_down = gate
+        .is_down((cx.id(), miss.sent_at), &miss.error, probe)
+        .await;
+    let is_excused = miss.kind == MissKind::Unsent
+        || ((is_down || miss.kind == MissKind::Crossed) && gate.excuse(cx.id()));
+    match is_excused {
+        // At the front, it would be the next trial, although it may be the cause.
+        true if is_down => cx.put_back(TRIAL),
+        true => cx.put_back(Duration::ZERO),
+        false => miss.error.into(),
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn build(
     target: &Target,
     cx: &JobContext,
     callback: Option<&str>,
+    family: Family,
 ) -> Result<Request<Full<Bytes>>, JobError> {
     let id = cx.id().to_string();
-    let mut body = Vec::with_capacity(cx.payload().get().len() + 512);
-    let job = Body {
+    let mut body = Vec::with_capacity(cx.payload().get().len() + 1024);
+    let job = Forwarded {
         id: &id,
         name: cx.name(),
         queue: cx.queue(),
@@ -64,26 +234,39 @@ fn build(
         payload: cx.payload(),
         headers: cx.headers(),
         callback,
+        max_attempts: cx.max_attempts(),
+        last_attempt: cx.is_last_attempt(),
+        enqueued_at: millis(cx.enqueued_at().duration_since(UNIX_EPOCH)?),
+        timeout_ms: cx.timeout().map(millis),
+        callback_timeout_ms: callback.map(|_| millis(target.callback_timeout)),
+        tags: cx.tags(),
+        batch: family.batch.map(Into::into),
+        workflow: family.workflow.map(Into::into),
     };
     serde_json::to_writer(&mut body, &job)?;
     let timestamp = system::now()
         .duration_since(UNIX_EPOCH)?
         .as_secs()
         .to_string();
-    let mut request = Request::post(target.uri.clone())
-        .header(header::CONTENT_TYPE, JSON)
-        .header(header::USER_AGENT, USER_AGENT)
-        .header("webhook-id", &id)
-        .header("webhook-timestamp", &timestamp);
+    let mut headers = target.headers.clone();
     if !target.secrets.is_empty() {
         let signature = sign(&target.secrets, &id, &timestamp, &body);
-        request = request.header("webhook-signature", signature);
+        headers.insert("webhook-signature", signature.try_into()?);
     }
+    headers.insert("webhook-id", id.try_into()?);
+    headers.insert("webhook-timestamp", timestamp.try_into()?);
     for (name, value) in outgoing_context(cx.headers()) {
         // A broken trace must not fail the job.
-        if let Ok(value) = HeaderValue::try_from(value) {
-            request = request.header(name, value);
+        if let (Ok(name), Ok(value)) = (
+            http::HeaderName::try_from(name),
+            HeaderValue::try_from(value),
+        ) {
+            headers.insert(name, value);
         }
     }
-    Ok(request.body(Full::from(body))?)
+    let mut request = Request::new(Full::from(body));
+    *request.method_mut() = Method::POST;
+    *request.uri_mut() = target.path.clone();
+    *request.headers_mut() = headers;
+    Ok(request)
 }

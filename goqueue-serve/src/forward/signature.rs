@@ -14,8 +14,8 @@ pub(super) struct Secret(Hmac<Sha256>);
 impl Secret {
     pub(super) fn parse(text: &str) -> Result<Self, Invalid> {
         let invalid = |given: &str| Invalid::new("secret", "at least 24 bytes in base64", given);
-        let text = text.trim();
-        let key = BASE64_STANDARD.decode(text.strip_prefix("whsec_").unwrap_or(text));
+        let text = String::from_iter(text.split_whitespace());
+        let key = BASE64_STANDARD.decode(text.strip_prefix("whsec_").unwrap_or(&text));
         let key = key.map_err(|_| invalid("text that is not base64"))?;
         let mac = Hmac::new_from_slice(&key)
             .ok()

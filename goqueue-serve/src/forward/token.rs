@@ -1,4 +1,5 @@
-//! The token in the URL of a callback: the id of one request, and a MAC of it.
+//! The end of the URL of a callback: the id of one request with a MAC, and as the query its ticket with another one. Earlier releases
+//! have no ticket, and ignore it.
 //!
 //! A callback may arrive before the 202, when nothing is stored about its request yet. So the token has to prove itself. Its key
 //! is in the state store, so that every process accepts it, also after a restart and without the endpoint's settings.
@@ -7,8 +8,9 @@ use std::time::Duration;
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use goqueue_core::{
-    Error, Queue, Result,
+    Error, JobId, Queue, Result,
     driver::{Record, RecordKey, RecordWrite, StateStore, WriteCondition},
+    remote::Ticket,
 };
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
@@ -22,32 +24,51 @@ use super::client::provider;
 /// How long a process uses the key before it reads it again. So all agree again after the store has lost its data.
 const TRUSTED_FOR: Duration = Duration::from_secs(60);
 
+/// Begins the query.
+const TICKET: &str = "ticket=";
+
 type Key = Hmac<Sha256>;
 
 #[derive(Default)]
 pub(super) struct Tokens(Mutex<Option<(Instant, Key)>>);
 
 impl Tokens {
-    pub(super) async fn issue(&self, queue: &Queue, request: &str) -> Result<String> {
-        let mac = self.key(queue).await?.chain_update(request).finalize();
-        let mac = BASE64_URL_SAFE_NO_PAD.encode(mac.into_bytes());
-        Ok(format!("{request}_{mac}"))
-    }
-
-    /// Returns the id of the request if the token is genuine.
-    pub(super) async fn verify<'a>(
+    pub(super) async fn issue(
         &self,
         queue: &Queue,
-        token: &'a str,
-    ) -> Result<Option<&'a str>> {
+        request: JobId,
+        ticket: &Ticket,
+    ) -> Result<String> {
+        let (key, request) = (self.key(queue).await?, request.to_string());
+        let ticket = BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(ticket).unwrap_or_default());
+        let [of_request, of_ticket] = macs(key, &request, &ticket)
+            .map(|mac| BASE64_URL_SAFE_NO_PAD.encode(mac.finalize().into_bytes()));
+        Ok(format!(
+            "{request}_{of_request}?{TICKET}{ticket}.{of_ticket}"
+        ))
+    }
+
+    /// Returns the id of the request and its ticket, if the token and the query are genuine.
+    pub(super) async fn verify(
+        &self,
+        queue: &Queue,
+        token: &str,
+        query: &str,
+    ) -> Result<Option<(JobId, Option<Ticket>)>> {
+        let decode = |text| BASE64_URL_SAFE_NO_PAD.decode(text).unwrap_or_default();
         let Some((request, mac)) = token.split_once('_') else {
             return Ok(None);
         };
-        let Ok(mac) = BASE64_URL_SAFE_NO_PAD.decode(mac) else {
-            return Ok(None);
-        };
-        let expected = self.key(queue).await?.chain_update(request);
-        Ok(expected.verify_slice(&mac).is_ok().then_some(request))
+        let given = query.split('&').find_map(|pair| pair.strip_prefix(TICKET));
+        let (ticket, ticket_mac) = given
+            .and_then(|text| text.split_once('.'))
+            .unwrap_or_default();
+        let [of_request, of_ticket] = macs(self.key(queue).await?, request, ticket);
+        let is_genuine = of_request.verify_slice(&decode(mac)).is_ok()
+            && (given.is_none() || of_ticket.verify_slice(&decode(ticket_mac)).is_ok());
+        let ticket = serde_json::from_slice::<Ticket>(&decode(ticket)).ok();
+        let request = request.parse().ok().filter(|_| is_genuine);
+        Ok(request.map(|request| (request, ticket.map(|ticket| ticket.of(request)))))
     }
 
     async fn key(&self, queue: &Queue) -> Result<Key> {
@@ -75,6 +96,14 @@ impl Tokens {
             after,
         }))
     }
+}
+
+fn macs(key: Key, request: &str, ticket: &str) -> [Key; 2] {
+    let of_request = key.chain_update(request);
+    [
+        of_request.clone(),
+        of_request.chain_update("?").chain_update(ticket),
+    ]
 }
 
 async fn read_or_create(store: &dyn StateStore) -> Result<Key> {

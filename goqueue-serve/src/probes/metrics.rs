@@ -28,6 +28,7 @@ const ATTEMPTS: [f64; 6] = [1.0, 2.0, 3.0, 5.0, 10.0, 20.0];
 
 const COMPLETE: &str = "goqueue_sample_complete";
 const CONCURRENCY: &str = "goqueue_worker_concurrency";
+const ENDPOINT: &str = "goqueue_endpoint_state";
 const STARTABLE: &str = "goqueue_queue_startable";
 const WAITING: &str = "goqueue_queue_waiting";
 const GROUP_JOBS: &str = "goqueue_group_jobs";
@@ -49,7 +50,10 @@ const HELP: &[(&str, &str)] = &[
         LIMIT_CONCURRENCY,
         "The most jobs that a limit lets run at once",
     ),
-    (STARTABLE, "Jobs that a free worker could start now"),
+    (
+        STARTABLE,
+        "Jobs that a free worker could start now, or within half a minute under a rate",
+    ),
     (WAITING, "Jobs that cannot start, by what they wait for"),
     (GROUP_JOBS, "Due and running jobs of a group"),
     (GROUP_BLOCKED, "Due jobs that wait for a place in a group"),
@@ -110,6 +114,32 @@ async fn sample(queue: &Queue, worker: Option<WorkerHandle>) {
     }
 }
 
+/// The exporter takes a backslash for an escape if it can be one, so different texts would become the same label.
+fn label_of(text: &str) -> String {
+    text.replace('\\', r"\\")
+}
+
+/// Returns the gauges of the worker's endpoints, which need no call.
+pub(super) fn endpoints(worker: &WorkerHandle) -> String {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    with_local_recorder(&recorder, || {
+        describe_gauge!(
+            ENDPOINT,
+            "1 for the state of an endpoint, and 0 for the others"
+        );
+        for endpoint in worker.endpoints() {
+            for state in ["up", "down", "resting", "full"] {
+                let labels = [
+                    ("endpoint", label_of(&endpoint.name)),
+                    ("state", state.into()),
+                ];
+                gauge!(ENDPOINT, &labels).set(u8::from(endpoint.state.as_str() == state));
+            }
+        }
+    });
+    recorder.handle().render()
+}
+
 async fn backlogs(queue: &Queue) -> Result<()> {
     let names = queue.inspect()?.queues().await?;
     for backlog in queue.backlogs(&names).await? {
@@ -128,7 +158,7 @@ async fn backlogs(queue: &Queue) -> Result<()> {
         for group in groups {
             let labels = [
                 (QUEUE_LABEL, name.to_string()),
-                ("group", group.key.clone()),
+                ("group", label_of(&group.key)),
             ];
             gauge!(GROUP_JOBS, &labels).set(group.jobs() as f64);
             gauge!(GROUP_BLOCKED, &labels).set(group.blocked as f64);

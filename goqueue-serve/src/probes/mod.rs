@@ -17,7 +17,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::future::BoxFuture;
-use goqueue_core::{Queue, WorkerHandle};
+use goqueue_core::{Queue, WorkerHandle, state::EndpointState};
 use http::{Method, Request, StatusCode, header};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tower::Service;
@@ -32,7 +32,8 @@ const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// | path | answer |
 /// | --- | --- |
 /// | `GET /live` | 200 unless the worker has [stalled or ended](WorkerHandle::is_live) |
-/// | `GET /ready` | 200 while the backend is reachable and no shutdown has begun |
+/// | `GET /ready` | 200 while the backend is reachable, no endpoint of the worker is down, and no shutdown has begun |
+/// | `GET /ready?exclude=endpoints` | the same whatever the endpoints do, for a process that also serves the API |
 /// | `GET /metrics` | the queues, limits, groups and schedules of the backend, and the load of the worker |
 ///
 /// The first two fail with 503, and never wait for the backend. Without a worker, `/ready` has the result of the last ping, and
@@ -100,11 +101,27 @@ impl Probes {
             }
     }
 
-    async fn answer(self, method: Method, path: Option<&str>) -> Response {
-        let check = |is_good, good, bad| match is_good {
-            true => (StatusCode::OK, good).into_response(),
-            false => (StatusCode::SERVICE_UNAVAILABLE, bad).into_response(),
+    /// The text has a line for each endpoint that takes no jobs. It has no error, since it needs no token.
+    fn readiness(&self, counts_endpoints: bool) -> Response {
+        let mut endpoints = self
+            .worker
+            .as_ref()
+            .map_or(Vec::new(), WorkerHandle::endpoints);
+        endpoints.retain(|one| one.state != EndpointState::Up);
+        let is_down = endpoints
+            .iter()
+            .any(|one| matches!(one.state, EndpointState::Down { .. }));
+        let (status, text) = match self.is_ready() && !(is_down && counts_endpoints) {
+            true => (StatusCode::OK, "ready\n"),
+            false => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
         };
+        let lines = endpoints
+            .iter()
+            .map(|one| format!("endpoint `{}` is {}\n", one.name, one.state));
+        (status, text.to_owned() + &String::from_iter(lines)).into_response()
+    }
+
+    async fn answer(self, method: Method, path: Option<&str>, counts_endpoints: bool) -> Response {
         match path {
             None => StatusCode::NOT_FOUND.into_response(),
             Some(_) if method != Method::GET && method != Method::HEAD => (
@@ -112,13 +129,18 @@ impl Probes {
                 [(header::ALLOW, "GET, HEAD")],
             )
                 .into_response(),
-            Some("/live") => {
-                let is_live = self.worker.as_ref().is_none_or(WorkerHandle::is_live);
-                check(is_live, "live\n", "the worker has stalled or ended\n")
+            Some("/live") if self.worker.as_ref().is_none_or(WorkerHandle::is_live) => {
+                "live\n".into_response()
             }
-            Some("/ready") => check(self.is_ready(), "ready\n", "not ready\n"),
+            Some("/live") => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the worker has stalled or ended\n",
+            )
+                .into_response(),
+            Some("/ready") => self.readiness(counts_endpoints),
             Some(_) => {
-                let mut text = self.samples.text(&self.queue, self.worker).await;
+                let mut text = self.samples.text(&self.queue, self.worker.clone()).await;
+                text.extend(self.worker.as_ref().map(metrics::endpoints));
                 text.extend(self.recorder.map(|recorder| recorder.render()));
                 ([(header::CONTENT_TYPE, PROMETHEUS)], text).into_response()
             }
@@ -137,7 +159,10 @@ impl<B> Service<Request<B>> for Probes {
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let path = PATHS.into_iter().find(|path| *path == request.uri().path());
-        let answer = self.clone().answer(request.method().clone(), path);
+        let counts_endpoints = request.uri().query() != Some("exclude=endpoints");
+        let answer = self
+            .clone()
+            .answer(request.method().clone(), path, counts_endpoints);
         Box::pin(async move { Ok(answer.await) })
     }
 }

@@ -59,7 +59,7 @@ fn start(queue: &Queue) -> (Probes, WorkerHandle) {
     (Probes::new(queue).worker(handle.clone()), handle)
 }
 
-async fn get(probes: &Probes, path: &str) -> (u16, String) {
+pub(crate) async fn get(probes: &Probes, path: &str) -> (u16, String) {
     let request = Request::get(path).body(Body::empty()).unwrap();
     let reply = Router::from(probes.clone()).oneshot(request).await.unwrap();
     let status = reply.status().as_u16();
@@ -239,4 +239,15 @@ async fn metrics_tell_the_jobs_that_can_start_from_those_that_wait() {
         r#"goqueue_group_held{queue="default",group="acme"} 1"#,
     ];
     assert_metrics(&probes, &lines).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn groups_that_differ_in_backslashes_have_their_own_series() {
+    let (queue, _) = backend();
+    for group in [r"\a", r"\\a", r#"\""#] {
+        queue.enqueue_raw("a", "1").group(group).await.unwrap();
+    }
+    let lines = [r"\\a", r"\\\\a", r#"\\\""#]
+        .map(|label| format!(r#"goqueue_group_jobs{{queue="default",group="{label}"}} 1"#));
+    assert_metrics(&Probes::new(&queue), &lines.each_ref().map(String::as_str)).await;
 }

@@ -69,6 +69,19 @@ async fn an_endless_body_is_read_up_to_the_limit_and_not_at_all_without_a_token(
 }
 
 #[tokio::test]
+async fn a_client_that_sends_all_of_a_refused_body_first_reads_why() {
+    for (api, status) in [
+        (Client::new().api, 413),
+        (Api::new(&Client::new().queue, Tokens::new()), 401),
+    ] {
+        let address = listen(Router::new().fallback_service(api)).await;
+        let body = " ".repeat(20 << 20);
+        let reply = rest(begin(address, &(head(body.len()) + &body)).await).await;
+        assert!(reply.starts_with(&format!("HTTP/1.1 {status}")), "{reply}");
+    }
+}
+
+#[tokio::test]
 async fn slow_clients_hold_up_no_other_and_are_closed() {
     let address = listen(Router::new().fallback_service(Client::new().api)).await;
     let began = Instant::now();

@@ -97,3 +97,29 @@ async fn a_reply_that_differs_is_found() {
         assert!(all.pointer(target).is_some(), "{target}");
     }
 }
+
+#[tokio::test]
+async fn events_the_forwarded_request_and_its_callback_are_described() {
+    let all = super::client::Client::new().description().await;
+    let json = "/post/requestBody/content/application~1json/schema";
+    let schema = |path: String| resolve(&all, all.pointer(&path).unwrap());
+    let request = schema(format!("/webhooks/job{json}"));
+    assert!(list(&request["required"]).contains(&"workflow".into()));
+    let callback = schema(format!(
+        "/webhooks/job/post/callbacks/result/{{$request.body#~1callback}}{json}"
+    ));
+    assert_eq!(
+        check(
+            &all,
+            callback,
+            &serde_json::json!({ "progress": { "done": 1 } })
+        ),
+        Ok(())
+    );
+    let stream = "/paths/~1v1~1queues~1{queue}~1jobs~1{id}~1events/get/responses/200/content/text~1event-stream";
+    let event = serde_json::json!({ "status": "waiting", "ended": false, "progress": null, "output": null });
+    assert_eq!(
+        check(&all, schema(format!("{stream}/x-events/status")), &event),
+        Ok(())
+    );
+}

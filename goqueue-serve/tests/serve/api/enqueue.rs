@@ -118,7 +118,7 @@ async fn a_list_takes_one_call_and_an_invalid_one_stores_nothing() {
         .await;
     jobs.resize(1_001, json!({ "name": "echo" }));
     client
-        .refused(400, JOBS, json!(jobs), "at most 1000 jobs, got 1001")
+        .refused(400, JOBS, json!(jobs), "at most 1000 items")
         .await;
     assert_eq!(client.faults.calls(Op::Push), 1);
 }
@@ -176,7 +176,7 @@ async fn bad_input_gets_a_problem_that_names_it() {
     };
     for (fields, expected) in [
         (r#""delay":5"#, "unknown field `delay`"),
-        (r#""delay_ms":-1"#, "expected u64"),
+        (r#""delay_ms":-1"#, "`delay_ms`: expected 0 or more"),
         (r#""delay_ms":18446744073709551615"#, "200 years"),
         (r#""delay_ms":1,"at":1"#, "either `delay_ms` or `at`"),
         (

@@ -16,6 +16,12 @@ const ENQUEUES: [&str; 5] = [
     "POST /v1/workflows",
 ];
 
+const COUNTS: [&str; 3] = [
+    "/v1/queues",
+    "/v1/queues/{queue}",
+    "/v1/queues/{queue}/scale",
+];
+
 /// Returns a request for each described operation, with the right that it has to need.
 async fn operations(client: &Client) -> Vec<(String, &'static str)> {
     let mut all = Vec::new();
@@ -23,6 +29,7 @@ async fn operations(client: &Client) -> Vec<(String, &'static str)> {
         for (method, operation) in methods.as_object().unwrap() {
             let line = format!("{} {path}", method.to_uppercase());
             let right = match method.as_str() {
+                "get" if COUNTS.contains(&path.as_str()) => "metrics",
                 "get" => "read",
                 _ if ENQUEUES.contains(&line.as_str()) => "enqueue",
                 _ => "admin",
@@ -39,6 +46,7 @@ async fn operations(client: &Client) -> Vec<(String, &'static str)> {
 async fn each_token_has_only_its_right_on_every_route() {
     let tokens = Tokens::new()
         .enqueue("enqueue")
+        .metrics("metrics")
         .read("read")
         .admin("admin")
         .admin("null")
@@ -46,12 +54,12 @@ async fn each_token_has_only_its_right_on_every_route() {
     let mut client = Client::of(|queue| Api::new(queue, tokens));
     client.header("host", "jobs.example.org");
     for (line, right) in operations(&client).await {
-        for token in ["enqueue", "read", "admin"] {
+        for token in ["enqueue", "metrics", "read", "admin"] {
             client.header("authorization", &format!("bearer {token}"));
             let status = client.send(&line, "").await.status();
             assert_eq!(
                 status == 403,
-                token != right && token != "admin",
+                token != right && token != "admin" && (token, right) != ("read", "metrics"),
                 "{token}: {line}"
             );
             assert!(
@@ -98,7 +106,7 @@ async fn without_tokens_other_sites_can_neither_read_nor_change() {
             let reply = client.send(&line, job).await;
             assert_eq!(
                 reply.status() == 403,
-                right != "read" || !reads,
+                !["read", "metrics"].contains(&right) || !reads,
                 "{name}: {line}"
             );
             // So a browser shows no other site what it has read.

@@ -8,6 +8,7 @@ mod description;
 mod enqueue;
 mod events;
 mod guards;
+mod mistakes;
 mod reserved;
 mod schemathesis;
 mod work;

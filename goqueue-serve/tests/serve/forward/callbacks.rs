@@ -14,7 +14,7 @@ use tower::ServiceExt;
 use super::{PUBLIC_URL, RETRIED, Rig};
 
 /// Posts to a new service, as after a restart, and returns the status.
-async fn post(queue: &Queue, url: &str, body: &str) -> u16 {
+pub(super) async fn post(queue: &Queue, url: &str, body: &str) -> u16 {
     let path = format!("/{}", url.strip_prefix(PUBLIC_URL).unwrap());
     let request = Request::post(path)
         .body(Body::from(body.to_owned()))
@@ -25,7 +25,7 @@ async fn post(queue: &Queue, url: &str, body: &str) -> u16 {
 
 impl Rig {
     /// Replies to the next request with 202, and returns its callback once the job is parked.
-    async fn park(&mut self, attempt: u32) -> String {
+    pub(super) async fn park(&mut self, attempt: u32) -> String {
         let call = self.call().await;
         assert_eq!(call.json()["attempt"], attempt);
         let url = call.callback();
@@ -141,7 +141,7 @@ async fn a_bad_callback_changes_nothing() {
     rig.start(rig.endpoint());
     let id = rig.enqueue(1).await;
     let url = rig.park(1).await;
-    let (base, token) = url.rsplit_once('/').unwrap();
+    let (base, token) = url.split('?').next().unwrap().rsplit_once('/').unwrap();
     let mac = token.split_once('_').unwrap().1;
     for token in [
         "none",
@@ -168,11 +168,13 @@ async fn a_bad_callback_changes_nothing() {
         r#"{"error":1}"#,
         r#"{"output":1,"error":""}"#,
         r#"{"permanent":true}"#,
+        r#"{"progress":0.5}"#,
     ] {
         assert_eq!(post(&rig.queue, &url, body).await, 400, "{body}");
     }
     let output = |size: usize| format!(r#"{{"output":"{}"}}"#, "x".repeat(size - 13));
-    assert_eq!(post(&rig.queue, &url, &output(MAX_OUTPUT + 1)).await, 413);
+    let forged = url.replace("?ticket=e", "?ticket=f");
+    assert_eq!(post(&rig.queue, &forged, "{}").await, 404);
     assert_eq!(post(&rig.queue, &url, &output(MAX_OUTPUT)).await, 202);
     assert_eq!(rig.run().await.0, JobOutcome::Succeeded);
 }

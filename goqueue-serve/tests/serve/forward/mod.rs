@@ -1,7 +1,10 @@
 //! Forwarding, to an endpoint whose replies the test writes byte by byte.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
+mod absence;
 mod callbacks;
+mod family;
+mod long;
 mod replies;
 mod settings;
 
@@ -29,6 +32,15 @@ const PAUSE: Duration = Duration::from_millis(1);
 const RETRIED: JobOutcome = JobOutcome::Retried(PAUSE);
 const PUBLIC_URL: &str = "http://127.0.0.1:1/base/";
 const SECRET: &str = "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz";
+
+async fn until(is_true: impl AsyncFn() -> bool) {
+    let wait = async {
+        while !is_true().await {
+            tokio::time::sleep(PAUSE * 10).await;
+        }
+    };
+    timeout(HANG, wait).await.unwrap();
+}
 
 struct Rig {
     queue: Queue,
@@ -92,10 +104,15 @@ impl Rig {
 
     /// Waits for the next request.
     async fn call(&self) -> Call {
-        let accepted = timeout(HANG, self.listener.accept()).await.unwrap();
-        let mut stream = BufReader::new(accepted.unwrap().0);
         let (mut head, mut headers) = (String::new(), BTreeMap::new());
-        stream.read_line(&mut head).await.unwrap();
+        let mut stream = loop {
+            let accepted = timeout(HANG, self.listener.accept()).await.unwrap();
+            let mut stream = BufReader::new(accepted.unwrap().0);
+            // A probe may end without a request.
+            if stream.read_line(&mut head).await.unwrap() > 0 {
+                break stream;
+            }
+        };
         loop {
             let mut line = String::new();
             stream.read_line(&mut line).await.unwrap();

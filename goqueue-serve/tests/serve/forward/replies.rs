@@ -17,7 +17,11 @@ const EXHAUSTED: JobOutcome = JobOutcome::Dead(DeadReason::Exhausted);
 #[tokio::test]
 async fn a_request_has_the_job_unchanged_with_its_trace_and_a_signature() {
     let rig = Rig::new().await;
-    rig.start(goqueue_serve::Endpoint::new(rig.url()).secret(SECRET));
+    rig.start(
+        goqueue_serve::Endpoint::new(rig.url())
+            .secret(SECRET)
+            .header("Authorization", "Bearer t"),
+    );
     let payload = r#"{"z":9007199254740993,"a":1.50,"é":"\u00e9"}"#;
     let trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let job = rig
@@ -38,9 +42,12 @@ async fn a_request_has_the_job_unchanged_with_its_trace_and_a_signature() {
     );
     let mut body = call.json();
     body["payload"].take();
+    assert!(body["enqueued_at"].take().is_u64());
     let headers = json!({"traceparent": trace, "tracestate": "bad\nvalue", "host": "other"});
     let expected = json!({
         "id": id, "name": "ocr.page", "queue": "default", "attempt": 1, "payload": null, "headers": headers, "callback": null,
+        "max_attempts": 25, "last_attempt": false, "enqueued_at": null, "timeout_ms": null, "callback_timeout_ms": null,
+        "tags": [], "batch": null, "workflow": null,
     });
     assert_eq!(body, expected);
     let header = |name: &str| call.headers[name].as_str();
@@ -50,6 +57,7 @@ async fn a_request_has_the_job_unchanged_with_its_trace_and_a_signature() {
     );
     assert_eq!([header("traceparent"), header("webhook-id")], [trace, &id]);
     assert_eq!(header("content-type"), "application/json");
+    assert_eq!(header("authorization"), "Bearer t");
     let sent = UNIX_EPOCH + Duration::from_secs(header("webhook-timestamp").parse().unwrap());
     assert!(sent.elapsed().unwrap() < HANG);
     let mac = Hmac::<Sha256>::new_from_slice(&BASE64_STANDARD.decode(SECRET).unwrap()).unwrap();
@@ -77,6 +85,8 @@ async fn the_body_of_a_success_is_the_output() {
         ("200 OK", &largest, &largest),
         ("200 OK", "", "null"),
         ("204 No Content", "", "null"),
+        ("201 Created", "7", "7"),
+        ("299 X", "", "null"),
     ] {
         let id = rig.enqueue(1).await;
         rig.call().await.reply(status, body).await;
@@ -89,7 +99,7 @@ async fn the_body_of_a_success_is_the_output() {
 async fn every_other_status_is_retried_and_no_redirect_is_followed() {
     let mut rig = Rig::new().await;
     rig.start(rig.endpoint());
-    let statuses = Vec::from_iter((201..600).filter(|code| ![202, 204, 422].contains(code)));
+    let statuses = Vec::from_iter((300..600).filter(|code| *code != 422));
     rig.enqueue(statuses.len() as u32 + 1).await;
     for (code, attempt) in statuses.into_iter().zip(1..) {
         let call = rig.call().await;
@@ -128,14 +138,41 @@ async fn a_refusal_and_an_output_that_cannot_be_stored_are_permanent() {
 }
 
 #[tokio::test]
+async fn an_output_that_nothing_keeps_does_no_harm() {
+    let mut rig = Rig::new().await;
+    rig.start(rig.endpoint());
+    for body in [&b"\xff"[..], &[b'1'; MAX_OUTPUT * 2]] {
+        rig.queue.enqueue_raw("ocr.page", "1").await.unwrap();
+        rig.call().await.reply("200 OK", body).await;
+        assert_eq!(rig.run().await.0, JobOutcome::Succeeded);
+    }
+}
+
+#[tokio::test]
+async fn only_a_422_that_fastapi_makes_by_itself_is_retried() {
+    let mut rig = Rig::new().await;
+    rig.start(rig.endpoint());
+    rig.enqueue(5).await;
+    let of_model =
+        r#"{"detail":[{"type":"missing","loc":["body","page"],"msg":"Field required"}]}"#;
+    for (body, outcome) in [
+        (of_model, RETRIED),
+        (r#"{"detail":"no such page"}"#, PERMANENT),
+    ] {
+        rig.call().await.reply("422 X", body).await;
+        assert_eq!(rig.run().await.0, outcome);
+    }
+}
+
+#[tokio::test]
 async fn retry_after_snoozes_without_an_attempt() {
     let mut rig = Rig::new().await;
     rig.start(rig.endpoint());
     let date = httpdate::fmt_http_date(SystemTime::now() + HOUR);
     for (status, after, seconds) in [
         (429, "3600", 3600..=3600),
-        (503, &date, 3500..=3600),
-        (503, "18446744073709551615", 86_400..=86_400),
+        (429, &date, 3500..=3600),
+        (429, "18446744073709551615", 86_400..=86_400),
         (429, "0", 1..=1),
     ] {
         rig.enqueue(1).await;

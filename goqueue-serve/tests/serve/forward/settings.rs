@@ -58,6 +58,34 @@ async fn the_tables_make_a_worker_for_their_queues() {
 }
 
 #[tokio::test]
+async fn headers_come_from_files_and_a_wrapped_key_is_one_key() {
+    use base64::{Engine, prelude::BASE64_STANDARD};
+
+    let (rig, files) = (Rig::new().await, Certificates::for_localhost());
+    let [secret, token] = ["secret", "token"].map(|name| files.ca().with_file_name(name));
+    let key = BASE64_STANDARD.encode([7; 64]);
+    fs::write(
+        &secret,
+        format!("{}\n{}\n{SECRET}\n", &key[..64], &key[64..]),
+    )
+    .unwrap();
+    fs::write(&token, "Bearer abc\r\n").unwrap();
+    let toml = format!(
+        "[forward.ocr]\njobs = '*'\nurl = '{}'\nsecret = {secret:?}
+         headers.X-Team = 'ocr'\nheader_files.Authorization = {token:?}",
+        rig.url()
+    );
+    rig.start_with(configured(&rig.queue, &toml).unwrap().unwrap());
+    rig.enqueue(1).await;
+    let headers = rig.call().await.headers;
+    assert_eq!(
+        [&headers["x-team"], &headers["authorization"]],
+        ["ocr", "Bearer abc"]
+    );
+    assert_eq!(headers["webhook-signature"].split(' ').count(), 2);
+}
+
+#[tokio::test]
 async fn an_invalid_setting_is_named_and_no_secret_is_shown() {
     let (rig, files) = (Rig::new().await, Certificates::for_localhost());
     let file = |name: &str, text: &str| {
@@ -120,6 +148,26 @@ async fn an_invalid_setting_is_named_and_no_secret_is_shown() {
             "url",
             "expected `https`",
         ),
+        (
+            format!("{http}\nmax_accepted = 0"),
+            "max_accepted",
+            "1 to 10000",
+        ),
+        (
+            format!("{http}\nheaders.webhook-id = 'hunter2'"),
+            "headers",
+            "does not set itself",
+        ),
+        (
+            format!("{http}\nheaders.a = \"hunter2\\n\""),
+            "headers",
+            "one line",
+        ),
+        (
+            format!("{http}\nheader_files.a = {}", file("g", "null")),
+            "header_files",
+            "one value",
+        ),
         (format!("{http}\nqueue = 'a'"), "queue", "unknown field"),
     ] {
         let toml = format!("[forward.ocr]\njobs = '*'\n{lines}");
@@ -178,16 +226,18 @@ async fn https_needs_a_trusted_certificate_for_the_host() {
     ] {
         let mut rig = Rig::new().await;
         let endpoint = Endpoint::new(format!("https://{host}:{port}/"));
-        rig.start(endpoint.ca(fs::read(authority.ca()).unwrap()));
+        let worker = rig.start(endpoint.ca(fs::read(authority.ca()).unwrap()));
         let id = rig.enqueue(1).await;
-        let (outcome, error) = rig.run().await;
+        let (outcome, _) = rig.run().await;
         if is_trusted {
             assert_eq!(
                 (outcome, &*rig.output(id).await),
                 (JobOutcome::Succeeded, "7")
             );
         } else {
-            assert!(error.contains("invalid peer certificate"), "{error}");
+            let state = format!("{:?}", worker.endpoints()[0].state);
+            assert!(state.contains("invalid peer certificate"), "{state}");
+            worker.abort();
         }
     }
 }
