@@ -17,3 +17,4 @@ data:
     public_url = "http://goqueue.default.svc:8080"
     tokens.enqueue = "/etc/secrets/enqueue-token"
     tokens.read = "/etc/secrets/read-token"
+    tokens.metrics = "/etc/secrets/metrics-token"

@@ -4,7 +4,7 @@ metadata:
   name: goqueue
 spec:
   secretTargetRef:
-    - { parameter: token, name: goqueue, key: read-token }
+    - { parameter: token, name: goqueue, key: metrics-token }
 ---
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject

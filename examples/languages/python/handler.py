@@ -1,9 +1,10 @@
-"""Runs the jobs that goqueue forwards: computes the checksums of files."""
+"""Runs the jobs that goqueue forwards: computes and compares the checksums of files."""
 
 import hashlib
 import json
 import os
 import time
+from contextlib import suppress
 from pathlib import Path
 from threading import Thread
 from typing import Any
@@ -15,18 +16,29 @@ from flask.typing import ResponseReturnValue
 from standardwebhooks.webhooks import Webhook, WebhookVerificationError
 
 FILES = Path(os.environ.get("FILES", "../sample"))
-WEBHOOK = Webhook(Path(os.environ.get("SECRET_FILE", "secret")).read_text().strip())
+# While a key is replaced, the file has two.
+LINES = Path(os.environ.get("SECRET_FILE", "secret")).read_text().splitlines()
+WEBHOOKS = [Webhook(key) for line in LINES if (key := line.strip()) and not key.startswith("#")]
 
 app = Flask(__name__)
 
 
+def is_signed() -> bool:
+    for webhook in WEBHOOKS:
+        with suppress(WebhookVerificationError):
+            return bool(webhook.verify(request.get_data(), dict(request.headers)))
+    return False
+
+
 @app.post("/jobs")
 def run_job() -> ResponseReturnValue:
-    try:
-        job = WEBHOOK.verify(request.get_data(), dict(request.headers))
-    except WebhookVerificationError:
+    if not is_signed():
         return "invalid signature", 401
 
+    job = request.get_json()
+    if job["name"] == "file.compare":
+        outputs = job["workflow"]["outputs"]
+        return {"same": outputs["first"]["sha256"] == outputs["second"]["sha256"]}
     if job["name"] == "file.checksum_later":
         Thread(target=run_later, args=[job], daemon=True).start()
         return "", 202
@@ -43,6 +55,13 @@ def checksum(payload: dict[str, Any]) -> dict[str, Any]:
 
 
 def run_later(job: dict[str, Any]) -> None:
+    """Takes as many seconds as the payload says, and stops when goqueue no longer wants the job."""
+    total = job["payload"].get("seconds", 0)
+    for done in range(total):
+        progress = {"done": done, "total": total, "text": "reading"}
+        if not call_back(job["callback"], {"progress": progress}):
+            return
+        time.sleep(1)
     try:
         result: dict[str, Any] = {"output": checksum(job["payload"])}
     except FileNotFoundError:
@@ -52,19 +71,20 @@ def run_later(job: dict[str, Any]) -> None:
     call_back(job["callback"], result)
 
 
-def call_back(url: str, result: dict[str, Any]) -> None:
-    """Posts a result, again and again while goqueue or its backend is down."""
-    post = Request(url, json.dumps(result).encode(), {"Content-Type": "application/json"})
+def call_back(url: str, report: dict[str, Any]) -> bool:
+    """Posts to a callback, again and again while goqueue or its backend is down."""
+    post = Request(url, json.dumps(report).encode(), {"Content-Type": "application/json"})
     for _ in range(600):
         try:
             with urlopen(post, timeout=30):
-                return
+                return True
         except OSError as error:
             app.logger.warning("callback failed: %s", error)
             if isinstance(error, HTTPError) and error.code < 500:
-                return
+                return False
         time.sleep(1)
+    return False
 
 
 if __name__ == "__main__":
-    app.run(port=int(os.environ.get("PORT", "9000")))
+    app.run(os.environ.get("HOST", "127.0.0.1"), int(os.environ.get("PORT", "9000")))

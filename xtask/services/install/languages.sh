@@ -1,8 +1,11 @@
-# languages.sh: installs the packages of the examples in Python and Node, and their linters, to `languages` in the cache.
+# languages.sh: installs the packages of the examples in Python and Node, their linters and nginx to `languages` in the cache.
 scripts=$(dirname "$0")
 examples=$scripts/../../../examples/languages
 # shellcheck disable=SC2046 # Each line is one package.
 sh -eu "$scripts/python.sh" languages/python $(cat "$examples/python/requirements.txt" "$examples/python/requirements-dev.txt")
+
+sh -eu "$scripts/conda.sh" nginx 1.31.1
+ln -sf "$cache/conda/nginx-1.31.1/sbin/nginx" "$cache/languages/nginx"
 
 sh -eu "$scripts/debian.sh" "npm --version" npm node
 node=$cache/languages/node

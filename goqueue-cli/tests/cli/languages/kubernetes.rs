@@ -76,7 +76,7 @@ fn get(port: u16, path: &str, token: &str) -> (u16, String) {
 struct Cluster {
     root: PathBuf,
     config: String,
-    secret: [(&'static str, String); 4],
+    secret: [(&'static str, String); 5],
     /// The name and port of the service, and the port that stands for them.
     service: (String, u16),
     handler_port: u16,
@@ -206,6 +206,7 @@ async fn the_manifests_migrate_serve_scale_and_stop() {
             ("forward-key", KEY.into()),
             ("enqueue-token", "a-token-that-may-enqueue-0123456".into()),
             ("read-token", READ_TOKEN.into()),
+            ("metrics-token", "a-token-for-numbers-0123456789".into()),
         ],
         service: (address, free_port()),
         handler_port: free_port(),

@@ -2,6 +2,8 @@
 
 mod kills;
 mod kubernetes;
+mod long;
+mod proxy;
 
 use std::{
     fs,
@@ -142,11 +144,15 @@ impl Setup {
     }
 
     fn enqueue(&self, args: &[&str]) -> Answer {
+        self.enqueue_at(self.port, args)
+    }
+
+    fn enqueue_at(&self, port: u16, args: &[&str]) -> Answer {
         let mut command = Command::new(tool("python/bin/python"));
         command
             .arg(example("languages/python/enqueue.py"))
             .args(args);
-        command.arg(format!("--server=http://127.0.0.1:{}", self.port));
+        command.arg(format!("--server=http://127.0.0.1:{port}"));
         run(command.env("no_proxy", "*"))
     }
 
