@@ -16,6 +16,7 @@ use hyper_util::{
 };
 use tokio::{
     net::TcpListener,
+    sync::{mpsc, oneshot},
     time::{Instant, sleep},
 };
 
@@ -28,7 +29,7 @@ use crate::{
 
 const PAYLOAD: usize = 100;
 /// The size of a request's body with such a payload.
-const BODY: usize = 380;
+const BODY: usize = 760;
 const KEY: &str = "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz";
 /// A rate that meets the target, however fast the baseline is.
 const ENOUGH: f64 = 10_000.0;
@@ -81,9 +82,48 @@ pub(crate) async fn run(Options { time, rounds }: Options) -> Result<Vec<Figure>
         }]);
         report::print(&figure);
         figures.push(figure);
+        let name = format!("{name}: work resumes after the restart of an endpoint");
+        let longest = restarts(&queue).await?.as_secs_f64();
+        figures.push(Figure::with_target(name, "s", longest, Target::AtMost(5.0)));
         queue.close().await?;
     }
     Ok(figures)
+}
+
+/// Stops and starts an endpoint ten times while it works on jobs with one attempt. Returns the longest time until it got a job.
+async fn restarts(queue: &Queue) -> Result<Duration, Failure> {
+    let jobs = queue.enqueue_all_raw("bench.noop", vec!["null"; 10_000]);
+    jobs.queue("restarts").max_attempts(1).await?;
+    let address = TcpListener::bind("127.0.0.1:0").await?.local_addr()?;
+    let worker = Worker::builder(queue)
+        .only_registered()
+        .queue("restarts", 1);
+    let worker = worker.forward("bench.*", Endpoint::new(format!("http://{address}")));
+    let worker = worker.build()?;
+    let (handle, running) = (worker.handle(), tokio::spawn(worker.run()));
+    let mut longest = Duration::ZERO;
+    for _ in 0..10 {
+        sleep(Duration::from_secs(1)).await;
+        let (listener, began) = (TcpListener::bind(address).await?, Instant::now());
+        let (sender, mut requests) = mpsc::unbounded_channel();
+        let reply = async move |_: Bytes| _ = sender.send(());
+        let (stop, stopped) = oneshot::channel::<()>();
+        let server = axum::serve(listener, Router::new().fallback(reply));
+        let server = server.with_graceful_shutdown(async { drop(stopped.await) });
+        let server = tokio::spawn(server.into_future());
+        requests.recv().await;
+        longest = longest.max(began.elapsed());
+        for _ in 0..300 {
+            requests.recv().await;
+        }
+        drop(stop);
+        server.await??;
+    }
+    handle.shutdown();
+    match running.await??.failed {
+        0 => Ok(longest),
+        failed => Err(format!("expected no failed job, got {failed}").into()),
+    }
 }
 
 /// Returns the rate of as many callers as the worker has slots.
