@@ -20,6 +20,7 @@ use crate::{
     error::Result,
     job::{JobId, QueueName},
     store::{Pages, Store, Versioned, Write},
+    system::random_uuid,
     wait::wake::run_now,
     worker::Shared,
 };
@@ -46,7 +47,7 @@ fn bell_key(queue: &QueueName) -> RecordKey {
 
 impl Note {
     pub(super) async fn leave(self, store: Store<'_>, queue: &QueueName) -> Result<()> {
-        let key = RecordKey::new(NOTE, format!("{queue}/{}", self.job));
+        let key = RecordKey::new(NOTE, format!("{queue}/{}", random_uuid()));
         store.write_one(Write::set(key, &self).listed()).await?;
         let bell = Write::set(bell_key(queue), &BTreeMap::<(), ()>::new());
         store.write_one(bell).await.map(drop)
@@ -105,12 +106,15 @@ async fn take_notes(shared: &Shared, queue: &QueueName) -> Result<()> {
             |(key, record): &(RecordKey, Record)| Write::delete_if(key.clone(), record.version);
         let deleted = store.write(Vec::from_iter(page.iter().map(delete))).await?;
         let own = page.iter().zip(deleted).filter(|(_, is_own)| *is_own);
+        let keys = Vec::from_iter(own.clone().map(|((key, _), _)| key.clone()));
         let notes =
             own.filter_map(|((key, record), _)| Versioned::<Note>::decode_or_warn(key, record));
         let follow = |note: Versioned<Note>| follow(shared, store, queue, note.value);
         let all = stream::iter(Vec::from_iter(notes.map(follow)));
         all.buffer_unordered(AT_ONCE).count().await;
-        if page.len() < PAGE {
+        // On Redis, only this takes them off their list.
+        store.forget(&keys).await?;
+        if !pages.position().is_some_and(|id| id.starts_with(&prefix)) {
             break;
         }
     }

@@ -16,6 +16,7 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, QueueName, reserved::CALLBACK, status::Progress},
     queue::Queue,
+    step,
     store::{Write, decode, millis},
     wait::{signal::signal_key, wake::run_now},
 };
@@ -40,6 +41,9 @@ pub struct Ticket {
     timeout: u64,
     #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
     place: Option<Place>,
+    /// The step that stores the request after a 202, and the number of the run.
+    #[serde(rename = "s")]
+    sent_in: (String, u32),
     #[serde(rename = "o")]
     needs_output: bool,
     #[serde(rename = "l")]
@@ -65,6 +69,13 @@ struct Heartbeat {
     progress: StoredValue,
 }
 
+/// A request that has had a callback before its step was stored.
+#[derive(Serialize, Deserialize)]
+struct Heard {
+    request: JobId,
+    sent_in: (String, u32),
+}
+
 #[derive(Serialize, Deserialize)]
 struct Refusal {
     why: String,
@@ -72,6 +83,10 @@ struct Refusal {
 
 pub(crate) fn heartbeat_key(job: JobId) -> RecordKey {
     RecordKey::new("heartbeat", job.to_string())
+}
+
+fn heard_key(job: JobId) -> RecordKey {
+    RecordKey::new("heard", job.to_string())
 }
 
 fn refusal_key(request: JobId) -> RecordKey {
@@ -87,6 +102,7 @@ pub(crate) fn progress_in(queue: &Queue, job: JobId, record: &Record) -> Option<
 /// What is stored about a request.
 struct Standing {
     has_result: bool,
+    has_step: bool,
     /// The tags of the job, unless it is gone or cancelled.
     tags: Option<Vec<String>>,
     heartbeat: Option<Heartbeat>,
@@ -134,6 +150,7 @@ impl Ticket {
             signal_key(&Self::signal(self.request)),
             heartbeat_key(self.job),
             cancellations_key(&self.queue),
+            step::key(self.job, &self.sent_in.0),
         ];
         let records = queue.store(FEATURE)?.read(&keys).await?;
         let list: Cancellations = decode(&keys[2], records[2].as_ref())?.unwrap_or_default();
@@ -141,10 +158,21 @@ impl Ticket {
         let is_cancelled = list.has_job(self.job) || (is_named && !list.has_requeued);
         Ok(Standing {
             has_result: records[0].is_some(),
+            has_step: records[3].is_some(),
             tags: (found.is_some() && !is_cancelled)
                 .then(|| job.map_or(Vec::new(), |job| job.tags)),
             heartbeat: decode(&keys[1], records[1].as_ref())?,
         })
+    }
+
+    /// Lets the next worker take up the request, if this one is lost before it has stored the step.
+    async fn note_heard(&self, queue: &Queue, time: Duration) -> Result<()> {
+        let heard = Heard {
+            request: self.request,
+            sent_in: self.sent_in.clone(),
+        };
+        let write = Write::set(heard_key(self.job), &heard).expires_in(time);
+        queue.store(FEATURE)?.write_one(write).await.map(drop)
     }
 
     /// Gives the job its whole time for the next callback again. Without `progress`, the last one stays.
@@ -165,6 +193,9 @@ impl Ticket {
         let Some(tags) = standing.tags else {
             return Ok(Answer::Cancelled);
         };
+        if !standing.has_step {
+            self.note_heard(queue, self.timeout()).await?;
+        }
         let progress = progress.map(|given| Progress::new(given.done, given.total, given.text));
         let progress = match (progress, last) {
             (None, Some(last)) if last.request == self.request => last.progress,
@@ -196,6 +227,9 @@ impl Ticket {
         may_retry: bool,
     ) -> Result<Answer> {
         let (store, standing) = (queue.store(FEATURE)?, self.standing(queue).await?);
+        if !standing.has_step && !standing.has_result && standing.tags.is_some() {
+            self.note_heard(queue, KEEP).await?;
+        }
         let answer = match standing.tags {
             _ if standing.has_result => Answer::Late,
             None => Answer::Cancelled,
@@ -241,19 +275,42 @@ impl Ticket {
 }
 
 impl JobContext {
-    /// Returns the ticket for a request of this run.
+    /// Returns the ticket for a request of this run, which that step will store.
     #[doc(hidden)]
     #[must_use]
-    pub fn ticket(&self, request: JobId, timeout: Duration, place: Option<Place>) -> Ticket {
+    pub fn ticket(
+        &self,
+        (step, request): (&str, JobId),
+        timeout: Duration,
+        place: Option<Place>,
+    ) -> Ticket {
         Ticket {
             request,
             job: self.id(),
             queue: self.running().lease().queue.clone(),
             timeout: millis(timeout),
             place,
+            sent_in: (step.into(), self.running().run_number()),
             needs_output: self.needs_output(),
             is_last_attempt: self.is_last_attempt(),
         }
+    }
+
+    /// Returns the request of a lost worker that the endpoint is known to have accepted, although this step was not stored.
+    #[doc(hidden)]
+    pub async fn lost_request(&self, step: &str) -> Result<Option<JobId>> {
+        if self.running().lost() == 0 {
+            return Ok(None);
+        }
+        let heard: Option<Heard> = self
+            .queue_handle()
+            .store(FEATURE)?
+            .get(&heard_key(self.id()))
+            .await?;
+        let sent_in = (step.to_owned(), self.running().run_number());
+        Ok(heard
+            .filter(|heard| heard.sent_in == sent_in)
+            .map(|heard| heard.request))
     }
 
     /// Returns when to look again for the result of a request whose wait has timed out, if a heartbeat has given it more time.

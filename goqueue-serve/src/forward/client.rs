@@ -2,13 +2,17 @@
 //!
 //! It has a pool of its own, since the caller has to know whether a request was sent, and on which kind of connection.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use goqueue_core::JobError;
-use http::Uri;
+use http::{Request, Response, Uri};
 use http_body_util::Full;
-use hyper::client::conn::http1::{self, SendRequest};
+use hyper::{
+    body::Incoming,
+    client::conn::http1::{self, SendRequest},
+};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::HttpConnector;
 use parking_lot::Mutex;
@@ -17,7 +21,11 @@ use rustls::{
     crypto::CryptoProvider,
     pki_types::{CertificateDer, pem::PemObject},
 };
-use tokio::time::{Instant, timeout};
+use tokio::{
+    task::unconstrained,
+    time::{Instant, timeout},
+};
+use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use super::endpoint::Invalid;
@@ -38,7 +46,9 @@ pub(super) struct Client {
 }
 
 pub(super) struct Connection {
-    pub(super) sender: SendRequest<Full<Bytes>>,
+    sender: SendRequest<Full<Bytes>>,
+    /// Cancelled when the task that reads and writes has ended.
+    closed: CancellationToken,
     opened_at: Instant,
     pub(super) has_replied: bool,
 }
@@ -86,16 +96,22 @@ impl Client {
     }
 
     async fn connect(&self) -> Result<Connection, String> {
+        let closed = CancellationToken::new();
         let connect = async {
             let stream = self.connector.clone().oneshot(self.uri.clone()).await?;
             let (mut sender, task) = http1::handshake(stream).await?;
-            tokio::spawn(task);
+            let guard = closed.clone().drop_guard();
+            tokio::spawn(async move {
+                let _ends_last = guard;
+                task.await
+            });
             sender.ready().await?;
             Ok::<_, JobError>(sender)
         };
         match timeout(CONNECT_TIMEOUT, connect).await {
             Ok(Ok(sender)) => Ok(Connection {
                 sender,
+                closed,
                 opened_at: Instant::now(),
                 has_replied: false,
             }),
@@ -114,7 +130,30 @@ impl Client {
     }
 }
 
+/// Why a request has no reply.
+pub(super) enum Failure {
+    /// The connection was closed before the request was written.
+    Unsent,
+    Sent(hyper::Error),
+}
+
 impl Connection {
+    pub(super) async fn send(
+        &mut self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Incoming>, Failure> {
+        let mut reply = pin!(self.sender.try_send_request(request));
+        // A request that is passed to the task just as that ends stays in their channel, and would never get an answer.
+        let reply = match self.closed.run_until_cancelled(&mut reply).await {
+            Some(reply) => reply,
+            None => unconstrained(reply).now_or_never().ok_or(Failure::Unsent)?,
+        };
+        reply.map_err(|mut error| match error.take_message() {
+            Some(_) => Failure::Unsent,
+            None => Failure::Sent(error.into_error()),
+        })
+    }
+
     fn is_young(&self) -> bool {
         self.opened_at.elapsed() < OLDEST
     }

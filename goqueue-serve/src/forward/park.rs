@@ -60,13 +60,18 @@ async fn run_with_callback(target: &Target, cx: &JobContext, public_url: &str) -
     let mut round = 0_u32;
     loop {
         round += 1;
-        let (step, new) = (format!("request {round}"), JobId::new());
-        if !cx.has_step(&step).await? {
+        let (step, mut new) = (format!("request {round}"), JobId::new());
+        let is_stored = cx.has_step(&step).await?;
+        if !is_stored && let Some(lost) = cx.lost_request(&step).await? {
+            new = lost;
+        } else if !is_stored {
             admit(target, cx).await?;
             let offered = match &target.places {
-                None => offer(target, cx, (public_url, new), None).await,
+                None => offer(target, cx, (public_url, &step, new), None).await,
                 // Boxed, so that it does not enlarge the future of every job.
-                Some(places) => Box::pin(offer_at(places, target, cx, (public_url, new))).await,
+                Some(places) => {
+                    Box::pin(offer_at(places, target, cx, (public_url, &step, new))).await
+                }
             };
             if let Success::Done = offered? {
                 return Ok(());
@@ -92,10 +97,10 @@ async fn run_with_callback(target: &Target, cx: &JobContext, public_url: &str) -
 async fn offer(
     target: &Target,
     cx: &JobContext,
-    (public_url, request): (&str, JobId),
+    (public_url, step, request): (&str, &str, JobId),
     place: Option<Place>,
 ) -> Result<Success, JobError> {
-    let ticket = cx.ticket(request, target.callback_timeout, place);
+    let ticket = cx.ticket((step, request), target.callback_timeout, place);
     let token = target.tokens.issue(cx.queue_handle(), request, &ticket);
     let url = format!("{public_url}{}{}", callback::PATH, token.await?);
     send(target, cx, Some(&url)).await
@@ -119,7 +124,7 @@ async fn offer_at(
     places: &Places,
     target: &Target,
     cx: &JobContext,
-    (public_url, request): (&str, JobId),
+    (public_url, step, request): (&str, &str, JobId),
 ) -> Result<Success, JobError> {
     let queue = cx.queue_handle();
     let Some(place) = places.take(queue, request, PLACE_LEASE).await? else {
@@ -135,7 +140,7 @@ async fn offer_at(
         }
     };
     let offered = tokio::select! {
-        offered = offer(target, cx, (public_url, request), Some(place.clone())) => offered,
+        offered = offer(target, cx, (public_url, step, request), Some(place.clone())) => offered,
         never = renew => never,
     };
     match offered {

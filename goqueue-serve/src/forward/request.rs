@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use utoipa::ToSchema;
 
 use super::{
+    client::Failure,
     endpoint::Target,
     gate::{Away, TRIAL},
     reply::{self, Reply, Success},
@@ -154,7 +155,7 @@ pub(super) async fn send(
     let request = build(target, cx, callback, family)?;
     cx.start()?;
     let sent_at = Instant::now();
-    let (error, kind) = match connection.sender.try_send_request(request).await {
+    let (error, kind) = match connection.send(request).await {
         Ok(reply) => {
             let (reply, is_whole) = reply::read(reply, cx).await;
             connection.has_replied = true;
@@ -173,13 +174,15 @@ pub(super) async fn send(
                 Reply::Doubtful(error) => (error, MissKind::ByProxy),
             }
         }
-        Err(mut error) => {
-            let (is_unsent, error) = (error.take_message().is_some(), error.into_error());
+        Err(Failure::Unsent) => (
+            "the endpoint closes new connections".into(),
+            MissKind::Unsent,
+        ),
+        Err(Failure::Sent(error)) => {
             let is_garbled = error.is_parse();
             let error = format!("no reply from the endpoint: {}", JobError::from(error));
             match connection.has_replied && sent_at.elapsed() < CROSSED {
                 _ if is_garbled => return Err(error.into()),
-                _ if is_unsent => (error, MissKind::Unsent),
                 true => (error, MissKind::Crossed),
                 false => (error, MissKind::Closed),
             }

@@ -55,6 +55,25 @@ async fn results_count_although_the_rate_is_used_up(kind: Kind) {
     setup.place.leave().await;
 }
 
+on_backends!(many_results_count_behind_a_rate: redis, postgres);
+async fn many_results_count_behind_a_rate(kind: Kind) {
+    let setup = Setup::new(kind).await;
+    let (queue, name) = (setup.place.queue().await, QueueName::new("files").unwrap());
+    let limit = Limit::new(["files"]).rate("450/1h".parse().unwrap());
+    queue.set_limit("files", limit).await.unwrap();
+    let payloads = vec![r#"{"id":1,"file":"abc","seconds":1}"#; 2_000];
+    let jobs = queue.enqueue_all_raw("file.checksum_later", payloads);
+    jobs.queue("files").await.unwrap();
+    let processes = (setup.handler(Language::Node).await, setup.serve(&[]).await);
+    until("450 have ended", async || {
+        let stats = queue.inspect().unwrap().stats(&name).await.unwrap();
+        (stats.ready, stats.scheduled, stats.running) == (1_550, 0, 0)
+    })
+    .await;
+    drop(processes);
+    setup.place.leave().await;
+}
+
 on_backends!(a_cancellation_stops_a_long_job: postgres, sqs_with_state);
 async fn a_cancellation_stops_a_long_job(kind: Kind) {
     let setup = Setup::new(kind).await;

@@ -39,7 +39,7 @@ pub struct WorkerInfo {
     /// When it reported this.
     pub reported_at: u64,
     /// The endpoints to which it forwards jobs.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub endpoints: Vec<EndpointInfo>,
     /// How much later its next report may come, if it is dormant.
     #[serde(default, skip_serializing_if = "Option::is_none")]

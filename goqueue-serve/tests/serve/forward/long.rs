@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     BatchState, JobOutcome, JobStatus, backlog::Reason, dead_letter::DeadReason, limit::Limit,
     state::Progress,
@@ -279,5 +280,28 @@ async fn an_output_that_is_too_large_only_fails_a_job_that_needs_it() {
                 }
             );
         }
+    }
+}
+
+#[tokio::test]
+async fn a_callback_counts_although_the_worker_was_lost_before_the_202() {
+    for first in ["{}", BEAT] {
+        let mut rig = Rig::new().await;
+        let worker = rig.start(rig.endpoint());
+        rig.enqueue(1).await;
+        let call = rig.call().await;
+        rig.faults.fail(Op::Settle, usize::MAX);
+        worker.abort();
+        worker.ended().await;
+        assert_eq!(post(&rig.queue, &call.callback(), first).await, 202);
+        pass(HANG * 2).await;
+        rig.faults.fail(Op::Settle, 0);
+        while rig.runs.1.try_recv().is_ok() {}
+        rig.start(rig.endpoint());
+        if first == BEAT {
+            assert!(matches!(rig.real_run().await.0, JobOutcome::Snoozed(_)));
+            assert_eq!(post(&rig.queue, &call.callback(), "{}").await, 202);
+        }
+        assert_eq!(rig.real_run().await.0, JobOutcome::Succeeded);
     }
 }
