@@ -45,7 +45,11 @@ impl Description {
         let (path, method, operation) = found.expect("each handler is described");
         let method: Method = method.to_uppercase().parse().expect("a standard method");
 
-        operation["security"] = json!([{ "token": [right.as_str()] }]);
+        let read = (right == Right::Metrics).then_some(Right::Read);
+        let rights = read.into_iter().chain([right]);
+        operation["security"] = rights
+            .map(|right| json!({ "token": [right.as_str()] }))
+            .collect();
         operation["tags"] = json!([path.split('/').nth(2)]);
         let names = path
             .split('/')

@@ -34,7 +34,8 @@ async fn operations(client: &Client) -> Vec<(String, &'static str)> {
                 _ if ENQUEUES.contains(&line.as_str()) => "enqueue",
                 _ => "admin",
             };
-            assert_eq!(operation["security"][0]["token"][0], right, "{line}");
+            let least = operation["security"].as_array().unwrap().last().unwrap();
+            assert_eq!(least["token"][0], right, "{line}");
             all.push((line.replace("{id}", NO_ID).replace(['{', '}'], ""), right));
         }
     }
