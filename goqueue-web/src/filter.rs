@@ -62,4 +62,41 @@ impl<'a> Filter<'a> {
             .chain(content.tags.iter().map(String::as_str))
             .any(|text| text.to_lowercase().contains(&search))
     }
+
+    /// Returns whether a job that [has the text](Self::has_text) is meant by a change of all matches. A part of a tag, a key or an id is not
+    /// enough, also where an error or a payload quotes one: `customer:7` must leave `customer:71` alone.
+    pub(crate) fn selects(&self, id: &str, error: &str, content: &Content) -> bool {
+        let Some(search) = self.search else {
+            return true;
+        };
+        let keys = [&content.unique_key, &content.ordering_key];
+        let mut wholes = content.tags.iter().chain(keys.into_iter().flatten());
+        let (name, lower) = (
+            content.name.as_deref().unwrap_or_default(),
+            search.to_lowercase(),
+        );
+        let payload = content.payload.as_ref().map_or("", |payload| payload.get());
+        (search.starts_with("payload.") && search.contains('='))
+            || wholes.any(|whole| whole == search)
+            || id == lower
+            || name.to_lowercase().contains(&lower)
+            || [error, payload]
+                .iter()
+                .any(|text| has_words(&text.to_lowercase(), &lower))
+    }
+}
+
+/// Returns whether a text has these words, and not only as a part of longer ones such as `customer:7-b`.
+fn has_words(text: &str, words: &str) -> bool {
+    fn goes_on(mut beyond: impl Iterator<Item = char>) -> bool {
+        let next = beyond
+            .next()
+            .filter(|next| next.is_alphanumeric() || "-_:./@#".contains(*next));
+        next.is_some_and(|next| {
+            next.is_alphanumeric() || beyond.next().is_some_and(char::is_alphanumeric)
+        })
+    }
+    text.match_indices(words).any(|(at, _)| {
+        !goes_on(text[..at].chars().rev()) && !goes_on(text[at + words.len()..].chars())
+    })
 }

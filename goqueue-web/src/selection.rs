@@ -5,6 +5,7 @@
 //! attempts are used up.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
@@ -18,9 +19,11 @@ use tokio::time::Instant;
 use crate::{
     change::page,
     dashboard::{Reply, RequestContext, invalid},
+    filter::Filter,
     link::Params,
+    pages::parts::cell,
     report::human::{count, counted, plain},
-    scan::{Limits, Source, State, scan},
+    scan::{Limits, Row, Source, State, scan},
 };
 
 /// How many jobs one request changes, and for how long it starts calls.
@@ -28,6 +31,8 @@ const STEP: usize = 500;
 const STEP_TIME: Duration = Duration::from_secs(2);
 /// How many jobs one call makes due.
 const CHUNK: usize = 100;
+/// How many names and tags the question lists.
+const LISTED: usize = 8;
 /// The ids of so many jobs fit into a form.
 const ALL: Limits = Limits {
     enough: 10_000,
@@ -78,14 +83,15 @@ impl Jobs {
                 .split_once(' ')
                 .ok_or_else(|| invalid("jobs", Some(field), "a queue and job ids"))?;
             let queue = QueueName::new(queue)?;
-            ids.split(' ').try_for_each(|id| jobs.add(&queue, id))?;
+            ids.split(' ')
+                .try_for_each(|id| jobs.add(&queue, id).map(drop))?;
         }
         Ok(jobs)
     }
 
-    fn add(&mut self, queue: &QueueName, id: &str) -> Result<()> {
-        self.0.entry(queue.clone()).or_default().insert(id.parse()?);
-        Ok(())
+    /// Returns whether the job is new.
+    fn add(&mut self, queue: &QueueName, id: &str) -> Result<bool> {
+        Ok(self.0.entry(queue.clone()).or_default().insert(id.parse()?))
     }
 
     fn count(&self) -> u64 {
@@ -112,6 +118,35 @@ impl Jobs {
             "QUEUE ID…".into()
         };
         format!("goqueue {name} {jobs}")
+    }
+}
+
+/// What a search has chosen, for the question.
+#[derive(Default)]
+struct Summary {
+    names: BTreeMap<String, u64>,
+    tags: BTreeMap<String, u64>,
+    /// The jobs that only match in a part of a word.
+    left_out: BTreeSet<String>,
+}
+
+impl Summary {
+    fn markup(&self) -> Markup {
+        let most_frequent = |what: &str, counts: &BTreeMap<String, u64>| {
+            let mut all = Vec::from_iter(counts);
+            all.sort_by_key(|(_, jobs)| Reverse(**jobs));
+            html! {
+                @for (text, jobs) in all.iter().take(LISTED) { dt { (what) " " (cell(text)) } dd { (counted(**jobs, "job")) } }
+                @if all.len() > LISTED { dt { (what) " …" } dd { (count((all.len() - LISTED) as u64)) " more" } }
+            }
+        };
+        html! { (most_frequent("Name", &self.names)) (most_frequent("Tag", &self.tags)) }
+    }
+
+    fn left_out(&self) -> Markup {
+        html! { @if !self.left_out.is_empty() { p.notice {
+            (counted(self.left_out.len() as u64, "job")) " left out: the search text is only a part of a tag, a key, an id or a word there."
+        } } }
     }
 }
 
@@ -147,8 +182,9 @@ pub(crate) async fn run(
     (action, is_all): (Action, bool),
     by: Option<&str>,
 ) -> Result<Reply> {
+    let mut summary = Summary::default();
     let (mut jobs, mut counts) = match is_all {
-        true => select_all(cx, form).await?,
+        true => select_all(cx, form, &mut summary).await?,
         false => (Jobs::parse(form)?, Counts::parse(form)),
     };
     let (command, is_empty) = (jobs.command(action), jobs.0.is_empty());
@@ -170,10 +206,11 @@ pub(crate) async fn run(
         ));
     }
     if is_empty {
-        return Ok(page(cx, "Nothing is selected", "", &partial(&counts)));
+        let why = html! { (summary.left_out()) (partial(&counts)) };
+        return Ok(page(cx, "Nothing is selected", "", &why));
     }
     if must_ask {
-        return Ok(ask(cx, action, &jobs, &counts));
+        return Ok(ask(cx, action, &jobs, &counts, &summary));
     }
     if jobs.0.is_empty() {
         return Ok(page(
@@ -204,7 +241,11 @@ pub(crate) async fn run(
 }
 
 /// Chooses the jobs of the list on this page, from its start.
-async fn select_all(cx: &RequestContext<'_>, form: &Params) -> Result<(Jobs, Counts)> {
+async fn select_all(
+    cx: &RequestContext<'_>,
+    form: &Params,
+    summary: &mut Summary,
+) -> Result<(Jobs, Counts)> {
     let state = State::parse(form.get("state").unwrap_or_default())?;
     let (mut jobs, mut counts) = (Jobs::default(), Counts::default());
     // Blocked jobs are listed last. One that is unblocked during the first scan is found by the second.
@@ -217,8 +258,19 @@ async fn select_all(cx: &RequestContext<'_>, form: &Params) -> Result<(Jobs, Cou
         if let Some(error) = found.lists.into_iter().find_map(|list| list.refusal) {
             return Err(error);
         }
-        for row in &found.jobs {
-            jobs.add(&row.queue, &row.job.id)?;
+        for Row { queue, job, .. } in found.jobs {
+            let error = job.last_error.as_deref().unwrap_or_default();
+            if !Filter::new(cx).selects(&job.id, error, &job.content) {
+                summary.left_out.insert(job.id);
+            } else if jobs.add(&queue, &job.id)? {
+                *summary
+                    .names
+                    .entry(job.content.name.unwrap_or_default())
+                    .or_default() += 1;
+                for tag in job.content.tags {
+                    *summary.tags.entry(tag).or_default() += 1;
+                }
+            }
         }
         counts.partial = !found.complete;
         if counts.partial {
@@ -280,7 +332,13 @@ async fn change(
     Ok(())
 }
 
-fn ask(cx: &RequestContext<'_>, action: Action, jobs: &Jobs, counts: &Counts) -> Reply {
+fn ask(
+    cx: &RequestContext<'_>,
+    action: Action,
+    jobs: &Jobs,
+    counts: &Counts,
+    summary: &Summary,
+) -> Reply {
     let number = counted(jobs.count(), "job");
     let (label, effect) = match action {
         Action::RunNow => (
@@ -294,7 +352,11 @@ fn ask(cx: &RequestContext<'_>, action: Action, jobs: &Jobs, counts: &Counts) ->
     };
     let content = html! {
         p.lead { (effect) }
-        dl { @for (queue, ids) in &jobs.0 { dt { "Queue " (queue) } dd { (counted(ids.len() as u64, "job")) } } }
+        dl {
+            @for (queue, ids) in &jobs.0 { dt { "Queue " (queue) } dd { (counted(ids.len() as u64, "job")) } }
+            (summary.markup())
+        }
+        (summary.left_out())
         (partial(counts))
         div.actions {
             form method="post" {

@@ -142,6 +142,36 @@ async fn all_means_the_confirmed_jobs_each_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_change_of_all_matches_leaves_names_alone_that_only_begin_alike() {
+    let browser = Browser::open();
+    for customer in [
+        "customer:7",
+        "customer:71",
+        "customer:7-b",
+        "old-customer:7",
+    ] {
+        let job = |payload: Value| browser.queue.enqueue_raw("a", payload).queue("mail");
+        job(1.into()).tag(customer).await.unwrap();
+        job(1.into()).unique_key(customer).await.unwrap();
+        job(customer.into()).await.unwrap();
+    }
+    let form = [("action", "cancel-all"), ("state", "ready")];
+    let nothing = browser.post("?queue=mail&search=ustomer", &form).await;
+    says(&nothing.text, "12 jobs left out");
+    let question = browser.post("?queue=mail&search=customer:7", &form).await;
+    for text in [
+        "Cancel 3 jobs?",
+        "Name a",
+        "Tag customer:7",
+        "9 jobs left out",
+    ] {
+        says(&question.text, text);
+    }
+    says(&browser.submit(&question).await.text, "3 jobs cancelled");
+    assert_eq!(browser.waiting("mail").await, [9, 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn cancelling_asks_first_and_says_what_happened() {
     let browser = Browser::open();
     for _ in 0..4 {
