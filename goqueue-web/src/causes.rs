@@ -12,6 +12,7 @@ use goqueue_core::{
     Queue, QueueName, Result,
     driver::{DeadLetterInfo, JobState, PageRequest},
 };
+use http::StatusCode;
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -118,8 +119,10 @@ pub(crate) fn constant_part(error: &str) -> String {
     let line = error.lines().find(|line| !line.trim().is_empty());
     let line = plain(&hide_text(line.unwrap_or_default()));
     let (mut text, mut before) = (String::new(), ":");
-    for word in line.split_whitespace().take(MAX_CAUSE) {
-        let is_constant = is_constant(word) || is_status(before, word);
+    let mut words = line.split_whitespace().take(MAX_CAUSE).peekable();
+    while let Some(word) = words.next() {
+        let after = words.peek().copied().unwrap_or_default();
+        let is_constant = is_constant(word) || is_status(before, word, after);
         before = word;
         let word = if is_constant { word } else { "…" };
         if word == "…" && text.ends_with('…') {
@@ -138,15 +141,25 @@ fn is_constant(word: &str) -> bool {
     !is_address && !word.contains(|c: char| c.is_ascii_digit())
 }
 
-fn is_status(before: &str, word: &str) -> bool {
+fn is_status(before: &str, word: &str, after: &str) -> bool {
     let bare = |word: &str| {
         word.trim_matches(|c: char| !c.is_alphanumeric())
             .to_lowercase()
     };
     let code = bare(word);
     let is_code = code.len() == 3 && code.starts_with(['4', '5']) && code.parse::<u16>().is_ok();
-    let announces = ["status", "code", "http", "returned", "error"];
-    is_code && (before.ends_with(':') || announces.contains(&bare(before).as_str()))
+    let announces = "answered code error gave got http received replied responded response returned returns said status with";
+    let reason = code
+        .parse::<StatusCode>()
+        .ok()
+        .and_then(|code| code.canonical_reason());
+    // With its capital, so that `user 404 not found` has no status.
+    let has_reason = reason.and_then(|reason| reason.split(' ').next())
+        == Some(after.trim_end_matches([':', ',', ')']));
+    is_code
+        && (before.ends_with(':')
+            || has_reason
+            || announces.split(' ').any(|one| one == bare(before)))
 }
 
 /// Chooses the size of the next page, so that it has a few megabytes at most: jobs can be large.
@@ -366,6 +379,13 @@ mod tests {
                 "status 503: Service Unavailable",
                 "status 503: Service Unavailable",
             ),
+            ("The bank answered 403", "The bank answered 403"),
+            (
+                "The bank responded with 503.",
+                "The bank responded with 503.",
+            ),
+            ("bank 502 Bad Gateway", "bank 502 Bad Gateway"),
+            ("no stock for order 503", "no stock for order …"),
             ("\n  no such file: /tmp/a b\nat line 3", "no such file: … b"),
             ("mail to ann@example.org refused", "mail to … refused"),
             ("", ""),
