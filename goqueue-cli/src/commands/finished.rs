@@ -64,7 +64,8 @@ async fn list(backend: &Backend, args: List) -> Result {
         "NAME",
         "TAGS",
     ]);
-    for job in &page.jobs {
+    let is_empty = page.jobs.is_empty();
+    for job in page.jobs.into_iter().map(Finished::without_logged_secrets) {
         let look = if job.reason.is_some() {
             Look::Bad
         } else {
@@ -86,7 +87,7 @@ async fn list(backend: &Backend, args: List) -> Result {
     table.print()?;
     match &page.next {
         Some(next) => say!("note: there may be more; continue with `--after {next}`"),
-        None if page.jobs.is_empty() && backend.queue().config().finished.keep.is_none() => {
+        None if is_empty && backend.queue().config().finished.keep.is_none() => {
             say!("note: {NOT_KEPT}");
         }
         None => {}
@@ -113,7 +114,7 @@ async fn show(backend: &Backend, args: &Show) -> Result {
     }
     match args.output.json {
         true => output::json(&job),
-        false => output::text(&text(&job)),
+        false => output::text(&text(&job.without_logged_secrets())),
     }
 }
 

@@ -49,6 +49,28 @@ async fn work(place: &Place, jobs: usize) {
     worker.run_until(have_finished).await.unwrap();
 }
 
+#[tokio::test]
+async fn a_logged_password_is_hidden_as_in_the_dashboard() {
+    let place = Place::with(Kind::Sqlite, "[finished]\nkeep = '1d'").await;
+    let id = place.run(&[
+        "enqueue",
+        "say",
+        r#""password=hunter2""#,
+        "--max-attempts",
+        "1",
+    ]);
+    work(&place, 1).await;
+    let shown = place.run(&["finished", "show", id.out().trim()]).out();
+    let (attempts, _) = shown.split_once("\npayload\n").unwrap();
+    for text in [attempts, &place.run(&["finished", "list"]).out()] {
+        assert!(
+            text.contains("password=•••") && !text.contains("hunter2"),
+            "{text}"
+        );
+    }
+    place.leave().await;
+}
+
 on_backends!(a_tag_leads_to_its_jobs_and_erases_them: sqlite);
 async fn a_tag_leads_to_its_jobs_and_erases_them(kind: Kind) {
     let place = Place::with(kind, "[finished]\nkeep = '1d'").await;

@@ -15,33 +15,22 @@ use crate::{
     dashboard::{Reply, RequestContext, invalid},
     link::{Params, link},
     report::{
-        finished::{Attempt, Finished, FinishedPage},
+        finished::{Finished, FinishedPage},
         human::{counted, plain, plain_lines},
         job::pretty,
     },
-    secrets::hide_text,
 };
 
 /// Returns a finished job as it may be shown.
 pub(super) fn redacted(cx: &RequestContext<'_>, job: FinishedJob) -> Finished {
-    let job = Finished::from(job);
+    let job = Finished::from(job).without_logged_secrets();
     let shown = |json: Box<RawValue>| RawValue::from_string(cx.shown_json(json.get())).ok();
     Finished {
-        error: job.error.map(|error| hide_text(&error).into()),
-        attempts: job.attempts.into_iter().map(redact_attempt).collect(),
         payload: job.payload.and_then(shown),
         payload_start: job.payload_start.map(|text| cx.shown_json(&text)),
         output: job.output.and_then(shown),
         ..job
     }
-}
-
-pub(super) fn redact_attempt(mut attempt: Attempt) -> Attempt {
-    let lines = attempt.log.iter_mut().map(|line| &mut line.text);
-    for text in lines.chain(&mut attempt.error) {
-        *text = hide_text(text).into_owned();
-    }
-    attempt
 }
 
 /// Returns those of these jobs that have finished. None without a store for them.

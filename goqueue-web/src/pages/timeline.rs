@@ -3,10 +3,7 @@
 use goqueue_core::{JobId, Result};
 use maud::{Markup, html};
 
-use super::{
-    finished::redact_attempt,
-    parts::{age, count, mark},
-};
+use super::parts::{age, count, mark};
 use crate::{
     dashboard::RequestContext,
     report::{
@@ -21,7 +18,11 @@ pub(super) async fn of_job(cx: &RequestContext<'_>, id: JobId) -> Result<Option<
         return Ok(None);
     }
     let stored = cx.queue().attempts_of(id).await?;
-    let attempts = Vec::from_iter(stored.into_iter().map(|one| redact_attempt(one.into())));
+    let attempts = Vec::from_iter(
+        stored
+            .into_iter()
+            .map(|one| Attempt::from(one).without_secrets()),
+    );
     Ok((!attempts.is_empty()).then(|| {
         html! { h2 { "Timeline" } ol.timeline { @for one in &attempts { (attempt(one)) } } }
     }))

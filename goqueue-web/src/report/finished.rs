@@ -7,6 +7,8 @@ use goqueue_core::{
 use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
 
+use crate::secrets::hide_text;
+
 /// What `goqueue finished list --json` prints.
 #[derive(Debug, Serialize)]
 pub struct FinishedPage {
@@ -80,6 +82,16 @@ impl From<FinishedJob> for Finished {
 }
 
 impl Finished {
+    /// Hides what looks like a secret in its errors and its logs.
+    #[must_use]
+    pub fn without_logged_secrets(self) -> Self {
+        Self {
+            error: self.error.map(|error| hide_text(&error).into()),
+            attempts: Vec::from_iter(self.attempts.into_iter().map(Attempt::without_secrets)),
+            ..self
+        }
+    }
+
     /// Returns for how long its last attempt ran, in milliseconds.
     pub fn took(&self) -> Option<u64> {
         self.attempts.last().map(Attempt::took)
@@ -108,6 +120,14 @@ impl From<FinishedAttempt> for Attempt {
 }
 
 impl Attempt {
+    pub(crate) fn without_secrets(mut self) -> Self {
+        let lines = self.log.iter_mut().map(|line| &mut line.text);
+        for text in lines.chain(&mut self.error) {
+            *text = hide_text(text).into_owned();
+        }
+        self
+    }
+
     /// Returns for how long it ran, in milliseconds.
     pub fn took(&self) -> u64 {
         self.ended_at.saturating_sub(self.started_at)
