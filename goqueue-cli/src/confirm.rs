@@ -4,13 +4,17 @@ use std::io::{self, BufRead, IsTerminal, Write};
 
 use crate::failure::{Failure, Result};
 
+pub(crate) fn can_ask() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Returns `Ok` if the user passed `--yes` or confirms on the terminal. `what` is a clause:
 /// "this permanently deletes 12 dead letters from queue `mail`".
 pub(crate) fn confirm(what: &str, yes: bool) -> Result {
     if yes {
         return Ok(());
     }
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !can_ask() {
         return Err(Failure::usage(format!("{what}; nothing was changed"))
             .help("no terminal to ask for confirmation: pass `--yes` to confirm"));
     }

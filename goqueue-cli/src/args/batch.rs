@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use goqueue::BatchId;
 
-use super::{Output, values::batch_id};
+use super::{Confirm, Output, values::batch_id};
 
 /// Declares the subcommands for one kind. They differ only in their help.
 macro_rules! subcommands {
@@ -22,7 +22,7 @@ macro_rules! subcommands {
             Show(One),
             #[command(about = concat!("Cancel all jobs of a ", $one, " that have not ended"))]
             #[command(after_help = concat!("Examples:\n  goqueue ", $one, " cancel 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e"))]
-            Cancel(One),
+            Cancel(Cancel),
         }
     };
 }
@@ -46,4 +46,12 @@ pub(crate) struct One {
     pub(crate) id: BatchId,
     #[command(flatten)]
     pub(crate) output: Output,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Cancel {
+    #[command(flatten)]
+    pub(crate) one: One,
+    #[command(flatten)]
+    pub(crate) confirm: Confirm,
 }

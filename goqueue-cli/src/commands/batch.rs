@@ -9,12 +9,13 @@ use goqueue::{
 use serde_json::json;
 
 use crate::{
-    args::batch::{Batch, List, One, Workflow},
+    args::batch::{Batch, Cancel, List, One, Workflow},
     backend::Backend,
+    confirm::{can_ask, confirm},
     failure::Result,
     output::{
         self,
-        human::{count, time},
+        human::{count, counted, time},
         table::Table,
     },
 };
@@ -25,7 +26,9 @@ pub(super) async fn batch(backend: &Backend, command: Batch) -> Result {
         Batch::List(args) => list("batches", &args, async |page| queue.batches(page).await).await,
         Batch::Show(args) => show(&args, &queue.batch_by_id(args.id).status().await?, None),
         Batch::Cancel(args) => {
-            cancelled("batch", &args, queue.batch_by_id(args.id).cancel().await?)
+            let batch = queue.batch_by_id(args.one.id);
+            ask("batch", &args, batch.status()).await?;
+            cancelled("batch", &args.one, batch.cancel().await?)
         }
     }
 }
@@ -40,12 +43,35 @@ pub(super) async fn workflow(backend: &Backend, command: Workflow) -> Result {
             let flow = queue.workflow_by_id(args.id);
             show(&args, &flow.status().await?, Some(&flow.jobs().await?))
         }
-        Workflow::Cancel(args) => cancelled(
-            "workflow",
-            &args,
-            queue.workflow_by_id(args.id).cancel().await?,
-        ),
+        Workflow::Cancel(args) => {
+            let flow = queue.workflow_by_id(args.one.id);
+            ask("workflow", &args, flow.status()).await?;
+            cancelled("workflow", &args.one, flow.cancel().await?)
+        }
     }
+}
+
+/// Only asks on a terminal, since scripts have never needed `--yes` here.
+async fn ask(
+    kind: &str,
+    args: &Cancel,
+    status: impl Future<Output = goqueue::Result<BatchStatus>>,
+) -> Result {
+    if args.confirm.yes || !can_ask() {
+        return Ok(());
+    }
+    let what = match status.await {
+        Ok(status) if status.pending == 0 && status.has_ended() => return Ok(()),
+        Ok(status) => format!(
+            "{kind} `{}` with {}",
+            status.name,
+            counted(status.pending, "pending job")
+        ),
+        // It may still be packed into a job.
+        Err(goqueue::Error::UnknownBatch { .. }) => format!("{kind} {}", args.one.id),
+        Err(error) => return Err(error.into()),
+    };
+    confirm(&format!("this cancels {what}"), false)
 }
 
 async fn list(

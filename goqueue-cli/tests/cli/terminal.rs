@@ -323,6 +323,32 @@ async fn a_question_is_asked_and_only_yes_is_yes() {
     place.leave().await;
 }
 
+#[tokio::test]
+async fn cancelling_a_workflow_or_a_batch_asks_first() {
+    let place = Place::new(Kind::Sqlite).await;
+    let queue = place.queue().await;
+    let mut flow = queue.workflow("order");
+    flow.add("a", queue.enqueue_raw("a", "1"));
+    let batch = queue
+        .batch("order")
+        .enqueue_all([queue.enqueue_raw("a", "1")]);
+    for (kind, id) in [
+        ("workflow", flow.enqueue().await.unwrap().id()),
+        ("batch", batch.await.unwrap().id()),
+    ] {
+        let id = id.to_string();
+        let mut terminal = Terminal::start(&place.command(&[kind, "cancel", &id]));
+        terminal
+            .shows(&format!("this cancels {kind} `order` with 1 pending job."))
+            .await;
+        terminal.press("n\n");
+        assert_eq!(terminal.code().await, Some(1));
+        let terminal = Terminal::start(&place.command(&[kind, "cancel", &id, "--yes"]));
+        terminal.shows(&format!("cancelled {kind}")).await;
+    }
+    place.leave().await;
+}
+
 on_backends!(progress_is_shown_on_a_terminal_and_nowhere_else: redis, mysql, sqs);
 async fn progress_is_shown_on_a_terminal_and_nowhere_else(kind: Kind) {
     /// Longer than an operation that shows no progress.
