@@ -83,8 +83,13 @@ pub(crate) async fn run(Options { time, rounds }: Options) -> Result<Vec<Figure>
         report::print(&figure);
         figures.push(figure);
         let name = format!("{name}: work resumes after the restart of an endpoint");
-        let longest = restarts(&queue).await?.as_secs_f64();
-        figures.push(Figure::with_target(name, "s", longest, Target::AtMost(5.0)));
+        let longest = restarts(&queue).await?.as_secs_f64() * 1e3;
+        figures.push(Figure::with_target(
+            name,
+            "ms",
+            longest,
+            Target::AtMost(5e3),
+        ));
         queue.close().await?;
     }
     Ok(figures)
