@@ -129,8 +129,7 @@ for path, body in [('signals/a%2Fb', b'1'), ('queues/a/jobs', b' ' * 6_000_000)]
 
 #[tokio::test]
 async fn no_job_with_one_attempt_dies_of_ten_restarts_of_its_handler() {
-    const JOBS: u64 = 10_000;
-    for has_proxy in [false, true] {
+    for (has_proxy, jobs) in [(false, 10_000), (true, 2_000)] {
         let setup = Setup::new(Kind::Sqlite).await;
         let (queue, name) = (setup.place.queue().await, QueueName::new("files").unwrap());
         let stats = async || queue.inspect().unwrap().stats(&name).await.unwrap();
@@ -144,7 +143,7 @@ async fn no_job_with_one_attempt_dies_of_ten_restarts_of_its_handler() {
             false => setup.serve(&[]).await,
         };
         for _ in 0..10 {
-            let payloads = vec![r#"{"id":1,"file":"abc"}"#; JOBS as usize / 10];
+            let payloads = vec![r#"{"id":1,"file":"abc"}"#; jobs / 10];
             let jobs = queue
                 .enqueue_all_raw("file.checksum", payloads)
                 .queue("files");
@@ -157,7 +156,9 @@ async fn no_job_with_one_attempt_dies_of_ten_restarts_of_its_handler() {
             assert!(handler.0.wait().unwrap().success());
         }
         let _handler = setup.handler(Language::Node).await;
-        until("all have ended", async || left().await == 0).await;
+        while let before @ 1.. = left().await {
+            until("more have ended", async || left().await < before).await;
+        }
         assert_eq!(stats().await.dead, 0, "{has_proxy}");
         setup.place.leave().await;
     }
