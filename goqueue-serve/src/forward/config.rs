@@ -149,7 +149,10 @@ impl Table {
     }
 }
 
-/// Returns the keys of a file. Lines that may be one wrapped key are also taken as that, and only as that if one is no key.
+/// Returns the keys of a file.
+///
+/// Several lines may be one wrapped key. If they form a valid key when joined, that key is returned. The lines are then only
+/// returned as separate keys too if each of them is a valid key.
 fn keys_in(text: &str) -> Vec<String> {
     let lines = Vec::from_iter(secret_lines(text).flat_map(str::split_whitespace));
     let mut keys = Vec::new();
