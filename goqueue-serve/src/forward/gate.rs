@@ -23,10 +23,12 @@ const UNTRIED: Duration = Duration::from_secs(3);
 const LONGEST_REST: Duration = Duration::from_secs(300);
 /// How long a job without a reply waits to see how others fare.
 const DOUBT: Duration = Duration::from_millis(250);
-/// The number of jobs without a reply from which the endpoint may count as down, and the most that are remembered.
-const STREAK: (usize, usize) = (3, 256);
-/// It does not if each of them stands against more replies than this. A server that stops may still reply on open connections.
+/// The number of jobs without a reply from which the endpoint may count as down.
+const FEWEST_MISSES: usize = 3;
+/// The endpoint stays up if it gives more replies than this for each miss. A server that stops may still reply on open connections.
 const REPLIES_PER_MISS: usize = 2;
+/// How many earlier misses are remembered.
+const MOST_MISSES: usize = 256;
 /// How often a request that may have arrived costs a job no attempt. The job itself may be what stops the endpoint.
 const EXCUSES: u8 = 3;
 const MOST_EXCUSED: usize = 10_000;
@@ -94,7 +96,7 @@ impl State {
             self.misses.iter().find(|miss| miss.job == job),
             self.misses.len(),
         );
-        count >= STREAK.0 && own.is_some_and(|own| own.replies <= count * REPLIES_PER_MISS)
+        count >= FEWEST_MISSES && own.is_some_and(|own| own.replies <= count * REPLIES_PER_MISS)
     }
 }
 
@@ -255,7 +257,7 @@ impl Gate {
         {
             let misses = &mut self.state.lock().misses;
             misses.retain(|other| other.job != job);
-            misses.truncate(STREAK.1);
+            misses.truncate(MOST_MISSES);
             misses.insert(
                 0,
                 Miss {
