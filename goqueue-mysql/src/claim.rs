@@ -195,7 +195,7 @@ impl Shared {
         let (mut message, mut scans, mut end_turn) = (Message::new(), Vec::new(), None);
         for (n, from) in request.queues.iter().enumerate() {
             let mut scan = self.scan(&from.queue, request.priority, from.share);
-            if self.crowds.is_at(&from.queue) {
+            if self.crowds.is_crowded(&from.queue) {
                 if end_turn.is_none() {
                     let lock = crowds::lock_name(&self.settings.prefix, &from.queue);
                     message.add(sql!("begin_turn", self.settings.prefix, lock = lock));

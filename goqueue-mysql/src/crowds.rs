@@ -15,18 +15,19 @@ use std::{
 use goqueue_core::QueueName;
 use parking_lot::Mutex;
 
-/// Passing so many deleted entries takes as long as the further statements.
+/// A queue is crowded if a scan begins this many rows after the end of the last one. Passing fewer deleted entries costs less
+/// than taking a turn.
 const MANY: u64 = 150;
 
 #[derive(Debug, Default)]
 pub(crate) struct Crowds {
     /// For each queue, the row number at which its last scan ended, and whether many rows lay before that scan.
     queues: Mutex<HashMap<QueueName, (u64, bool)>>,
-    /// Whether the server has refused a turn, as some clusters and proxies do.
+    /// Whether the server has refused the statements of a turn. Claims then go on without turns.
     pub(crate) is_refused: AtomicBool,
 }
 
-/// Returns the name of the lock of a queue, as an expression. It may have 64 characters.
+/// Returns the name of the lock of a queue, as an SQL expression. MySQL accepts at most 64 characters.
 pub(crate) fn lock_name(prefix: &str, queue: &QueueName) -> String {
     let mut hasher = DefaultHasher::new();
     (prefix, queue).hash(&mut hasher);
@@ -37,7 +38,7 @@ pub(crate) fn lock_name(prefix: &str, queue: &QueueName) -> String {
 }
 
 impl Crowds {
-    pub(crate) fn is_at(&self, queue: &QueueName) -> bool {
+    pub(crate) fn is_crowded(&self, queue: &QueueName) -> bool {
         let is_crowded = self.queues.lock().get(queue).is_some_and(|known| known.1);
         is_crowded && !self.is_refused.load(Relaxed)
     }

@@ -203,6 +203,7 @@ impl Inner {
         while part > 0 {
             let mut command = FIND.command(&self.prefix, queue);
             command.arg(id.as_uuid()).arg(action as u8);
+            // The values are described in `find.lua`.
             let so_far = if has_built {
                 u8::from(job.is_some())
             } else {

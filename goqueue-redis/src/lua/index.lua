@@ -85,7 +85,8 @@ while part > 0 and count < MOST and size < BYTES do
   count = count + STEP
 end
 local missing, copies = unindexed()
--- The id of a value that is no record is its digest, which only a scan computes. And a copy that moves may escape the build.
+-- The index would lack jobs in two cases. A value that is not a record has its digest as its id, which only a scan computes.
+-- And the build may overlook that a job is stored twice if one copy moves meanwhile.
 if has_foreign or (part == 0 and missing ~= 0 and missing ~= copies) then
   drop_index()
   return false
