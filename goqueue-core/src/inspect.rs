@@ -22,7 +22,12 @@ use crate::{
 
 impl Queue {
     /// Returns the administrative calls. Unlike those of the driver itself, they lift the cancellations of dead letters
-    /// that they requeue.
+    /// that they requeue. The dead letters of a cancelled batch stay, and selecting only such ones returns
+    /// [`Error::CancelledBatch`].
+    ///
+    /// `purge` reads the jobs before it deletes them, so that their batches count them, and fails if the state store
+    /// does. The exception is a queue of more than 10,000 jobs while no batch or workflow is kept: `purge` then warns,
+    /// and deletes the rest without storing outcomes.
     ///
     /// # Errors
     /// [`Error::Unsupported`] if the backend has none.

@@ -4,6 +4,10 @@
 //! applications that need no server. Its jobs are lost when the process ends:
 //! [`Capabilities::durable`](goqueue_core::driver::Capabilities::durable) is false.
 //!
+//! The URL `memory://` creates a new store, which is dropped with its last handle. `memory://NAME` is one
+//! store for everything in the process that connects to that name. Other processes cannot see either, so
+//! use `Queue::inspect` instead of the command.
+//!
 //! ```
 //! # use goqueue_core::{Config, Queue};
 //! # use goqueue_memory::MemoryDriver;

@@ -3,7 +3,8 @@ use goqueue_core::WorkerBuilder;
 /// Adds the layers that need no settings, if their features are enabled, outermost first: trace, logging,
 /// metrics, deadline, catch-panic.
 ///
-/// Layers that are added to the builder afterwards are inside of these.
+/// Layers that are added to the builder afterwards are inside of these, so they see a panic as a run
+/// without a result. If they should see a failure, add another `CatchPanicLayer` at the end.
 #[must_use = "a worker is made by `build`"]
 pub fn default_stack(builder: WorkerBuilder) -> WorkerBuilder {
     #[cfg(feature = "trace")]

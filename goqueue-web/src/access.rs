@@ -32,7 +32,8 @@ impl Access {
     /// Everybody who knows the password may see and change everything. The browser asks for it; any user
     /// name is valid, and is logged with each change. Use HTTPS outside of a private network.
     ///
-    /// An empty password, as from a variable that is not set, lets no one in. Nor does a placeholder such as `null`.
+    /// An empty password, as from a variable that is not set, lets no one in. Nor does a placeholder such as `null`. A
+    /// password of fewer than 16 characters works, with a warning.
     pub fn password(password: impl Into<String>) -> Self {
         let password = password.into();
         if is_placeholder(&password) {

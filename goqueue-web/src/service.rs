@@ -67,6 +67,34 @@ pub(crate) static FILES_HASH: LazyLock<String> = LazyLock::new(|| {
 /// let app: axum::Router = axum::Router::new().nest_service("/jobs", dashboard);
 /// # Ok(()) }
 /// ```
+///
+/// # What a page reads
+///
+/// | page | reads |
+/// | --- | --- |
+/// | Queues | the counts at most every 1.5 seconds, however many people watch. Except right after an action, reading takes at most 5 % of the time |
+/// | Failures | as often, up to 2,000 dead letters of each queue, newest jobs first, and its next 2,000 scheduled jobs |
+/// | Search, Retries, a queue | up to 5,000 jobs or 8 MiB, or until it has 50 rows. It has a link for each list with more. An id is looked up directly |
+/// | Search, for finished jobs | all of them for an exact id, tag or name, and the latest 500 for any other text |
+/// | Search, for batches and workflows | the newest 2,000 of each |
+/// | Batches, Workflows | 5,000 for a filter, and goes on by itself until it has a match. "Older than" skips the newer ones without reading them |
+/// | a batch | why its first 20 dead and 20 pending jobs are not done. To find its dead jobs, it goes through the dead letters of all queues |
+/// | a workflow | up to 200 jobs, and draws up to 100 with 400 dependencies. `goqueue workflow show` prints all |
+///
+/// A change of all matches goes in steps of 1,000 jobs, and can be stopped. It leaves alone jobs that are enqueued after
+/// the button was pressed, or die after the page was loaded. "Run all now" takes only the first 10,000.
+///
+/// # Secrets
+///
+/// Values whose names look secret are hidden in payloads, headers and errors, also in URLs, pairs and JSON inside strings.
+/// They are hidden in JSON replies too, and match no search. Quantities such as `max_tokens` are shown.
+///
+/// # JSON
+///
+/// Some pages differ from their commands. Failures returns its causes. Search and Retries have `jobs`, `dead_letters`,
+/// `checked`, `complete`, and in `lists` how far each list was read. Search adds `finished`, `batches`, `workflows` and
+/// `waiters`. A dead letter adds `errors` and `steps`. Schedules has all schedules, or pages if `prefix` or `after` is
+/// given.
 #[derive(Clone)]
 pub struct Dashboard(Arc<Shared>);
 

@@ -25,6 +25,18 @@ const MAX_ERRORS: usize = 10;
 const MAX_ERROR: usize = 1024;
 
 /// An attempt that failed and led to a retry.
+///
+/// The last ten of a job are one record in the state store, which `JobRef::details` reads. The last error is also stored
+/// with the job itself.
+///
+/// | the job | the record is kept |
+/// | --- | --- |
+/// | waits, or was removed from its queue | until seven days after it is due. Workers extend that during a pause or a backlog, except on SQS |
+/// | is a dead letter | for `dead_letter.retention` |
+/// | has ended otherwise | as long as its outcome, and not at all unless the job is tracked |
+///
+/// Each worker begins at most 1,000 of these records an hour, so that an outage in which all jobs fail cannot fill the
+/// store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct FailedAttempt {

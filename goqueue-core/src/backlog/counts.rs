@@ -50,7 +50,8 @@ pub struct Waiting {
     pub group: u64,
     /// The queue is paused.
     pub pause: u64,
-    /// A limit is held, or has no room for them. Each queue of a limit counts all of its room as its own.
+    /// A limit is held, or does not let them start. If queues share a limit, each is counted as if the others had no waiting
+    /// jobs.
     pub limit: u64,
     /// Their handlers wait for a signal.
     pub signal: u64,
@@ -111,6 +112,9 @@ struct Known {
 impl Queue {
     /// Counts the jobs of a queue that could start now, and those that wait for a key, a group, a pause, a limit, a signal or a
     /// child. It is meant to be polled: it reads a bounded number of jobs, and estimates the rest.
+    ///
+    /// On SQL backends, it reads up to 10,000 blocked jobs and as many others. If there are more of both kinds, `startable`
+    /// is 10,000. On Redis, it reads 200 keys and groups. On SQS, the counts are always marked as estimates.
     ///
     /// # Errors
     /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) if the driver cannot count jobs, or the error of

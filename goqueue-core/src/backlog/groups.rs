@@ -111,8 +111,8 @@ async fn describe(
 }
 
 impl Queue {
-    /// Returns the `most` largest groups of a queue, at most [`MAX_GROUPS`], and all held ones. It counts a bounded number of jobs,
-    /// but some hundred thousand beside a large backlog.
+    /// Returns the `most` largest groups of a queue, at most [`MAX_GROUPS`], and all held ones. It compares 500 groups, and
+    /// up to 500 more that have blocked jobs. Except on Redis, it stops counting at 200,000 jobs over all groups.
     ///
     /// # Errors
     /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, or the error of the backend.

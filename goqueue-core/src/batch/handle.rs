@@ -26,7 +26,7 @@ pub struct Batch {
 }
 
 impl Queue {
-    /// Returns a reference to a batch.
+    /// Returns a reference to a batch. For a workflow, use [`workflow_by_id`](Queue::workflow_by_id).
     #[must_use]
     pub fn batch_by_id(&self, id: BatchId) -> Batch {
         Batch {
@@ -91,6 +91,12 @@ impl Batch {
 
     /// Cancels all jobs that have not ended. Within two seconds none starts, and running ones are stopped. Then `on_end`
     /// runs. Returns false if all jobs had ended before. A batch from `into_job` can be cancelled before it is unpacked.
+    ///
+    /// The call itself removes the first 100 waiting jobs. If jobs have keys, it goes on for up to a minute, to free those.
+    /// Workers remove the others, and the batch ends within about ten seconds. Its dead letters can no longer be retried.
+    ///
+    /// If the state store has lost data, `on_end` runs even if it has run since the snapshot, and the jobs whose ends were
+    /// lost count as cancelled.
     ///
     /// # Errors
     /// As for [`status`](Self::status).

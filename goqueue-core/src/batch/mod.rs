@@ -1,6 +1,59 @@
 //! Batches: any number of jobs, and callbacks that run when they have ended. See [`Queue::batch`](crate::Queue::batch).
 //!
 //! A [workflow](crate::workflow) is a batch whose jobs wait for each other, so both have the same ids and status.
+//!
+//! Callbacks run in no order among themselves. If a fault puts a second copy of one into its queue, workers discard it.
+//! A batch does not end while its creator or a member is adding to it.
+//!
+//! # Jobs with unique keys
+//!
+//! Another job may have the unique key of a member, a callback or a job of a workflow when that is to be enqueued:
+//!
+//! | the other job | result |
+//! | --- | --- |
+//! | is unrelated, and the new job is a member | The new job is a duplicate, and no member. |
+//! | is unrelated, and the new job is a callback or a job of a workflow | The new job does not run. That is logged as a warning, and counted in the `duplicates` of the status. |
+//! | belongs to the same batch or workflow | A callback runs anyway, and so does a job of a workflow if the other job has ended. Both are then enqueued without the key. Otherwise the new job is a duplicate. |
+//! | belongs to a cancelled batch | The new job takes its place. If the other job keeps the key, because of `unique_for` or because it does not stop within three seconds, the new job is only unique within its own batch. |
+//! | is a waiting member of an incomplete batch without a key | A new member takes its place. So if you create a batch again after its creator was killed, the new batch gets those members. |
+//! | is a running member of an incomplete batch without a key | A new member is a duplicate. The other job goes on even if the creation of its batch fails. |
+//!
+//! If the creation of a batch without a key fails after all members were stored, and these have unique or ordering
+//! keys, the batch runs to its end. A repeated call would drop its unique members as duplicates.
+//!
+//! # Deadlines
+//!
+//! The time until a batch [expires](BatchBuilder::deadline) begins again when a job ends or is added, and also:
+//!
+//! - when the delay, the snooze or the retry delay of one of its jobs is over;
+//! - when such a wait is over for an unrelated job that blocks one of its jobs by an ordering key, except on SQS;
+//! - at the end of a pause or of a limit's hold, if that was stopping one of its queues at the deadline or halfway to
+//!   it;
+//! - if one of its jobs was waiting for the rate of a limit at the deadline or halfway to it;
+//! - at the end of a group's hold, if one of its jobs was in that group then.
+//!
+//! A single wait counts for at most ten years. A running worker checks deadlines and deletes old batches within five
+//! seconds of their time, and a drain does so when it starts.
+//!
+//! Two faults end a batch only at its deadline, unless you cancel it:
+//!
+//! - Its creator is killed or loses the state store before all members are stored, and no call with the same key
+//!   completes it. Its status shows at once that it is incomplete.
+//! - Another tool deletes a member. [`Batch::is_stalled`] finds that once the other members have ended.
+//!
+//! # Cost
+//!
+//! | what | calls to the backend, one after the other |
+//! | --- | --- |
+//! | creating a batch or workflow without a key | 4; 6 on Redis Cluster, and more for hundreds of jobs |
+//! | from the end of a job of a workflow to the start of the next | 5 |
+//! | from the end of the last member to the start of the callback | 6; 1 more after a failure, and 1 or 2 more with over 1,024 members |
+//!
+//! Members that end together on a worker share one write, and workers do not conflict.
+//!
+//! A batch stays in the state store for [`keep`](BatchBuilder::keep) after its end, and longer while its jobs are in
+//! queues. With a key, it has one more record for each member. The payload of a callback or of a job of a workflow
+//! stays until that job has run.
 
 pub(crate) mod creation;
 pub(crate) mod end;

@@ -2,6 +2,17 @@
 //!
 //! Each job is reserved, passes the middleware and is settled by itself. Only the call of the handler is shared.
 //! So leases, batches, outcomes and layers need no second path for these jobs.
+//!
+//! A call has jobs of one queue, and at most `group_concurrency` of one group. It begins without waiting for more if it has
+//! all jobs that a limit allows, or a job that has to [run alone](crate::WorkerBuilder::max_lost_workers). A worker runs up
+//! to `worker.concurrency` calls beside its other jobs. Limits count each job once, from the moment it is gathered.
+//!
+//! The job's `timeout` applies to each call. A `TimeoutLayer` also includes the wait for other jobs, and fails all jobs of a
+//! call. A shutdown, a pause or the hold of a limit releases the gathered jobs. If a job is cancelled or loses its lease
+//! during a call, the call is dropped and repeated without it.
+//!
+//! A step on the [context](Jobs::context) of a job skips what an earlier call has done for that job. A bulk handler cannot
+//! [wait](crate::wait): the job would become a dead letter.
 
 mod call;
 mod gather;
@@ -31,6 +42,9 @@ pub trait BulkHandler: Job {
     /// fail alone count an attempt. If many calls fail in a row, as in an outage, the remaining jobs are retried without
     /// further calls, except those in their last attempt. [`snooze`](crate::JobError::snooze) applies to all jobs at once, and so does
     /// [`retry_in`](crate::JobError::retry_in) unless one is in its last attempt.
+    ///
+    /// For 500 jobs, 20 failed calls in a row count as an outage, if the last three had single jobs. The remaining jobs then
+    /// each spend an attempt.
     fn handle_all(jobs: Jobs<Self>) -> impl Future<Output = JobResult> + Send;
 }
 

@@ -1,10 +1,28 @@
 //! Codecs: encryption and compression of the values that jobs store.
 //!
-//! A codec applies to payloads, outputs, progress texts, the values of steps and signals, and the jobs that schedules, batches
-//! and workflows keep. Names, keys, tags, headers, errors and logs stay readable.
+//! A codec applies to payloads, outputs, progress texts, the values of steps, signals and messages, and the jobs that
+//! schedules, batches and workflows keep. That includes dead letters and finished jobs. All names and keys stay readable,
+//! and so do tags, headers, errors, reasons, logs, times, counts, the size of each value, and the messages of the message
+//! log.
 //!
 //! Add one with [`Queue::with_codec`](crate::Queue::with_codec). The feature `encryption` has `Keys`, and the feature
 //! `compression` has `Compression`.
+//!
+//! An encrypted value is a third larger, plus about 100 bytes, and the size limit of the backend applies to that form. If a
+//! payload or an output does not fit its type, the error says what was expected and where, without the value.
+//!
+//! # Programs without the key
+//!
+//! | program | what happens |
+//! | --- | --- |
+//! | a worker that lacks the key, or has other bytes under its name | It leaves the job to other workers, and logs a warning once a minute. That spends no attempt, except on SQS FIFO queues. |
+//! | a worker that can read the payload, but not a step, signal, message or output | It snoozes the job for 30 seconds. |
+//! | a worker with the key, if the data or the name of the job was changed | The job becomes a dead letter with the reason `undecodable`. |
+//! | one that requeues, cancels or moves jobs, or fires a schedule | It needs no key. The stored bytes stay the same. |
+//! | a caller of `JobRef::result` | It gets `Error::Codec`. The status needs no key. |
+//! | a sink for dead letters | It gets the stored bytes, which [`Queue::payload_of`](crate::Queue::payload_of) decodes. |
+//!
+//! Likewise, a worker without the feature `compression` leaves compressed jobs to others.
 
 // An encoded value is always marked from outside: by a word in `requires`, or by a field of its own in a record. It is encoded
 // once, where the program hands it over, and is passed on unchanged from there. So only its final reader needs the key.

@@ -116,8 +116,8 @@ impl JobContext {
         self.0.running.lease().queue.as_str()
     }
 
-    /// Returns the number of this delivery, starting at 1. Deliveries whose worker was lost count
-    /// here, but not towards [`max_attempts`](JobContext::max_attempts).
+    /// Returns the number of this delivery, starting at 1. Deliveries whose worker was lost count here, but not
+    /// towards [`max_attempts`](JobContext::max_attempts), and do not lengthen the next retry delay.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.0.running.attempt()

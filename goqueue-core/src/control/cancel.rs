@@ -227,6 +227,10 @@ impl Queue {
     /// A waiting job keeps its keys until a worker removes it. Workers begin to look for such jobs within a few seconds.
     /// Until then, a new job with the same unique key is a duplicate.
     ///
+    /// Each worker searches about the first 100 waiting jobs: after this call, a few seconds after its start, and every ten
+    /// minutes. One worker searches all others, after this call and once a day. These searches also remove cancelled jobs
+    /// that a crash has left behind.
+    ///
     /// # Errors
     /// An invalid name, [`Error::Unsupported`] if there is no store for it, or the error of the backend.
     pub async fn cancel_named(&self, queue: &str, name: &str) -> Result<()> {

@@ -88,6 +88,9 @@ impl DeadLetter {
 ///
 /// Each driver crate has an implementation that accepts jobs of any driver. [`sink_fn`] creates one
 /// from a function.
+///
+/// A call that panics is repeated too. Until a call succeeds, the job keeps its slot. If the worker stops before that,
+/// the job goes back to its queue and runs once more.
 #[async_trait]
 pub trait DeadLetters: Send + Sync + 'static {
     /// Stores one dead letter.

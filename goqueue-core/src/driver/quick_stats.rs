@@ -10,6 +10,11 @@ const MIN_HITS: u64 = 100;
 const PROBES: u64 = 2_000;
 
 /// The result of [`Inspect::quick_stats`](super::Inspect::quick_stats).
+///
+/// An estimate needs 100 hits in the sample, for a standard error of at most 10 %. With fewer, the
+/// jobs are counted. This happens to a queue with a small share of the table, and on MySQL and
+/// SQLite if more than 5,000 jobs are much older than the rest. An estimate of running jobs is too
+/// low if 10,000 scheduled jobs become due before their leases end.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QuickStats {

@@ -16,7 +16,8 @@ pub trait SqlClient: Send {
     /// the only column, and never null.
     ///
     /// # Errors
-    /// The error of the client. The caller receives it as the `source` of [`Error::Backend`].
+    /// The error of the client. The caller receives it as the `source` of [`Error::Backend`], which
+    /// never counts as transient.
     async fn run(&mut self, statement: Statement) -> Result<Vec<String>, BoxError>;
 }
 

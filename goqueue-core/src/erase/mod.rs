@@ -71,7 +71,8 @@ impl Queue {
     /// Deletes the dead letters, finished jobs, and ended batches and workflows with a tag, and the results, errors and steps
     /// of all jobs with it that have ended. Children and added members have the tags of their parents. What has not ended stays, and is reported. Safe to repeat.
     ///
-    /// It reads all waiting jobs, dead letters and records, so it takes long with a large backlog.
+    /// It reads all waiting jobs, dead letters and records, so it takes long with a large backlog. It also deletes the
+    /// payloads and outputs of tagged jobs in batches and workflows that lack the tag.
     ///
     /// ```
     /// # async fn example(queue: goqueue_core::Queue) -> goqueue_core::Result<()> {

@@ -138,7 +138,7 @@ pub struct FinishedJob {
     pub outcome: FinishedOutcome,
     /// Why it is dead.
     pub reason: Option<DeadReason>,
-    /// The last error, or why it was discarded or cancelled.
+    /// The last error, or why it was discarded or cancelled. Up to 4 KiB.
     pub error: Option<String>,
     /// Its batch or workflow.
     pub batch: Option<BatchId>,
@@ -154,7 +154,7 @@ pub struct FinishedJob {
     pub payload: Option<String>,
     /// The length of the whole payload, in bytes.
     pub payload_size: u64,
-    /// The output of a job that has succeeded.
+    /// The output of a job that has succeeded, unless it has more than 48 KiB.
     pub output: Option<Box<RawValue>>,
     /// Why the payload or the output is missing although it is stored: above all, since this program lacks the key.
     pub unreadable: Option<DecodeError>,

@@ -27,7 +27,7 @@ const MAX_LINE: usize = 4 * 1024;
 /// A layer for `tracing_subscriber` that keeps what a handler logs with its [finished job](crate::finished).
 ///
 /// It keeps the first and the last 8 KiB of each attempt. A task that a handler spawns is included if it runs in a span
-/// that the handler has created.
+/// that the handler has created. The log of a bulk handler belongs to no single job, and is not kept.
 ///
 /// ```
 /// use goqueue_core::finished::JobLogs;

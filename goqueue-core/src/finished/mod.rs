@@ -2,6 +2,24 @@
 //!
 //! With `finished.keep` in the configuration, workers store each run of each job. [`Queue::finished`](crate::Queue::finished)
 //! finds them by id, tag, name, queue, outcome and time.
+//!
+//! Workers delete old entries, at most 1,000 at a time. Without `finished.keep`, they delete none.
+//!
+//! These leave no entry:
+//!
+//! - An attempt whose worker was killed.
+//! - A job of a workflow that was skipped, and so was never enqueued.
+//! - The jobs of a purge of more than 10,000 while no batch is kept, on SQS or while the state store refuses writes.
+//!
+//! # If the store is unreachable
+//!
+//! A worker stores a run before it settles the job, so the entry is there when `result` or a batch's `wait` returns. If that
+//! call fails or takes more than two seconds, jobs go on, and the worker keeps up to 16 MiB of runs in memory until the
+//! store is back. Further runs, and those left when it stops, are logged as `missed` and counted in
+//! [`Queue::missed_finished`](crate::Queue::missed_finished).
+//!
+//! A job is still found if its attempts are stored after its end, unless 4,096 or more are. A program starts even while
+//! `finished.url` is unreachable.
 
 pub(crate) mod cancelled;
 mod entry;
@@ -24,5 +42,6 @@ pub use query::FinishedQuery;
 
 /// How much of a payload is kept, in bytes.
 pub const MAX_PAYLOAD: usize = 4 * 1024;
-/// How many of the last attempts of a job are returned. Runs that ended in a snooze are left out first.
+/// How many of the last attempts of a job are returned, out of its last 4,096 runs. Runs that ended in a snooze are left out
+/// first.
 pub const MAX_ATTEMPTS: usize = 32;

@@ -73,9 +73,12 @@ impl Queue {
     /// [`resume_group`](Queue::resume_group). They follow within two seconds. Running jobs and other groups continue, and no job
     /// spends an attempt. A longer hold is not shortened.
     ///
+    /// A hold costs the same for any backlog, and no call while no group is held. It does not stop a job that a bulk handler
+    /// has gathered, or that waits in a layer. While the state store is unavailable, a hold does not end.
+    ///
     /// # Errors
-    /// [`Error::Invalid`] for a name or key, and if the holds of the queue would take more than 60 KiB, which are about 900 with
-    /// short keys. [`Error::Unsupported`] on SQS. Otherwise the error of the backend.
+    /// [`Error::Invalid`] for a name or key, and if the holds of the queue would take more than 60 KiB, which are about 900
+    /// with short keys, and 200 with the longest. [`Error::Unsupported`] on SQS. Otherwise the error of the backend.
     pub async fn hold_group(
         &self,
         queue: &str,
@@ -86,7 +89,8 @@ impl Queue {
         self.store_hold(&queue, key, duration).await.map(drop)
     }
 
-    /// Ends the hold of a group, and returns whether it had one. Workers start its jobs within a few seconds.
+    /// Ends the hold of a group, and returns whether it had one. Workers start its jobs within a few seconds, or within a
+    /// minute if they were moved from another backend.
     ///
     /// # Errors
     /// As for [`hold_group`](Queue::hold_group). The hold may have ended nevertheless, and its jobs then start within a minute.

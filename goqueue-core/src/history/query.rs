@@ -59,8 +59,10 @@ pub struct Runs {
     /// Runs that were snoozed, discarded or cancelled.
     pub other: u64,
     /// The time from when a job was first due to the start of attempt 1. Compares the clocks of producer and worker.
+    /// A snoozed job and a requeued dead letter have attempt 1 again, and count from the original time.
     pub wait: Option<Percentiles>,
-    /// How long handlers and their middleware took.
+    /// How long handlers and their middleware took. Includes the checks before a tracked job or a member starts, and
+    /// the wait for a bulk to fill.
     pub duration: Option<Percentiles>,
 }
 

@@ -142,6 +142,9 @@ impl JobError {
 
     /// Returns the original error, or the first of its sources, that is a `T`. An error that a [step](crate::JobContext::step) has returned in an earlier
     /// run has only its kind and its text. Then this logs a warning.
+    ///
+    /// It also finds the causes of an `anyhow` or `eyre` error. But if `Handler::handle` uses `?` on such an error without a
+    /// context, the type of the outermost error is lost. A function that returns the error itself keeps it.
     #[must_use]
     pub fn downcast_ref<T: std::error::Error + 'static>(&self) -> Option<&T> {
         if self.source_as::<Restored>().is_some() {

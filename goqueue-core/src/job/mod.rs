@@ -65,6 +65,8 @@ pub use unique::{key_of_tuple, key_of_type};
 ///     const NAME: &'static str = "ping";
 /// }
 /// ```
+///
+/// Floats arrive exactly. JSON has no NaN or infinity, so these are an error that names the field.
 pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// The name stored with every job of this type. Changing it orphans jobs that are already
     /// stored, unless the old name is added to [`ALIASES`](Job::ALIASES).

@@ -13,7 +13,8 @@ use crate::error::{Error, Result};
 pub const MAX_QUEUE_NAME: usize = 64;
 /// The maximum length of a job name in bytes.
 pub const MAX_JOB_NAME: usize = 128;
-/// The maximum length of an ordering key or a unique key in bytes.
+/// The maximum length of an ordering key or a unique key in bytes. A key is not empty, has no
+/// control characters, and is compared exactly.
 pub const MAX_KEY: usize = 256;
 /// The maximum length of a header name in bytes.
 pub const MAX_HEADER_NAME: usize = 128;

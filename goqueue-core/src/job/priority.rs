@@ -7,6 +7,11 @@ use serde::{Deserialize, Serialize};
 use crate::error::Error;
 
 /// The priority of a job within its queue. While all three have ready jobs, they are served 16 : 4 : 1.
+///
+/// A job keeps its priority when it is delayed, retried, recovered, requeued or moved.
+///
+/// During a backlog, workers ask up to ten times a second which priorities have jobs. Until they notice a new one,
+/// they may take low jobs before normal ones on an SQL backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]

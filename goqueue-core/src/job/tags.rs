@@ -3,11 +3,12 @@
 use super::Envelope;
 use crate::error::{Error, Result};
 
-/// The maximum number of tags of a job, including those of its batch or workflow.
+/// The maximum number of tags of a job, including those of its batch or workflow. A child or an
+/// added member may have 32, with those that it inherits.
 pub const MAX_TAGS: usize = 8;
 /// The same for a child or an added member, including those of its parents.
 pub(crate) const MAX_WITH_INHERITED: usize = 4 * MAX_TAGS;
-/// The maximum length of a tag, in bytes.
+/// The maximum length of a tag, in bytes. A tag is not empty, and has no control characters.
 pub const MAX_TAG: usize = 128;
 
 pub(crate) fn is_tag(tag: &str) -> bool {

@@ -171,6 +171,17 @@ impl JobContext {
     /// `null`. To set options, pass `cx.queue_handle().enqueue(job)` without awaiting it. If the call loses a `select!`, the child is
     /// cancelled.
     ///
+    /// - The child's unique key is free when the call returns. If another job has that key, the call fails with a
+    ///   `ChildError`.
+    /// - A child whose call has lost a `select!` is cancelled when the parent next waits or ends, or after five seconds.
+    ///   After that, and after [`retry_from`](crate::Queue::retry_from), the same call gets a new child.
+    /// - While a parent waits for its child, its handler also runs once a day.
+    /// - Workers notice a child or a parent that has vanished within ten minutes. For an old call, or with more than 100
+    ///   open calls, it takes up to about a day.
+    /// - A retried parent uses the output of a child that has succeeded since, so either may be retried first. The same
+    ///   holds when you continue a workflow. A child is not retried if the parent has handled its death by going on to
+    ///   another step or wait, or if its dead letter was deleted.
+    ///
     /// # Errors
     /// As for [`sleep`](Self::sleep). A permanent error if the child is invalid, or its output is not a `T`. If the child does
     /// not succeed, the error is permanent and [contains](JobError::downcast_ref) a [`ChildError`](crate::wait::ChildError).

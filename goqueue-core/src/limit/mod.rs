@@ -3,6 +3,44 @@
 //! A [`Limit`] names queues, and says how many of their jobs may run at once and start in a window. It comes from the
 //! configuration (`[limits.NAME]`) or from [`Queue::set_limit`](crate::Queue::set_limit). A worker takes *permits* in the state
 //! store before it reserves jobs, so a job over the limit stays in its queue.
+//!
+//! A rate counts calls of the handler. A job that is cancelled before that, or that a layer snoozes or skips, does not
+//! count. Two limits on the same set of queues must not have different concurrencies, or different counts for one window.
+//!
+//! While a deploy lowers a concurrency from 10 to 5, old workers start jobs until 10 run over all workers, and new ones
+//! until 5 do. Jobs that started before their queue had the limit are not counted.
+//!
+//! # Sharing a limit
+//!
+//! A worker keeps its permits while it has jobs, so one machine may run them all. It gives up some when a worker of another
+//! queue of the limit has waited for two seconds. While it waits for one limit, it holds no permit of another. At most 250
+//! workers hold permits of one limit.
+//!
+//! If the queues of a limit have different workers, those with a backlog get equal parts of a rate. What one cannot use goes
+//! to the others.
+//!
+//! [`Worker::drain`](crate::Worker::drain) waits for a limit while its queues have ready jobs. On a driver without
+//! `Inspect`, it also needs a permit to see that they are empty.
+//!
+//! # Failures
+//!
+//! | event | effect |
+//! | --- | --- |
+//! | A worker is killed. | Its permits are free within `worker.lease` and a second. The part of a rate that it has reserved is lost for the current window. |
+//! | The store fails or hangs. | After a few seconds, limited queues start nothing new. Other queues continue. |
+//! | A worker cannot renew its permits for a whole lease. | It cancels and releases its jobs under a `concurrency`, before other workers get the permits. |
+//! | A process is frozen for longer than its lease. | Its jobs may run beside their successors for a moment when it wakes. |
+//! | The store loses data. | The counts start over, and workers store their configured limits again. Those set at run time are gone. |
+//!
+//! In a window of more than ten seconds, a worker reserves at most one second's worth of the rate, or one job, and more if
+//! the store is slow. If eight or more workers with long jobs share a rate, each also keeps a small part for later windows,
+//! which is free again when its permits are.
+//!
+//! # Cost
+//!
+//! A busy worker reuses its permits, so short jobs share a few calls to the store each second. At a full limit, a worker
+//! reads about three times a second, and less often if many workers compete. An idle queue costs no write, except on SQS
+//! FIFO queues. A job of a limited queue is never dispatched directly to a waiting worker.
 
 mod admin;
 mod allowance;

@@ -5,6 +5,13 @@
 //! outermost. Layers of the `tower` crate work unchanged, even if their services are not `Clone`:
 //! the worker shares one service per layer, so a rate limit applies to all jobs of the worker. For
 //! simple cases, use [`from_fn`].
+//!
+//! A job that waits in one of tower's layers occupies a slot, and the wait counts towards its
+//! timeout. A job that such a layer rejects spends an attempt. Layers that call a service several
+//! times do not work, since a [`JobRequest`] cannot be cloned.
+//!
+//! In your own service, do not block in `call`. To pass the results of handlers through unchanged,
+//! use `BoxError` as its error, and convert with `error.into().into_boxed()`.
 
 mod from_fn;
 mod request;

@@ -2,6 +2,74 @@
 //!
 //! A [`Mover`] reads a page of jobs, stores them in the target, and then deletes them from the
 //! source. So it can be killed at any moment, and started again.
+//!
+//! # Jobs
+//!
+//! | what | how it moves |
+//! | --- | --- |
+//! | ids, payloads, headers, options | unchanged |
+//! | due times | never earlier; later by about the time of one read and one push |
+//! | ordering keys | each key in its order |
+//! | unique keys | with the rest of `unique_for`. A job whose key is taken in the target is dropped, logged and counted |
+//! | `replace` | the later call wins, whichever backend it went to |
+//! | `unique_until_started` | a run still follows each change. A job stays in the source while an open transaction has dropped a duplicate of it |
+//! | attempts | with the last error |
+//! | dead letters | with their reason, error, attempts and time |
+//! | cancelled jobs | dropped and counted |
+//!
+//! The `unique_for` of jobs that have ended, finished jobs and the message log do not move. Jobs that have both an
+//! ordering key and a unique key move slowly, since each round trip carries only one of them for each ordering key.
+//!
+//! These jobs stay in the source, each with the later jobs of its ordering key. A move reports them with the reason. An
+//! outbox logs them once a minute, and polls more slowly if they are many.
+//!
+//! - Running jobs, and jobs in a newer storage format.
+//! - Jobs that are too large for the target, that it refuses, or whose keys or tracking it does not support.
+//! - Jobs and dead letters of batches and workflows that stay.
+//! - Jobs and dead letters that need features of a newer release, unless both backends use the same state store.
+//!
+//! A target that is the source is refused, whatever its URL. A mover waits while another one takes the same queue out of
+//! its target, so outboxes cannot form a circle or a chain. In an outbox, a transaction that stays open does not hold up
+//! the jobs of others. Cancel a batch from `into_job` in the target.
+//!
+//! # The state store
+//!
+//! Before the jobs, a move carries over the records of the state store, unless both backends use the same `state.url`. It
+//! reads all records of the source, also for a single queue. On Redis, it scans all keys of the database.
+//!
+//! | what | how it moves |
+//! | --- | --- |
+//! | pauses, limits that were set at run time, holds of limits and groups | copied for the queues that move. The jobs follow two seconds later, when the workers of the target have seen them |
+//! | the starts that count towards a rate | copied, unless the target counts for that limit already |
+//! | cancelled job names | copied if the queue is empty in the target. Otherwise they would cancel its own jobs |
+//! | steps, waits, signals, receipts of `once_in`, earlier errors, results | copied with the time that they have left |
+//! | unread messages, the history | copied only if all queues move |
+//! | schedules that were set at run time | moved with the queue of their job. One stays if the target has another with its name |
+//! | declared schedules | copied with their last run and their pause. If the schedule has already run in the target, only its pause is copied |
+//! | batches and workflows | moved: they continue in the target, and the source no longer has them |
+//!
+//! If the target has its own pause, or a limit that was set at run time with the same name, it keeps that. For 30 days,
+//! repeating the move does not bring back a pause or a limit that you have removed in the target.
+//!
+//! Batches and workflows move all together, and only if all queues move, no job is running in the source, and the target
+//! can hold each of their jobs that is in a queue. Otherwise they stay whole in the source, and can finish there.
+//! Likewise, a job that waits for a child only moves with that child if all queues do. [`MoveReport::not_carried`] lists
+//! the records that stayed.
+//!
+//! # Interrupted moves
+//!
+//! A mover reads up to 500 jobs at a time. If it stores them again, the target recognizes them for this long:
+//!
+//! | job | recognized |
+//! | --- | --- |
+//! | with a unique key | as long as the key is taken |
+//! | with an ordering key only | until it has ended, and at least for [`remember_for`](Mover::remember_for) |
+//! | without keys | until it has ended |
+//!
+//! For this, each job without a unique key gets one that begins with `goqueue.moved:`. Handlers do not see it.
+//!
+//! A job that is not recognized runs twice. Both runs come before the next job of its ordering key, as in A, A, B. Only
+//! if the mover resumes later than `remember_for` may the last 500 jobs run again as a sequence, as in A, B, A, B.
 
 mod batches;
 mod dead_letters;

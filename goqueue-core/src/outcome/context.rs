@@ -30,6 +30,9 @@ impl JobContext {
     /// is kept if the job is [`tracked`](crate::queue::Enqueue::tracked); see
     /// [`JobRef::status`](crate::JobRef::status). Cheap to call often: a worker stores the latest progress of
     /// all its jobs once a second.
+    ///
+    /// The status has the progress only while the job runs, and not while it [waits](crate::wait). To show the progress of
+    /// work with waits, make its parts a workflow and show its counts.
     pub fn progress(&self, done: u64, total: u64, text: impl Into<String>) {
         if let Some(tracked) = self.running().tracked() {
             tracked.progress(Progress::new(done, total, text));

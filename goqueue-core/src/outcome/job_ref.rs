@@ -34,6 +34,10 @@ use crate::{
 /// let pages: u32 = queue.job("reports", id).result(Duration::from_secs(30)).await?;
 /// # Ok(()) }
 /// ```
+///
+/// The outcome of a tracked job is stored before the job leaves its queue. If the worker is lost in between, the next one
+/// finds the outcome, and does not run the job. Tracking costs one read of the state store before the job starts, and one
+/// write and a notification at its end. Jobs that end together share these calls.
 #[derive(Clone, Debug)]
 pub struct JobRef {
     pub(crate) queue: Queue,
@@ -87,6 +91,12 @@ impl JobRef {
     }
 
     /// Cancels the job, also if it still waits for other jobs of its workflow.
+    ///
+    /// A job that has succeeded keeps that outcome, even if its worker was lost before it left its queue. If a job fails or
+    /// snoozes at the moment of its cancellation, its worker removes it within two seconds. It has its keys until then.
+    ///
+    /// If the caller is lost after it has removed the job, a worker does the rest about 20 seconds later, such as cancelling
+    /// its children. The metrics of workers do not count a job that is removed while it waits.
     ///
     /// # Errors
     /// An invalid queue name, [`Error::Unsupported`] if there is no store to tell other workers, or the error of
@@ -262,6 +272,10 @@ impl JobRef {
     /// [`JobContext::output`](crate::JobContext::output), or `null` if it passed none. Returns after `wait` at
     /// the latest, and immediately if the outcome is stored. A job without one, because it is not tracked or its outcome has
     /// expired, is only looked for at the end.
+    ///
+    /// It polls, with pauses that double from 20 ms to half a second. A notification ends the pause, and the result then
+    /// arrives three round trips after the handler has returned. If the notification is lost, the next poll finds the
+    /// outcome.
     ///
     /// # Errors
     /// [`Error::NoResult`] with the status of the job if it has not ended in time, did not succeed, or is gone;

@@ -16,6 +16,12 @@ impl Enqueue {
     ///
     /// The new job has its own id, and the replaced one counts as cancelled. Refused with `unique_for` or `group`, and in
     /// transactions, batches and workflows.
+    ///
+    /// - Use the same ordering key on every call, or none. Otherwise a running job does not block the new one.
+    /// - A replaced job that is running is cancelled if it fails or snoozes, even if the new job is gone by then.
+    /// - Concurrent calls all succeed, and any may be the last.
+    /// - Repeat a call that has failed. It may have left the key free, and the earlier job then runs unless a later one is
+    ///   stored before it is due.
     pub fn replace(mut self) -> Self {
         self.over.replaces = true;
         self
@@ -25,6 +31,11 @@ impl Enqueue {
     /// transaction. At most one job with the key waits for its start, and two never run at once.
     ///
     /// Needs a unique key. Refused with `unique_for`, `replace` or `group`, in batches and workflows, and on SQS.
+    ///
+    /// - The key also acts as an ordering key, so a job that waits for a retry holds back the next one. If you set an
+    ///   ordering key yourself, use the same one for all jobs of the unique key.
+    /// - No caller waits for a handler. A run also starts after each call through an outbox.
+    /// - A retried dead letter has no unique key, so it may wait beside another job. They still run one at a time.
     pub fn unique_until_started(mut self) -> Self {
         self.over.options.unique_until_started = true;
         self

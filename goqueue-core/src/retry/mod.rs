@@ -100,8 +100,9 @@ impl RetryPolicy {
         self
     }
 
-    /// Sets the maximum number of attempts, including the first run. 0 means 1. Runs whose worker
-    /// was lost are not counted.
+    /// Sets the maximum number of attempts, including the first run. 0 means 1. Runs that were
+    /// snoozed or whose worker was lost are not counted. A number on the call or on the job type
+    /// replaces this one.
     #[must_use]
     pub const fn max_attempts(mut self, max_attempts: u32) -> Self {
         self.max_attempts = Some(if max_attempts == 0 { 1 } else { max_attempts });

@@ -153,7 +153,8 @@ impl Queue {
         self.change_schedule(name, Change::Resume).await
     }
 
-    /// Deletes a schedule. Jobs that it has enqueued stay. Workers that declare it store it again within a minute.
+    /// Deletes a schedule. Jobs that it has enqueued stay, and one that is due at this moment may still be
+    /// enqueued. Workers that declare it store it again within a minute.
     ///
     /// # Errors
     /// As for [`run_schedule`](Queue::run_schedule).

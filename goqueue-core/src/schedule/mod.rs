@@ -1,4 +1,13 @@
 //! Jobs that are enqueued at regular times.
+//!
+//! There is no leader. The backend passes a due schedule to one worker, and if that worker is lost, to another one ten
+//! seconds later. In rare cases, the second one enqueues the job again.
+//!
+//! Up to 250 due schedules share their calls to the backend. One needs calls of its own if its job has a key or a
+//! delay, as with [`Overlap::Queue`], if its last job has not succeeded, or after downtime.
+//!
+//! A declared schedule that a worker cannot read is logged, and left to other workers. After you delete it, workers
+//! store their own again.
 
 mod admin;
 #[cfg(test)]
@@ -74,6 +83,8 @@ enum Rule {
 }
 
 /// What to do about times that were missed because no worker was running.
+///
+/// A time counts as missed if it is more than a minute ago, plus the jitter. The worker logs how many it has left out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CatchUp {
@@ -89,6 +100,11 @@ pub enum CatchUp {
 }
 
 /// What to do if the job is still waiting or running at the next time.
+///
+/// A batch or workflow from `into_job` counts as running until it has ended.
+///
+/// `Queue` does not work for a job with a group. If its type has the attribute `group`, the worker refuses to start.
+/// If a hook or `Job::options` sets the group, the schedule fails when it is due.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Overlap {
@@ -104,6 +120,10 @@ pub enum Overlap {
 impl Schedule {
     /// Creates a schedule from a cron expression: minute, hour, day of month, month, day of week, and optionally
     /// seconds before and a year after them. It is checked when the worker is built or the schedule is set.
+    ///
+    /// Six fields begin with the seconds, unless the last one is a year, as in `0 3 * * * 2027`. Monday is `1`, and
+    /// Sunday is `0` or `7`. `0/15` means the same as `*/15`. The worker warns about uneven steps such as `*/45`, or
+    /// `*/90`, which runs hourly.
     pub fn cron(expression: impl Into<String>) -> Self {
         Self::new(Rule::Cron(expression.into()))
     }
@@ -125,7 +145,7 @@ impl Schedule {
     }
 
     /// Sets the time zone of a cron expression by its IANA name, such as `Europe/Berlin`. The default is UTC, never
-    /// the zone of the machine.
+    /// the zone of the machine. Zones that the system lacks come from a bundled copy.
     pub fn timezone(mut self, name: impl Into<String>) -> Self {
         self.timezone = Some(name.into());
         self

@@ -1,4 +1,22 @@
 //! Steps: parts of a handler that a retry skips. See [`JobContext::step`](crate::JobContext::step).
+//!
+//! # Errors of steps
+//!
+//! | a step fails, and the handler | what follows |
+//! | --- | --- |
+//! | returns the error, or another one that contains its text | The job is retried, and the step runs again. |
+//! | catches it, and then waits | Later runs get the same error without running the step, so they take the same branch. |
+//! | catches it, goes on with other steps, and its worker stops or is lost | Likewise. |
+//! | catches it, and returns any error before it has waited | The job is retried, and **the step runs again**. To keep to the branch, let the step return the failure as its value. |
+//! | still holds the error in a `join!` with a pending wait | The job shows the error, and is retried on its schedule. If it has no attempt left, or the error is permanent, it logs a warning and goes on waiting. |
+//!
+//! A signal or a child does not shorten the delay of a retry.
+//!
+//! # Stored steps
+//!
+//! The steps of a job stay in the state store while it waits or is a dead letter. If the job vanishes unnoticed, workers
+//! delete them after about a month. Without a worker, they expire after 400 days. A job logs a warning about a stored
+//! step that it has not used.
 
 pub(crate) mod history;
 pub(crate) mod index;

@@ -11,6 +11,20 @@
 //! queue.enqueue_all(jobs).ordering_key("customer-3").store_in(&mut tx).await?;
 //! # Ok(()) }
 //! ```
+//!
+//! Any isolation level works. If a job's unique key is taken, the call returns `Enqueued::Duplicate`, and
+//! the transaction continues. The job that has the key then sees your changes if it is still waiting, since
+//! it does not start before the transaction ends. A running one may miss them, unless the jobs are
+//! `unique_until_started`.
+//!
+//! Transactions that each enqueue several of the same unique keys can deadlock, even with one call and in
+//! the same order.
+//!
+//! `enqueue_in` takes your own [`SqlClient`] too, but not while the trait `EnqueueIn` of a driver is in
+//! scope. The prelude imports that trait if MySQL is your only SQL driver. `store_in` always works.
+//!
+//! A driver that wraps an SQL driver has to forward `Driver::push_in`. Otherwise these calls return
+//! `Error::Unsupported`.
 
 use std::future::IntoFuture;
 

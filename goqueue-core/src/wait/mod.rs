@@ -16,6 +16,40 @@
 //! queue.signal("paid:7", 1990).await?;
 //! # Ok(()) }
 //! ```
+//!
+//! # Waiting jobs
+//!
+//! - A waiting job counts as scheduled, and middleware sees a snooze. It does not count towards a limit or its group. The
+//!   wait does not count as time in the queue, but an `expires_in` still applies.
+//! - Running the job early does not end its wait. A wait also ends while a step is running beside it.
+//! - A wait that has begun keeps its deadline if a deploy changes the duration.
+//! - In a `select!`, events less than 50 ms apart may count in either order.
+//! - In a loop around a `select!`, a sleep, a call or a `wait_for` that has lost continues in the next round, with its first
+//!   deadline and its first child. A `receive` has its whole timeout in each round.
+//! - Waiting jobs cost an idle worker nothing, except that one worker a day pages through them to clean up.
+//!
+//! Names, keys and the ids of messages have up to 128 bytes, without control characters.
+//!
+//! # Exceptions to the rule
+//!
+//! If a handler awaits something else beside a wait, the worker keeps it in memory until it has used no step or wait for
+//! five seconds. The job *lingers*, and the worker runs another one meanwhile. A job with a `FuturesUnordered` of waits, or
+//! a `join_all` of more than 30, lingers too.
+//!
+//! | the handler | what happens | instead |
+//! | --- | --- | --- |
+//! | awaits something else beside a wait for more than five seconds, such as a long `tokio::time::timeout` | That future is dropped, and starts again when the wait has ended. Each worker warns once per job type, unless a stream or a `FuturesUnordered` hides it. | Put it into a step, or use `cx.sleep`. |
+//! | waits for more than five seconds in the body of a loop over a stream, while steps in the stream have begun | Nothing polls those steps. They are dropped with a warning, and run again later. | Collect the stream first, or wait inside its items. |
+//! | has a future in `buffer_unordered` or `FuturesUnordered` whose last await is not a step or a wait, and takes its result without a step or a wait | In a later run, the results may come in another order. Each worker warns once per job type. It cannot tell this case from other awaits outside of steps while the stream has open steps or waits, so it warns about those too. | Put the await into a step. |
+//! | spawns tasks whose waits race with each other | Their order may differ between runs. Each worker warns once per job type. | Await them in the handler. |
+//! | looks at the error of a step only after a `join!` with a wait or a call | The step is [retried](crate::step) first, so the handler may never see the error. | Handle the error inside the branch. |
+//! | calls `downcast_ref` on the error of a step, and then waits or is interrupted | Later runs have only the kind and the text of the error, or a `ChildError`. The call returns `None`, with a warning. | Return the cases as the value of the step. |
+//!
+//! If more than 1,000 jobs linger on a worker, the further ones count towards `worker.concurrency`. A job in a group or
+//! under a limit lingers for only 250 ms if it awaits its children in a stream or a `FuturesUnordered`, so that it does not
+//! block them.
+//!
+//! A drain waits for jobs that linger. In a test, that takes no time under `#[tokio::test(start_paused = true)]`.
 
 // This folder has the records of waits, and all who end them. The job's own side is in `journal/`.
 //

@@ -97,6 +97,10 @@ impl WorkerBuilder {
     /// Sets how many jobs the worker may reserve beyond its free slots; 0 by default. This speeds up a backlog of very
     /// short jobs. A job that gets no slot within a second is released, so backends that count this as an attempt
     /// (SQS FIFO queues) do not support it.
+    ///
+    /// Prefetched jobs are leased. So they show as running, count towards the concurrency of their group, and count a lost
+    /// worker after a crash. Their payloads are in memory. A shutdown releases them, and pauses and cancellations apply as
+    /// usual. A worker that serves a queue with a limit does not prefetch.
     pub fn prefetch(mut self, jobs: u16) -> Self {
         self.settings.prefetch = jobs;
         self
@@ -149,22 +153,43 @@ impl WorkerBuilder {
     /// disconnected from the backend for longer than a lease. They do not count as failed attempts.
     /// With a limit above 1, the job runs alone the last time.
     ///
-    /// SQS cannot distinguish them from failures, so there they spend attempts. A job that loses its worker
-    /// in its last attempt repeats it alone, unless this limit is 1.
+    /// With the default of 3:
+    ///
+    /// | the job has lost | what happens |
+    /// | --- | --- |
+    /// | one worker | It runs again like any other job. |
+    /// | two workers | It runs alone: its worker lets the other jobs end, and takes no new one until this one has ended. |
+    /// | three or more, one of them while it ran alone | It becomes a dead letter with the reason `worker_lost`. |
+    /// | three or more, none of them while it ran alone | It runs alone. |
+    ///
+    /// With a limit of 1, no job runs again after a lost worker, whatever the cause was.
+    ///
+    /// A job that has lost two workers waits at most a minute for the other jobs to end, and then runs beside them. So next
+    /// to long jobs, it can cause one crash more than the limit. The rate of its group is checked after that wait. If the
+    /// rate does not let the job start within another minute, it goes back to its queue.
+    ///
+    /// Use one worker per process if jobs may crash it. If several share a Tokio runtime, only one of them runs such a job
+    /// at a time, but the others go on with their ordinary jobs.
+    ///
+    /// SQS cannot distinguish lost workers from failures, so there they spend attempts. A job that loses its worker in its
+    /// last attempt repeats it alone, unless this limit is 1.
     pub fn max_lost_workers(mut self, workers: u32) -> Self {
         self.settings.max_lost_workers = workers;
         self
     }
 
-    /// Sets how long a job without a handler in this worker waits for another worker before it is
-    /// dead-lettered. The time starts when this worker first sees the job name, so it starts over
-    /// after a restart.
+    /// Sets how long a job without a handler in this worker waits for another worker before it is dead-lettered. The time
+    /// starts when the job was enqueued or when this worker first saw its name, whichever is later. So it starts over after
+    /// a restart.
+    ///
+    /// Until then, the worker puts the job back: for a second at first, and for up to a minute later on. It warns once a
+    /// minute for each name.
     pub fn unknown_job_timeout(mut self, timeout: Duration) -> Self {
         self.settings.unknown_job_timeout = timeout;
         self
     }
 
-    /// Sets the default retry policy.
+    /// Sets the default retry policy, instead of the table `[retry]`. A policy on the call or on the job type comes first.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.settings.retry = policy;
         self

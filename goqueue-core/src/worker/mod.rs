@@ -97,6 +97,15 @@ const ABORT_GRACE: Duration = Duration::from_millis(500);
 /// println!("{} jobs finished", report.finished);
 /// # Ok(()) }
 /// ```
+///
+/// Without any middleware, it logs these events:
+///
+/// | level | events |
+/// | --- | --- |
+/// | `ERROR` | a dead letter; the worker stops with an error; the result of a run cannot be stored |
+/// | `WARN` | a lost lease; a backend that does not respond |
+/// | `INFO` | the worker starts, with its job types and queues, or stops; a job is discarded; the backend is back |
+/// | `DEBUG` | a run has failed or was snoozed |
 #[derive(Debug)]
 pub struct Worker {
     shared: Arc<Shared>,
@@ -132,6 +141,7 @@ impl Worker {
     /// released unfinished, without counting an attempt if the backend supports it. With
     /// [`shutdown_signal`], a second signal aborts the worker like [`WorkerHandle::abort`].
     ///
+    /// Dropping the handlers takes up to a second. Releasing their jobs and storing the last results takes up to five more.
     /// The worker also waits for the threads of [`blocking`](crate::JobContext::blocking), unless it is aborted.
     ///
     /// Dropping the returned future (a timeout, another `select!` branch, an aborted task) aborts

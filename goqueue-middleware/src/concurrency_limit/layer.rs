@@ -50,6 +50,9 @@ impl ConcurrencyLimitLayer {
 
     /// Sets the longest snooze. A slot that becomes free earlier than expected may stay unused for that long.
     /// By default it is 1 s at first and grows to an hour while a backlog lasts, so that each job is snoozed a few times.
+    ///
+    /// So after one unusually long job, a slot may stay unused for several times the length of that job. A fixed maximum
+    /// prevents this, at the price of more snoozes.
     #[must_use]
     pub fn snooze_for(mut self, delay: Duration) -> Self {
         self.snooze = Some(countable(delay).max(Duration::from_millis(1)));

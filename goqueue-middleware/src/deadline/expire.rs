@@ -51,8 +51,9 @@ pub struct ExpiryHook {
 }
 
 impl ExpiryHook {
-    /// Creates a hook that expires jobs this long after they are first due. For a callback or a job of a workflow, that is when
-    /// the jobs before it have ended and its own delay is over.
+    /// Creates a hook that expires jobs this long after they are first due. For a callback or a job of a workflow, that is
+    /// when the jobs before it have ended and its own delay is over. The members of a batch from `into_job` are due when it
+    /// is unpacked, and the job of a schedule when it is enqueued.
     #[must_use]
     pub fn new(after_due: Duration) -> Self {
         Self { after_due }

@@ -6,7 +6,7 @@
 //! | `job succeeded` | `INFO`, or `DEBUG` if [faster](LogLayer::quiet_below) | the same, `took` |
 //! | `job snoozed` | `DEBUG` | the same, `took`, `delay` |
 //! | `job discarded` | `DEBUG`; the worker logs it at `INFO` | the same, `took`, `reason` |
-//! | `job failed` | `WARN`, or `DEBUG` if it is dead; the worker logs that at `WARN` | the same, `took`, `error`, `outcome` |
+//! | `job failed` | `WARN`, or `DEBUG` if it is dead; the worker logs that at `ERROR` | the same, `took`, `error`, `outcome` |
 //! | `job panicked`, `job dropped` | `WARN` | the same, `took` |
 //!
 //! Inside of the span of [`TraceLayer`](crate::trace::TraceLayer) the lines omit the first four fields,

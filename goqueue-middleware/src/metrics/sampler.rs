@@ -15,7 +15,9 @@ use tokio::time::{MissedTickBehavior, interval};
 /// Reads the state of the queues periodically: the number of jobs in each state, the age of the oldest
 /// ready one, and whether it is paused. Also reads the schedules.
 ///
-/// Run one per backend, not one per worker: all would read the same numbers.
+/// All samplers of a backend read the same numbers for its queues, so one is enough for those. But the
+/// load of a [worker](Self::worker) is only known in its process. To report it for all workers, run a
+/// sampler beside each one, and combine the gauges of queues with `max`.
 ///
 /// ```
 /// # use std::time::Duration;

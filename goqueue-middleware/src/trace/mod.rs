@@ -36,7 +36,10 @@
 //! spans are named `enqueue QUEUE` and `process QUEUE` and have the kinds producer and consumer. Failed
 //! runs have the status error. All attempts of a job have the same parent.
 //!
-//! If the program has set a global text map propagator, its headers are written too, and read first.
+//! If the program has set a global text map propagator, its headers are written too, and read first. So baggage reaches the
+//! handler. `traceparent` is always sent, and is used if the propagator finds no parent.
+//!
+//! All jobs and callbacks of a batch or workflow belong to one trace, under the span `goqueue.batch` or `goqueue.workflow`.
 
 mod hook;
 mod layer;

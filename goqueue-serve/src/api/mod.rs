@@ -44,6 +44,9 @@ pub(crate) const DEFAULT_MAX_STREAMS: u32 = 2_000;
 /// The HTTP API of a queue's backend, as a [`tower::Service`]. Cheap to clone.
 ///
 /// Its paths begin with `/v1/`, and `/v1/openapi.json` describes them. Each error is a reply with RFC 9457 problem details.
+///
+/// Its jobs pass the hooks of the `Queue`. Run it with [`serve`](fn@crate::serve), which closes the connections of clients
+/// that stall.
 #[derive(Clone, Debug)]
 pub struct Api(Arc<Shared>);
 

@@ -20,6 +20,9 @@
 //! | any other, or none | a failed attempt, unless the endpoint is down |
 //!
 //! The jobs of an endpoint that is down or rests stay in their queue, and keep their attempts.
+//!
+//! HTTPS uses the rustls provider that the program has installed, or else that of the drivers. For another transport, use
+//! `WorkerBuilder::register_raw`.
 
 mod callback;
 mod client;

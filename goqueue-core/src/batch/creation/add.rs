@@ -135,6 +135,9 @@ impl CurrentBatch {
     /// Adds a member. If an earlier attempt of this job has added one with the same name, queue and payload, returns that
     /// one instead. It inherits the tags of this job.
     ///
+    /// Equal jobs that one run adds are numbered in the order of the calls. So do not add equal jobs from different steps: a
+    /// retry skips the finished step, and the job of the next step would be taken for the first.
+    ///
     /// # Errors
     /// As for [`Queue::enqueue`](crate::Queue::enqueue), and [`Error::BatchClosed`] in a callback or a cancelled batch.
     pub async fn enqueue(&self, job: impl IntoEnqueue) -> Result<Enqueued> {

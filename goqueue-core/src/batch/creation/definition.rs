@@ -47,8 +47,10 @@ pub(crate) struct Options {
 macro_rules! option_setters {
     () => {
         /// Sets a key that makes it safe to repeat the call, after any error or crash. While a batch with this key is kept,
-        /// the call returns that one, and first completes it if it is incomplete. Its name, callbacks and settings stay.
-        /// Batches and workflows have separate keys, of 1 to 256 bytes without control characters.
+        /// the call returns that one, and first completes it if it is incomplete. Its name, callbacks and settings stay,
+        /// and so do the jobs of a workflow. Concurrent calls all get the same batch. Members count as the same if their
+        /// name, queue and payload are, in any order. Nothing is added to a batch that is complete, has ended or is
+        /// cancelled. Batches and workflows have separate keys, of 1 to 256 bytes without control characters.
         pub fn key(mut self, key: impl Into<String>) -> Self {
             self.options.key = Some(key.into());
             self

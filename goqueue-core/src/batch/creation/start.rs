@@ -89,8 +89,9 @@ impl BatchStart {
         Ok(self)
     }
 
-    /// Returns the id that the batch or workflow will have. If it has a key that another one has by then, this id can
-    /// only be used to cancel that one, for 14 days.
+    /// Returns the id that the batch or workflow will have. If it has a key that another one has by then, this job continues
+    /// that one. The id then has no status, and can only be used to cancel that batch, for 14 days. Find the batch by its
+    /// key instead.
     #[must_use]
     pub fn id(&self) -> BatchId {
         self.id

@@ -20,6 +20,13 @@ impl Queue {
     /// Setting the same again changes nothing. A new rule or job applies from the next time, and a paused schedule stays paused.
     /// Each job passes the [hooks](Queue::with_hook) of the worker that enqueues it, not those of this handle.
     ///
+    /// A name has 1 to 128 ASCII letters, digits, `_`, `-`, `.`, `:` or `/`. If a worker declares the same name later, its
+    /// schedule replaces this one. An option of the call wins over later changes of the job type. `at`, `replace`, an
+    /// expiry, and a batch or workflow are refused.
+    ///
+    /// Workers learn of a change within ten seconds, so a time that comes sooner may run that much later. These schedules
+    /// have no metrics of their own.
+    ///
     /// ```
     /// # use goqueue_core::{Job, Queue, Result, Schedule};
     /// # async fn example(queue: Queue, digest: impl Job) -> Result<()> {
