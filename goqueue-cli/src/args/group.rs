@@ -18,6 +18,7 @@ pub(super) const EXAMPLES: &str = "Examples:
 /// Count the jobs that could start now, and what the others wait for
 ///
 /// More workers only help with the startable jobs. Large backlogs are estimated, and marked with ~.
+/// SIGNAL and CHILD end in + if the backend has more than 2,000 such waits.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue backlog
@@ -33,6 +34,9 @@ pub(crate) struct Backlog {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Group {
     /// List the largest groups and the held ones, with their jobs and limits
+    ///
+    /// PLACES is how much of the group's concurrency is taken. A count ends in + if there are more
+    /// jobs than were counted.
     #[command(after_help = "Examples:
   goqueue group list
   goqueue group list imports --limit 5 --json")]

@@ -18,6 +18,9 @@ pub(super) const EXAMPLES: &str = "Examples:
 #[derive(Debug, Subcommand)]
 pub(crate) enum Limit {
     /// List the limits, and which workers hold their permits until when
+    ///
+    /// A worker takes a permit for each job that it runs under a limit. PERMITS is how much of the
+    /// concurrency is taken, and STARTS is how much of the rate is used.
     #[command(after_help = "Examples:
   goqueue limit list
   goqueue limit list --json | jq '.limits[].holders'")]
@@ -48,7 +51,8 @@ pub(crate) enum Limit {
 
 /// Create or change a limit; workers follow within two seconds
 ///
-/// Values that are not given stay. The result overrides the configuration until `goqueue limit reset`.
+/// A new limit needs --queues. Warns about a queue that has never had a job and has no worker. Values
+/// that are not given stay. The result overrides the configuration until `goqueue limit reset`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true), after_help = "Examples:
   goqueue limit set stripe --queues cards,refunds --concurrency 10 --rate 90/10s

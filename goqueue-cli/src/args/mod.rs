@@ -27,7 +27,8 @@ use values::{duration, header, interval, queue_name, url};
 /// Inspect and manage goqueue queues on any backend.
 ///
 /// The backend is read from goqueue.toml or GOQUEUE_DRIVER, as in your application. Exit codes: 0
-/// success, 1 failure, 2 invalid command line.
+/// success, 1 failure, 2 invalid command line. Colours are used only on a terminal, and not if
+/// NO_COLOR is set.
 #[derive(Debug, Parser)]
 #[command(
     name = "goqueue",
@@ -126,7 +127,8 @@ pub(crate) enum Command {
     Log(log::Log),
     /// Migrate the backend's tables to the current schema
     ///
-    /// Safe to run from several processes at once. Does nothing if the tables are up to date.
+    /// Safe to run from several processes at once. Does nothing if the tables are up to date. Also
+    /// migrates the backend of `state.url`.
     #[command(after_help = "Examples:
   goqueue migrate
   goqueue migrate --config /etc/shop/goqueue.toml
@@ -147,6 +149,11 @@ pub(crate) enum Command {
     )]
     Config(ConfigCommand),
     /// Check the backend for problems, and show how to fix them
+    ///
+    /// Checks the configuration, the connection and its latency, the server's version and settings,
+    /// the permissions and the clock, also for `state.url`. Warns about limits on unknown queues,
+    /// stalled batches and workflows, encryption keys that it lacks, and plain jobs beside encrypted
+    /// ones.
     ///
     /// Exits with 1 if there is a problem, with 0 if there are only warnings. Leaves no data behind.
     #[command(after_help = "Examples:
@@ -178,6 +185,10 @@ pub(crate) struct Confirm {
 }
 
 /// Show job counts, once or continuously
+///
+/// With --watch, READY/S is the change of READY per second over the last 30 seconds; an estimate has
+/// none. DEAD/MIN is the new dead letters per minute, less those retried or deleted. Into a pipe, each
+/// update prints one line per queue. If the backend goes down meanwhile, the command waits for it.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue stats mail
@@ -244,6 +255,9 @@ pub(crate) struct PageArgs {
 }
 
 /// Enqueue a job
+///
+/// The input is UTF-8, with or without a byte-order mark. With --lines, it may have any length, and
+/// empty lines are skipped.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue enqueue mail.welcome '{\"user_id\": 1}' --queue mail
@@ -320,7 +334,7 @@ pub(crate) struct Purge {
 pub(crate) enum ConfigCommand {
     /// Check all settings without connecting, and show each value and its source
     ///
-    /// Passwords are hidden.
+    /// Also checks the settings for `state.url`. Passwords are hidden.
     #[command(after_help = "Examples:
   goqueue config check
   goqueue config check --config /etc/shop/goqueue.toml --json")]
