@@ -140,12 +140,12 @@ mod guides {
     #[doc = include_str!("src/backups.md")]
     mod backups {}
 
-    #[doc = include_str!("src/details-of-jobs.md")]
-    mod details_of_jobs {}
+    #[doc = include_str!("src/protocols.md")]
+    mod protocols {}
 
-    #[doc = include_str!("src/details-of-coordination.md")]
-    mod details_of_coordination {}
+    #[doc = include_str!("src/formats.md")]
+    mod formats {}
 
-    #[doc = include_str!("src/details-of-operation.md")]
-    mod details_of_operation {}
+    #[doc = include_str!("src/earlier-releases.md")]
+    mod earlier_releases {}
 }
