@@ -31,8 +31,8 @@ const ALLOWED_URL: &str = "`memory://` or `memory://NAME`, with a name of 1 to 6
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct MemoryConfig {
-    /// The maximum number of live jobs and dead letters in all queues: 1 to [`MAX_CAPACITY`], by default
-    /// [`DEFAULT_CAPACITY`].
+    /// How many jobs and dead letters all queues together may hold: 1 to 2,147,483,648. Beyond that, enqueueing fails
+    /// with a transient error. Default: `1000000`.
     pub capacity: usize,
 }
 

@@ -29,10 +29,11 @@ const IN_MEMORY: &str = "for jobs in memory, use `memory://`";
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct SqliteConfig {
-    /// When a commit is written to the disk. Default: [`Synchronous::Full`].
+    /// With `"full"`, a stored job survives a power failure. `"normal"` is faster, but a power failure may undo the
+    /// last calls. Default: `"full"`.
     pub synchronous: Synchronous,
-    /// How often a waiting worker checks for jobs of other processes: 1 ms to 1 s. Default: 5 ms.
-    /// Each check takes a few microseconds. Jobs of the same process are noticed immediately.
+    /// How often an idle worker checks for jobs from other processes: 1 ms to 1 s. Each check takes a few microseconds.
+    /// Jobs of the same process are noticed immediately. Default: `"5ms"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub poll_interval: Duration,
 }

@@ -28,40 +28,38 @@ pub const SCHEMES: &[&str] = &["sqs"];
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct SqsConfig {
-    /// Uses FIFO queues, which support ordering and unique keys. Their names end in `.fifo`.
+    /// Uses FIFO queues, which have ordering keys and unique keys. Their names end in `.fifo`. Default: `false`.
     pub fifo: bool,
-    /// Creates missing queues when they are first used. For development.
+    /// Creates a missing queue when it is first used. Meant for development. Default: `false`.
     pub create_queues: bool,
-    /// The endpoint, if it is not that of the region, such as `http://127.0.0.1:4566`.
+    /// Another endpoint, such as `"http://127.0.0.1:4566"` for an emulator. Default: that of the region.
     pub endpoint: Option<String>,
-    /// The profile in the SDK's configuration files.
+    /// The profile in the configuration files of the AWS SDK. Default: chosen by the SDK.
     pub profile: Option<String>,
-    /// The access key id of static credentials. Requires `secret_access_key`. Without static
-    /// credentials, the SDK looks in the environment, the profile, and the instance metadata.
+    /// The access key id of static credentials. It needs `sqs.secret_access_key`. Without static credentials, the SDK
+    /// looks in the environment, the profile, and the instance metadata. Default: none.
     pub access_key_id: Option<String>,
-    /// The secret access key for `access_key_id`.
+    /// The secret access key of static credentials. Default: none.
     pub secret_access_key: Option<String>,
-    /// The session token of temporary static credentials.
+    /// The session token, if the static credentials are temporary. Default: none.
     pub session_token: Option<String>,
-    /// The role to assume.
+    /// A role to assume. Default: none.
     pub role_arn: Option<String>,
-    /// The external id for `role_arn`, if the role requires one.
+    /// The external id, if the role of `sqs.role_arn` requires one. Default: none.
     pub external_id: Option<String>,
-    /// The endpoint of STS for `role_arn`, if it is not that of the region.
+    /// Another endpoint of STS, for assuming the role. Default: that of the region.
     pub sts_endpoint: Option<String>,
-    /// The time limit for a response. Defaults to 5 seconds. A long poll may take its wait time in
-    /// addition.
+    /// How long a call waits for the response, in addition to the wait of a long poll. Default: `"5s"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub response_timeout: Duration,
-    /// The time limit for connecting. Defaults to 3 seconds.
+    /// How long opening a connection may take. Default: `"3s"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub connect_timeout: Duration,
-    /// The longest delay of a message. Defaults to the service's 15 minutes. For implementations
-    /// with a lower limit.
+    /// The longest delay of a message. Lower it for an implementation of SQS that allows less. Default: `"15m"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub max_delay: Duration,
-    /// The longest time for which a message can be hidden after its receive. Defaults to the
-    /// service's 12 hours. For implementations with a lower limit.
+    /// The longest time for which a received message can be hidden. Lower it for an implementation of SQS that allows
+    /// less. Default: `"12h"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub max_visibility: Duration,
 }

@@ -16,9 +16,12 @@ use crate::codec::Codecs;
     expect(dead_code, reason = "the table is refused")
 )]
 pub(super) struct RawEncryption {
-    write: Option<String>,
+    /// The names of the keys and their files, such as `{ "2026-12" = "/run/secrets/key" }`. Each file has 32 bytes in
+    /// base64. All keys decrypt. There is one variable for each key: `GOQUEUE_ENCRYPTION__KEYS__NAME`. Default: none.
     #[serde(default)]
     keys: BTreeMap<String, PathBuf>,
+    /// The name of the key that encrypts new values, or `"none"` to store them as they are. Required with keys.
+    write: Option<String>,
 }
 
 /// The keys, read from their files.

@@ -16,8 +16,11 @@ use super::{
     expecting = "a table with `queues`, and `concurrency` or `rate`"
 )]
 pub(super) struct RawLimit {
+    /// The queues whose jobs count towards this limit, as a list. In a variable, separate them with commas. Required.
     queues: Option<Queues>,
+    /// How many of those jobs may run at a time. Default: no limit.
     concurrency: Option<u32>,
+    /// How many of them may start in any window of that length, such as `"90/10s"`. Default: no limit.
     rate: Option<Rate>,
 }
 

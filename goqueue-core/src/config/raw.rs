@@ -1,4 +1,6 @@
 //! The configuration as deserialized, before validation.
+//!
+//! The doc comments of all keys, here and in the other tables, are the rows of `docs/src/settings.md`.
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
@@ -22,7 +24,10 @@ use crate::{
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct RawConfig {
+    /// The [URL of the backend](backends.md#connecting). Default: `"memory://"`.
     driver: String,
+    /// How long a call waits for the backend before it fails. Despite its name, it also applies to each call for a
+    /// status, a cancellation, a pause, a step or a batch. Default: `"10s"`.
     #[serde(deserialize_with = "duration::deserialize")]
     enqueue_timeout: Duration,
     worker: RawWorker,
@@ -37,7 +42,9 @@ pub(super) struct RawConfig {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawState {
+    /// Another backend for [the state store](backends.md#the-state-store). SQS needs it. Default: none.
     url: Option<String>,
+    /// A [file with the password](hosted-services.md#credentials-that-change) for `state.url`. Default: none.
     password_file: Option<PathBuf>,
 }
 
@@ -58,20 +65,40 @@ impl RawState {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawWorker {
+    /// How many jobs one worker runs at a time: 1 to 100,000. Default: `32`.
     concurrency: usize,
-    #[serde(deserialize_with = "duration::deserialize")]
-    lease: Duration,
-    #[serde(deserialize_with = "duration::deserialize")]
-    shutdown_grace: Duration,
+    /// The queues to serve, with weights of 1 to 1,000. With `{ critical = 6, default = 3, low = 1 }`, busy queues are
+    /// served in the ratio 6 : 3 : 1, and none starves. There is one variable for each queue:
+    /// `GOQUEUE_WORKER__QUEUES__NAME`. Default: those of the job types, and `default`.
+    queues: BTreeMap<String, u32>,
+    /// Serves a queue only while those with a higher weight are empty. Default: `false`.
+    strict: bool,
+    /// Serves a [priority](limits.md#priorities) only while the higher ones of its queue are empty, instead of in the
+    /// ratio 16 : 4 : 1. Default: `false`.
+    strict_priorities: bool,
+    /// The time limit of one run, for jobs without a `timeout` of their own. Default: no limit.
     #[serde(deserialize_with = "duration::option")]
     timeout: Option<Duration>,
+    /// How long the jobs of a killed worker wait until another worker gets them: 100 ms to 12 h. A worker renews its
+    /// [leases](concepts.md#leases), so jobs may take longer than this. Default: `"60s"`.
+    #[serde(deserialize_with = "duration::deserialize")]
+    lease: Duration,
+    /// How long running jobs may continue after the worker is [told to stop](operating.md#graceful-shutdown). Then they
+    /// are cancelled and return to their queues. Default: `"30s"`.
+    #[serde(deserialize_with = "duration::deserialize")]
+    shutdown_grace: Duration,
+    /// How many [workers a job may lose](retries-and-dead-letters.md#lost-workers) to crashes before it becomes a dead
+    /// letter: at least 1. Default: `3`.
     max_lost_workers: u32,
+    /// How long a job with an [unknown name](retries-and-dead-letters.md#unknown-job-names) waits for a worker that has
+    /// its handler. Then it becomes a dead letter. Default: `"1d"`.
     #[serde(deserialize_with = "duration::deserialize")]
     unknown_job_timeout: Duration,
-    queues: BTreeMap<String, u32>,
-    strict: bool,
+    /// How many jobs to [reserve beyond the free slots](operating.md#prefetch), for a backlog of very short jobs: 0 to
+    /// 65,535. SQS FIFO queues refuse it. Default: `0`.
     prefetch: u16,
-    strict_priorities: bool,
+    /// How often a worker without jobs polls, for [servers that bill each
+    /// request](operating.md#servers-that-bill-each-request): 1 s to 1 h. Default: off.
     #[serde(deserialize_with = "duration::option")]
     idle_poll: Option<Duration>,
 }
@@ -79,19 +106,30 @@ struct RawWorker {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawRetry {
+    /// How often a job may run, including the first run. With the default delays, the last run is 69 hours after the
+    /// first. Default: `25`.
     max_attempts: u32,
+    /// The delay after the first failure. Default: `"2s"`.
     #[serde(deserialize_with = "duration::deserialize")]
     initial_delay: Duration,
+    /// The factor from one delay to the next: at least 1.0, which makes all delays equal. Default: `2.0`.
     multiplier: f64,
+    /// The longest delay. Default: `"6h"`.
     #[serde(deserialize_with = "duration::deserialize")]
     max_delay: Duration,
+    /// Shortens each delay by a random share of up to this value, so that jobs which failed together are not retried
+    /// together: 0.0 to 1.0. Default: `0.0`.
     jitter: f64,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawDeadLetter {
+    /// `"store"` keeps the jobs that have failed for good. `"discard"` drops them, and logs a warning.
+    /// Default: `"store"`.
     mode: DeadLetterMode,
+    /// How long dead letters are kept. On SQS it is 1 minute to 14 days, and applies to the queues that goqueue
+    /// creates. Default: `"14d"`.
     #[serde(deserialize_with = "duration::deserialize")]
     retention: Duration,
 }

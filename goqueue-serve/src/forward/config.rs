@@ -25,16 +25,27 @@ const LARGEST: u64 = 1 << 20;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table with `jobs` and `url`")]
 struct Table {
+    /// The name of the jobs to forward, or its start and `*`. If several tables match, one with the job's queue wins,
+    /// and then the longest pattern. Required.
     jobs: String,
-    queues: Option<Queues>,
+    /// The `http` or `https` URL to which they are posted. Required.
     url: String,
+    /// The queues to serve, as a list. `worker.queues` gives their weights. Default: the queue `default`.
+    queues: Option<Queues>,
+    /// A file with a key of at least 24 bytes in base64, with or without `whsec_`. Default: requests are not signed.
     secret: Option<PathBuf>,
+    /// A PEM file with the only certificate authorities to trust. Default: the system's roots.
     ca_file: Option<PathBuf>,
+    /// How long a job waits for each next callback after the endpoint has answered 202. Default: an hour.
     #[serde(default, deserialize_with = "deserialize_duration_opt")]
     callback_timeout: Option<Duration>,
+    /// How many jobs the endpoint may have at once, over all workers and also after a 202: 1 to 10,000. Default: no
+    /// bound.
     max_accepted: Option<u32>,
+    /// A table of headers for each request. Default: none.
     #[serde(default)]
     headers: BTreeMap<String, String>,
+    /// A table of headers whose values are secret, each with the file that has it. Default: none.
     #[serde(default)]
     header_files: BTreeMap<String, PathBuf>,
 }

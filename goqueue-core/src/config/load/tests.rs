@@ -98,7 +98,7 @@ fn a_misspelt_variable_is_an_error_too() {
         "{text}"
     );
     assert!(
-        text.contains("expected one of `concurrency`, `lease`"),
+        text.contains("expected one of `concurrency`, `queues`"),
         "{text}"
     );
 }
@@ -108,7 +108,7 @@ fn an_unknown_key_names_itself_and_what_is_allowed() {
     let text = message("[worker]\nconcurency = 3");
     assert!(text.contains("`worker.concurency`"), "{text}");
     assert!(
-        text.contains("expected one of `concurrency`, `lease`, `shutdown_grace`"),
+        text.contains("expected one of `concurrency`, `queues`, `strict`"),
         "{text}"
     );
     assert!(message("colour = 1").contains("unknown field `colour`"));
