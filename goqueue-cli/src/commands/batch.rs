@@ -1,14 +1,15 @@
 //! `goqueue batch …` and `goqueue workflow …`
 
 use goqueue::{
-    BatchStatus, Queue,
+    BatchId, BatchStatus, Queue,
     batch::FanOut,
     driver::PageRequest,
     web::report::{
-        batch::{batch_json, filter, status_json, workflow_json},
+        batch::{Status, batch_json, filter, workflow_json},
         undone,
     },
 };
+use serde::Serialize;
 use serde_json::json;
 
 use crate::{
@@ -74,6 +75,22 @@ async fn ask(
     confirm(&format!("this cancels {what}"), false)
 }
 
+#[derive(Serialize)]
+struct Batches<'a> {
+    /// The batches, the newest first.
+    batches: Vec<Status<'a>>,
+    /// Whether `--limit` has left some out.
+    more: bool,
+}
+
+#[derive(Serialize)]
+struct Workflows<'a> {
+    /// The workflows, the newest first.
+    workflows: Vec<Status<'a>>,
+    /// Whether `--limit` has left some out.
+    more: bool,
+}
+
 async fn list(queue: &Queue, what: &str, args: &List) -> Result {
     let labels = [args.tag.clone(), args.name.clone()];
     let filter = filter(args.state, labels, [args.older_than, args.newer_than]);
@@ -99,9 +116,17 @@ async fn list(queue: &Queue, what: &str, args: &List) -> Result {
     let more = all.len() > limit;
     all.truncate(limit);
     if args.output.json {
-        return output::json(
-            &json!({ what: Vec::from_iter(all.iter().map(status_json)), "more": more }),
-        );
+        let listed = all.iter().map(Status::from).collect();
+        return output::json(&match what {
+            "workflows" => json!(Workflows {
+                workflows: listed,
+                more
+            }),
+            _ => json!(Batches {
+                batches: listed,
+                more
+            }),
+        });
     }
     let mut table = Table::new(&[
         "ID", "STATE", ">TOTAL", ">PENDING", ">DEAD", "CREATED", "NAME",
@@ -236,10 +261,21 @@ async fn show_workflow(queue: &Queue, args: &One) -> Result {
     table.print()
 }
 
+#[derive(Serialize)]
+struct Cancelled {
+    /// The id of the batch or workflow.
+    id: BatchId,
+    /// False if all of its jobs had ended before.
+    cancelled: bool,
+}
+
 fn cancelled(kind: &str, args: &One, is_cancelled: bool) -> Result {
     let id = args.id;
     match (args.output.json, is_cancelled) {
-        (true, _) => output::json(&json!({ "id": id, "cancelled": is_cancelled })),
+        (true, _) => output::json(&json!(Cancelled {
+            id,
+            cancelled: is_cancelled
+        })),
         (false, true) => output::text(&format!("cancelled {kind} {id}\n")),
         (false, false) => output::text(&format!("{kind} {id} has already ended\n")),
     }

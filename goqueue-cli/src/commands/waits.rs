@@ -3,12 +3,13 @@
 use goqueue::{
     JobId,
     job::reserved,
-    wait::DEFAULT_KEEP,
+    wait::{DEFAULT_KEEP, WaitingJob},
     web::{
         report::steps::Step,
         select::{Action, Change},
     },
 };
+use serde::Serialize;
 use serde_json::{json, value::RawValue};
 
 use super::timeline::cut;
@@ -29,6 +30,18 @@ use crate::{
 /// The most waiting jobs that are listed.
 const LISTED: usize = 100;
 
+#[derive(Serialize)]
+struct Signalled<'a> {
+    /// The key of the signal.
+    key: &'a str,
+    /// False if the key had a value already, with `--delete` if it had none, and in a dry run.
+    changed: bool,
+    /// How many jobs were waiting for the signal.
+    waiters: usize,
+    /// The first 100 of them.
+    jobs: &'a [WaitingJob],
+}
+
 pub(super) async fn signal(backend: &Backend, args: &Signal) -> Result {
     let (queue, key) = (backend.queue(), &args.key);
     reserved::check_signal(key)?;
@@ -46,7 +59,12 @@ pub(super) async fn signal(backend: &Backend, args: &Signal) -> Result {
     let (all, jobs) = (waiters.len(), &waiters[..waiters.len().min(LISTED)]);
     let whom = format!("signal `{key}` to {}", counted(all as u64, "waiting job"));
     if args.output.json {
-        output::json(&json!({ "key": key, "changed": is_changed, "waiters": all, "jobs": jobs }))?;
+        output::json(&json!(Signalled {
+            key,
+            changed: is_changed,
+            waiters: all,
+            jobs
+        }))?;
     } else if args.dry_run {
         let mut table = Table::new(&["ID", "QUEUE", "TIMES OUT", "NAME"]);
         for job in jobs {
@@ -74,6 +92,14 @@ pub(super) async fn signal(backend: &Backend, args: &Signal) -> Result {
     }
 }
 
+#[derive(Serialize)]
+struct Sent<'a> {
+    /// The key of the message.
+    key: &'a str,
+    /// Whether the message was dropped, since the key has had one with its `--id`.
+    duplicate: bool,
+}
+
 pub(super) async fn send(backend: &Backend, args: &Send) -> Result {
     let key = &args.key;
     let mut message = backend
@@ -84,7 +110,10 @@ pub(super) async fn send(backend: &Backend, args: &Send) -> Result {
     }
     let is_new = message.await?;
     if args.output.json {
-        return output::json(&json!({ "key": key, "duplicate": !is_new }));
+        return output::json(&json!(Sent {
+            key,
+            duplicate: !is_new
+        }));
     }
     output::text(&match is_new {
         true => format!("sent a message to `{}`\n", plain(key)),

@@ -2,7 +2,12 @@
 
 use std::time::Duration;
 
-use goqueue_core::{BatchState, BatchStatus, batch::BatchFilter, workflow::NodeStatus};
+use goqueue_core::{
+    BatchId, BatchState, BatchStatus, JobId, QueueName,
+    batch::{BatchFilter, FanOut},
+    workflow::NodeStatus,
+};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
@@ -11,30 +16,133 @@ use super::{
     undone::{Undone, Why},
 };
 
+/// The state and the counts of a batch or workflow.
+#[derive(Debug, Serialize)]
+pub struct Status<'a> {
+    /// The id of the batch or workflow.
+    id: BatchId,
+    /// Its name.
+    name: &'a str,
+    /// Its key.
+    key: Option<&'a str>,
+    /// Its tags.
+    tags: &'a [String],
+    /// `running`, `succeeded`, `failed`, `cancelled` or `expired`.
+    state: BatchState,
+    /// Whether its creator has not stored all jobs.
+    incomplete: bool,
+    /// All its jobs, without callbacks.
+    total: u64,
+    /// The jobs that have not ended.
+    pending: u64,
+    /// The jobs that have succeeded.
+    succeeded: u64,
+    /// The jobs that have failed for good.
+    dead: u64,
+    /// The jobs that were cancelled, purged or discarded.
+    cancelled: u64,
+    /// The jobs of a workflow that come after one that did not succeed.
+    skipped: u64,
+    /// The callbacks and the jobs of a workflow that did not run because an unrelated job had their unique key.
+    duplicates: u64,
+    /// The jobs into which those of a workflow have fanned out. They are in none of the other counts.
+    fan_out: FanOut,
+    /// When it was created.
+    created_at: u64,
+    /// When it ended.
+    ended_at: Option<u64>,
+}
+
+impl<'a> From<&'a BatchStatus> for Status<'a> {
+    fn from(status: &'a BatchStatus) -> Self {
+        Self {
+            id: status.id,
+            name: &status.name,
+            key: status.key.as_deref(),
+            tags: &status.tags,
+            state: status.state,
+            incomplete: status.is_incomplete,
+            total: status.total,
+            pending: status.pending,
+            succeeded: status.succeeded,
+            dead: status.dead,
+            cancelled: status.cancelled,
+            skipped: status.skipped,
+            duplicates: status.duplicates,
+            fan_out: status.fan_out,
+            created_at: status.created_at,
+            ended_at: status.ended_at,
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct ShownBatch<'a> {
+    #[serde(flatten)]
+    status: Status<'a>,
+    /// Its first 20 dead jobs and its first 20 pending ones. Empty on SQS.
+    undone: &'a [Undone],
+}
+
+#[derive(Serialize)]
+struct ShownWorkflow<'a> {
+    #[serde(flatten)]
+    status: Status<'a>,
+    /// Its jobs, in the order in which they were added. At most 200 of them have `reasons`.
+    jobs: Vec<Node<'a>>,
+}
+
+#[derive(Serialize)]
+struct Node<'a> {
+    /// The name of the job in the workflow.
+    name: &'a str,
+    /// The id of the job.
+    id: JobId,
+    /// Its queue.
+    queue: &'a QueueName,
+    /// `waiting`, `enqueued`, `succeeded`, `dead`, `cancelled` or `skipped`.
+    state: String,
+    /// Whether it is cancelled because another job had its unique key.
+    duplicate: bool,
+    /// The names of the jobs that have to succeed first.
+    after: &'a [String],
+    /// The names of the jobs that have to end first.
+    after_end: &'a [String],
+    /// The batch into which it has fanned out, while that is running or has failed.
+    batch: Option<BatchId>,
+    #[serde(flatten)]
+    why: Option<&'a Why>,
+}
+
 /// Returns what `show --json` prints. Only a workflow has `jobs`.
 pub fn shown_json(status: &BatchStatus, jobs: Option<&[NodeStatus]>) -> Value {
-    let mut shown = status_json(status);
-    if let Some(jobs) = jobs {
-        shown["jobs"] = jobs.iter().map(job_json).collect();
+    match jobs {
+        Some(jobs) => workflow_json(status, jobs, &[]),
+        None => status_json(status),
     }
-    shown
 }
 
 /// Like [`shown_json`] for a workflow, and says of each job why it is not done.
 pub fn workflow_json(status: &BatchStatus, jobs: &[NodeStatus], whys: &[Why]) -> Value {
-    let mut shown = shown_json(status, Some(jobs));
-    for (at, why) in whys.iter().enumerate() {
-        shown["jobs"][at]["why"] = json!(why.why);
-        shown["jobs"][at]["reasons"] = json!(why.reasons);
-    }
-    shown
+    let nodes = jobs.iter().enumerate().map(|(at, job)| Node {
+        name: &job.name,
+        id: job.id,
+        queue: &job.queue,
+        state: job.state.to_string(),
+        duplicate: job.is_duplicate,
+        after: &job.after,
+        after_end: &job.after_end,
+        batch: job.batch,
+        why: whys.get(at),
+    });
+    let (status, jobs) = (status.into(), nodes.collect());
+    json!(ShownWorkflow { status, jobs })
 }
 
 /// Like [`shown_json`] for a batch, with its first jobs that are not done.
 pub fn batch_json(status: &BatchStatus, undone: &[Undone]) -> Value {
-    let mut shown = shown_json(status, None);
-    shown["undone"] = json!(undone);
-    shown
+    let status = status.into();
+    json!(ShownBatch { status, undone })
 }
 
 /// Returns the conditions of a list of batches or workflows.
@@ -53,35 +161,5 @@ pub fn filter(
 
 /// Returns one entry of `list --json`.
 pub fn status_json(status: &BatchStatus) -> Value {
-    json!({
-        "id": status.id,
-        "name": status.name,
-        "key": status.key,
-        "tags": status.tags,
-        "state": status.state,
-        "incomplete": status.is_incomplete,
-        "total": status.total,
-        "pending": status.pending,
-        "succeeded": status.succeeded,
-        "dead": status.dead,
-        "cancelled": status.cancelled,
-        "skipped": status.skipped,
-        "duplicates": status.duplicates,
-        "fan_out": status.fan_out,
-        "created_at": status.created_at,
-        "ended_at": status.ended_at,
-    })
-}
-
-fn job_json(job: &NodeStatus) -> Value {
-    json!({
-        "name": job.name,
-        "id": job.id,
-        "queue": job.queue,
-        "state": job.state.to_string(),
-        "duplicate": job.is_duplicate,
-        "after": job.after,
-        "after_end": job.after_end,
-        "batch": job.batch,
-    })
+    json!(Status::from(status))
 }

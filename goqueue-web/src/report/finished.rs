@@ -13,46 +13,74 @@ use crate::secrets::hide_text;
 /// What `goqueue finished list --json` prints.
 #[derive(Debug, Serialize)]
 pub struct FinishedPage {
+    /// The finished jobs, the latest end first.
     pub jobs: Vec<Finished>,
+    /// The cursor for the next page.
     pub next: Option<String>,
 }
 
 /// What `goqueue finished show --json` prints.
 #[derive(Debug, Serialize)]
 pub struct Finished {
+    /// The id of the job.
     pub id: JobId,
+    /// The name of its type. Empty if the job could not be decoded.
     pub name: String,
+    /// Its queue.
     pub queue: QueueName,
+    /// Its tags.
     pub tags: Vec<String>,
+    /// `succeeded`, `discarded`, `cancelled` or `dead`.
     pub outcome: &'static str,
+    /// Why it is dead, as for a dead letter.
     pub reason: Option<&'static str>,
+    /// The last error, or why it was discarded or cancelled.
     pub error: Option<String>,
+    /// The id of its batch or workflow.
     pub batch: Option<BatchId>,
+    /// When it was enqueued.
     pub enqueued_at: Option<u64>,
+    /// When it ended.
     pub ended_at: u64,
+    /// Its last 32 attempts, the oldest first.
     pub attempts: Vec<Attempt>,
+    /// Its steps and waits. The `value` of one is null if it was too large to keep.
     pub steps: Vec<Step>,
-    /// The payload, if it is whole.
+    /// The payload, if it is kept whole.
     pub payload: Option<Box<RawValue>>,
-    /// Otherwise the beginning of its text.
+    /// The first 4 KiB of the payload as text, if it is not kept whole.
     pub payload_start: Option<String>,
+    /// The length of the whole payload, in bytes.
     pub payload_size: u64,
+    /// The output of a job that has succeeded.
     pub output: Option<Box<RawValue>>,
+    /// Why the payload or the output cannot be decoded, such as a missing key.
     pub unreadable: Option<String>,
+    /// Whether enough is kept to run it again.
     pub can_run_again: bool,
 }
 
 #[derive(Debug, Serialize)]
 pub struct Attempt {
+    /// The number of the attempt. A snooze repeats it, and a wait continues it.
     pub attempt: u32,
+    /// An outcome of a job, or `retried`, `snoozed`, `released` or `lease_lost`.
     pub outcome: String,
+    /// The worker, as `HOST:PID`.
     pub worker: String,
+    /// When the handler was first called.
     pub started_at: u64,
+    /// When the attempt ended.
     pub ended_at: u64,
+    /// The error of the handler.
     pub error: Option<String>,
+    /// What the handler has logged.
     pub log: Vec<LogLine>,
+    /// The number of bytes that were cut from the log.
     pub log_cut: u64,
+    /// How often the handler was called again after a wait.
     pub wakes: u32,
+    /// Whether the handler was last suspended in a wait.
     pub waiting: bool,
 }
 
@@ -166,17 +194,46 @@ impl Attempt {
     }
 }
 
+#[derive(Serialize)]
+struct Erasure<'a> {
+    /// The number of dead letters that were deleted.
+    dead_letters: u64,
+    /// The number of finished jobs that were deleted.
+    finished_jobs: u64,
+    /// The number of batches that were deleted.
+    batches: u64,
+    /// The number of workflows that were deleted.
+    workflows: u64,
+    /// The jobs with the tag that wait or run.
+    live_jobs: Vec<LiveJob<'a>>,
+    /// The ids of the batches with the tag that were not deleted.
+    live_batches: &'a [BatchId],
+    /// The ids of the workflows with the tag that were not deleted.
+    live_workflows: &'a [BatchId],
+    /// Whether the queues were searched for live jobs. SQS cannot list them.
+    searched_queues: bool,
+}
+
+#[derive(Serialize)]
+struct LiveJob<'a> {
+    /// The queue of the job.
+    queue: &'a QueueName,
+    /// Its id.
+    id: &'a JobId,
+}
+
 /// Returns what `goqueue erase --json` prints.
 pub fn erased_json(erased: &Erased) -> Value {
     let live = erased.live_jobs.iter();
-    json!({
-        "dead_letters": erased.dead_letters,
-        "finished_jobs": erased.finished_jobs,
-        "batches": erased.batches,
-        "workflows": erased.workflows,
-        "live_jobs": Value::from_iter(live.map(|(queue, id)| json!({ "queue": queue, "id": id }))),
-        "live_batches": erased.live_batches,
-        "live_workflows": erased.live_workflows,
-        "searched_queues": erased.has_searched_queues,
-    })
+    let erasure = Erasure {
+        dead_letters: erased.dead_letters,
+        finished_jobs: erased.finished_jobs,
+        batches: erased.batches,
+        workflows: erased.workflows,
+        live_jobs: live.map(|(queue, id)| LiveJob { queue, id }).collect(),
+        live_batches: &erased.live_batches,
+        live_workflows: &erased.live_workflows,
+        searched_queues: erased.has_searched_queues,
+    };
+    json!(erasure)
 }

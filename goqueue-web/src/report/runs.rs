@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use goqueue_core::{
-    Queue, Result,
+    Queue, QueueName, Result,
     history::{History, Percentiles, Period, Runs},
 };
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{human::age, json::millis};
@@ -30,37 +31,100 @@ pub async fn read(
     query.await
 }
 
-/// Returns what `goqueue history --json` prints.
-pub fn json(history: &History) -> Value {
-    let points = history
-        .points
-        .iter()
-        .map(|point| with_runs(json!({ "at": point.at }), &point.runs));
-    let jobs = history
-        .jobs
-        .iter()
-        .map(|job| with_runs(json!({ "queue": job.queue, "name": job.name }), &job.runs));
-    let all = json!({
-        "period": history.period.as_str(),
-        "step_ms": millis(history.period.step()),
-        "points": Value::from_iter(points),
-        "jobs": Value::from_iter(jobs),
-    });
-    with_runs(all, &history.total)
+#[derive(Serialize)]
+struct Report<'a> {
+    /// `hour`, `day` or `month`.
+    period: &'a str,
+    /// The time that one point covers.
+    step_ms: u64,
+    /// One point for each step, the oldest first.
+    points: Vec<Point>,
+    /// One entry for each queue and job name, the most frequent first.
+    jobs: Vec<OfJob<'a>>,
+    /// All selected runs.
+    runs: RunCounts,
 }
 
-fn with_runs(mut object: Value, runs: &Runs) -> Value {
-    let millis = |time: Duration| time.as_micros() as f64 / 1e3;
-    let times = |of: Percentiles| json!({ "p50": millis(of.p50), "p95": millis(of.p95), "max": millis(of.max) });
-    object["runs"] = json!({
-        "succeeded": runs.succeeded,
-        "retried": runs.retried,
-        "dead": runs.dead,
-        "other": runs.other,
-        "wait_ms": runs.wait.map(times),
-        "duration_ms": runs.duration.map(times),
+#[derive(Serialize)]
+struct Point {
+    /// When the step starts.
+    at: u64,
+    /// The runs of the step.
+    runs: RunCounts,
+}
+
+#[derive(Serialize)]
+struct OfJob<'a> {
+    /// The queue, or null for `(other)`.
+    queue: Option<&'a QueueName>,
+    /// The job name, or null for `(other)`.
+    name: Option<&'a str>,
+    /// The runs of these jobs.
+    runs: RunCounts,
+}
+
+#[derive(Serialize)]
+struct RunCounts {
+    /// The runs that succeeded.
+    succeeded: u64,
+    /// The runs that failed and were scheduled for a retry.
+    retried: u64,
+    /// The runs whose job became a dead letter.
+    dead: u64,
+    /// The runs that were snoozed, discarded or cancelled.
+    other: u64,
+    /// The time from when a job was first due to its first attempt. Null if nothing was measured.
+    wait_ms: Option<Times>,
+    /// How long handlers and their middleware took. Null if nothing was measured.
+    duration_ms: Option<Times>,
+}
+
+#[derive(Serialize)]
+struct Times {
+    /// The median.
+    p50: f64,
+    /// The time that 95 % of the runs did not exceed.
+    p95: f64,
+    /// The longest time.
+    max: f64,
+}
+
+/// Returns what `goqueue history --json` prints.
+pub fn json(history: &History) -> Value {
+    let points = history.points.iter().map(|point| Point {
+        at: point.at,
+        runs: counts(&point.runs),
     });
-    object
+    let jobs = history.jobs.iter().map(|job| OfJob {
+        queue: job.queue.as_ref(),
+        name: job.name.as_deref(),
+        runs: counts(&job.runs),
+    });
+    let report = Report {
+        period: history.period.as_str(),
+        step_ms: millis(history.period.step()),
+        points: points.collect(),
+        jobs: jobs.collect(),
+        runs: counts(&history.total),
+    };
+    json!(report)
+}
+
+fn counts(runs: &Runs) -> RunCounts {
+    let millis = |time: Duration| time.as_micros() as f64 / 1e3;
+    let times = |of: Percentiles| Times {
+        p50: millis(of.p50),
+        p95: millis(of.p95),
+        max: millis(of.max),
+    };
+    RunCounts {
+        succeeded: runs.succeeded,
+        retried: runs.retried,
+        dead: runs.dead,
+        other: runs.other,
+        wait_ms: runs.wait.map(times),
+        duration_ms: runs.duration.map(times),
+    }
 }
 
 /// `<1ms`, `250ms`, `1.4s`, `3m 20s`.

@@ -313,18 +313,46 @@ impl Change {
     pub fn json(&self, queue: Option<&QueueName>, dry_run: bool, interrupted: bool) -> Value {
         let mut summary = self.summary.clone();
         summary.keep(100);
-        json!({
-            "queue": queue.map_or("*", QueueName::as_str),
-            "matched": summary.matched,
-            "done": self.counts.done,
-            "stopping": self.counts.stopping,
-            "workflows": self.counts.workflows,
-            "dry_run": dry_run,
-            "interrupted": interrupted,
-            "queues": summary.queues,
-            "names": summary.names,
-            "tags": summary.tags,
-            "unreadable": summary.unreadable,
-        })
+        let outcome = Outcome {
+            queue: queue.map_or("*", QueueName::as_str),
+            matched: summary.matched,
+            done: self.counts.done,
+            stopping: self.counts.stopping,
+            workflows: self.counts.workflows,
+            dry_run,
+            interrupted,
+            queues: summary.queues,
+            names: summary.names,
+            tags: summary.tags,
+            unreadable: summary.unreadable,
+        };
+        json!(outcome)
     }
+}
+
+/// What a change has selected and done.
+#[derive(Serialize)]
+struct Outcome<'a> {
+    /// The queue, or `*` with `--all-queues`.
+    queue: &'a str,
+    /// The number of jobs that were selected.
+    matched: u64,
+    /// How many of them were changed. On SQS, after an interruption, it comes from the counts of the service.
+    done: u64,
+    /// How many others were running, and were told to stop.
+    stopping: u64,
+    /// How many batches and workflows were cancelled because they have the tag, or would be.
+    workflows: u64,
+    /// Whether this was a dry run.
+    dry_run: bool,
+    /// Whether the command was interrupted. The rest is then unchanged.
+    interrupted: bool,
+    /// How many jobs the conditions have selected, for each of the 100 most frequent queues.
+    queues: BTreeMap<String, u64>,
+    /// The same for the names of the jobs.
+    names: BTreeMap<String, u64>,
+    /// The same for their tags.
+    tags: BTreeMap<String, u64>,
+    /// The jobs that `--payload` has left out, since their payload cannot be decoded.
+    unreadable: u64,
 }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use goqueue::{Error, Queue, config::redact, driver::Capabilities};
+use serde::Serialize;
 use serde_json::{json, value::RawValue};
 use tokio::sync::mpsc;
 
@@ -23,6 +24,16 @@ const BUFFER: usize = 128 << 10;
 
 /// Payloads with the numbers of their lines.
 type Chunk = Vec<(u64, Box<RawValue>)>;
+
+#[derive(Serialize)]
+struct Stored<'a> {
+    /// The queue.
+    queue: &'a str,
+    /// How many jobs were stored.
+    enqueued: u64,
+    /// The line of the last stored job, or 0.
+    last_line: u64,
+}
 
 /// What has been enqueued.
 #[derive(Default)]
@@ -46,9 +57,11 @@ pub(super) async fn run(queue: &Queue, file: Option<&str>, args: &Enqueue) -> Re
     let mut done = Done::default();
     let result = store(queue, args, chunks, &mut done).await;
     let printed = if args.output.json {
-        output::json(
-            &json!({ "queue": args.queue.as_str(), "enqueued": done.jobs, "last_line": done.last_line }),
-        )
+        output::json(&json!(Stored {
+            queue: args.queue.as_str(),
+            enqueued: done.jobs,
+            last_line: done.last_line
+        }))
     } else {
         let jobs = if done.jobs == 1 { "job" } else { "jobs" };
         output::text(&format!(
