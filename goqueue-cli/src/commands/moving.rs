@@ -17,6 +17,7 @@ use crate::{
 struct Moved<'a> {
     #[serde(flatten)]
     report: &'a MoveReport,
+    /// Whether the command was interrupted.
     interrupted: bool,
 }
 

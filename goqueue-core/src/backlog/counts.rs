@@ -44,18 +44,18 @@ pub struct Backlog {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Waiting {
-    /// An earlier job has their ordering key.
+    /// The jobs whose ordering key an earlier job has.
     pub key: u64,
-    /// Their group has no free place, or is held.
+    /// The jobs whose group has no free place, or is held.
     pub group: u64,
-    /// The queue is paused.
+    /// The jobs that wait because the queue is paused.
     pub pause: u64,
-    /// A limit is held, or does not let them start. If queues share a limit, each is counted as if the others had no waiting
-    /// jobs.
+    /// The jobs that a limit does not let start, or whose limit is held. If queues share a limit, each is counted as if
+    /// the others had no waiting jobs.
     pub limit: u64,
-    /// Their handlers wait for a signal.
+    /// The jobs whose handlers wait for a signal or a message.
     pub signal: u64,
-    /// Their handlers wait for a child job.
+    /// The jobs whose handlers wait for a child job.
     pub child: u64,
     /// Whether `signal` and `child` may be too low. At most 2,000 waits of each kind are read, over all queues.
     pub has_more_waits: bool,

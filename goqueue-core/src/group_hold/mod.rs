@@ -33,7 +33,7 @@ const LONGEST_PARKING: Duration = Duration::from_secs(60);
 pub struct GroupHold {
     /// When it began.
     pub since: u64,
-    /// When it ends. `None` if only [`resume_group`](Queue::resume_group) ends it.
+    /// When it ends. `None` if it lasts until the group is resumed.
     pub until: Option<u64>,
 }
 

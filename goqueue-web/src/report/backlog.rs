@@ -16,6 +16,7 @@ use super::{
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct Backlogs {
+    /// The given queues, or all.
     pub queues: Vec<Backlog>,
 }
 
@@ -42,7 +43,9 @@ pub fn blocked(backlog: &Backlog) -> Vec<(&'static str, String)> {
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct GroupLines {
+    /// The largest groups of each queue and the held ones, the largest first.
     pub groups: Vec<GroupLine>,
+    /// False if there are too many groups to compare all.
     pub is_complete: bool,
 }
 
@@ -67,6 +70,7 @@ impl GroupLines {
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct GroupLine {
+    /// The queue of the group.
     pub queue: QueueName,
     #[serde(flatten)]
     pub group: GroupInfo,

@@ -1,4 +1,4 @@
-//! The JSON output. `docs/src/json-output.md` describes every field, and a test compares the two.
+//! The JSON output. The doc comments of its fields are the rows of `docs/src/json-output.md`.
 //! Fields are added, never removed. Times are milliseconds since the Unix epoch, durations milliseconds.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -16,17 +16,25 @@ use crate::select::State;
 
 #[derive(Debug, Serialize)]
 pub struct Queues {
+    /// The queues. Unless you name some, these are all that have been used, sorted by name.
     pub queues: Vec<QueueLine>,
 }
 
 #[derive(Debug, Clone, Serialize)]
 pub struct QueueLine {
+    /// The name of the queue.
     pub queue: String,
+    /// The jobs that are due.
     pub ready: u64,
+    /// The jobs that are not due yet, including retries.
     pub scheduled: u64,
+    /// The jobs under a lease.
     pub running: u64,
+    /// The dead letters.
     pub dead: u64,
+    /// How long the oldest ready job has been due.
     pub oldest_ready_ms: Option<u64>,
+    /// The pause, if the queue is paused.
     pub paused: Option<PauseInfo>,
 }
 
@@ -47,8 +55,11 @@ impl QueueLine {
 /// One update of `stats --watch --json`.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct StatsUpdate {
+    /// When the counts were taken, by the clock of the machine that runs the command.
     pub at: u64,
+    /// Why this update has no counts.
     pub error: Option<String>,
+    /// The given queues, or all. Empty after an error.
     pub queues: Vec<WatchedQueue>,
 }
 
@@ -56,8 +67,13 @@ pub struct StatsUpdate {
 pub struct WatchedQueue {
     #[serde(flatten)]
     pub line: QueueLine,
+    /// The change of `ready` over up to the last 30 seconds. It is negative while `ready` shrinks, and null while that
+    /// is estimated.
     pub ready_per_second: Option<f64>,
+    /// The change of `dead`, per minute.
     pub dead_per_minute: Option<f64>,
+    /// Which of `"ready"`, `"scheduled"` and `"running"` are [estimates](operating.md#estimated-counts). Empty with
+    /// `--exact`.
     pub estimated: Vec<String>,
 }
 
@@ -86,16 +102,27 @@ impl From<QueueLine> for WatchedQueue {
 /// The content of an envelope, or the reason why it cannot be read.
 #[derive(Debug, Serialize)]
 pub struct Content {
+    /// The name of the job's type.
     pub name: Option<String>,
+    /// When it was enqueued, by the producer's clock.
     pub enqueued_at: Option<u64>,
+    /// Its own limit of attempts, if it has one.
     pub max_attempts: Option<u32>,
+    /// Its own timeout, if it has one.
     pub timeout_ms: Option<u64>,
+    /// Its ordering key.
     pub ordering_key: Option<String>,
+    /// Its unique key.
     pub unique_key: Option<String>,
+    /// Its tags.
     pub tags: Vec<String>,
+    /// Its headers, by name.
     pub headers: BTreeMap<String, String>,
+    /// Its payload.
     pub payload: Option<Box<RawValue>>,
+    /// Why the stored bytes cannot be decoded as a job, or its payload cannot be [decrypted](encryption.md).
     pub unreadable: Option<String>,
+    /// The stored bytes as text, if they cannot be decoded.
     pub body: Option<String>,
 }
 
@@ -109,9 +136,13 @@ pub struct Peek {
 
 #[derive(Debug, Serialize)]
 pub struct Job {
+    /// The id of the job.
     pub id: String,
+    /// The deliveries so far.
     pub attempts: u32,
+    /// The time until it is due, or for a running job until its lease expires.
     pub due_in_ms: u64,
+    /// The error of its last run.
     pub last_error: Option<String>,
     #[serde(flatten)]
     pub content: Content,
@@ -121,7 +152,9 @@ pub struct Job {
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct Row {
+    /// The queue of the job.
     pub queue: QueueName,
+    /// `ready`, `scheduled`, `retrying` or `running`.
     pub state: State,
     #[serde(flatten)]
     pub job: Job,
@@ -137,19 +170,28 @@ impl Row {
 /// What `goqueue peek --json` prints.
 #[derive(Debug, Serialize)]
 pub struct Rows<'a> {
-    /// `*` for all queues.
+    /// The queue, or `*` with `--all-queues`.
     pub queue: &'a str,
+    /// The value of `--state`.
     pub state: &'a str,
+    /// The jobs of each queue and state, in the order in which they will run. Running jobs are sorted by the end of
+    /// their leases.
     pub jobs: Vec<Row>,
+    /// The cursor for the next page.
     pub next: Option<String>,
 }
 
 /// One job, as `goqueue show` prints it.
 #[derive(Debug, Serialize)]
 pub struct Shown {
+    /// The id of the job.
     pub id: String,
+    /// Its queue.
     pub queue: String,
+    /// `waiting`, `running`, `done`, `cancelled`, `discarded: ` and the reason, or `dead: ` and the error. On SQS it is
+    /// `not finished` until there is an outcome.
     pub status: String,
+    /// The stored job. Null if it has ended, and on SQS.
     pub job: Option<Job>,
 }
 
@@ -159,14 +201,22 @@ pub struct Shown {
 pub struct Detailed {
     #[serde(flatten)]
     pub shown: Shown,
+    /// The name of the job's type. A tracked job has it also after its end.
     pub name: Option<String>,
+    /// What a running tracked job has last reported.
     pub progress: Option<Progress>,
+    /// The output of a tracked job that has succeeded.
     pub output: Option<Box<RawValue>>,
+    /// Why the output cannot be decoded, such as a missing key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unreadable_output: Option<String>,
+    /// Up to ten earlier attempts, the oldest first.
     pub errors: Vec<FailedAttempt>,
+    /// The [steps and waits](waits.md) of a job that is live or dead, in order.
     pub steps: Vec<super::steps::Step>,
+    /// The key of a live job's group.
     pub group: Option<String>,
+    /// [Why the job is not running](troubleshooting.md). Empty if it is running or has ended, and on SQS.
     pub reasons: Vec<goqueue_core::backlog::Reason>,
 }
 
@@ -194,25 +244,37 @@ impl Detailed {
 
 #[derive(Debug, Serialize)]
 pub struct Workers {
+    /// The running workers, sorted by host.
     pub workers: Vec<WorkerInfo>,
 }
 
 #[derive(Debug, Serialize)]
 pub struct Schedules {
+    /// The schedules, sorted by name.
     pub schedules: Vec<ScheduleLine>,
+    /// The cursor for the next page.
     pub next: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
 pub struct ScheduleLine {
+    /// The name of the schedule.
     pub name: String,
+    /// Its cron expression and time zone, or its interval.
     pub schedule: String,
+    /// Whether it is paused.
     pub paused: bool,
+    /// Its next time. Null while it is paused.
     pub next: Option<u64>,
+    /// The time of its last job.
     pub last: Option<u64>,
+    /// The id of its last job.
     pub last_job: Option<String>,
+    /// How many times were left out, because no worker was running or the last job had not ended.
     pub skipped: u64,
+    /// The name of its jobs if it was set at run time. Null if a worker declares it.
     pub job_name: Option<String>,
+    /// The queue of its jobs if it was set at run time. Null if a worker declares it.
     pub queue: Option<String>,
 }
 
@@ -234,18 +296,27 @@ impl ScheduleLine {
 
 #[derive(Debug, Serialize)]
 pub struct DeadLetters {
+    /// The queue, or `*` with `--all-queues`.
     pub queue: String,
+    /// The dead letters of each queue, the oldest job first.
     pub dead_letters: Vec<DeadLetter>,
+    /// The cursor for the next page.
     pub next: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
 pub struct DeadLetter {
+    /// The id of the job.
     pub id: String,
+    /// Its queue.
     pub queue: String,
+    /// `exhausted`, `permanent`, `worker_lost`, `unknown_job` or `undecodable`.
     pub reason: &'static str,
+    /// The last error.
     pub error: String,
+    /// The number of its deliveries.
     pub attempts: u32,
+    /// When it became a dead letter.
     pub died_at: u64,
     #[serde(flatten)]
     pub content: Content,
@@ -253,8 +324,11 @@ pub struct DeadLetter {
 
 #[derive(Debug, Serialize)]
 pub struct Enqueued {
+    /// The id of the stored job, or with `duplicate` that of the existing one.
     pub id: String,
+    /// The queue.
     pub queue: String,
+    /// Whether nothing was stored because the unique key is taken.
     pub duplicate: bool,
 }
 
@@ -270,21 +344,29 @@ pub struct Changed {
 
 #[derive(Debug, Serialize)]
 pub struct Purged {
+    /// The queue.
     pub queue: String,
+    /// The number of deleted jobs.
     pub done: u64,
 }
 
 #[derive(Debug, Serialize)]
 pub struct Doctor<'a> {
+    /// The URL of the backend, without credentials.
     pub driver: String,
+    /// The results of all checks.
     pub findings: Vec<FindingLine<'a>>,
 }
 
 #[derive(Debug, Serialize)]
 pub struct FindingLine<'a> {
+    /// The subject of the check.
     pub check: &'a str,
+    /// `good`, `unknown`, `warning` or `problem`.
     pub status: &'static str,
+    /// The result.
     pub found: &'a str,
+    /// How to fix it.
     pub fix: Option<&'a str>,
 }
 
@@ -301,13 +383,17 @@ impl<'a> FindingLine<'a> {
 
 #[derive(Debug, Serialize)]
 pub struct Settings {
+    /// Every setting that is in force.
     pub settings: Vec<SettingLine>,
 }
 
 #[derive(Debug, Serialize)]
 pub struct SettingLine {
+    /// The key, as in the file.
     pub key: String,
+    /// The value, or `***` for a secret.
     pub value: String,
+    /// The file, variable or argument that set it. Null for a default.
     pub source: Option<String>,
 }
 

@@ -10,22 +10,35 @@ use super::{human, json::millis};
 
 #[derive(Debug, Serialize)]
 pub struct Limits {
+    /// All limits, sorted by name.
     pub limits: Vec<LimitLine>,
 }
 
 #[derive(Debug, Clone, Serialize)]
 pub struct LimitLine {
+    /// The name of the limit.
     pub name: String,
+    /// The names of its queues.
     pub queues: Vec<String>,
+    /// How many jobs may run at once.
     pub concurrency: Option<u32>,
+    /// Its rate, such as `90/10s`.
     pub rate: Option<String>,
+    /// How many jobs may start in a window.
     pub rate_count: Option<u32>,
+    /// The length of that window.
     pub rate_window_ms: Option<u64>,
+    /// Whether it comes from `goqueue limit set`, and not from a configuration.
     pub set_at_run_time: bool,
+    /// The permits that workers hold, for jobs that run or are about to.
     pub permits: u32,
+    /// The starts that count towards the rate now, including those taken in advance.
     pub starts: u32,
+    /// When the rate allows the next start. Null if it does now.
     pub next_start_at: Option<u64>,
+    /// When its hold ends.
     pub held_until: Option<u64>,
+    /// The workers with permits.
     pub holders: Vec<LimitHolder>,
 }
 

@@ -12,25 +12,38 @@ use super::{human::time, json::millis};
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct Step {
+    /// The name of the step or wait.
     pub name: String,
+    /// `step`, `sleep`, `signal`, `message` or `call`.
     pub kind: &'static str,
+    /// `waiting`, `done`, `timed out` or `failed`.
     pub state: &'static str,
+    /// Its result.
     pub value: Option<Box<RawValue>>,
+    /// The error of a step or call.
     pub error: Option<String>,
+    /// The deadline of a wait.
     pub until: Option<u64>,
+    /// The key of the signal that it waits for.
     pub signal: Option<String>,
+    /// The job that it has called.
     pub child: Option<Child>,
     /// The key of the message that it waits for.
     pub message: Option<String>,
+    /// When it began.
     pub began_at: Option<u64>,
+    /// When it ended.
     pub ended_at: Option<u64>,
 }
 
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct Child {
+    /// The id of the child.
     pub id: String,
+    /// Its queue.
     pub queue: String,
+    /// The name of its type.
     pub name: String,
 }
 

@@ -22,7 +22,7 @@ const NAMED: usize = 5;
 #[derive(Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Why {
-    /// All of it in sentences, with secrets hidden. Empty if the job has succeeded.
+    /// Why the job is not done, in sentences and with secrets hidden. Empty if it has succeeded.
     pub why: String,
     /// Why it is not running, if it is in its queue.
     pub reasons: Vec<Reason>,
@@ -32,8 +32,11 @@ pub struct Why {
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct Undone {
+    /// The id of the job.
     pub id: JobId,
+    /// Its queue.
     pub queue: QueueName,
+    /// The name of its type.
     pub name: Option<String>,
     /// `waiting`, `running` or `dead`.
     pub state: &'static str,

@@ -28,20 +28,20 @@ pub struct WorkerInfo {
     pub concurrency: u64,
     /// The number of jobs that it was running.
     pub running: u64,
-    /// The share of time in which it was fully loaded: see [`WorkerStats::saturation`](crate::WorkerStats::saturation).
+    /// Its [`saturation`](crate::WorkerStats::saturation): the share of time in which it was fully loaded, from 0 to 1.
     pub saturation: f64,
     /// The number of runs since it started, successful or failed.
     pub finished: u64,
     /// How many of them failed.
     pub failed: u64,
-    /// When it started.
+    /// When it started, by the backend's clock.
     pub started_at: u64,
-    /// When it reported this.
+    /// When it reported this. Workers do so every 15 seconds.
     pub reported_at: u64,
     /// The endpoints to which it forwards jobs.
     #[serde(default)]
     pub endpoints: Vec<EndpointInfo>,
-    /// How much later its next report may come, if it is dormant.
+    /// How many milliseconds later its next report may come, if it is dormant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rests_for: Option<u64>,
 }
