@@ -20,6 +20,7 @@ use crate::failure::{Failure, Result};
   goqueue pause mail
   goqueue pause mail --for 1h --reason 'provider is down'")]
 pub(crate) struct Pause {
+    /// Name of the queue
     #[arg(value_parser = queue_name)]
     pub(crate) queue: QueueName,
     /// Resume automatically after this time, such as 30m or 2h
@@ -35,6 +36,7 @@ pub(crate) struct Pause {
 #[command(after_help = "Examples:
   goqueue resume mail")]
 pub(crate) struct Resume {
+    /// Name of the queue
     #[arg(value_parser = queue_name)]
     pub(crate) queue: QueueName,
 }
@@ -133,8 +135,10 @@ impl Cancel {
   goqueue show mail 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e
   goqueue show mail 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e --json | jq .status")]
 pub(crate) struct Show {
+    /// Name of the queue
     #[arg(value_parser = queue_name)]
     pub(crate) queue: QueueName,
+    /// ID of the job
     #[arg(value_parser = job_id)]
     pub(crate) id: JobId,
     #[command(flatten)]

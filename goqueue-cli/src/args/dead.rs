@@ -49,8 +49,10 @@ pub(crate) struct List {
   goqueue dead show mail 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e
   goqueue dead show mail 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e --json | jq .payload")]
 pub(crate) struct Show {
+    /// Name of the queue
     #[arg(value_parser = queue_name)]
     pub(crate) queue: QueueName,
+    /// ID of the job
     #[arg(value_parser = job_id)]
     pub(crate) id: JobId,
     #[command(flatten)]
@@ -105,6 +107,7 @@ pub(crate) struct Delete {
   goqueue dead purge mail
   goqueue dead purge mail --yes")]
 pub(crate) struct Purge {
+    /// Name of the queue
     #[arg(value_parser = queue_name)]
     pub(crate) queue: QueueName,
     #[command(flatten)]

@@ -30,12 +30,14 @@ pub(crate) enum Limit {
     #[command(after_help = "Examples:
   goqueue limit reset stripe")]
     Reset {
+        /// Name of the limit
         name: String,
     },
     /// Start no job under a limit for a while
     #[command(after_help = "Examples:
   goqueue limit hold stripe --for 10m")]
     Hold {
+        /// Name of the limit
         name: String,
         /// How long, such as 30s or 2h
         #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
@@ -45,6 +47,7 @@ pub(crate) enum Limit {
     #[command(after_help = "Examples:
   goqueue limit resume stripe")]
     Resume {
+        /// Name of the limit
         name: String,
     },
 }
@@ -58,6 +61,7 @@ pub(crate) enum Limit {
   goqueue limit set stripe --queues cards,refunds --concurrency 10 --rate 90/10s
   goqueue limit set stripe --no-rate")]
 pub(crate) struct Set {
+    /// Name of the limit
     pub(crate) name: String,
     /// Queues whose jobs are counted together, separated by commas
     #[arg(long, group = "change", value_delimiter = ',', value_parser = queue_name)]

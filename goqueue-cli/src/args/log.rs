@@ -72,6 +72,7 @@ pub(crate) enum Log {
   goqueue log stats orders
   goqueue log stats orders --json")]
 pub(crate) struct Stats {
+    /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
     #[command(flatten)]
@@ -87,6 +88,7 @@ pub(crate) struct Stats {
   goqueue log messages orders --partition customer-3 --limit 100
   goqueue log messages orders --json | jq '.messages[].payload'")]
 pub(crate) struct Messages {
+    /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
     /// Only messages of this partition
@@ -104,8 +106,10 @@ pub(crate) struct Messages {
   goqueue log show orders order-17/paid
   goqueue log show orders order-17/paid --json | jq '.messages[0].open'")]
 pub(crate) struct Show {
+    /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
+    /// ID of the message
     #[arg(value_parser = message_id)]
     pub(crate) id: MessageId,
     #[command(flatten)]
@@ -118,8 +122,10 @@ pub(crate) struct Show {
   goqueue log delete orders order-17/paid
   goqueue log delete orders order-17/paid --partition customer-3 --yes")]
 pub(crate) struct Delete {
+    /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
+    /// ID of the message
     #[arg(value_parser = message_id)]
     pub(crate) id: MessageId,
     /// The message's partition; needed if several partitions have a message with this ID
@@ -137,6 +143,7 @@ pub(crate) struct Delete {
   goqueue log purge orders
   goqueue log purge orders --yes")]
 pub(crate) struct Purge {
+    /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
     #[command(flatten)]
@@ -154,6 +161,7 @@ pub(crate) struct Purge {
   goqueue log keep orders 7d
   goqueue log keep orders 0s --yes")]
 pub(crate) struct Keep {
+    /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
     /// The new time; a shorter one has to be confirmed
@@ -177,6 +185,7 @@ pub(crate) enum Groups {
   goqueue log groups list orders
   goqueue log groups list orders --json")]
 pub(crate) struct GroupList {
+    /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
     #[command(flatten)]
@@ -189,8 +198,10 @@ pub(crate) struct GroupList {
   goqueue log groups delete orders --group billing
   goqueue log groups delete orders --group billing --yes")]
 pub(crate) struct GroupDelete {
+    /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
+    /// Name of the group
     #[arg(long, value_parser = group)]
     pub(crate) group: GroupName,
     #[command(flatten)]
@@ -205,6 +216,7 @@ pub(crate) struct GroupDelete {
   goqueue log lag orders
   goqueue log lag orders --group billing --json")]
 pub(crate) struct OfGroup {
+    /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
     /// Only this group
@@ -234,6 +246,7 @@ pub(crate) enum Dead {
   goqueue log dead list orders
   goqueue log dead list orders --suffix .failed --json")]
 pub(crate) struct DeadList {
+    /// Topic that the dead letters come from
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
     #[command(flatten)]
@@ -252,6 +265,7 @@ pub(crate) struct DeadList {
   goqueue log dead requeue orders 'order-17/paid@billing:1'
   goqueue log dead requeue orders --all")]
 pub(crate) struct Requeue {
+    /// Topic that the dead letters come from
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
     /// IDs of the dead letters, as shown by `dead list`
@@ -272,6 +286,7 @@ pub(crate) struct Requeue {
   goqueue log dead purge orders
   goqueue log dead purge orders --suffix .failed --yes")]
 pub(crate) struct DeadPurge {
+    /// Topic that the dead letters come from
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
     #[command(flatten)]
@@ -301,8 +316,10 @@ pub(crate) enum Offsets {
   goqueue log offsets reset orders --group billing --partition customer-3 --to 0
   goqueue log offsets reset orders --group billing --all-partitions --to 0 --yes")]
 pub(crate) struct Reset {
+    /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
+    /// Name of the group
     #[arg(long, value_parser = group)]
     pub(crate) group: GroupName,
     /// Only this partition
@@ -363,10 +380,13 @@ pub(crate) struct Stale {
   goqueue log leases release orders --group billing --partition customer-3
   goqueue log leases release orders --group billing --partition customer-3 --yes")]
 pub(crate) struct Release {
+    /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
+    /// Name of the group
     #[arg(long, value_parser = group)]
     pub(crate) group: GroupName,
+    /// Key of the partition
     #[arg(long, value_name = "KEY", value_parser = partition)]
     pub(crate) partition: PartitionKey,
     #[command(flatten)]

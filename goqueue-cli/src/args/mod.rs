@@ -166,6 +166,7 @@ pub(crate) enum Command {
   goqueue completions zsh > ~/.zfunc/_goqueue
   goqueue completions fish > ~/.config/fish/completions/goqueue.fish")]
     Completions {
+        /// Shell that runs the script
         shell: Shell,
     },
 }
@@ -322,6 +323,7 @@ pub(crate) struct Enqueue {
   goqueue purge mail
   goqueue purge mail --yes")]
 pub(crate) struct Purge {
+    /// Name of the queue
     #[arg(value_parser = queue_name)]
     pub(crate) queue: QueueName,
     #[command(flatten)]

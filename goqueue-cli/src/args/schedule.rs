@@ -35,6 +35,7 @@ pub(crate) enum Schedule {
     #[command(after_help = "Examples:
   goqueue schedule next report.nightly --count 10")]
     Next {
+        /// Name of the schedule
         name: String,
         /// Number of times
         #[arg(long, default_value_t = 5, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -43,21 +44,33 @@ pub(crate) enum Schedule {
     /// Run the job of a schedule now, in addition to its times
     #[command(after_help = "Examples:
   goqueue schedule run report.nightly")]
-    Run { name: String },
+    Run {
+        /// Name of the schedule
+        name: String,
+    },
     /// Pause a schedule; times that pass until it is resumed are skipped
     #[command(after_help = "Examples:
   goqueue schedule pause report.nightly")]
-    Pause { name: String },
+    Pause {
+        /// Name of the schedule
+        name: String,
+    },
     /// Resume a paused schedule
     #[command(after_help = "Examples:
   goqueue schedule resume report.nightly")]
-    Resume { name: String },
+    Resume {
+        /// Name of the schedule
+        name: String,
+    },
     /// Delete a schedule; its jobs stay
     ///
     /// Workers that declare it store it again within a minute.
     #[command(after_help = "Examples:
   goqueue schedule delete report.nightly")]
-    Delete { name: String },
+    Delete {
+        /// Name of the schedule
+        name: String,
+    },
 }
 
 #[derive(Debug, Args)]

@@ -25,6 +25,7 @@ pub(super) const CONDITIONS: [&str; 8] = [
 /// One queue, or all. That takes a flag, so that an unset variable in a script does not mean all.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Queues {
+    /// Name of the queue
     #[arg(value_parser = queue_name, required_unless_present = "all_queues")]
     pub(crate) queue: Option<QueueName>,
     /// All queues instead of one
