@@ -98,5 +98,11 @@ fn parameter(name: &str) -> Value {
         "name" => json!({ "type": "string", "pattern": "^[A-Za-z0-9_.:/-]{1,128}$" }),
         _ => json!({ "type": "string", "minLength": 1, "maxLength": 128 }),
     };
-    json!({ "name": name, "in": "path", "required": true, "schema": schema })
+    let description = match name {
+        "id" => "The id of the job, batch or workflow.",
+        "queue" => "The name of the queue.",
+        "name" => "The name of the schedule.",
+        _ => "The key of the signal or message.",
+    };
+    json!({ "name": name, "in": "path", "required": true, "description": description, "schema": schema })
 }

@@ -31,8 +31,10 @@ pub(super) struct JobEvent {
     status: String,
     /// Whether this is the last event.
     ended: bool,
+    /// What a running tracked job has last reported.
     #[schema(value_type = Option<replies::Progress>, required)]
     progress: Option<Progress>,
+    /// The output of a tracked job that has succeeded.
     #[schema(value_type = Value)]
     output: Option<Box<RawValue>>,
 }

@@ -26,7 +26,7 @@ pub(super) struct NewJob {
     /// The name by which workers find its handler.
     #[schema(pattern = "^[A-Za-z0-9_.:/-]{1,128}$")]
     name: String,
-    /// Any JSON. Its bytes reach the handler unchanged. The default is null.
+    /// Any JSON. Its bytes reach the handler unchanged, so large integers stay exact. The default is null.
     #[schema(value_type = Value, required = false)]
     payload: Option<Box<RawValue>>,
     /// The queue, for jobs of batches, workflows and schedules. The default is `default`.
@@ -34,7 +34,7 @@ pub(super) struct NewJob {
     pub(super) queue: Option<String>,
     /// Delays the job by this long.
     delay_ms: Option<Millis>,
-    /// Delays the job until this time, in milliseconds since the Unix epoch.
+    /// Delays the job until this time, instead of `delay_ms`. A time that looks like seconds is refused.
     #[schema(value_type = Option<Millis>)]
     at: Option<Time>,
     /// Keeps its progress, and its outcome and output for this long after its end.
@@ -49,13 +49,14 @@ pub(super) struct NewJob {
     /// `high`, `normal` or `low`.
     #[schema(value_type = Option<String>, pattern = "^(high|normal|low)$")]
     priority: Option<Priority>,
-    /// The job is not stored while another one of the queue with this key is waiting or running.
+    /// The job is not stored while another one of the queue with this key is waiting or running. The reply then has
+    /// `"duplicate": true` and the id of that job.
     unique_key: Option<String>,
     /// The same as the `unique_key` `NAME#VALUE`.
     unique_by: Option<String>,
     /// Keeps the unique key taken for at least this long.
     unique_for_ms: Option<Millis>,
-    /// Replaces the waiting job that has the unique key.
+    /// Replaces the waiting job that has the unique key. A job in a list cannot have it.
     replace: Option<bool>,
     /// Jobs of a queue with the same key run one at a time, in order.
     ordering_key: Option<String>,
@@ -69,7 +70,7 @@ pub(super) struct NewJob {
     /// Up to 8 texts, such as `order:4711`, by which the job is found and erased.
     #[schema(value_type = Option<Vec<String>>, required = false)]
     tags: Tags,
-    /// Texts that are stored beside the payload.
+    /// Texts that are stored beside the payload. The headers `traceparent` and `tracestate` of the request are added.
     headers: Option<BTreeMap<String, String>>,
 }
 

@@ -34,6 +34,8 @@ pub(super) async fn get_queue(call: Call) -> Reply {
 }
 
 /// Get the numbers to scale workers on
+///
+/// It is meant for an autoscaler.
 #[utoipa::path(get, path = "/v1/queues/{queue}/scale",
     responses((status = 200, description = "The counts; those of a large backlog are estimates", body = replies::Scale)))]
 pub(super) async fn get_scale(call: Call) -> Reply {

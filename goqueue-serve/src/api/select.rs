@@ -77,6 +77,7 @@ with_conditions! {
 
 with_conditions! {
     /// The jobs to change. A job has to meet every condition that is given, and there has to be one besides `queue`.
+    /// A request searches for up to 15 seconds.
     #[derive(Deserialize, ToSchema)]
     #[serde(deny_unknown_fields)]
     Selection {

@@ -76,7 +76,7 @@ pub(super) async fn delete_signal(call: Call) -> Reply {
 /// The body is the value: any JSON of up to 48 KiB, or nothing for null. A key has at most 1,000 unread messages.
 #[utoipa::path(post, path = "/v1/messages/{key}", request_body = Option<Value>,
     params(("Idempotency-Key" = Option<String>, Header, nullable = false,
-        description = "A further message to this key with the same value here is dropped, until 30 days after the first was received.")),
+        description = "The id of the message. A further one to this key with the same id is dropped, until 30 days after the first was received.")),
     responses((status = 200, description = "Stored, or a duplicate", body = replies::Message)))]
 pub(super) async fn send_message(call: Call) -> Reply {
     let (key, id) = (call.param("key"), call.idempotency_key()?);

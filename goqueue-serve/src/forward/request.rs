@@ -36,23 +36,28 @@ const CROSSED: Duration = Duration::from_secs(1);
 #[derive(Serialize, ToSchema)]
 #[schema(as = ForwardedJob)]
 pub(crate) struct Forwarded<'a> {
-    /// The same in every attempt.
+    /// The id of the job, which is the same in every attempt.
     id: &'a str,
+    /// The name of the job.
     name: &'a str,
+    /// Its queue.
     queue: &'a str,
     /// The number of this delivery, from 1.
     attempt: u32,
     /// The bytes that were enqueued.
     #[schema(value_type = Value)]
     payload: &'a RawValue,
+    /// Its headers.
     #[schema(value_type = BTreeMap<String, String>)]
     headers: &'a Headers,
     /// Where to post progress and the result after a 202. Null if the job cannot wait for that.
     #[schema(required)]
     callback: Option<&'a str>,
+    /// The most attempts that it may have.
     max_attempts: u32,
     /// Whether a failure makes the job a dead letter.
     last_attempt: bool,
+    /// When it was enqueued.
     enqueued_at: u64,
     /// The time for the reply.
     #[schema(required)]
@@ -60,10 +65,13 @@ pub(crate) struct Forwarded<'a> {
     /// After a 202, the time for each next callback.
     #[schema(required)]
     callback_timeout_ms: Option<u64>,
+    /// Its tags.
     #[schema(value_type = Vec<String>)]
     tags: &'a [String],
+    /// Its batch, if it is a job or a callback of one.
     #[schema(required)]
     batch: Option<OfBatch>,
+    /// Its workflow, if it is a job or a callback of one.
     #[schema(required)]
     workflow: Option<OfWorkflow>,
 }
@@ -72,7 +80,9 @@ pub(crate) struct Forwarded<'a> {
 #[derive(Serialize, ToSchema)]
 #[schema(as = ForwardedBatch)]
 struct OfBatch {
+    /// The id of the batch.
     id: String,
+    /// Its name.
     name: String,
     /// For `on_success`, `on_end` and `on_first_failure`, the state and the counts, as `GET /v1/batches/{id}` has them.
     #[schema(value_type = Value)]
@@ -83,7 +93,9 @@ struct OfBatch {
 #[derive(Serialize, ToSchema)]
 #[schema(as = ForwardedWorkflow)]
 struct OfWorkflow {
+    /// The id of the workflow.
     id: String,
+    /// Its name.
     name: String,
     /// As for a batch.
     #[schema(value_type = Value)]

@@ -1,0 +1,257 @@
+//! Describes the replies about live jobs, dead letters and changes of them.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use utoipa::ToSchema;
+
+#[derive(ToSchema)]
+pub(crate) struct Enqueued {
+    /// The stored job, or with `duplicate` the existing one.
+    id: String,
+    /// The queue.
+    queue: String,
+    /// Whether nothing was stored, because the unique key or the `Idempotency-Key` is taken.
+    duplicate: bool,
+}
+
+/// An object for one job, and for a list of jobs a list in the same order.
+#[derive(ToSchema)]
+#[serde(untagged)]
+pub(crate) enum EnqueuedJobs {
+    One(Enqueued),
+    Many(Vec<Enqueued>),
+}
+
+/// The content of a stored job.
+#[derive(ToSchema)]
+pub(crate) struct Content {
+    /// The name of the job's type.
+    name: Option<String>,
+    /// When it was enqueued, by the producer's clock.
+    enqueued_at: Option<u64>,
+    /// Its own limit of attempts, if it has one.
+    max_attempts: Option<u32>,
+    /// Its own timeout, if it has one.
+    timeout_ms: Option<u64>,
+    /// Its ordering key.
+    ordering_key: Option<String>,
+    /// Its unique key.
+    unique_key: Option<String>,
+    /// Its tags.
+    tags: Vec<String>,
+    /// Its headers, by name.
+    headers: BTreeMap<String, String>,
+    /// Its payload.
+    payload: Value,
+    /// Why the job or its payload cannot be decoded.
+    unreadable: Option<String>,
+    /// The stored bytes as text, if they are not a job.
+    body: Option<String>,
+}
+
+/// A job that is waiting or running.
+#[derive(ToSchema)]
+pub(crate) struct LiveJob {
+    /// The id of the job.
+    id: String,
+    /// The deliveries so far.
+    attempts: u32,
+    /// The time until it is due, or for a running job until its lease expires.
+    due_in_ms: u64,
+    /// The error of its last run.
+    last_error: Option<String>,
+    /// Only in a list: its queue.
+    #[schema(required = false)]
+    queue: String,
+    /// Only in a list: `ready`, `scheduled`, `retrying` or `running`.
+    #[schema(required = false)]
+    state: String,
+    #[serde(flatten)]
+    content: Content,
+}
+
+#[derive(ToSchema)]
+pub(crate) struct Jobs {
+    /// The queue.
+    queue: String,
+    /// The value of the parameter `state`.
+    state: String,
+    /// The jobs.
+    jobs: Vec<LiveJob>,
+    /// The value for `after` that returns the next page. Null on the last page.
+    next: Option<String>,
+}
+
+/// What one request has selected and changed.
+#[derive(ToSchema)]
+pub(crate) struct Selected {
+    /// The queue, or `*` for all queues.
+    queue: String,
+    /// The number of jobs that were selected.
+    matched: u64,
+    /// How many of the selected jobs were changed.
+    done: u64,
+    /// Running jobs that were told to stop.
+    stopping: u64,
+    /// The batches and workflows that were cancelled as a whole, or would be, because `tag` is the only condition.
+    workflows: u64,
+    /// Whether this was a dry run.
+    dry_run: bool,
+    /// Whether the time was over before all that matched were changed.
+    interrupted: bool,
+    /// The number of matches in each of the 100 most frequent queues.
+    queues: BTreeMap<String, u64>,
+    /// The number of matches for each of the 100 most frequent names.
+    names: BTreeMap<String, u64>,
+    /// The number of matches for each of the 100 most frequent tags.
+    tags: BTreeMap<String, u64>,
+    /// Jobs that were left out because their payload cannot be decoded.
+    unreadable: u64,
+    /// The value for `after` that continues the change. Null if all jobs were searched.
+    next: Option<String>,
+}
+
+#[derive(ToSchema)]
+pub(crate) struct Job {
+    /// The id of the job.
+    id: String,
+    /// Its queue.
+    queue: String,
+    /// `waiting`, `running`, `done`, `cancelled`, `discarded: ` and the reason, or `dead: ` and the error. On SQS `not finished`
+    /// until there is an outcome.
+    status: String,
+    /// The stored job. Null if it has ended, and on SQS.
+    job: Option<LiveJob>,
+    /// The name of the job's type. A tracked job has it also after its end.
+    name: Option<String>,
+    /// What a running tracked job last reported.
+    progress: Option<Progress>,
+    /// The output of a tracked job that has succeeded.
+    output: Value,
+    /// Why there is no `output`, although the job has one: its key is missing, or it is damaged.
+    unreadable_output: Option<String>,
+    /// Up to ten earlier attempts, the oldest first.
+    errors: Vec<FailedAttempt>,
+    /// The steps and waits of a job that is live or dead.
+    steps: Vec<Step>,
+    /// The key of a live job's group.
+    group: Option<String>,
+    /// Why a waiting job is not running. Each has a `reason`, such as `paused`, and the fields of that reason.
+    #[schema(required = false)]
+    reasons: Vec<Value>,
+}
+
+#[derive(ToSchema)]
+pub(crate) struct Progress {
+    /// The completed steps.
+    done: u64,
+    /// The total number of steps.
+    total: u64,
+    /// What the job is doing.
+    text: String,
+}
+
+#[derive(ToSchema)]
+pub(crate) struct FailedAttempt {
+    /// The number of the attempt.
+    attempt: u32,
+    /// When it failed.
+    at: u64,
+    /// The error, cut after 1 KiB.
+    error: String,
+}
+
+#[derive(ToSchema)]
+pub(crate) struct Step {
+    /// The name of the step or wait.
+    name: String,
+    /// `step`, `sleep`, `signal`, `message` or `call`.
+    kind: String,
+    /// `waiting`, `done`, `timed out` or `failed`.
+    state: String,
+    /// Its result.
+    value: Value,
+    /// The error of a step or call.
+    error: Option<String>,
+    /// The deadline of a wait.
+    until: Option<u64>,
+    /// The key of the signal that it waits for.
+    signal: Option<String>,
+    /// The job that it has called.
+    child: Option<Child>,
+    /// The key of the message that it waits for.
+    message: Option<String>,
+    /// When it began.
+    began_at: Option<u64>,
+    /// When it ended.
+    ended_at: Option<u64>,
+}
+
+#[derive(ToSchema)]
+pub(crate) struct Child {
+    /// The id of the child.
+    id: String,
+    /// Its queue.
+    queue: String,
+    /// The name of its type.
+    name: String,
+}
+
+#[derive(ToSchema)]
+pub(crate) struct CancelledJob {
+    /// The id of the job.
+    id: String,
+    /// False if the job had ended before.
+    cancelled: bool,
+    /// `cancelled`, `stopping` if it is running, or how it had ended.
+    status: String,
+}
+
+#[derive(ToSchema)]
+pub(crate) struct Done {
+    /// The queue.
+    queue: String,
+    /// The number of jobs that were selected.
+    matched: u64,
+    /// How many of the selected jobs were changed.
+    done: u64,
+}
+
+#[derive(ToSchema)]
+pub(crate) struct Changed {
+    #[serde(flatten)]
+    counts: Done,
+    /// Always false.
+    dry_run: bool,
+    /// Always false.
+    interrupted: bool,
+}
+
+#[derive(ToSchema)]
+pub(crate) struct DeadLetters {
+    /// The queue.
+    queue: String,
+    /// The dead letters.
+    dead_letters: Vec<DeadLetter>,
+    /// The value for `after` that returns the next page. Null on the last page.
+    next: Option<String>,
+}
+
+#[derive(ToSchema)]
+pub(crate) struct DeadLetter {
+    /// The id of the job.
+    id: String,
+    /// Its queue.
+    queue: String,
+    /// `exhausted`, `permanent`, `worker_lost`, `unknown_job` or `undecodable`.
+    reason: String,
+    /// The last error.
+    error: String,
+    /// The number of its deliveries.
+    attempts: u32,
+    /// When it became a dead letter.
+    died_at: u64,
+    #[serde(flatten)]
+    content: Content,
+}
