@@ -113,6 +113,12 @@ mod guides {
     #[doc = include_str!("src/json-output.md")]
     mod json_output {}
 
+    #[doc = include_str!("src/commands.md")]
+    mod commands {}
+
+    #[doc = include_str!("src/routes.md")]
+    mod routes {}
+
     #[doc = include_str!("src/testing-your-jobs.md")]
     mod testing_your_jobs {}
 

@@ -19,6 +19,13 @@ async fn batches_and_workflows_are_listed_shown_and_cancelled(kind: Kind) {
     let first = flow.add("charge", receipt("")).id();
     flow.add("ship", receipt("7")).after(first);
     let flow = flow.enqueue().await.unwrap().id().to_string();
+    let run = |args: &[&str]| {
+        let answer = place.run(&[args, &["--json"]].concat()).json();
+        compare_fields(&format!("goqueue {} {} --json", args[0], args[1]), &answer);
+        answer
+    };
+    let shown = run(&["workflow", "show", &flow]);
+    assert_eq!(shown["jobs"][0]["reasons"][0]["reason"], "no_worker");
     queue
         .batch("older")
         .enqueue_all([receipt("1")])
@@ -33,11 +40,6 @@ async fn batches_and_workflows_are_listed_shown_and_cancelled(kind: Kind) {
         .id()
         .to_string();
 
-    let run = |args: &[&str]| {
-        let answer = place.run(&[args, &["--json"]].concat()).json();
-        compare_fields(&format!("goqueue {} {} --json", args[0], args[1]), &answer);
-        answer
-    };
     let listed = run(&["batch", "list", "--limit", "1"]);
     let mut shown = run(&["batch", "show", &batch]);
     let undone = shown.as_object_mut().unwrap().remove("undone").unwrap();
@@ -47,10 +49,8 @@ async fn batches_and_workflows_are_listed_shown_and_cancelled(kind: Kind) {
         run(&["workflow", "list"])["workflows"][0]["state"],
         "failed"
     );
-    assert_eq!(
-        run(&["workflow", "show", &flow])["jobs"][1]["state"],
-        "skipped"
-    );
+    let shown = place.run(&["workflow", "show", &flow, "--json"]).json();
+    assert_eq!(shown["jobs"][1]["state"], "skipped");
     assert_eq!(run(&["workflow", "cancel", &flow])["cancelled"], false);
     assert_eq!(run(&["batch", "cancel", &batch])["cancelled"], true);
     work(&queue, true).await;

@@ -34,6 +34,7 @@ mod no_database;
 mod places;
 mod program;
 mod queues;
+mod references;
 mod released;
 mod reserved;
 mod run_now;

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, fs};
 
-use crate::program::{goqueue, run};
+use crate::{
+    program::{goqueue, run},
+    references::page,
+};
 
 /// Returns the lines of a fixture of all releases.
 fn released(file: &str) -> BTreeSet<String> {
@@ -48,7 +51,7 @@ fn every_released_flag_is_accepted() {
 /// The tests in `schema` compare the page with the output of the command.
 #[test]
 fn every_released_json_field_keeps_its_name_and_type() {
-    let page = include_str!("../../../docs/src/json-output.md");
+    let page = page("json-output.md");
     for line in released("json.txt") {
         let (command, field) = line.split_once(": ").unwrap();
         let section = page

@@ -12,13 +12,14 @@ use super::{
     jobs::{Receipt, Welcome, fail_once, three_die},
     places::{Kind, Place, on_backends},
     program::{closed, goqueue, run},
+    references::page,
 };
 
 /// Fields, each with the kinds of its values.
 type Fields = BTreeMap<String, BTreeSet<String>>;
 
 fn documented(command: &str) -> Fields {
-    let page = include_str!("../../../docs/src/json-output.md");
+    let page = page("json-output.md");
     let heading = format!("\n## `{command}`\n");
     let section = page
         .split_once(&heading)
@@ -78,13 +79,19 @@ fn seen(value: &Value, path: &str, known: &Fields, into: &mut Fields) {
     }
 }
 
-#[track_caller]
-pub(super) fn compare(command: &str, answers: &[Value]) {
-    let known = documented(command);
-    let mut found = Fields::new();
+/// Returns the fields of the output, and the documented ones without those that may be absent and are.
+fn found_and_known(command: &str, answers: &[Value]) -> (Fields, Fields) {
+    let (mut found, mut known) = (Fields::new(), documented(command));
     for answer in answers {
         seen(answer, "", &known, &mut found);
     }
+    known.retain(|field, kinds| !kinds.remove("absent") || found.contains_key(field));
+    (found, known)
+}
+
+#[track_caller]
+pub(super) fn compare(command: &str, answers: &[Value]) {
+    let (found, known) = found_and_known(command, answers);
     assert_eq!(
         found, known,
         "`{command}`: the output (left) and the documentation (right)"
@@ -94,9 +101,7 @@ pub(super) fn compare(command: &str, answers: &[Value]) {
 /// Like `compare`, but the output need not have every documented kind of value.
 #[track_caller]
 pub(super) fn compare_fields(command: &str, answer: &Value) {
-    let known = documented(command);
-    let mut found = Fields::new();
-    seen(answer, "", &known, &mut found);
+    let (found, known) = found_and_known(command, std::slice::from_ref(answer));
     let names = |fields: &Fields| fields.keys().cloned().collect::<Vec<_>>();
     assert_eq!(names(&found), names(&known), "`{command}`: {answer:#}");
     for (field, kinds) in &found {

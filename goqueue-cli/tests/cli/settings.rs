@@ -1,6 +1,9 @@
 //! Compares the table of all settings with what the runtime and the drivers accept. This crate has all drivers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+};
 
 use goqueue::{
     Config, Queue,
@@ -13,7 +16,9 @@ use goqueue::{
     sqs::SqsConfig,
 };
 
-const PAGE: &str = include_str!("../../../docs/src/settings.md");
+use crate::references::page;
+
+static PAGE: LazyLock<String> = LazyLock::new(|| page("settings.md"));
 const UNKNOWN: &str = "unknown field `unknown`";
 
 /// Returns the default of each key on the page. It is in backticks if it is a value.
@@ -92,7 +97,7 @@ fn the_table_has_exactly_the_keys_that_are_accepted() {
     let unknown: Vec<_> = documented.difference(&accepted).collect();
     assert!(
         missing.is_empty() && unknown.is_empty(),
-        "docs/src/settings.md lacks {missing:?}, and has the unknown keys {unknown:?}"
+        "docs/src/settings.md lacks {missing:?}, and has the unknown keys {unknown:?}; references/settings.rs lists its tables"
     );
 }
 

@@ -1,0 +1,129 @@
+//! `commands.md`, from the output of `--help`.
+
+use super::{check, link, one_line, sentence, table};
+use crate::program::{goqueue, run};
+
+/// A name, such as `--limit <N>`, and its description.
+type Entry = (String, String);
+
+struct Help {
+    about: String,
+    usage: String,
+    /// `Commands`, `Arguments` and `Options`, with their entries.
+    lists: Vec<(String, Vec<Entry>)>,
+    /// The examples, which are indented, and the text around them.
+    rest: String,
+}
+
+impl Help {
+    fn of(command: &str) -> Self {
+        let mut program = goqueue();
+        program.args(command.split(' ').skip(1)).arg("--help");
+        let help = run(program.env("COLUMNS", "100").env("NO_COLOR", "1")).out();
+        let (about, help) = help.split_once("\nUsage: ").unwrap();
+        let (usage, help) = help.split_once("\n\n").unwrap();
+        let (listed, rest) = help.split_once("\nExamples:\n").unwrap();
+        let mut lists: Vec<(String, Vec<Entry>)> = Vec::new();
+        let mut is_new_paragraph = false;
+        for line in listed.lines() {
+            let (text, indent) = (line.trim(), line.len() - line.trim_start().len());
+            match (indent, lists.last_mut()) {
+                _ if text.is_empty() => {}
+                (0, _) | (_, None) => {
+                    let heading = text.strip_suffix(':');
+                    let heading = heading
+                        .unwrap_or_else(|| panic!("`{command}`: expected a heading, got {text}"));
+                    lists.push((heading.into(), Vec::new()));
+                }
+                (1..=6, Some((_, entries))) => {
+                    let (name, text) = text.split_once("  ").unwrap_or((text, ""));
+                    entries.push((name.into(), text.into()));
+                }
+                (_, Some((_, entries))) => {
+                    let (_, before) = entries.last_mut().unwrap();
+                    if is_new_paragraph && !before.is_empty() && !text.starts_with('[') {
+                        *before = sentence(before);
+                    }
+                    *before += &format!(" {text}");
+                }
+            }
+            is_new_paragraph = text.is_empty();
+        }
+        Self {
+            about: about.into(),
+            usage: usage
+                .replace("goqueue.exe", "goqueue")
+                .replace("\n       ", "\n"),
+            lists,
+            rest: rest.into(),
+        }
+    }
+}
+
+/// Escapes what Markdown would interpret outside of backticks, and marks options as code, since mdBook makes a dash of `--`.
+fn prose(text: &str) -> String {
+    let (text, mut is_code) = (one_line(text), false);
+    let words = text.split(' ').map(|word| {
+        let is_plain = !is_code && !word.contains('`');
+        is_code ^= word.matches('`').count() % 2 == 1;
+        let bare = word.trim_matches(['(', ')', ',', '.', ';', ':']);
+        match is_plain {
+            true if bare.starts_with("--") => word.replacen(bare, &format!("`{bare}`"), 1),
+            true => word.replace('*', "\\*").replace('<', "\\<"),
+            false => word.into(),
+        }
+    });
+    Vec::from_iter(words).join(" ")
+}
+
+/// Returns the sections of a command and of its subcommands, without the `global` options.
+fn sections(command: &str, global: &[String]) -> String {
+    let (help, mut subcommands) = (Help::of(command), Vec::new());
+    let level = if command.matches(' ').count() < 2 {
+        "##"
+    } else {
+        "###"
+    };
+    let mut text = format!("\n{level} `{command}`\n");
+    for paragraph in help.about.split("\n\n") {
+        text += &format!("\n{}\n", sentence(&prose(paragraph)));
+    }
+    text += &format!("\n```text\n{}\n```\n", help.usage);
+    let mut inherited = global.to_vec();
+    for (heading, entries) in &help.lists {
+        let mut rows = Vec::new();
+        for (name, description) in entries {
+            let mut cell = format!("`{name}`");
+            if name == "help" || global.contains(name) {
+                continue;
+            } else if heading == "Commands" {
+                let subcommand = format!("{command} {name}");
+                cell = link(&cell, &subcommand);
+                subcommands.push(subcommand);
+            } else if command == "goqueue" {
+                inherited.push(name.clone());
+            }
+            assert!(
+                !description.is_empty(),
+                "`{command}`: `{name}` needs a doc comment, which becomes its help"
+            );
+            rows.push([cell, prose(description)]);
+        }
+        let kind = heading.trim_end_matches('s').to_lowercase();
+        text += &table([&kind, "description"], rows);
+    }
+    text += "\nExamples:\n";
+    for paragraph in help.rest.trim_end().split("\n\n") {
+        text += &match paragraph.strip_prefix("  ") {
+            Some(lines) => format!("\n```text\n{}\n```\n", lines.replace("\n  ", "\n")),
+            None => format!("\n{}\n", prose(paragraph)),
+        };
+    }
+    text.extend(subcommands.iter().map(|one| sections(one, &inherited)));
+    text
+}
+
+#[test]
+fn the_page_is_current() {
+    check("commands.md", &sections("goqueue", &[]));
+}
