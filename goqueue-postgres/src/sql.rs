@@ -78,25 +78,48 @@ const HAS_GROUP: &str =
     r#"substring(body FOR 10) = '{"route":"' AND substring(body FROM 12 FOR 1) <> '"'"#;
 
 /// Writes `text` to `out`, as far as it fits, with each slot replaced by its value. Returns the whole length.
+///
+/// The compiler interprets this, and calls are slow there. So most bytes are copied without one.
 const fn fill(text: &str, slots: &[(&str, &str)], out: &mut [u8]) -> usize {
-    let (mut text, mut length) = (text.as_bytes(), 0);
-    while !text.is_empty() {
-        let (mut part, mut rest) = text.split_at(1);
-        let mut others = slots;
-        while let [(slot, value), tail @ ..] = others {
-            if let Some(after) = strip_prefix(text, slot.as_bytes()) {
-                (part, rest) = (value.as_bytes(), after);
-            }
-            others = tail;
-        }
-        if let Some((_, free)) = out.split_at_mut_checked(length)
-            && let Some((place, _)) = free.split_at_mut_checked(part.len())
+    let (mut text, mut value): (&[u8], &[u8]) = (text.as_bytes(), &[]);
+    let (room, mut length) = (out.len(), 0);
+    loop {
+        if let ([], [b'{', ..]) = (value, text)
+            && let Some(found) = slot_at(text, slots)
         {
-            place.copy_from_slice(part);
+            (value, text) = found;
+            continue;
         }
-        (text, length) = (rest, length + part.len());
+        let byte = match (value, text) {
+            ([byte, rest @ ..], _) => {
+                value = rest;
+                *byte
+            }
+            (_, [byte, rest @ ..]) => {
+                text = rest;
+                *byte
+            }
+            ([], []) => return length,
+        };
+        if length < room {
+            out[length] = byte;
+        }
+        length += 1;
     }
-    length
+}
+
+/// Returns the value of the slot at the start of `text`, and the text after that slot.
+const fn slot_at<'a>(
+    text: &'a [u8],
+    mut slots: &[(&str, &'a str)],
+) -> Option<(&'a [u8], &'a [u8])> {
+    while let [(slot, value), others @ ..] = slots {
+        if let Some(after) = strip_prefix(text, slot.as_bytes()) {
+            return Some((value.as_bytes(), after));
+        }
+        slots = others;
+    }
+    None
 }
 
 /// That of the standard library is not `const`.

@@ -20,7 +20,7 @@ use deadpool::{
     Runtime,
     managed::{self, Metrics, Object, PoolError, QueueMode, RecycleError, RecycleResult, Timeouts},
 };
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use parking_lot::Mutex;
 use tokio::{
     runtime::{self, Handle},
@@ -167,8 +167,9 @@ impl<C: Connector> managed::Manager for Manager<C> {
 
     async fn create(&self) -> Result<Entry<C>, C::Error> {
         let discarded = self.discarded.lock().clone();
-        // Boxed: connecting needs a large future, which would otherwise be part of every call.
-        let connection = Box::pin(self.connector.connect()).await?;
+        // Boxed: connecting needs a large future, which would otherwise be part of every call. Hiding its type also
+        // saves the compiler from proving for each caller that it is `Send`.
+        let connection = self.connector.connect().boxed().await?;
         let now = Instant::now();
         Ok(Entry {
             connection,
