@@ -62,6 +62,10 @@ async fn a_server_that_is_well_has_nothing_to_mend_and_is_left_as_it_was() {
         "jobs are reserved in the order of the index `ready`"
     );
     assert_eq!(of(&findings, "state table").status, FindingStatus::Good);
+    let default = &of(&findings, "isolation level").found;
+    assert!(default.contains("default: REPEATABLE-READ"), "{default}");
+    let zone = &of(&findings, "time zone").found;
+    assert!(zone.starts_with("SYSTEM ("), "{zone}");
     let unused = "not used: no topics or subscribers";
     assert_eq!(of(&findings, "log").found, unused);
     database.is_empty().await;
