@@ -45,7 +45,6 @@ pub(crate) const ALL: &[Service] = &[
             "goqueue-chaos",
             "goqueue-cli",
             "goqueue-compat",
-            "goqueue-middleware",
             "goqueue-redis",
         ],
         install: REDIS,
@@ -144,8 +143,8 @@ pub(crate) const ALL: &[Service] = &[
             "goqueue-chaos",
             "goqueue-cli",
             "goqueue-compat",
+            "goqueue-http-tests",
             "goqueue-postgres",
-            "goqueue-web",
         ],
         install: &[
             "debian",
@@ -220,7 +219,7 @@ pub(crate) const ALL: &[Service] = &[
     },
     Service {
         name: "schemathesis",
-        crates: &["goqueue-serve"],
+        crates: &["goqueue-http-tests"],
         install: &["python", "schemathesis", "schemathesis==4.32.5"],
         ready: NO_SERVER,
         variables: &[(
@@ -230,7 +229,7 @@ pub(crate) const ALL: &[Service] = &[
     },
     Service {
         name: "chromium",
-        crates: &["goqueue-web"],
+        crates: &["goqueue-http-tests"],
         install: &[
             "debian",
             "chromedriver --version",

@@ -1,6 +1,6 @@
 //! Runs each command of `docs/src/fixing-failing-jobs.md`, and compares its output with the page.
 
-#[path = "../../../goqueue-web/tests/web/incidents/shop.rs"]
+#[path = "incidents.rs"]
 mod shop;
 
 use std::{path::Path, process::Command};

@@ -71,7 +71,7 @@ async fn lines(act: Act, layer: LogLayer) -> Vec<String> {
     let queue = memory();
     let enqueue = queue.enqueue(act).max_attempts(2).timeout(3 * SECOND);
     enqueue.await.unwrap();
-    serve(&queue, 3600, |worker| worker.layer(layer)).await;
+    serve(&queue, 600, |worker| worker.layer(layer)).await;
     let lines = lines.take();
     assert!(
         lines[0].starts_with(r#"DEBUG job started: name="act" queue="default" attempt=1"#),

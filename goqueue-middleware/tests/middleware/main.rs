@@ -14,8 +14,6 @@ mod limits;
 mod logging;
 #[cfg(feature = "metrics")]
 mod metrics;
-#[cfg(all(feature = "default", feature = "metrics"))]
-mod on_redis;
 #[cfg(feature = "opentelemetry")]
 mod opentelemetry;
 #[cfg(all(feature = "circuit-breaker", feature = "skip"))]

@@ -205,7 +205,8 @@ async fn the_defaults_of_a_role_do_not_matter() {
 
 async fn drop_with_role(database: &Database) {
     database.drop().await;
-    let url = std::env::var("GOQUEUE_TEST_POSTGRES_URL").unwrap();
+    let url = std::env::var("GOQUEUE_TEST_POSTGRES_URL")
+        .expect("GOQUEUE_TEST_POSTGRES_URL is not set: `cargo xtask test` starts the server");
     let mut connection = PgConnection::connect(&url).await.unwrap();
     let drop = AssertSqlSafe(format!("DROP ROLE {}", database.name));
     sqlx::raw_sql(drop).execute(&mut connection).await.unwrap();

@@ -36,22 +36,3 @@ pub(super) fn sign(secrets: &[Secret], id: &str, timestamp: &str, body: &[u8]) -
     });
     Vec::from_iter(signatures).join(" ")
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The example that the libraries of Standard Webhooks test with.
-    #[test]
-    fn the_published_example_has_the_published_signature() {
-        let key = "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
-        let secrets =
-            [key.to_owned(), format!("whsec_{key}\n")].map(|key| Secret::parse(&key).unwrap());
-        let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", br#"{"test": 2432232314}"#);
-        let expected = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
-        assert_eq!(
-            sign(&secrets, id, "1614265330", body),
-            format!("{expected} {expected}")
-        );
-    }
-}

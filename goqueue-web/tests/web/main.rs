@@ -1,7 +1,6 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
-mod browser;
 mod dashboard;
-mod incidents;
 mod orders;
+mod render;
 mod shop;

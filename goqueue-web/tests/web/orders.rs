@@ -16,8 +16,6 @@ use serde::{Deserialize, Serialize};
 use tracing::subscriber::DefaultGuard;
 use tracing_subscriber::prelude::*;
 
-use crate::shop::HOSTILE;
-
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Step {
     /// Fails once.
@@ -85,21 +83,4 @@ pub(crate) async fn order(queue: &Queue, number: u64) -> BatchId {
     let id = flow.enqueue().await.unwrap().id();
     work(queue).await;
     id
-}
-
-/// Runs a workflow with [`HOSTILE`] as its tag, log and output. Returns links to the pages that show it.
-pub(crate) async fn hostile(queue: &Queue) -> [String; 4] {
-    let text = format!("{HOSTILE}{}", "W".repeat(50));
-    let mut flow = queue.workflow("hostile").tag(&text);
-    flow.add("say", Step::Say(text.repeat(3)));
-    let flow = flow.enqueue().await.unwrap().id();
-    work(queue).await;
-    let job = queue.finished().tag(&text).await.unwrap().items[0].id;
-    let tag = String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
-    [
-        format!("?view=finished&tag={tag}"),
-        format!("?view=search&search={tag}"),
-        format!("?view=workflows&id={flow}"),
-        format!("?queue=orders&job={job}"),
-    ]
 }

@@ -8,6 +8,8 @@ mod driver_swap;
 mod fleet;
 #[cfg(feature = "memory")]
 mod former_names;
+#[cfg(all(feature = "memory", feature = "metrics"))]
+mod layers_on_redis;
 mod log;
 mod moving;
 mod once;

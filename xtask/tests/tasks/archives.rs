@@ -82,7 +82,8 @@ fn faults(package: &Package) -> Vec<String> {
         }
         // Packaging removes dev-dependencies without a version.
         for used in &package.dependencies {
-            if used.req == VersionReq::STAR && examples_use(&text, &used.name) {
+            let is_other = used.name != *package.name;
+            if is_other && used.req == VersionReq::STAR && examples_use(&text, &used.name) {
                 faults.push(format!("an example in {file} needs {}", used.name));
             }
         }

@@ -59,6 +59,7 @@ const RULES: &[Rule] = &[
         &["goqueue", "goqueue-conformance", "goqueue-sim"],
     ),
     ("goqueue-compat", &["goqueue"]),
+    ("goqueue-http-tests", &[]),
     ("goqueue-shop", &["goqueue"]),
     ("goqueue-documents", &["goqueue"]),
     ("goqueue-examples", &["goqueue"]),

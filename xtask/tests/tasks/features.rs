@@ -55,3 +55,22 @@ fn a_feature_that_is_off_adds_no_dependency() {
         }
     }
 }
+
+/// Otherwise the second tier would build the dependencies and all crates again.
+#[test]
+fn both_tiers_of_tests_build_dependencies_with_the_same_features() {
+    let built = |selection: &[&str]| -> BTreeSet<String> {
+        let tree = Command::new(env!("CARGO"))
+            .args(["tree", "--locked", "--prefix=none", "--format={p} {f}"])
+            .arg("--features=goqueue/metrics,goqueue/opentelemetry")
+            .args(selection)
+            .current_dir(root())
+            .output()
+            .unwrap();
+        assert!(tree.status.success(), "{tree:?}");
+        let tree = String::from_utf8_lossy(&tree.stdout).replace(" (*)", "");
+        tree.lines().map(String::from).collect()
+    };
+    let (first, second) = (built(&[]), built(&["--workspace"]));
+    assert_eq!(Vec::from_iter(first.difference(&second)), [""; 0]);
+}

@@ -149,12 +149,12 @@ pub(crate) async fn serve(
     seen
 }
 
-/// Enqueues these jobs, with two attempts each, and serves them for an hour.
+/// Enqueues these jobs, with two attempts each, and serves them for ten minutes.
 pub(crate) async fn run<const N: usize>(
     jobs: [Act; N],
     stack: impl FnOnce(WorkerBuilder) -> WorkerBuilder,
 ) -> Seen {
     let queue = memory();
     queue.enqueue_all(jobs).max_attempts(2).await.unwrap();
-    serve(&queue, 3600, stack).await
+    serve(&queue, 600, stack).await
 }

@@ -23,7 +23,7 @@ use tokio::{
 
 use super::client::{Client, JOBS};
 
-pub(super) async fn listen(routes: Router) -> SocketAddr {
+async fn listen(routes: Router) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(serve(listener, routes, std::future::pending()));

@@ -10,6 +10,5 @@ mod events;
 mod guards;
 mod mistakes;
 mod reserved;
-mod schemathesis;
 mod selecting;
 mod work;

@@ -60,14 +60,27 @@ async fn a_request_has_the_job_unchanged_with_its_trace_and_a_signature() {
     assert_eq!(header("authorization"), "Bearer t");
     let sent = UNIX_EPOCH + Duration::from_secs(header("webhook-timestamp").parse().unwrap());
     assert!(sent.elapsed().unwrap() < HANG);
-    let mac = Hmac::<Sha256>::new_from_slice(&BASE64_STANDARD.decode(SECRET).unwrap()).unwrap();
-    let mac = mac.chain_update(format!(
-        "{id}.{}.{}",
-        header("webhook-timestamp"),
-        call.body
-    ));
-    let signature = BASE64_STANDARD.encode(mac.finalize().into_bytes());
-    assert_eq!(header("webhook-signature"), format!("v1,{signature}"));
+    let expected = signature(SECRET, &id, header("webhook-timestamp"), &call.body);
+    assert_eq!(header("webhook-signature"), expected);
+}
+
+fn signature(key: &str, id: &str, timestamp: &str, body: &str) -> String {
+    let mac = Hmac::<Sha256>::new_from_slice(&BASE64_STANDARD.decode(key).unwrap()).unwrap();
+    let mac = mac.chain_update(format!("{id}.{timestamp}.{body}"));
+    format!("v1,{}", BASE64_STANDARD.encode(mac.finalize().into_bytes()))
+}
+
+/// The example that the libraries of Standard Webhooks test with.
+#[test]
+fn the_published_example_has_the_published_signature() {
+    let (key, id) = (
+        "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
+        "msg_p5jXN8AQM9LWM0D4loKWxJek",
+    );
+    assert_eq!(
+        signature(key, id, "1614265330", r#"{"test": 2432232314}"#),
+        "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
+    );
 }
 
 #[tokio::test]

@@ -1,59 +1,9 @@
 //! The page of a job, from its first failure to its output.
 
-use std::sync::Arc;
+use tokio::time::sleep;
 
-use fantoccini::Locator;
-use goqueue_core::{Handler, Job, JobContext, JobError, JobResult, Worker};
-use serde::{Deserialize, Serialize};
-use tokio::{sync::Notify, time::sleep};
-
-use super::{
-    retries::{HOUR, says},
-    *,
-};
-use crate::browser::{find, load, open, until};
-
-const HOSTILE: &str =
-    "<script>alert(1)</script>\" onmouseover=\"x </title>\u{202e} password=hunter2";
-
-/// Fails some times, and then takes two steps. Its text is in each error, in its progress and in its output.
-#[derive(Serialize, Deserialize)]
-struct Render(u32, String);
-
-impl Job for Render {
-    const NAME: &'static str = "render";
-}
-
-impl Handler for Render {
-    async fn handle(self, cx: JobContext) -> JobResult {
-        if cx.attempt() <= self.0 {
-            return Err(JobError::retry_in(
-                HOUR,
-                format!("failure {} {}", cx.attempt(), self.1),
-            ));
-        }
-        for step in [1, 2] {
-            cx.progress(step, 2, &self.1);
-            cx.state::<Arc<Notify>>()?.notified().await;
-        }
-        cx.output(&json!({ "text": self.1, "token": "hunter2", "n": 12345678901234567890_u64 }))
-    }
-}
-
-/// Starts a job and its worker. Returns the id, and what ends a step.
-async fn start(queue: &Queue, failures: u32) -> (JobId, Arc<Notify>) {
-    let job = queue
-        .enqueue(Render(failures, HOSTILE.into()))
-        .max_attempts(3)
-        .tracked(HOUR);
-    let step = Arc::new(Notify::new());
-    let worker = Worker::builder(queue)
-        .only_registered()
-        .register::<Render>()
-        .lease(HOUR);
-    tokio::spawn(worker.state(Arc::clone(&step)).build().unwrap().run());
-    (job.await.unwrap().id(), step)
-}
+use super::{retries::says, *};
+use crate::render::start;
 
 /// Returns a page that shows the hostile text as text, and no secret.
 async fn safe(browser: &Browser, link: &str) -> (String, Value) {
@@ -126,67 +76,4 @@ async fn a_dead_letter_has_its_earlier_errors() {
     let places = [3, 1, 2].map(|attempt| page.find(&format!("failure {attempt}")).unwrap());
     assert!(places.is_sorted() && json["errors"][1]["attempt"] == 2);
     safe(&browser, "?view=search&search=failure").await;
-}
-
-#[tokio::test]
-async fn chromium_runs_a_retry_now_follows_it_and_cancels_the_rest() {
-    let browser = Browser::open();
-    browser.delayed("mail", 501).await;
-    let (id, step) = start(&browser.queue, 1).await;
-    let client = open(&browser.queue, 390).await;
-    let shows = async |text: &str| {
-        let script = format!(
-            "return document.readyState === 'complete' && document.body.textContent.includes('{text}')"
-        );
-        until(&client, &script).await;
-    };
-    let find = async |css| find(&client, Locator::Css(css)).await;
-    load(&client, &format!("?queue=default&job={id}")).await;
-    shows("is due in").await;
-    load(&client, "?view=retries").await;
-    shows("<script>alert(1)").await;
-    find("body").await.send_keys("jr").await.unwrap();
-    shows("1 job made due now").await;
-
-    load(&client, "?view=search").await;
-    find("main [type=search]")
-        .await
-        .send_keys(&format!("{id}\n"))
-        .await
-        .unwrap();
-    shows("Found 1 job.").await;
-    find("[data-row] a").await.click().await.unwrap();
-    shows("Attempt 1").await;
-    until(&client, "return window.same = true").await;
-    for done in [1, 2] {
-        until(
-            &client,
-            &format!("return document.querySelector('progress').value === {done}"),
-        )
-        .await;
-        step.notify_one();
-    }
-    shows("12345678901234567890").await;
-    let is_whole =
-        "return window.same && !document.querySelector('[data-live], main script, [onmouseover]')
-        && document.scrollingElement.scrollWidth <= innerWidth";
-    until(&client, is_whole).await;
-
-    // A scan that runs out of time offers the start of the list, and says so.
-    let mut left = 501;
-    while left > 0 {
-        load(&client, "?queue=mail&state=scheduled").await;
-        find("[value=cancel-all]").await.click().await.unwrap();
-        shows("This cannot be undone").await;
-        let button = find("main button").await;
-        let label = button.text().await.unwrap();
-        shows(&format!("{label}?")).await;
-        let jobs = label.strip_prefix("Cancel ").unwrap();
-        left -= jobs.split(' ').next().unwrap().parse::<u32>().unwrap();
-        let page = client.source().await.unwrap();
-        assert_eq!(page.contains("The list may have more"), left > 0);
-        button.click().await.unwrap();
-        shows(&format!("{jobs} cancelled")).await;
-    }
-    client.close().await.unwrap();
 }

@@ -7,8 +7,8 @@ use {goqueue_postgres as _, goqueue_sqlite as _};
 
 use super::*;
 use crate::{
-    orders,
-    shop::{fail, hostile, order, work},
+    orders::{self, Step},
+    shop::{HOSTILE, fail, hostile, order, work},
 };
 
 /// Settings with which a stalled machine fails no call.
@@ -25,7 +25,9 @@ async fn chromium_on_sqlite() {
 
 #[tokio::test]
 async fn chromium_on_postgres() {
-    let url = std::env::var("GOQUEUE_TEST_POSTGRES_URL").unwrap();
+    let url = std::env::var("GOQUEUE_TEST_POSTGRES_URL").expect(
+        "GOQUEUE_TEST_POSTGRES_URL is not set: `cargo xtask test --extended` starts the server",
+    );
     let schema = format!("web_{}", JobId::new().as_uuid().simple());
     visit(&format!("driver = '{url}'\npostgres.schema = '{schema}'")).await;
     let mut server = PgConnection::connect(&url).await.unwrap();
@@ -79,7 +81,7 @@ async fn chromium_leads_from_an_order_to_its_failed_attempt_and_runs_the_job_aga
         3
     );
 
-    for link in orders::hostile(&visit.queue).await {
+    for link in hostile_workflow(&visit.queue).await {
         load(&visit.client, &format!("{url}{link}")).await;
         visit.see("<img").await;
         visit.holds(&link, 0).await;
@@ -116,7 +118,9 @@ pub(crate) async fn phone() -> Client {
             .into_iter()
             .collect(),
     );
-    let driver = std::env::var("GOQUEUE_TEST_CHROMIUM_URL").unwrap();
+    let driver = std::env::var("GOQUEUE_TEST_CHROMIUM_URL").expect(
+        "GOQUEUE_TEST_CHROMIUM_URL is not set: `cargo xtask test --extended` starts the browser",
+    );
     builder.connect(&driver).await.unwrap()
 }
 
@@ -254,4 +258,21 @@ impl Visit {
         self.click("Batches", "goqueue batch list").await;
         self.see("● running").await;
     }
+}
+
+/// Runs a workflow with [`HOSTILE`] as its tag, log and output. Returns links to the pages that show it.
+async fn hostile_workflow(queue: &Queue) -> [String; 4] {
+    let text = format!("{HOSTILE}{}", "W".repeat(50));
+    let mut flow = queue.workflow("hostile").tag(&text);
+    flow.add("say", Step::Say(text.repeat(3)));
+    let flow = flow.enqueue().await.unwrap().id();
+    orders::work(queue).await;
+    let job = queue.finished().tag(&text).await.unwrap().items[0].id;
+    let tag = String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
+    [
+        format!("?view=finished&tag={tag}"),
+        format!("?view=search&search={tag}"),
+        format!("?view=workflows&id={flow}"),
+        format!("?queue=orders&job={job}"),
+    ]
 }

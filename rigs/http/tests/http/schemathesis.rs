@@ -4,11 +4,9 @@ use std::{env, fs, path::Path};
 
 use axum::Router;
 use goqueue_core::{JobId, Queue};
-use goqueue_serve::{Api, Tokens};
+use goqueue_serve::{Api, Tokens, serve};
 use goqueue_sqlite as _;
-use tokio::process::Command;
-
-use super::connections::listen;
+use tokio::{net::TcpListener, process::Command};
 
 const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_conformance,\
                       response_schema_conformance,unsupported_method";
@@ -26,7 +24,10 @@ async fn finds_no_server_error_and_no_reply_that_differs() {
     );
     // No worker runs, so a stream would never end.
     api.close_streams();
-    let address = listen(Router::new().fallback_service(api)).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let routes = Router::new().fallback_service(api);
+    tokio::spawn(serve(listener, routes, std::future::pending()));
     let options = "--seed 1 --max-examples 10 --phases coverage,fuzzing --generation-database none \
                    --suppress-health-check all --warnings off --no-shrink --no-color --request-timeout 120";
     let output = Command::new(program)

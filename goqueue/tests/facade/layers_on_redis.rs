@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
+#[path = "../../../goqueue-middleware/tests/middleware/common/mod.rs"]
+mod common;
+
 use std::time::{Duration, SystemTime};
 
-use crate::common::{Act, SECOND, Seen};
 use goqueue_core::{Config, JobId, Queue, QueueName, Worker};
 use goqueue_middleware::{
     ConcurrencyLimitLayer, ExpireExt as _, MetricsHook, RateLimitLayer, Sampler, default_stack,
@@ -13,10 +15,10 @@ use goqueue_redis::RedisDriver;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use tokio::time::{sleep, timeout};
 
+use self::common::{Act, SECOND, Seen};
+
 async fn redis() -> Queue {
-    let url = std::env::var("GOQUEUE_TEST_REDIS_URL").expect(
-        "GOQUEUE_TEST_REDIS_URL is not set: `cargo xtask test` starts the server and sets it",
-    );
+    let url = crate::support::url("GOQUEUE_TEST_REDIS_URL");
     let prefix = JobId::new();
     let config = format!(
         "driver = '{url}'\nenqueue_timeout = '2m'\n\

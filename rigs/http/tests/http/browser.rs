@@ -30,8 +30,9 @@ pub(crate) async fn open(queue: &Queue, width: u32) -> Client {
     let address = listener.local_addr().unwrap();
     tokio::spawn(axum::serve(listener, app).into_future());
 
-    let driver = std::env::var("GOQUEUE_TEST_CHROMIUM_URL")
-        .expect("GOQUEUE_TEST_CHROMIUM_URL is not set: `cargo xtask test` starts the browser");
+    let driver = std::env::var("GOQUEUE_TEST_CHROMIUM_URL").expect(
+        "GOQUEUE_TEST_CHROMIUM_URL is not set: `cargo xtask test --extended` starts the browser",
+    );
     let options = json!({ "args": [
         "--headless=new", "--no-sandbox", "--disable-dev-shm-usage", format!("--window-size={width},800"),
     ] });

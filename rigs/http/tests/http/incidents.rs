@@ -5,6 +5,7 @@
     reason = "all of this is test code, the helpers as well"
 )]
 
+#[path = "../../../../goqueue-cli/tests/cli/incidents.rs"]
 mod shop;
 
 use fantoccini::Locator;

@@ -1,0 +1,12 @@
+//! The tests that drive the dashboard and the HTTP API with other programs.
+
+mod browser;
+mod incidents;
+mod job_page;
+#[path = "../../../../goqueue-web/tests/web/orders.rs"]
+mod orders;
+#[path = "../../../../goqueue-web/tests/web/render.rs"]
+mod render;
+mod schemathesis;
+#[path = "../../../../goqueue-web/tests/web/shop.rs"]
+mod shop;
