@@ -11,16 +11,20 @@ use tokio::process::Command;
 use crate::cargo;
 use crate::services::Service;
 
-/// The features of the examples and guides that need MySQL. They are off by default, so that examples
-/// build without it.
-const WITH_MYSQL: &str = "--features=goqueue-examples/mysql,goqueue-guides/mysql";
+/// The features of the facade that no crate of the first tier turns on.
+const FEATURES: &str = "--features=goqueue/metrics,goqueue/opentelemetry";
+
+/// Adds the crates of the second tier. Examples and guides leave MySQL out by default, so that they build quickly.
+const ALL: [&str; 2] = [
+    "--workspace",
+    "--features=goqueue-http-tests/extended,goqueue-examples/mysql,goqueue-guides/mysql",
+];
 
 /// Makes the first build of all crates shorter. `CARGO_INCREMENTAL=1` overrides it.
 const NOT_INCREMENTAL: &str = "--config=profile.dev.incremental=false";
 
-/// The kinds of tests, in the order in which they start. Unit tests are short, and use the processors
-/// while the last integration tests wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The kinds of tests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Documentation,
     Integration,
@@ -34,26 +38,43 @@ pub(super) struct Test {
     pub(super) name: String,
     pub(super) package: String,
     pub(super) kind: Kind,
+    /// Whether it repeats a test of the first tier.
+    pub(super) is_repetition: bool,
     pub(super) dir: PathBuf,
     pub(super) program: OsString,
     pub(super) args: Vec<String>,
 }
 
 impl Test {
+    #[cfg(test)]
+    pub(super) fn named(package: &str, kind: Kind, name: &str) -> Self {
+        Self {
+            name: name.into(),
+            package: package.into(),
+            kind,
+            is_repetition: false,
+            dir: PathBuf::new(),
+            program: OsString::new(),
+            args: Vec::new(),
+        }
+    }
+
     pub(super) fn needs(&self, service: &Service) -> bool {
         service.crates.contains(&self.package.as_str())
     }
 }
 
-/// Returns the tests of these crates, or of all crates if none is named. The tests of the documentation
-/// count as one.
+/// Returns the tests of these crates. If none is named, these are the default members of the workspace, or with `has_all` all
+/// members. The tests of the documentation count as one.
 pub(super) async fn tests(
     crates: &[String],
+    has_all: bool,
     workspace: &Metadata,
 ) -> Result<Vec<Test>, Box<dyn Error>> {
     let mut args = vec!["test".to_owned()];
     if crates.is_empty() {
-        args.extend(["--workspace", WITH_MYSQL, NOT_INCREMENTAL].map(String::from));
+        args.extend([FEATURES, NOT_INCREMENTAL].map(String::from));
+        args.extend(ALL.iter().filter(|_| has_all).map(|arg| arg.to_string()));
     } else {
         args.extend(crates.iter().map(|name| format!("--package={name}")));
         args.push("--all-features".into());
@@ -77,6 +98,7 @@ pub(super) async fn tests(
             name: "documentation".into(),
             package: String::new(),
             kind: Kind::Documentation,
+            is_repetition: false,
             dir: workspace.workspace_root.clone().into(),
             program: cargo(),
             args,
@@ -107,6 +129,7 @@ async fn list(artifact: &Artifact, package: &Package) -> Result<Vec<Test>, Box<d
         name: format!("{} {path}", artifact.target.name),
         package: package.name.to_string(),
         kind,
+        is_repetition: false,
         dir: dir.into(),
         program: program.into(),
         args: [path, "--exact", "--nocapture", "--include-ignored"]

@@ -2,6 +2,8 @@
 
 mod build;
 mod passes;
+mod repetitions;
+mod results;
 mod runner;
 
 use std::error::Error;
@@ -12,13 +14,14 @@ use clap::Parser;
 use clap::builder::PossibleValuesParser;
 
 use crate::{services, session};
+use build::Test;
 use passes::{PASSES, Pass};
-use runner::Results;
+use results::Results;
 
 #[derive(Debug, Parser)]
 #[command(bin_name = "cargo xtask test", no_binary_name = true)]
 pub(crate) struct Options {
-    /// Run the second tier instead of the first: other servers and versions, chaos and the browser
+    /// Run the second tier instead of the first: repetitions, other servers, the rigs, the examples and the documentation
     #[arg(long, conflicts_with = "pass")]
     extended: bool,
     /// Run one pass only
@@ -33,6 +36,9 @@ pub(crate) struct Options {
     /// Run this many tests at once [default: 12 to 64, depending on the load]
     #[arg(short, long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
+    /// Print a line for each test
+    #[arg(short, long)]
+    verbose: bool,
     /// Run only the tests whose name contains one of these texts
     #[arg(value_name = "FILTER")]
     filters: Vec<String>,
@@ -50,16 +56,33 @@ impl Options {
     }
 }
 
+/// Builds the tests, and returns those of the selected crates and names.
+async fn selected(options: &Options, workspace: &Metadata) -> Result<Vec<Test>, Box<dyn Error>> {
+    let is_second_tier = !options.selects(&PASSES[0]);
+    let mut tests = build::tests(&options.package, is_second_tier, workspace).await?;
+    let is_whole = options.package.is_empty() && options.filters.is_empty();
+    if is_whole && let Some(text) = repetitions::outdated(&tests) {
+        return Err(
+            format!("`{text}` is listed as a repetition, but no test has that name").into(),
+        );
+    }
+    // The first tier also runs the repetitions that are asked for by crate or name.
+    if is_whole || is_second_tier {
+        repetitions::mark(tests.iter_mut().filter(|test| !passes::is_extra(test)));
+    }
+    if !options.filters.is_empty() {
+        tests.retain(|test| options.filters.iter().any(|text| test.name.contains(text)));
+    }
+    Ok(tests)
+}
+
 /// Builds the tests and runs each of them once in each selected pass. Returns the exit code.
 pub(crate) async fn run(mut options: Options, workspace: &Metadata) -> Result<u8, Box<dyn Error>> {
     if !options.rest.is_empty() {
         options = Options::parse_from(std::env::args().skip(2).filter(|arg| arg != "--"));
     }
-    let mut tests = build::tests(&options.package, workspace).await?;
-    if !options.filters.is_empty() {
-        tests.retain(|test| options.filters.iter().any(|text| test.name.contains(text)));
-    }
-    let (mut results, mut summaries, mut exit) = (Results::default(), Vec::new(), 0);
+    let tests = selected(&options, workspace).await?;
+    let (mut results, mut summaries, mut exit) = (Results::new(options.verbose), Vec::new(), 0);
     for pass in PASSES.iter().filter(|pass| options.selects(pass)) {
         let tests: Vec<_> = tests.iter().filter(|test| (pass.runs)(test)).collect();
         if tests.is_empty() {
@@ -81,7 +104,10 @@ pub(crate) async fn run(mut options: Options, workspace: &Metadata) -> Result<u8
         }
     }
     if summaries.is_empty() {
-        return Err("no test of this tier matches the selection".into());
+        return Err(
+            "no test of this tier matches the selection; `--extended` selects the second tier"
+                .into(),
+        );
     }
     println!("\n{results}\n{}", summaries.join("\n"));
     Ok(exit)

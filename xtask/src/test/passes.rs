@@ -15,10 +15,8 @@ pub(super) struct Pass {
 /// An integration test with one of these words in its name belongs to the pass `extras`.
 const EXTRAS: &[&str] = &[
     "chaos",
-    "chromium",
     "cluster",
     "localstack",
-    "schemathesis",
     "pgbouncer",
     "sentinel",
     // They run the examples in Python and Node.
@@ -31,13 +29,27 @@ const EXTRAS: &[&str] = &[
     "::sqs_fifo",
 ];
 
+/// The crates whose tests all belong to the pass `extras`: the rigs, the benchmark, the examples and the guides.
+const EXTRA_CRATES: &[&str] = &[
+    "goqueue-bench",
+    "goqueue-chaos",
+    "goqueue-compat",
+    "goqueue-documents",
+    "goqueue-examples",
+    "goqueue-examples-observability",
+    "goqueue-guides",
+    "goqueue-http-tests",
+    "goqueue-shop",
+    "goqueue-sim",
+];
+
 /// The first pass is the first tier, and the others are the second.
 pub(super) const PASSES: [Pass; 4] = [
     Pass {
         name: "main",
         services: &["redis", "mariadb", "postgres", "sqs"],
         aliases: &[],
-        runs: |test| !is_extra(test),
+        runs: |test| !is_extra(test) && !test.is_repetition,
     },
     Pass {
         name: "extras",
@@ -54,13 +66,13 @@ pub(super) const PASSES: [Pass; 4] = [
             "languages",
         ],
         aliases: &[],
-        runs: |test| is_extra(test) && !needs_mysql9(test),
+        runs: |test| (is_extra(test) || test.is_repetition) && !needs_mysql9(test),
     },
     Pass {
         name: "oldest",
         services: &["redis-old", "mysql-old"],
         aliases: &[("REDIS_URL", "REDIS_OLD_URL"), ("MYSQL_URL", "MYSQL8_URL")],
-        runs: |test| is_of(test, &["goqueue-redis", "goqueue-mysql"]),
+        runs: |test| is_of(test, &["goqueue-redis", "goqueue-mysql"]) && !test.is_repetition,
     },
     Pass {
         name: "newest",
@@ -80,15 +92,17 @@ pub(super) const PASSES: [Pass; 4] = [
     },
 ];
 
-fn is_extra(test: &Test) -> bool {
-    test.kind == Kind::Integration && EXTRAS.iter().any(|word| test.name.contains(word))
+pub(super) fn is_extra(test: &Test) -> bool {
+    let has_word =
+        test.kind == Kind::Integration && EXTRAS.iter().any(|word| test.name.contains(word));
+    has_word || test.kind == Kind::Documentation || EXTRA_CRATES.contains(&test.package.as_str())
 }
 
 fn needs_mysql9(test: &Test) -> bool {
     is_extra(test) && test.name.contains("mysql9")
 }
 
-/// Returns whether a test of the first tier belongs to one of these crates.
+/// Returns whether a test belongs to one of these crates, and needs no other server than theirs.
 fn is_of(test: &Test, crates: &[&str]) -> bool {
     crates.contains(&test.package.as_str()) && !is_extra(test)
 }
@@ -98,14 +112,7 @@ mod tests {
     use super::*;
 
     fn passes(package: &str, kind: Kind, name: &str) -> Vec<&'static str> {
-        let test = Test {
-            name: name.into(),
-            package: package.into(),
-            kind,
-            dir: Default::default(),
-            program: Default::default(),
-            args: Vec::new(),
-        };
+        let test = Test::named(package, kind, name);
         let passes = PASSES.iter().filter(|pass| (pass.runs)(&test));
         passes.map(|pass| pass.name).collect()
     }

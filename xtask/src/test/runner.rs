@@ -3,6 +3,7 @@
 //! `cargo test` runs one program after the other, and the processors are idle while its tests wait for
 //! leases and delays.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::num::NonZeroUsize;
@@ -11,7 +12,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
-use std::{env, fmt, io, thread};
+use std::{env, io, thread};
 
 use tokio::process::Command;
 use tokio::task::JoinSet;
@@ -19,6 +20,8 @@ use tokio::time::{Instant, timeout};
 
 use super::build::{Kind, Test};
 use super::passes::Pass;
+use super::results::{Outcome, Results};
+use crate::services;
 use crate::session::Session;
 
 /// How many tests run at once, depending on the load. Most of them wait.
@@ -32,55 +35,6 @@ const LONGEST: Duration = Duration::from_secs(20 * 60);
 /// A test that passes and prints a line with this start had nothing to check on its backend.
 const NOT_APPLICABLE: &str = "not applicable: ";
 
-#[derive(Debug, PartialEq, Eq)]
-enum Outcome {
-    Passed,
-    /// With the reason.
-    NotApplicable(String),
-    /// With the output.
-    Failed(String),
-}
-
-/// The results of all passes.
-#[derive(Debug, Default)]
-pub(super) struct Results {
-    passed: usize,
-    not_applicable: usize,
-    /// The name and the output of each failed test.
-    failed: Vec<(String, String)>,
-}
-
-impl Results {
-    /// `left` is the number of tests of this pass that have not ended.
-    fn add(&mut self, name: String, outcome: Outcome, took: Duration, left: usize) {
-        let line = format!("{left:4} left {:6.1} s  {name}", took.as_secs_f64());
-        match outcome {
-            Outcome::Passed => {
-                println!("ok     {line}");
-                self.passed += 1;
-            }
-            Outcome::NotApplicable(reason) => {
-                println!("n/a    {line}: {reason}");
-                self.not_applicable += 1;
-            }
-            Outcome::Failed(output) => {
-                println!("FAILED {line}");
-                self.failed.push((name, output));
-            }
-        }
-    }
-}
-
-impl fmt::Display for Results {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (name, output) in &self.failed {
-            writeln!(f, "---- {name} ----\n{}\n", output.trim())?;
-        }
-        writeln!(f, "{} not applicable", self.not_applicable)?;
-        write!(f, "{} passed, {} failed", self.passed, self.failed.len())
-    }
-}
-
 /// Runs the tests and adds them to `results`. Succeeds if none of them fails.
 pub(super) async fn run(
     pass: &Pass,
@@ -89,39 +43,53 @@ pub(super) async fn run(
     session: Session<'_>,
     results: &mut Results,
 ) -> io::Result<ExitStatus> {
-    // A fixed order that mixes the crates, so that all servers share the load.
+    // A fixed order that mixes the crates, so that all servers share the load. Tests without a server come last: they use the
+    // processors while the others wait for their leases to end.
     let hasher = BuildHasherDefault::<DefaultHasher>::new();
-    tests.sort_by_cached_key(|test| (test.kind, hasher.hash_one(&test.name)));
-    let failed_before = results.failed.len();
+    tests.sort_by_cached_key(|test| {
+        let waits = services::ALL.iter().any(|service| test.needs(service))
+            || test.package == "goqueue-sqlite";
+        (
+            test.kind != Kind::Documentation,
+            !waits,
+            hasher.hash_one(&test.name),
+        )
+    });
+    let (all, failed_before) = (tests.len(), results.failures());
+    let processors = thread::available_parallelism().map_or(1, usize::from);
     let (mut waiting, mut running) = (tests.into_iter().enumerate(), JoinSet::new());
+    let mut names = BTreeMap::new();
     loop {
-        let room = jobs.map_or_else(|| room(running.len()), |jobs| jobs.get() - running.len());
+        let room = jobs.map_or_else(
+            || room(running.len(), processors),
+            |jobs| jobs.get() - running.len(),
+        );
         for (number, test) in waiting.by_ref().take(room) {
             let command = command(test, pass, &session);
             let log = session.dir.join(format!("test-{number}.log"));
-            let (name, started) = (format!("[{}] {}", pass.name, test.name), Instant::now());
-            running.spawn(async move { (name, outcome(command, log).await, started.elapsed()) });
+            names.insert(number, format!("[{}] {}", pass.name, test.name));
+            let started = Instant::now();
+            running.spawn(async move { (number, outcome(command, log).await, started.elapsed()) });
         }
-        let Ok(ended) = timeout(TICK, running.join_next()).await else {
-            continue;
-        };
-        let Some(ended) = ended else {
-            let code = i32::from(results.failed.len() > failed_before);
+        let Some(oldest) = names.values().next() else {
+            let code = i32::from(results.failures() > failed_before);
             return Ok(ExitStatus::from_raw(code << 8));
         };
-        let (name, outcome, took) = ended?;
-        results.add(name, outcome?, took, waiting.len() + running.len());
+        results.show_progress(all - waiting.len() - running.len(), all, oldest);
+        if let Ok(Some(ended)) = timeout(TICK, running.join_next()).await {
+            let (number, outcome, took) = ended?;
+            results.add(names.remove(&number).unwrap_or_default(), outcome?, took);
+        }
     }
 }
 
 /// Returns how many tests may start beside those that are running. Only Linux tells its load.
-fn room(running: usize) -> usize {
+fn room(running: usize, processors: usize) -> usize {
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let runnable: Option<usize> = load
         .split([' ', '/'])
         .nth(3)
         .and_then(|count| count.parse().ok());
-    let processors = thread::available_parallelism().map_or(1, usize::from);
     let wanted = match runnable {
         Some(runnable) => running + usize::from(runnable <= BUSY * processors),
         None => JOBS.end() / 2,
@@ -143,8 +111,8 @@ fn command(test: &Test, pass: &Pass, session: &Session<'_>) -> Command {
             .env("CARGO_MANIFEST_DIR", &test.dir)
             .env("CARGO_PKG_NAME", &test.package);
     }
-    if test.package == "goqueue-sqs" {
-        // The emulators need no root certificates, and reading them takes longer than most tests.
+    if ["goqueue", "goqueue-cli", "goqueue-sqs"].contains(&test.package.as_str()) {
+        // Their servers need no root certificates, and reading them takes longer than most tests.
         command
             .env("SSL_CERT_FILE", "/dev/null")
             .env_remove("SSL_CERT_DIR");

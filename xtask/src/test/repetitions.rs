@@ -1,0 +1,136 @@
+//! The tests that repeat what the first tier has checked, and so run in the second.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use super::build::Test;
+
+/// A test with one of these texts in its name is a repetition.
+const REPETITIONS: &[&str] = &[
+    // With a fault at each call in turn. The conformance suite has the same faults at chosen calls.
+    "memory c27_endings::every_cause_reaches_every_listener_if_the_caller_is_lost_at_any_call",
+    "runtime batches::crashes::a_batch_survives",
+    "runtime batches::crashes::a_workflow_survives",
+    "runtime batches::keys::a_batch_is_continued_after_a_kill_at_every_point",
+    "runtime set_schedules::a_caller_that_is_lost_at_any_call",
+    "runtime waits::messages::the_sender_and_the_worker_may_be_lost_at_each_call",
+    // With many seeds.
+    "memory c26_generated::",
+    "runtime suspects::exactly_the_jobs_that_kill_workers",
+    "runtime suspects::only_the_killer_dies",
+    // At a size that shows how the costs grow.
+    "facade scale::",
+    "log consumers::a_backlog_of_keys",
+    "memory c20_batches::a_batch_waits_for_the_members_that_members_add",
+    "memory c21_workflows::a_job_runs_once_with_the_outputs",
+    "memory c22_limits::no_more_jobs_run_than_the_limit_while_workers_die",
+    "memory c26_waits::sleeping_jobs_hold_no_slot",
+    "middleware circuit_breaker::of_many_that_wait",
+    "middleware limits::a_backlog_over",
+    "middleware limits::short_jobs_follow_each_other",
+    "runtime attempts::a_worker_creates_a_thousand_records",
+    "runtime batches::costs::",
+    "runtime codecs::repeats::a_batch_with_a_key_is_completed",
+    "runtime endings::leftovers::a_member_behind_a_rate",
+    "runtime finished::story::neither_wakes_nor_snoozes",
+    "runtime fleet::",
+    "runtime held_groups::a_held_backlog",
+    "runtime limit_fleets::",
+    "runtime limit_shares::a_small_worker",
+    "runtime set_schedules::the_calls_of_an_idle_worker",
+    "runtime waits::costs::",
+    "runtime waits::messages::unread_messages_have_a_bound",
+    "web dashboard::selecting::a_filtered_list_of_batches",
+    "web dashboard::work::only_the_members_of_a_batch",
+    // At the other isolation levels, and through an outbox.
+    "shared::copies_of_rows_are_current_at_repeatable_read",
+    "shared::copies_of_rows_are_current_at_serializable",
+    "shared::copies_of_rows_are_current_through_an_outbox",
+    // The conformance suite once more, on the drivers that check the suite itself.
+    "suite mutants::every_",
+];
+
+/// The clauses of the conformance suite for features that the core builds on the driver's calls.
+const OF_THE_CORE: &[&str] = &[
+    "::c04_", "::c07_", "::c08_", "::c09_", "::c13_", "::c17_", "::c18_", "::c19_", "::c20_",
+    "::c21_", "::c22_", "::c26_", "::c27_",
+];
+
+/// The last part of the name of a test of the command, if it runs on several backends.
+const BACKENDS: &[&str] = &[
+    "redis",
+    "mysql",
+    "postgres",
+    "sqlite",
+    "sqs",
+    "sqs_with_state",
+];
+
+/// Marks the repetitions among these tests of the first tier.
+///
+/// A test of the command or of the core's features that is declared for several backends stays in the first tier on one of them.
+/// Its name decides on which, so all backends get a share.
+pub(super) fn mark<'a>(tests: impl Iterator<Item = &'a mut Test>) {
+    let mut alike = HashMap::<String, Vec<&mut Test>>::new();
+    for test in tests {
+        test.is_repetition = REPETITIONS.iter().any(|text| test.name.contains(text));
+        if let Some(subject) = subject(&test.name) {
+            alike.entry(subject.into()).or_default().push(test);
+        }
+    }
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
+    for mut tests in alike.into_values() {
+        tests.sort_by_key(|test| hasher.hash_one(&test.name));
+        for test in &mut tests[1..] {
+            test.is_repetition = true;
+        }
+    }
+}
+
+/// Returns the part of a name that is the same on all backends, if the test needs only one of them.
+fn subject(name: &str) -> Option<&str> {
+    if name.contains(" conformance::") {
+        let clause = OF_THE_CORE.iter().find_map(|clause| name.find(clause))?;
+        return Some(&name[clause..]);
+    }
+    let (subject, backend) = name.strip_prefix("cli ")?.rsplit_once("::")?;
+    BACKENDS.contains(&backend).then_some(subject)
+}
+
+/// Returns a text of the list that none of these tests has in its name.
+pub(super) fn outdated(tests: &[Test]) -> Option<&'static str> {
+    let is_unused = |text: &&str| !tests.iter().any(|test| test.name.contains(text));
+    REPETITIONS.iter().copied().find(is_unused)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::build::Kind;
+    use super::*;
+
+    fn kept(names: &[&str]) -> usize {
+        let test = |name: &&str| Test::named("", Kind::Integration, name);
+        let mut tests = Vec::from_iter(names.iter().map(test));
+        mark(tests.iter_mut());
+        tests.iter().filter(|test| !test.is_repetition).count()
+    }
+
+    #[test]
+    fn only_the_contract_of_drivers_runs_on_every_backend() {
+        let of_drivers = [
+            "redis conformance::single::c02_one_holder::a",
+            "mysql conformance::c02_one_holder::a",
+        ];
+        assert_eq!(kept(&of_drivers), 2);
+        let of_core = [
+            "redis conformance::single::c26_waits::a",
+            "mysql conformance::c26_waits::a",
+            "mysql conformance::c26_waits::b",
+            "memory c26_waits::a",
+        ];
+        assert_eq!(kept(&of_core), 3);
+        assert_eq!(kept(&["cli dead::a::redis", "cli dead::a::sqs"]), 1);
+        assert_eq!(kept(&["cli dead::a", "cli dead::b::sqs"]), 2);
+        assert_eq!(kept(&["facade scale::a"]), 0);
+    }
+}
