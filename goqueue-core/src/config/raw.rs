@@ -106,8 +106,7 @@ struct RawWorker {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawRetry {
-    /// How often a job may run, including the first run. With the default delays, the last run is 69 hours after the
-    /// first. Default: `25`.
+    /// How often a job may run, including the first run. Default: `25`.
     max_attempts: u32,
     /// The delay after the first failure. Default: `"2s"`.
     #[serde(deserialize_with = "duration::deserialize")]
@@ -125,7 +124,7 @@ struct RawRetry {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawDeadLetter {
-    /// `"store"` keeps the jobs that have failed for good. `"discard"` drops them, and logs a warning.
+    /// `"store"` keeps the jobs that have failed for good. `"discard"` drops them, and logs an error.
     /// Default: `"store"`.
     mode: DeadLetterMode,
     /// How long dead letters are kept. On SQS it is 1 minute to 14 days, and applies to the queues that goqueue
