@@ -111,8 +111,8 @@ fn command(test: &Test, pass: &Pass, session: &Session<'_>) -> Command {
             .env("CARGO_MANIFEST_DIR", &test.dir)
             .env("CARGO_PKG_NAME", &test.package);
     }
-    if ["goqueue", "goqueue-cli", "goqueue-sqs"].contains(&test.package.as_str()) {
-        // Their servers need no root certificates, and reading them takes longer than most tests.
+    if test.package == "goqueue-sqs" {
+        // The emulators need no root certificates, and reading them takes longer than most tests.
         command
             .env("SSL_CERT_FILE", "/dev/null")
             .env_remove("SSL_CERT_DIR");
