@@ -7,4 +7,4 @@ mariadb-install-db "$@" --auth-root-authentication-method=normal
 # but not of the machine.
 exec mariadbd "$@" --port="$port" --bind-address=127.0.0.1 --socket=s.sock \
     --innodb-flush-log-at-trx-commit=2 --max-connections=1000 \
-    --innodb-file-per-table=0 --debug-no-sync
+    --innodb-file-per-table=0
