@@ -12,10 +12,10 @@ use crate::cargo;
 use crate::services::Service;
 
 /// The features of the facade that no crate of the first tier turns on.
-const FEATURES: &str = "--features=goqueue/metrics,goqueue/opentelemetry";
+const FACADE_FEATURES: &str = "--features=goqueue/metrics,goqueue/opentelemetry";
 
 /// Adds the crates of the second tier. Examples and guides leave MySQL out by default, so that they build quickly.
-const ALL: [&str; 2] = [
+const SECOND_TIER: [&str; 2] = [
     "--workspace",
     "--features=goqueue-http-tests/extended,goqueue-examples/mysql,goqueue-guides/mysql",
 ];
@@ -64,17 +64,19 @@ impl Test {
     }
 }
 
-/// Returns the tests of these crates. If none is named, these are the default members of the workspace, or with `has_all` all
-/// members. The tests of the documentation count as one.
+/// Returns the tests of these crates. If none is named, these are the default members of the workspace, or all members
+/// for the second tier. The tests of the documentation count as one.
 pub(super) async fn tests(
     crates: &[String],
-    has_all: bool,
+    is_second_tier: bool,
     workspace: &Metadata,
 ) -> Result<Vec<Test>, Box<dyn Error>> {
     let mut args = vec!["test".to_owned()];
     if crates.is_empty() {
-        args.extend([FEATURES, NOT_INCREMENTAL].map(String::from));
-        args.extend(ALL.iter().filter(|_| has_all).map(|arg| arg.to_string()));
+        args.extend([FACADE_FEATURES, NOT_INCREMENTAL].map(String::from));
+        if is_second_tier {
+            args.extend(SECOND_TIER.map(String::from));
+        }
     } else {
         args.extend(crates.iter().map(|name| format!("--package={name}")));
         args.push("--all-features".into());
