@@ -1,7 +1,7 @@
 //! Jobs that are cancelled or replaced while they go back to wait, on a paused clock.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use goqueue_conformance::wrap::Op;
 use goqueue_core::{
@@ -90,6 +90,23 @@ async fn a_replaced_job_that_fails_is_cancelled_at_once() {
             "{job:?}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_job_that_is_fetched_before_its_removal_counts_as_cancelled() {
+    let rig = Rig::new();
+    keyed(&rig, Task("old".into(), 0)).replace().await.unwrap();
+    // The caller finds the holder, stores its intention, stores the new job, and is gone.
+    let caller = Rig::on(Arc::clone(rig.queue.driver()));
+    caller.faults.cut_after(3);
+    next(&caller).replace().delay(HOUR).await.unwrap_err();
+
+    let worker = rig.start(|w| w);
+    pass(1).await;
+    let stats = worker.stats();
+    assert_eq!((stats.finished(), stats.cancelled), (1, 1));
+    pass(3600).await;
+    assert_eq!((rig.runs("old"), rig.runs("next")), (0, 1));
 }
 
 async fn take(rig: &Rig) -> Lease {
