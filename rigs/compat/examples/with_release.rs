@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use goqueue::Queue;
 use goqueue_compat::{
     Backend, Store, log_side_by_side,
-    scenario::{self, Result, features, suspended},
+    scenario::{self, Result, features, journals, suspended},
     side_by_side,
 };
 use tokio::task::spawn_blocking;
@@ -47,22 +47,32 @@ async fn record(backend: Backend, release: &str, program: &str) -> Result {
     }
     let store = Store::with_state(backend).await?;
     run(program, "write-suspended", &(store.settings() + short)).await?;
-    store.save(&format!("{release}/suspended")).await
+    store.save(&format!("{release}/suspended")).await?;
+    // FIFO queues have none of these features.
+    if release == "5a0aad8" || backend == Backend::SqsFifo {
+        return Ok(());
+    }
+    let store = Store::with_state(backend).await?;
+    run(program, "write-journals", &(store.settings() + short)).await?;
+    store.save(&format!("{release}/journals")).await
 }
 
 /// Lets the release run its own data after this version has migrated it, and data of this version. Also lets both
 /// work on one queue, and on one log.
 async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
+    let read_migrated = async |dir: &str, step: &str| {
+        let migrated = Store::restore(backend, dir).await?;
+        let config = scenario::config(&migrated.settings())?;
+        Queue::connect(&config).await?.close().await?;
+        run(program, step, &migrated.settings()).await
+    };
     let migrated = async {
         for (dir, step) in [
             (release, "read"),
             (&format!("{release}/features"), "read-features"),
             (&format!("{release}/suspended"), "read-suspended"),
         ] {
-            let migrated = Store::restore(backend, dir).await?;
-            let config = scenario::config(&migrated.settings())?;
-            Queue::connect(&config).await?.close().await?;
-            run(program, step, &migrated.settings()).await?;
+            read_migrated(dir, step).await?;
         }
         Ok(())
     };
@@ -77,6 +87,16 @@ async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
         suspended::write(&written.settings()).await?;
         run(program, "read-suspended", &written.settings()).await
     };
+    // Beside the others, since a worker only takes over a new intention after 20 seconds.
+    let journals = async {
+        if backend == Backend::SqsFifo {
+            return Ok(());
+        }
+        let written = Store::with_state(backend).await?;
+        journals::write(&written.settings()).await?;
+        read_migrated(&format!("{release}/journals"), "read-journals").await?;
+        run(program, "read-journals", &written.settings()).await
+    };
     let shared = async {
         if backend == Backend::Mysql {
             log_side_by_side(&Store::new(backend).await?.settings(), program).await?;
@@ -84,8 +104,9 @@ async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
         let shared = Store::with_state(backend).await?;
         side_by_side(&shared.settings(), program).await
     };
-    let (migrated, written, shared): (Result, _, _) = tokio::join!(migrated, written, shared);
-    migrated.and(written).and(shared)
+    let (migrated, written, journals, shared): (Result, _, _, _) =
+        tokio::join!(migrated, written, journals, shared);
+    migrated.and(written).and(journals).and(shared)
 }
 
 #[tokio::main]

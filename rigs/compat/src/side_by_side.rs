@@ -17,8 +17,8 @@ use tokio::task::spawn_blocking;
 use crate::scenario::{
     Result, config,
     mixed::{
-        Entry, LENGTH, Ledger, MEETING, Mixed, QUEUE, SLOTS, STEPS, WAITS, create, enqueue_parents,
-        job, run_step, side, worker,
+        Entry, LENGTH, Ledger, MEETING, Mixed, QUEUE, SLOTS, STEPS, SUCCESSOR, WAITS, create,
+        enqueue_parents, job, run_step, side, worker,
     },
 };
 
@@ -148,6 +148,13 @@ async fn enqueue(queue: &Queue) -> Result<Vec<Mixed>> {
         let replaced = queue.enqueue(job("replaced", n)).unique_by(n).replace();
         replaced.delay(Duration::from_secs(3_600)).await?;
         call("replacement", n).unique_by(n).replace().await?;
+    }
+    if has_routes {
+        call(SUCCESSOR, 0)
+            .unique_by(SUCCESSOR)
+            .unique_until_started()
+            .await?;
+        jobs.extend((1..LENGTH).map(|n| job(SUCCESSOR, n)));
     }
     Ok(jobs)
 }

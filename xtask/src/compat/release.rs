@@ -53,6 +53,21 @@ pub(super) const RELEASES: &[Release] = &[
         scenario: &["state", "batches", "waits"],
         outdated: &[],
     },
+    Release {
+        commit: "f315806",
+        features: &[
+            "compression",
+            "encryption",
+            "mysql",
+            "postgres",
+            "redis",
+            "serve",
+            "sqlite",
+            "sqs",
+        ],
+        scenario: &["state", "batches", "waits", "journals"],
+        outdated: &[],
+    },
 ];
 pub(super) const LATEST: &Release = &RELEASES[RELEASES.len() - 1];
 
@@ -75,14 +90,18 @@ async fn main() -> scenario::Result {
         "read-suspended" => scenario::suspended::read(&args[2]).await,
         #[cfg(feature = "waits")]
         "openapi" => Ok(println!("{}", scenario::openapi().await?)),
-        #[cfg(feature = "waits")]
+        #[cfg(feature = "journals")]
+        "write-journals" => scenario::journals::write(&args[2]).await,
+        #[cfg(feature = "journals")]
+        "read-journals" => scenario::journals::read(&args[2]).await,
+        #[cfg(feature = "journals")]
         "publish" => scenario::mixed_log::publish(&args[2], args[3].parse()?, true).await,
-        #[cfg(feature = "waits")]
+        #[cfg(feature = "journals")]
         "subscribe" => {
             let stop = scenario::mixed::input_closed();
             scenario::mixed_log::subscribe(&args[2], args[3].as_ref(), true, stop).await
         }
-        #[cfg(feature = "waits")]
+        #[cfg(feature = "journals")]
         "serve" => scenario::mixed::serve(&args[2], args[3].as_ref()).await,
         step => Err(format!("this release has no step `{step}`").into()),
     }
@@ -113,11 +132,7 @@ impl Release {
             fs::remove_file(archive)?;
             let manifest = fs::read_to_string(dir.join("Cargo.toml"))?;
             let manifest = manifest.split("[profile.").next().unwrap_or_default();
-            let version = manifest.lines().find(|line| line.starts_with("version = "));
-            let manifest = manifest.replace(
-                version.ok_or("the manifest of the release has no version")?,
-                &format!("version = \"0.0.0-r{commit}\""),
-            );
+            let manifest = with_own_version(manifest, commit)?;
             write(&dir.join("Cargo.toml"), &(manifest + &profiles(workspace)?))
         })
     }
@@ -152,5 +167,28 @@ impl Release {
             format!("#[path = \"{root}/rigs/compat/src/scenario/mod.rs\"]\nmod scenario;\n{MAIN}");
         write(&mirror.join(commit).join("main.rs"), &main)?;
         build_example(&format!("{program}-{commit}"), &mirror, workspace)
+    }
+}
+
+/// Replaces the version of the workspace, and the requirements of its crates on each other.
+fn with_own_version(manifest: &str, commit: &str) -> Result<String> {
+    let version = manifest.lines().find(|line| line.starts_with("version = "));
+    let version = version.ok_or("the manifest of the release has no version")?;
+    let exact = version.replacen('"', "\"=", 1);
+    let own = format!("version = \"0.0.0-r{commit}\"");
+    Ok(manifest.replace(version, &own).replace(&exact, &own))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exact_requirements_follow_the_version_of_a_release() {
+        let manifest = "version = \"0.1.5\"\ngoqueue = { version = \"=0.1.5\" }";
+        assert_eq!(
+            with_own_version(manifest, "abc").unwrap(),
+            "version = \"0.0.0-rabc\"\ngoqueue = { version = \"0.0.0-rabc\" }"
+        );
     }
 }

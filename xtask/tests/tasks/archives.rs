@@ -7,7 +7,7 @@ use std::fs;
 use std::process::Command;
 
 use cargo_metadata::semver::VersionReq;
-use cargo_metadata::{MetadataCommand, Package};
+use cargo_metadata::{DependencyKind, MetadataCommand, Package};
 
 use crate::files::root;
 
@@ -110,4 +110,18 @@ fn what_leaves_an_archive_is_found() {
     assert_eq!(included("src/lib.rs", text), ["../README.md", "a/b.sql"]);
     assert!(examples_use("/// ```\n/// use a_b::C;\n/// ```", "a-b"));
     assert!(!examples_use("/// See `a_b::C`.\nuse a_b::C;", "a-b"));
+}
+
+/// The crates use each other's hidden items, which any release may change.
+#[test]
+fn our_crates_require_each_other_exactly() {
+    let packages = MetadataCommand::new().no_deps().exec().unwrap().packages;
+    for package in packages.iter().filter(|one| one.publish.is_none()) {
+        let exact = VersionReq::parse(&format!("={}", package.version)).unwrap();
+        for used in package.dependencies.iter().filter(|one| one.path.is_some()) {
+            if used.kind != DependencyKind::Development {
+                assert_eq!(used.req, exact, "{} in {}", used.name, package.name);
+            }
+        }
+    }
 }

@@ -150,6 +150,11 @@ impl Store {
         match backend {
             Backend::Redis => redis::restore(&store, dump, shift)?,
             Backend::Sqs | Backend::SqsFifo => sqs::restore(&store, &shift.text(dump)).await?,
+            // The mode that a full dump sets. In strict mode, MariaDB refuses the values of generated columns.
+            Backend::Mysql => {
+                let mode = "SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO';";
+                sql::run(&store.url, mode.to_owned() + &shift.sql(dump)).await?;
+            }
             _ => sql::run(&store.url, shift.sql(dump)).await?,
         }
         Ok(store)

@@ -9,7 +9,7 @@ use goqueue::{
     serve::{Callbacks, Endpoint, Forward},
 };
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::{net::TcpListener, sync::mpsc};
 use tower::ServiceExt;
 
@@ -21,17 +21,16 @@ use super::{
 const JOB: &str = "compat.forwarded";
 
 #[derive(Deserialize)]
-struct Forwarded {
+pub(super) struct Forwarded {
     /// Who sends the callback.
     payload: String,
-    callback: String,
+    pub(super) callback: String,
 }
 
-/// Starts an endpoint that always gives this answer. Returns a worker for it, and the bodies of its requests.
-async fn forward(
-    side: &Side,
+/// Starts an endpoint that always gives this answer. Returns it, and the bodies of its requests.
+pub(super) async fn endpoint(
     answer: StatusCode,
-) -> Result<(WorkerBuilder, mpsc::UnboundedReceiver<String>)> {
+) -> Result<(Endpoint, mpsc::UnboundedReceiver<String>)> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}", listener.local_addr()?);
     let (sender, requests) = mpsc::unbounded_channel();
@@ -41,15 +40,28 @@ async fn forward(
     });
     tokio::spawn(axum::serve(listener, routes).into_future());
     let endpoint = Endpoint::new(&url).public_url(url).callback_timeout(WEEKS);
+    Ok((endpoint, requests))
+}
+
+/// The same with a worker for the endpoint.
+async fn forward(
+    side: &Side,
+    answer: StatusCode,
+) -> Result<(WorkerBuilder, mpsc::UnboundedReceiver<String>)> {
+    let (endpoint, requests) = endpoint(answer).await?;
     let worker = Worker::builder(&side.queue).queue(side.name("forwarded"), 1);
     Ok((worker.forward(JOB, endpoint), requests))
 }
 
 /// Calls the service without a network, so only the path of the URL matters.
-async fn call_back(side: &Side, url: &str, output: &str) -> Result<StatusCode> {
-    let request = Request::post(url).body(json!({ "output": output }).to_string())?;
+pub(super) async fn post(side: &Side, url: &str, body: Value) -> Result<StatusCode> {
+    let request = Request::post(url).body(body.to_string())?;
     let routes = Router::from(Callbacks::new(&side.queue));
     Ok(routes.oneshot(request).await?.status())
+}
+
+async fn call_back(side: &Side, url: &str, output: &str) -> Result<StatusCode> {
+    post(side, url, json!({ "output": output })).await
 }
 
 pub(super) async fn write(side: &Side) -> Result {

@@ -30,6 +30,8 @@ pub(crate) const WAITS: [&str; 3] = [PARENT, CHILD, SENDER];
 const PARENT: &str = "parent";
 const CHILD: &str = "child";
 const SENDER: &str = "sender";
+/// A job of this kind is unique until started, and enqueues the next one with its key while it runs.
+pub(crate) const SUCCESSOR: &str = "ordered by a unique key";
 /// The number of jobs in a batch or workflow.
 pub(crate) const LENGTH: usize = 6;
 
@@ -107,7 +109,7 @@ impl Ledger {
 }
 
 impl Mixed {
-    /// Sleeps, calls a child on the other worker, and waits for a signal from there.
+    /// Sleeps, calls a child on the other worker, and waits for a signal and a message from there.
     async fn wait(&self, cx: &JobContext, ledger: &Ledger) -> JobResult {
         let second = Duration::from_secs(1);
         let other = |kind| {
@@ -122,7 +124,10 @@ impl Mixed {
         cx.step("ask", || async { other(SENDER).await.map(drop) })
             .await?;
         let value = cx.wait_for(&self.number.to_string(), PATIENCE * 30).await?;
-        if (output, value) != (self.number, Some(self.number)) {
+        let message = cx
+            .receive(&format!("inbox {}", self.number), PATIENCE * 30)
+            .await?;
+        if [Some(output), value, message] != [Some(self.number); 3] {
             return Err(JobError::permanent("wrong result of a wait"));
         }
         Ok(ledger.append(self, cx, false)?)
@@ -171,6 +176,12 @@ impl Handler for Mixed {
             cx.queue_handle()
                 .signal(self.number.to_string(), self.number)
                 .await?;
+            cx.queue_handle()
+                .send(format!("inbox {}", self.number), self.number)
+                .await?;
+        } else if self.kind == SUCCESSOR && self.number + 1 < LENGTH {
+            let next = cx.queue_handle().enqueue(job(SUCCESSOR, self.number + 1));
+            next.unique_by(SUCCESSOR).unique_until_started().await?;
         }
         // Gives a job that should have waited the time to start beside this one.
         sleep(pause).await;

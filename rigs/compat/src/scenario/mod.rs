@@ -6,10 +6,14 @@ mod callbacks;
 #[cfg(feature = "batches")]
 pub mod features;
 mod jobs;
+#[cfg(feature = "journals")]
+pub mod journals;
+#[cfg(feature = "journals")]
+mod kept_log;
 mod log;
-#[cfg(feature = "waits")]
+#[cfg(feature = "journals")]
 pub mod mixed;
-#[cfg(feature = "waits")]
+#[cfg(feature = "journals")]
 pub mod mixed_log;
 #[cfg(feature = "state")]
 mod state;

@@ -41,13 +41,13 @@ const WAITS: [(&str, &str); 6] = [
 pub(super) struct Side {
     pub(super) queue: Queue,
     pub(super) form: &'static str,
-    role: &'static str,
+    pub(super) role: &'static str,
     /// The URL of the backend with the state records.
     state_url: String,
 }
 
 impl Side {
-    async fn connect(settings: &str, role: &'static str) -> Result<[Self; 2]> {
+    pub(super) async fn connect(settings: &str, role: &'static str) -> Result<[Self; 2]> {
         let mut finished = String::from("finished.keep = '30d'\n");
         let mut state_url = config(settings)?.driver.expose().to_owned();
         if let Some(url) = config(settings)?.state {
@@ -86,7 +86,7 @@ impl Side {
         self.queue.enqueue(Suspended(kind.into())).queue(to).tag(to)
     }
 
-    fn worker(&self, of: &str) -> WorkerBuilder {
+    pub(super) fn worker(&self, of: &str) -> WorkerBuilder {
         Worker::builder(&self.queue)
             .queue(of, 1)
             .state(self.clone())
@@ -258,7 +258,10 @@ fn mornings() -> Schedule {
     Schedule::cron("0 8 * * *").timezone("Europe/Berlin")
 }
 
-async fn work(worker: WorkerBuilder, until: impl Future<Output = Result> + Send) -> Result {
+pub(super) async fn work(
+    worker: WorkerBuilder,
+    until: impl Future<Output = Result> + Send,
+) -> Result {
     let mut result = Ok(());
     worker
         .build()?

@@ -50,6 +50,16 @@ fixtures! {
     sqs_fifo_of_5a0aad8: SqsFifo,
 }
 
+fixtures! {
+    "f315806", has_state: true,
+    redis_of_f315806: Redis,
+    mysql_of_f315806: Mysql,
+    postgres_of_f315806: Postgres,
+    sqlite_of_f315806: Sqlite,
+    sqs_of_f315806: Sqs,
+    sqs_fifo_of_f315806: SqsFifo,
+}
+
 macro_rules! features {
     ($dir:literal, $scenario:ident, $($test:ident: $backend:ident,)+) => {$(
         #[tokio::test]
@@ -88,4 +98,33 @@ features! {
     sqlite_suspended_of_5a0aad8: Sqlite,
     sqs_suspended_of_5a0aad8: Sqs,
     sqs_fifo_suspended_of_5a0aad8: SqsFifo,
+}
+
+features! {
+    "f315806/features", features,
+    redis_features_of_f315806: Redis,
+    mysql_features_of_f315806: Mysql,
+    postgres_features_of_f315806: Postgres,
+    sqlite_features_of_f315806: Sqlite,
+    sqs_features_of_f315806: Sqs,
+    sqs_fifo_features_of_f315806: SqsFifo,
+}
+
+features! {
+    "f315806/suspended", suspended,
+    redis_suspended_of_f315806: Redis,
+    mysql_suspended_of_f315806: Mysql,
+    postgres_suspended_of_f315806: Postgres,
+    sqlite_suspended_of_f315806: Sqlite,
+    sqs_suspended_of_f315806: Sqs,
+    sqs_fifo_suspended_of_f315806: SqsFifo,
+}
+
+features! {
+    "f315806/journals", journals,
+    redis_journals_of_f315806: Redis,
+    mysql_journals_of_f315806: Mysql,
+    postgres_journals_of_f315806: Postgres,
+    sqlite_journals_of_f315806: Sqlite,
+    sqs_journals_of_f315806: Sqs,
 }

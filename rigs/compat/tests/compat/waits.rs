@@ -74,3 +74,13 @@ async fn a_workflow_of_5a0aad8_waits_for_a_delay_of_30_days_on_redis() -> Result
 async fn a_half_made_workflow_of_5a0aad8_never_starts_on_redis() -> Result {
     never_starts("5a0aad8", &["stored"]).await
 }
+
+#[tokio::test]
+async fn a_workflow_of_f315806_waits_for_a_delay_of_30_days_on_redis() -> Result {
+    waits_for_its_delay("f315806").await
+}
+
+#[tokio::test]
+async fn a_half_made_workflow_of_f315806_never_starts_on_redis() -> Result {
+    never_starts("f315806", &["stored"]).await
+}
