@@ -184,7 +184,11 @@ impl Inner {
             wait = SHORTEST;
         }
         for queue in others {
-            let max = (request.max / queues.len()).clamp(1, self.max_receive());
+            let asked = request.queues.iter().find(|from| from.queue == queue.name);
+            let share = asked.map_or(request.max, |from| from.share);
+            let max = share
+                .min(request.max / queues.len())
+                .clamp(1, self.max_receive());
             self.poll(queue, Receive { max, lease, wait }, reservation);
         }
         true

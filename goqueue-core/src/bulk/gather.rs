@@ -14,7 +14,7 @@ use super::{call, jobs::Members};
 use crate::{
     context::JobContext,
     job::{JobResult, QueueName},
-    worker::{Settings, Shared, Slots},
+    worker::{QueueSlots, Settings, Shared, Slots},
 };
 
 /// A job type with a bulk handler.
@@ -40,6 +40,7 @@ pub(crate) struct Gatherer {
     collectors: Mutex<HashMap<Key, mpsc::UnboundedSender<Waiting>>>,
     /// Calls do not take the slots of jobs, since a waiting reservation holds all free ones.
     calls: Slots,
+    calls_of_queues: QueueSlots,
 }
 
 pub(super) fn join(cx: JobContext, mut kind: Kind) -> BoxFuture<'static, JobResult> {
@@ -69,6 +70,7 @@ impl Gatherer {
         Self {
             collectors: Mutex::default(),
             calls: Slots::new(settings.concurrency),
+            calls_of_queues: QueueSlots::new(settings),
         }
     }
 
@@ -78,7 +80,13 @@ impl Gatherer {
         let collector = collectors.entry(key).or_insert_with(|| {
             let (sender, arrivals) = mpsc::unbounded_channel();
             if let Some(shared) = Shared::of(cx) {
-                let collect = collect(Arc::clone(&shared), self.calls.clone(), kind, arrivals);
+                let collect = collect(
+                    Arc::clone(&shared),
+                    self.calls.clone(),
+                    self.calls_of_queues.clone(),
+                    kind,
+                    arrivals,
+                );
                 shared
                     .tasks
                     .spawn(shared.stop.clone().run_until_cancelled_owned(collect));
@@ -98,10 +106,14 @@ impl Gatherer {
 async fn collect(
     shared: Arc<Shared>,
     calls: Slots,
+    calls_of_queues: QueueSlots,
     kind: Kind,
     mut arrivals: mpsc::UnboundedReceiver<Waiting>,
 ) {
     while let Some(first) = arrivals.recv().await {
+        let of_queue = calls_of_queues
+            .take_one(&first.cx.running().lease().queue)
+            .await;
         let permit = loop {
             calls.resize(shared.slots.size());
             if let Some(slot) = calls.take_free().await.fill_one() {
@@ -122,7 +134,7 @@ async fn collect(
         let worker = Arc::clone(&shared);
         shared.tasks.spawn(async move {
             call::run(kind, jobs, &worker).await;
-            drop(permit);
+            drop((of_queue, permit));
         });
     }
 }

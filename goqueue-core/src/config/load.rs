@@ -36,6 +36,7 @@ const OTHERS: [&str; 2] = ["GOQUEUE_TEST_", "GOQUEUE_WEB_"];
 const TABLES: &[&str] = &[
     "worker",
     "worker.queues",
+    "worker.queue_concurrency",
     "retry",
     "dead_letter",
     "state",

@@ -116,6 +116,8 @@ pub struct Config {
 pub struct WorkerConfig {
     /// The maximum number of jobs running at once.
     pub concurrency: usize,
+    /// The maximum number of jobs of single queues running at once.
+    pub queue_concurrency: BTreeMap<QueueName, usize>,
     /// How long a job stays reserved if its worker dies. Extended while the job runs.
     pub lease: Duration,
     /// How long running jobs may continue after the shutdown signal.
@@ -189,6 +191,7 @@ impl Default for WorkerConfig {
     fn default() -> Self {
         Self {
             concurrency: 32,
+            queue_concurrency: BTreeMap::new(),
             lease: Duration::from_secs(60),
             shutdown_grace: Duration::from_secs(30),
             timeout: None,

@@ -2,7 +2,9 @@
 //!
 //! The doc comments of all keys, here and in the other tables, are the rows of `docs/src/settings.md`.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeMap, fmt::Display, ops::RangeInclusive, path::PathBuf, time::Duration,
+};
 
 use serde::Deserialize;
 
@@ -71,6 +73,9 @@ struct RawWorker {
     /// served in the ratio 6 : 3 : 1, and none starves. There is one variable for each queue:
     /// `GOQUEUE_WORKER__QUEUES__NAME`. Default: those of the job types, and `default`.
     queues: BTreeMap<String, u32>,
+    /// How many jobs of [a single queue](limits.md#the-queues-of-one-worker) one worker runs at a time, as in
+    /// `{ video = 2 }`: 1 to 100,000. Default: no limit beyond `worker.concurrency`.
+    queue_concurrency: BTreeMap<String, usize>,
     /// Serves a queue only while those with a higher weight are empty. Default: `false`.
     strict: bool,
     /// Serves a [priority](limits.md#priorities) only while the higher ones of its queue are empty, instead of in the
@@ -173,6 +178,7 @@ impl Default for RawWorker {
             max_lost_workers,
             unknown_job_timeout,
             queues: BTreeMap::new(),
+            queue_concurrency: BTreeMap::new(),
             strict,
             prefetch,
             strict_priorities,
@@ -257,16 +263,6 @@ impl TryFrom<RawWorker> for WorkerConfig {
             let problem = "expected at least 1, got 0";
             return Err(ConfigError::new("worker.max_lost_workers", problem));
         }
-        let mut queues = BTreeMap::new();
-        for (name, weight) in raw.queues {
-            let key = format!("worker.queues.{name}");
-            if !(1..=MAX_WEIGHT).contains(&weight) {
-                let problem = format!("expected a weight of 1 to {MAX_WEIGHT}, got {weight}");
-                return Err(ConfigError::new(key, problem));
-            }
-            let name = QueueName::new(name).map_err(|e| ConfigError::new(key, e.to_string()))?;
-            queues.insert(name, weight);
-        }
         Ok(Self {
             concurrency: raw.concurrency,
             lease: raw.lease,
@@ -274,7 +270,13 @@ impl TryFrom<RawWorker> for WorkerConfig {
             timeout: raw.timeout,
             max_lost_workers: raw.max_lost_workers,
             unknown_job_timeout: raw.unknown_job_timeout,
-            queues,
+            queues: by_queue("worker.queues", raw.queues, "a weight of ", 1..=MAX_WEIGHT)?,
+            queue_concurrency: by_queue(
+                "worker.queue_concurrency",
+                raw.queue_concurrency,
+                "",
+                1..=MAX_CONCURRENCY,
+            )?,
             strict: raw.strict,
             prefetch: raw.prefetch,
             strict_priorities: raw.strict_priorities,
@@ -312,6 +314,29 @@ impl TryFrom<RawRetry> for RetryPolicy {
             .jitter(raw.jitter)
             .max_attempts(raw.max_attempts))
     }
+}
+
+/// Validates a table with a number for each queue. `what` comes before the range in an error.
+fn by_queue<T: PartialOrd + Display>(
+    table: &str,
+    given: BTreeMap<String, T>,
+    what: &str,
+    allowed: RangeInclusive<T>,
+) -> Result<BTreeMap<QueueName, T>, ConfigError> {
+    let check = |(name, number): (String, T)| {
+        let key = format!("{table}.{name}");
+        if !allowed.contains(&number) {
+            let problem = format!(
+                "expected {what}{} to {}, got {number}",
+                allowed.start(),
+                allowed.end()
+            );
+            return Err(ConfigError::new(key, problem));
+        }
+        let name = QueueName::new(name).map_err(|e| ConfigError::new(key, e.to_string()))?;
+        Ok((name, number))
+    };
+    given.into_iter().map(check).collect()
 }
 
 fn within(key: &str, given: Duration, least: Duration) -> Result<(), ConfigError> {

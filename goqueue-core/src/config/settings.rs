@@ -104,6 +104,9 @@ impl Config {
         for (name, weight) in &worker.queues {
             list.put(&format!("worker.queues.{name}"), weight);
         }
+        for (name, jobs) in &worker.queue_concurrency {
+            list.put(&format!("worker.queue_concurrency.{name}"), jobs);
+        }
         list.put("worker.strict", &worker.strict);
         list.put("worker.prefetch", &worker.prefetch);
         list.put("worker.strict_priorities", &worker.strict_priorities);

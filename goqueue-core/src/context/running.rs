@@ -61,7 +61,8 @@ pub(crate) struct RunningJob {
     pub(crate) has_ended: AtomicBool,
     /// Whether its settlement has been sent, which ends the lease.
     pub(crate) is_settling: AtomicBool,
-    slot: Mutex<Option<Slot>>,
+    /// The slot of its worker, and that of its queue.
+    slots: Mutex<(Option<Slot>, Option<Slot>)>,
     /// Whether it is left to the handler to apply the timeout.
     has_own_timeout: AtomicBool,
     /// Whether the worker starts no other job until this one has ended.
@@ -96,7 +97,7 @@ impl RunningJob {
             is_settling: AtomicBool::new(false),
             envelope: Mutex::new(None),
             attachments: Attachments::default(),
-            slot: Mutex::new(None),
+            slots: Mutex::default(),
             has_own_timeout: AtomicBool::new(false),
             is_alone: AtomicBool::new(false),
             delivery_limit: OnceLock::new(),
@@ -138,11 +139,18 @@ impl RunningJob {
     }
 
     pub(crate) fn occupy(&self, slot: Slot) {
-        *self.slot.lock() = Some(slot);
+        self.slots.lock().0 = Some(slot);
+    }
+
+    pub(crate) fn occupy_in_queue(&self, slot: Slot) {
+        self.slots.lock().1 = Some(slot);
     }
 
     pub(crate) fn free_slot(&self) {
-        self.slot.lock().take();
+        let mut slots = self.slots.lock();
+        // The slot of the queue goes first, since the other one starts the next reservation.
+        slots.1 = None;
+        slots.0 = None;
     }
 
     /// Polls the handler, and lets the futures in it find out that they are.

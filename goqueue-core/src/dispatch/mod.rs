@@ -13,6 +13,7 @@ mod queues;
 mod quota;
 mod reserve;
 mod waiters;
+mod weights;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -21,6 +22,7 @@ use crate::{driver::Driver, job::QueueName};
 
 pub(crate) use quota::Quota;
 pub use reserve::ReserveRequest;
+pub(crate) use weights::Weights;
 
 use peers::Notice;
 use priorities::Priorities;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{
-    Dispatcher, Quota, ReserveRequest,
+    Dispatcher, Quota, ReserveRequest, Weights,
     peers::Notice,
     queues::{Empty, Question},
     reserve::Found,
@@ -25,6 +25,7 @@ impl dyn Driver {
         &self,
         polling: &dyn Polling,
         request: &ReserveRequest,
+        weights: &mut Weights,
         idle: Duration,
         wait: Duration,
     ) -> Result<Found> {
@@ -38,16 +39,16 @@ impl dyn Driver {
             pass.poll(&request.queues, idle).await?;
         }
         let mut queues = pass.dispatcher.queues.lock().to_claim(&request.queues);
-        if let [only] = &mut queues[..] {
-            only.share = request.max;
-        }
+        // The shares of the empty queues are divided at once, which saves a second claim.
+        let spare = (queues.iter()).fold(request.max, |left, from| left.saturating_sub(from.share));
+        weights.divide(spare, &mut queues);
         let request_now = ReserveRequest {
             queues,
             cancel: request.cancel.clone(),
             ..*request
         };
         // Not idle, since these queues most likely have jobs.
-        let found = self.claim_round(&request_now, Duration::ZERO, wait, &mut pass);
+        let found = self.claim_round(&request_now, weights, Duration::ZERO, wait, &mut pass);
         let jobs = found.await?.jobs;
         let next = pass.dispatcher.queues.lock().next(&request.queues);
         Ok(Found { jobs, next })

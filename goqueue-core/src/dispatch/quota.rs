@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Dispatcher, ReserveRequest};
+use super::{Dispatcher, ReserveRequest, Weights};
 use crate::{
     driver::{Claim, Driver, QueueShare, Reserved},
     error::Result,
@@ -34,9 +34,10 @@ impl dyn Driver {
     pub(crate) async fn claim_within(
         &self,
         request: &ReserveRequest,
+        weights: &mut Weights,
         quota: &mut dyn Quota,
     ) -> Result<Vec<Reserved>> {
-        let found = self.claim_round(request, request.idle, request.wait, quota);
+        let found = self.claim_round(request, weights, request.idle, request.wait, quota);
         Ok(found.await?.jobs)
     }
 }

@@ -4,12 +4,14 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    Weights,
     quota::{Quota, Unlimited},
     waiters::Waiting,
 };
 use crate::{
     driver::{ClaimRequest, Driver, Lease, QueueShare, Reserved, Settlement, Verdict},
     error::{Error, Result},
+    job::QueueName,
 };
 
 /// The minimum pause between two claims of a waiting reservation.
@@ -75,8 +77,18 @@ impl dyn Driver {
     /// # Errors
     /// If the backend cannot be reached, or if such jobs stay locked for a minute.
     pub async fn reserve(&self, request: ReserveRequest) -> Result<Vec<Reserved>> {
+        let mut weights = Weights::in_order(&request.queues);
+        self.reserve_by(request, &mut weights).await
+    }
+
+    /// Like [`reserve`](Self::reserve), but `weights` divides the room that the shares leave.
+    pub(crate) async fn reserve_by(
+        &self,
+        request: ReserveRequest,
+        weights: &mut Weights,
+    ) -> Result<Vec<Reserved>> {
         let waiting = self.dispatcher().waiters.wait(&request);
-        let found = self.claim_or_wait(&request, &waiting).await;
+        let found = self.claim_or_wait(&request, weights, &waiting).await;
         let (found, unwanted) = waiting.end(found, request.max);
         if let Some(job) = unwanted {
             self.release(job.lease).await;
@@ -87,6 +99,7 @@ impl dyn Driver {
     async fn claim_or_wait(
         &self,
         request: &ReserveRequest,
+        weights: &mut Weights,
         waiting: &Waiting<'_>,
     ) -> Result<Vec<Reserved>> {
         let began = Instant::now();
@@ -106,13 +119,16 @@ impl dyn Driver {
             let left = ends.map_or(Duration::MAX, |ends| ends - Instant::now());
             let idle = request.idle + began.elapsed();
             let found = match polling {
-                Some(polling) => self.poll_and_claim(polling, request, idle, left).await?,
+                Some(polling) => {
+                    self.poll_and_claim(polling, request, weights, idle, left)
+                        .await?
+                }
                 None => {
                     let mut request = Cow::Borrowed(request);
                     if let Some(long_poll) = self.long_poll().filter(|_| waits) {
                         request.to_mut().max = long_poll.room(&request);
                     }
-                    self.claim_round(&request, idle, left, &mut Unlimited)
+                    self.claim_round(&request, weights, idle, left, &mut Unlimited)
                         .await?
                 }
             };
@@ -133,6 +149,9 @@ impl dyn Driver {
             if let Some(long_poll) = self.long_poll() {
                 let mut request = request.clone();
                 request.wait = left;
+                for from in &mut request.queues {
+                    from.share = weights.room(&from.queue).min(request.max);
+                }
                 return long_poll.wait_for_jobs(request).await;
             }
             let pause = found.next.map_or(left, |next| next.max(SHORTEST_PAUSE));
@@ -166,27 +185,28 @@ impl dyn Driver {
     pub(super) async fn claim_round(
         &self,
         request: &ReserveRequest,
+        weights: &mut Weights,
         idle: Duration,
         wait: Duration,
         quota: &mut dyn Quota,
     ) -> Result<Found> {
-        let (mut found, mut shares) = (Found::default(), Shares::new(request));
+        let mut found = Found::default();
+        let mut shares = Shares(request.queues.clone());
         let began = Instant::now();
         while !request.cancel.is_cancelled() {
             let before = found.jobs.len();
-            let mut asked = shares.next(request.max.saturating_sub(found.jobs.len()));
+            let mut asked = shares.next(request.max.saturating_sub(found.jobs.len()), weights);
             if asked.is_empty() {
                 break;
             }
-            asked.retain_mut(|(at, share)| {
+            asked.retain_mut(|share| {
                 share.share = quota.take(share);
-                shares.took(*at, 0, share.share > 0);
+                shares.took(&share.queue, 0, share.share > 0);
                 share.share > 0
             });
             if asked.is_empty() {
                 continue;
             }
-            let queues = asked.iter().map(|(_, share)| share.clone()).collect();
             let claims = self.claim_by_priority(ClaimRequest {
                 idle,
                 wait: if found.jobs.is_empty() {
@@ -194,7 +214,7 @@ impl dyn Driver {
                 } else {
                     Duration::ZERO
                 },
-                ..ClaimRequest::new(queues, request.lease)
+                ..ClaimRequest::new(asked.clone(), request.lease)
             });
             let claims = match claims.await {
                 Ok(claims) => claims,
@@ -202,9 +222,10 @@ impl dyn Driver {
                 Err(_) if !found.jobs.is_empty() => break,
                 Err(error) => return Err(error),
             };
-            for ((at, share), claim) in asked.into_iter().zip(claims) {
+            for (share, claim) in asked.into_iter().zip(claims) {
                 quota.claimed(&share.queue, &claim);
-                shares.took(at, claim.jobs.len(), claim.has_more);
+                shares.took(&share.queue, claim.jobs.len(), claim.has_more);
+                weights.took(&share.queue, claim.jobs.len());
                 found.next = found.next.into_iter().chain(claim.next).min();
                 found.jobs.extend(claim.jobs);
             }
@@ -228,94 +249,84 @@ impl dyn Driver {
     }
 }
 
-/// Distributes a reservation among its queues: each may fill its share first, then any room that is
-/// left.
+/// The queues of a reservation that may have more jobs, each with the unused part of its share.
 #[derive(Debug)]
-struct Shares {
-    queues: Vec<Entry>,
-}
-
-#[derive(Debug)]
-struct Entry {
-    /// The queue, with the unused part of its share.
-    left: QueueShare,
-    has_more: bool,
-}
+struct Shares(Vec<QueueShare>);
 
 impl Shares {
-    fn new(request: &ReserveRequest) -> Self {
-        let entry = |share: &QueueShare| Entry {
-            left: share.clone(),
-            has_more: true,
-        };
-        Self {
-            queues: request.queues.iter().map(entry).collect(),
+    /// Returns the queues to claim from next, each with the maximum number of jobs. The sum is at most `room`. Once all
+    /// shares are used, `weights` divides the room again. Empty when there is no room or all queues are empty.
+    fn next(&mut self, mut room: usize, weights: &mut Weights) -> Vec<QueueShare> {
+        if room > 0 && self.0.iter().all(|from| from.share == 0) {
+            weights.divide(room, &mut self.0);
         }
-    }
-
-    /// Returns the positions of the queues to claim from next, each with the maximum number of
-    /// jobs. The sum is at most `room`. Empty when there is no room or all queues are empty.
-    fn next(&self, mut room: usize) -> Vec<(usize, QueueShare)> {
-        let open = || self.queues.iter().enumerate().filter(|(_, q)| q.has_more);
-        let has_share = open().any(|(_, entry)| entry.left.share > 0);
         let mut next = Vec::new();
-        for (at, entry) in open() {
-            let share = if has_share { entry.left.share } else { room }.min(room);
+        for from in &self.0 {
+            let share = from.share.min(room);
             if share > 0 {
                 room -= share;
-                next.push((at, QueueShare::new(entry.left.queue.clone(), share)));
+                next.push(QueueShare::new(from.queue.clone(), share));
             }
         }
         next
     }
 
     /// Records what a queue returned.
-    fn took(&mut self, at: usize, jobs: usize, has_more: bool) {
-        let entry = &mut self.queues[at];
-        entry.left.share = entry.left.share.saturating_sub(jobs);
-        entry.has_more = has_more;
+    fn took(&mut self, queue: &QueueName, jobs: usize, has_more: bool) {
+        match self.0.iter().position(|from| from.queue == *queue) {
+            Some(at) if has_more => self.0[at].share = self.0[at].share.saturating_sub(jobs),
+            Some(at) => drop(self.0.remove(at)),
+            None => {}
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job::QueueName;
 
-    fn shares(of: &[usize]) -> Shares {
-        let queue = |(at, share): (usize, &usize)| {
-            QueueShare::new(QueueName::new(format!("q{at}")).unwrap(), *share)
-        };
-        let queues = of.iter().enumerate().map(queue).collect();
-        Shares::new(&ReserveRequest::new(queues, 100, Duration::ZERO))
+    fn queue(number: usize) -> QueueName {
+        QueueName::new(number.to_string()).unwrap()
     }
 
-    fn next(shares: &Shares, room: usize) -> Vec<(usize, usize)> {
-        let next = shares.next(room).into_iter();
-        next.map(|(at, share)| (at, share.share)).collect()
+    fn shares(of: &[usize]) -> Shares {
+        let share = |(at, share): (usize, &usize)| QueueShare::new(queue(at), *share);
+        Shares(of.iter().enumerate().map(share).collect())
+    }
+
+    fn next(shares: &mut Shares, room: usize) -> Vec<(usize, usize)> {
+        let next = shares
+            .next(room, &mut Weights::in_order(&shares.0))
+            .into_iter();
+        next.map(|from| (from.queue.as_str().parse().unwrap(), from.share))
+            .collect()
     }
 
     #[test]
     fn queues_fill_their_share_before_others_get_the_rest() {
         let mut shares = shares(&[3, 5, 0]);
-        assert_eq!(next(&shares, 8), [(0, 3), (1, 5)]);
-        shares.took(0, 2, true);
-        shares.took(1, 1, false);
-        assert_eq!(next(&shares, 5), [(0, 1)], "one job of its share is left");
-        shares.took(0, 1, true);
-        assert_eq!(next(&shares, 4), [(0, 4)]);
-        shares.took(0, 1, false);
-        assert_eq!(next(&shares, 3), [(2, 3)]);
-        assert_eq!(next(&shares, 0), []);
+        assert_eq!(next(&mut shares, 8), [(0, 3), (1, 5)]);
+        shares.took(&queue(0), 2, true);
+        shares.took(&queue(1), 1, false);
+        assert_eq!(
+            next(&mut shares, 5),
+            [(0, 1)],
+            "one job of its share is left"
+        );
+        shares.took(&queue(0), 1, true);
+        assert_eq!(next(&mut shares, 4), [(0, 4)]);
+        shares.took(&queue(0), 1, false);
+        assert_eq!(next(&mut shares, 3), [(2, 3)]);
+        assert_eq!(next(&mut shares, 0), []);
     }
 
     #[test]
     fn in_strict_order_each_queue_is_emptied_before_the_next() {
         let mut shares = shares(&[5, 5]);
-        assert_eq!(next(&shares, 5), [(0, 5)]);
-        shares.took(0, 2, false);
-        assert_eq!(next(&shares, 3), [(1, 3)]);
-        shares.took(1, 0, false);
-        assert_eq!(next(&shares, 3), []);
+        assert_eq!(next(&mut shares, 5), [(0, 5)]);
+        shares.took(&queue(0), 2, false);
+        assert_eq!(next(&mut shares, 3), [(1, 3)]);
+        shares.took(&queue(1), 0, false);
+        assert_eq!(next(&mut shares, 3), []);
     }
 }

@@ -215,7 +215,8 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
 #[async_trait]
 pub trait LongPoll: Send + Sync {
     /// Waits for the first job of any of the queues, until `request.wait` has passed or
-    /// `request.cancel` is cancelled. Returns at most `request.max` jobs.
+    /// `request.cancel` is cancelled. Returns at most `request.max` jobs. Jobs beyond the share of their queue may be
+    /// released.
     ///
     /// # Errors
     /// If the backend cannot be reached.

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     context::Attachment,
-    dispatch::Quota,
+    dispatch::{Quota, Weights},
     driver::{Claim, QueueShare, ReserveRequest, Reserved},
     error::{Error, Result},
     job::QueueName,
@@ -98,6 +98,7 @@ impl Rationing for Limits {
     async fn reserve(
         &self,
         mut request: ReserveRequest,
+        weights: &mut Weights,
         permits: &mut Grants,
     ) -> Result<Vec<Reserved>> {
         let (driver, all) = (self.owner.queue.driver(), Arc::clone(&self.queues.borrow()));
@@ -105,11 +106,11 @@ impl Rationing for Limits {
             |queue: &&Limited| request.queues.iter().any(|share| share.queue == queue.name);
         let limited: Vec<_> = all.iter().filter(is_asked).collect();
         if limited.is_empty() {
-            return driver.reserve(request).await;
+            return driver.reserve_by(request, weights).await;
         }
         let now = Instant::now();
         if limited.iter().any(|queue| queue.is_ready(now)) {
-            let jobs = self.claim(&limited, &mut request, permits).await?;
+            let jobs = self.claim(&limited, &mut request, weights, permits).await?;
             if !jobs.is_empty() {
                 return Ok(jobs);
             }
@@ -138,7 +139,7 @@ impl Rationing for Limits {
         tokio::select! {
             biased;
             never = interrupt, if waits => never,
-            jobs = driver.reserve(request) => jobs,
+            jobs = driver.reserve_by(request, weights) => jobs,
         }
     }
 
@@ -182,6 +183,7 @@ impl Limits {
         &self,
         limited: &[&Limited],
         request: &mut ReserveRequest,
+        weights: &mut Weights,
         permits: &mut Grants,
     ) -> Result<Vec<Reserved>> {
         let (driver, now) = (self.owner.queue.driver(), Instant::now());
@@ -199,7 +201,7 @@ impl Limits {
         if limited.len() > 1 {
             self.shuffle(&mut request.queues);
         }
-        let mut jobs = driver.claim_within(request, &mut round).await?;
+        let mut jobs = driver.claim_within(request, weights, &mut round).await?;
         let probed = (round.0.iter_mut()).filter(|entry| entry.probe == Probe::Found);
         let refused = join_all(Vec::from_iter(probed.map(Entry::take_permit))).await;
         for queue in Vec::from_iter(refused.into_iter().flatten()) {

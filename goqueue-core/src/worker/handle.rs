@@ -100,7 +100,7 @@ impl WorkerHandle {
     /// # Errors
     /// [`Error::InvalidSetting`](crate::Error::InvalidSetting) unless `jobs` is 1 to 100,000.
     pub fn set_concurrency(&self, jobs: usize) -> Result<()> {
-        check_concurrency(jobs)?;
+        check_concurrency("concurrency", jobs)?;
         if jobs != self.concurrency() {
             self.0.slots.resize(jobs);
             // A waiting reservation has asked for the former number.

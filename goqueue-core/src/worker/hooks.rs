@@ -28,6 +28,7 @@ use tokio::{sync::mpsc, time::Instant};
 use super::{Decision, Mode, Ready, Run, Shared, settle::Onward};
 use crate::{
     context::{Attachment, JobContext, RunningJob},
+    dispatch::Weights,
     driver::{Record, RecordKey, ReserveRequest, Reserved},
     error::Result,
     job::QueueName,
@@ -71,7 +72,12 @@ pub(crate) type Grants = Vec<(QueueName, Vec<Box<dyn Attachment>>)>;
 #[async_trait]
 pub(crate) trait Rationing: Send + Sync {
     /// Reserves jobs as the driver does. May end without a job before the wait is over.
-    async fn reserve(&self, request: ReserveRequest, grants: &mut Grants) -> Result<Vec<Reserved>>;
+    async fn reserve(
+        &self,
+        request: ReserveRequest,
+        weights: &mut Weights,
+        grants: &mut Grants,
+    ) -> Result<Vec<Reserved>>;
 
     /// Makes the next reservation claim from all queues, also those that were just empty.
     fn expect_jobs(&self);

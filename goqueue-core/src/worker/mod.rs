@@ -54,7 +54,7 @@ pub use signal::shutdown_signal;
 
 pub(crate) use self::{
     alarm::TIMER_INTERVAL,
-    fetch::{Mode, slots::Slots},
+    fetch::{Mode, queue_slots::QueueSlots, slots::Slots},
     lease::running::RunningSet,
     monitor::{info::REPORT_INTERVAL, presence::Presence},
     poll::POLL_INTERVAL,

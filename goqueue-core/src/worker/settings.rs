@@ -1,4 +1,4 @@
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
     dead_letter::DeadLetterMode,
@@ -11,6 +11,8 @@ use crate::{
 pub(crate) struct Settings {
     /// The number of slots at the start.
     pub(crate) concurrency: usize,
+    /// The number of slots of the queues that have their own.
+    pub(crate) queue_concurrency: BTreeMap<QueueName, usize>,
     pub(crate) prefetch: u16,
     /// The queues with their weights, in order of preference.
     pub(crate) queues: Vec<(QueueName, u32)>,

@@ -15,7 +15,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    Report, RunningSet, Slots,
+    QueueSlots, Report, RunningSet, Slots,
     dormancy::Dormancy,
     hooks::Hooks,
     in_place,
@@ -28,7 +28,7 @@ use super::{
     signal::second_signal,
 };
 use crate::{
-    context::{JobContext, RunningJob},
+    context::{JobContext, RunningJob, Slot},
     driver::Driver,
     job::QueueName,
     queue::Queue,
@@ -43,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) running: RunningSet,
     pub(crate) slots: Slots,
+    pub(super) queue_slots: QueueSlots,
     /// The slots for runs whose jobs stay in their queues.
     pub(super) in_place: Arc<Semaphore>,
     /// Notified when the report of the worker should not wait for its time.
@@ -95,6 +96,7 @@ impl Shared {
             queue,
             running: RunningSet::new(settings.lease),
             slots: Slots::new(settings.concurrency),
+            queue_slots: QueueSlots::new(&settings),
             in_place: Arc::new(Semaphore::new(in_place::AT_ONCE)),
             has_news: Notify::new(),
             settings,
@@ -155,18 +157,32 @@ impl Shared {
 
     /// Waits for a slot for a job that has freed its own.
     pub(crate) async fn take_slot(&self, job: &RunningJob) {
+        let (slot, of_queue) = self.take_slots_for(&job.lease().queue).await;
+        job.occupy(slot);
+        if let Some(slot) = of_queue {
+            job.occupy_in_queue(slot);
+        }
+    }
+
+    /// Waits for a slot of the worker, and for one of the queue if that has a concurrency of its own.
+    pub(super) async fn take_slots_for(&self, queue: &QueueName) -> (Slot, Option<Slot>) {
+        let take = async {
+            let of_queue = self.queue_slots.take_one(queue).await;
+            (self.slots.take_one().await, of_queue)
+        };
         // A reservation holds all free slots while it waits, and may be about to begin.
         let interrupt = async {
-            for pause in (0..).map(|doublings| Duration::from_millis(10 << u32::min(doublings, 6)))
-            {
+            let mut pause = Duration::from_millis(10);
+            loop {
                 self.interrupt_claim();
                 sleep(pause).await;
+                pause = Duration::from_millis(640).min(pause * 2);
             }
         };
         tokio::select! {
             biased;
-            slot = self.slots.take_one() => job.occupy(slot),
-            () = interrupt => {}
+            slots = take => slots,
+            never = interrupt => never,
         }
     }
 

@@ -7,7 +7,13 @@ use serde_json::Value;
 use super::{ConfigError, key_of};
 
 /// The tables whose keys are names that users choose.
-const TABLES: [&str; 4] = ["limits", "forward", "worker.queues", "encryption.keys"];
+const TABLES: [&str; 5] = [
+    "limits",
+    "forward",
+    "worker.queues",
+    "worker.queue_concurrency",
+    "encryption.keys",
+];
 
 /// A variable for an entry that the file spells in another way.
 pub(super) struct Respelt {
@@ -59,7 +65,7 @@ pub(super) fn take_respelt(
                 continue;
             };
             let (given, field) = match rest.rsplit_once('.') {
-                Some((name, field)) if table != "worker.queues" => (name, Some(field)),
+                Some((name, field)) if !table.starts_with("worker.") => (name, Some(field)),
                 _ => (rest, None),
             };
             let name = match names.get(&as_in_variable(given)).map(Vec::as_slice) {

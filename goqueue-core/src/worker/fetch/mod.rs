@@ -3,8 +3,8 @@
 //! Only errors that no retry can fix stop a worker: its configuration, the schema, a closed driver.
 
 mod prefetch;
+pub(super) mod queue_slots;
 pub(super) mod slots;
-mod weights;
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,8 +16,8 @@ use tokio::{
 
 use self::{
     prefetch::Prefetch,
+    queue_slots::{FreeQueueSlots, FullQueues},
     slots::{FreeSlots, Slots},
-    weights::Weights,
 };
 use super::{
     Decision, Ready, Run, Shared,
@@ -25,6 +25,7 @@ use super::{
     run::suspects,
 };
 use crate::{
+    dispatch::Weights,
     driver::{ReserveRequest, Reserved},
     error::{Error, Result},
     retry::TransientBackoff,
@@ -79,8 +80,9 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
             slots.gather(full_call.min(all_slots.size()), GATHER).await;
         }
         shared.stats.load.now(false);
+        let (queue_slots, full_queues) = shared.queue_slots.take_free();
         // Read before the reservation: a job that ends during it may have enqueued another one.
-        let was_idle = mode == Mode::Drain && shared.running.is_idle();
+        let was_idle = mode == Mode::Drain && full_queues.is_empty() && shared.running.is_idle();
         // After a failure, find out quickly whether the backend is available again.
         let wait = if mode == Mode::Drain || has_failed {
             Duration::ZERO
@@ -95,17 +97,30 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
         } else {
             slots.len() + prefetch.extra()
         };
-        let shares = weights.shares(most);
         let request = ReserveRequest {
             idle: last_job.elapsed(),
             wait,
-            ..ReserveRequest::new(shares, most, shared.settings.lease)
+            ..ReserveRequest::new(Vec::new(), most, shared.settings.lease)
         };
         let asked = Instant::now();
         let mut grants = Grants::new();
-        let reserved = match mode {
-            Mode::Drain if was_idle => reserve_last(&shared, request, &mut grants).await,
-            _ => reserve(&shared, request, &mut grants).await,
+        let reservation = async {
+            match was_idle {
+                true => {
+                    reserve_last(&shared, request, &mut weights, &queue_slots, &mut grants).await
+                }
+                false => reserve(&shared, request, &mut weights, &queue_slots, &mut grants).await,
+            }
+        };
+        let interrupt = async {
+            full_queues.any_has_room().await;
+            shared.interrupt_claim();
+            std::future::pending().await
+        };
+        let reserved = tokio::select! {
+            biased;
+            reserved = reservation => reserved,
+            never = interrupt => never,
         };
         match reserved {
             Ok(jobs) => {
@@ -122,7 +137,16 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                 if !is_empty {
                     (had_jobs, last_job) = (true, Instant::now());
                 }
-                had_suspect = start_all(&shared, jobs, slots, &mut prefetch, grants, asked).await;
+                had_suspect = start_all(
+                    &shared,
+                    jobs,
+                    slots,
+                    queue_slots,
+                    &mut prefetch,
+                    grants,
+                    asked,
+                )
+                .await;
                 start_prefetched(&shared, all_slots, &mut prefetch).await;
                 if had_suspect {
                     shared
@@ -134,7 +158,10 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                     // Lets short jobs finish, to make room for a larger reservation.
                     yield_now().await;
                 }
-                if is_empty && mode == Mode::Drain && !may_have_more(&shared, was_idle).await? {
+                if is_empty
+                    && mode == Mode::Drain
+                    && !may_have_more(&shared, &full_queues, was_idle).await?
+                {
                     for hook in shared.hooks.background.iter().filter(|_| !had_jobs) {
                         let work = hook.after_empty_drain(&shared);
                         shared.stop.run_until_cancelled(work).await;
@@ -144,7 +171,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
             }
             Err(error) if must_end(&error, mode) => return Err(error),
             Err(error) => {
-                drop(slots);
+                drop((queue_slots, slots));
                 has_failed = true;
                 shared.health.bad(&error);
                 tokio::select! {
@@ -162,7 +189,11 @@ pub(super) fn longest_wait(shared: &Shared) -> Duration {
 }
 
 /// In a drain, waits until there may be jobs again. Returns false if there are none left or the worker stops.
-async fn may_have_more(shared: &Shared, was_idle: bool) -> Result<bool> {
+async fn may_have_more(
+    shared: &Shared,
+    full_queues: &FullQueues<'_>,
+    was_idle: bool,
+) -> Result<bool> {
     let has_more = async {
         let withheld = async {
             match rationing(shared) {
@@ -176,6 +207,7 @@ async fn may_have_more(shared: &Shared, was_idle: bool) -> Result<bool> {
         tokio::select! {
             biased;
             () = shared.running.changed() => Ok(true),
+            () = full_queues.any_has_room() => Ok(true),
             // An error shows again when the worker is idle.
             Ok(true) = withheld => Ok(true),
         }
@@ -188,6 +220,8 @@ async fn may_have_more(shared: &Shared, was_idle: bool) -> Result<bool> {
 async fn reserve_last(
     shared: &Shared,
     request: ReserveRequest,
+    weights: &mut Weights,
+    queue_slots: &FreeQueueSlots<'_>,
     grants: &mut Grants,
 ) -> Result<Vec<Reserved>> {
     let mut is_maintained = false;
@@ -195,7 +229,7 @@ async fn reserve_last(
         // A reservation that is interrupted may have missed jobs.
         let change = shared.claim_token();
         rationing(shared).inspect(|rationing| rationing.expect_jobs());
-        let jobs = reserve(shared, request.clone(), grants).await?;
+        let jobs = reserve(shared, request.clone(), weights, queue_slots, grants).await?;
         if !jobs.is_empty()
             || shared.stop.is_cancelled()
             || (is_maintained && !change.is_cancelled())
@@ -223,6 +257,8 @@ fn rationing(shared: &Shared) -> Option<&dyn Rationing> {
 async fn reserve(
     shared: &Shared,
     mut request: ReserveRequest,
+    weights: &mut Weights,
+    queue_slots: &FreeQueueSlots<'_>,
     grants: &mut Grants,
 ) -> Result<Vec<Reserved>> {
     if !shared.has_read_watched() {
@@ -230,15 +266,19 @@ async fn reserve(
     }
     let change = shared.claim_token();
     request.cancel = change.clone();
-    request.queues.retain(|share| shared.serves(&share.queue));
+    request.queues = weights.shares(
+        request.max,
+        |queue| shared.serves(queue),
+        |queue| queue_slots.room(queue),
+    );
     if request.queues.is_empty() {
-        // Ends early when a queue is resumed.
+        // Ends early when a queue is resumed, or has a free slot again.
         let _ = timeout(request.wait, request.cancel.cancelled()).await;
         return Ok(Vec::new());
     }
     let mut jobs = match rationing(shared) {
-        Some(rationing) => rationing.reserve(request, grants).await?,
-        None => shared.queue.driver().reserve(request).await?,
+        Some(rationing) => rationing.reserve(request, weights, grants).await?,
+        None => shared.driver().reserve_by(request, weights).await?,
     };
     if !jobs.is_empty() && shared.catch_up().await && change.is_cancelled() {
         // A queue was paused or got a limit while the worker was dormant.
@@ -274,6 +314,7 @@ async fn start_all(
     shared: &Arc<Shared>,
     jobs: Vec<Reserved>,
     mut slots: FreeSlots,
+    mut queue_slots: FreeQueueSlots<'_>,
     prefetch: &mut Prefetch,
     mut grants: Grants,
     asked: Instant,
@@ -303,7 +344,9 @@ async fn start_all(
         shared.running.isolate(&held[at]);
     }
     for (at, running) in held.into_iter().enumerate() {
-        let is_given_back = is_given_back || suspect.is_some_and(|suspect| suspect != at);
+        let is_given_back = is_given_back
+            || suspect.is_some_and(|suspect| suspect != at)
+            || !queue_slots.admit(&running);
         let lease = running.lease();
         let decision = if shared.running.has_succeeded(lease.id) {
             tracing::info!(

@@ -74,13 +74,24 @@ impl Slots {
         }
     }
 
-    /// Waits for a free slot, and takes all free ones.
-    pub(crate) async fn take_free(&self) -> FreeSlots {
-        let mut free = FreeSlots {
+    fn take_none(&self) -> FreeSlots {
+        FreeSlots {
             slots: Arc::clone(&self.0),
             size: Arc::clone(&self.1),
             count: 0,
-        };
+        }
+    }
+
+    /// Takes the slots that are free now, which may be none.
+    pub(super) fn take_free_now(&self) -> FreeSlots {
+        let mut free = self.take_none();
+        free.take_more();
+        free
+    }
+
+    /// Waits for a free slot, and takes all free ones.
+    pub(crate) async fn take_free(&self) -> FreeSlots {
+        let mut free = self.take_none();
         while free.count == 0 {
             // The semaphore is never closed, so acquiring cannot fail.
             free.count = usize::from(self.0.acquire().await.map(SemaphorePermit::forget).is_ok());

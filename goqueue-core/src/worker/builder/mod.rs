@@ -1,3 +1,5 @@
+mod validate;
+
 use std::{fmt, sync::Arc, time::Duration};
 
 use tower::{Layer, Service};
@@ -10,17 +12,17 @@ use super::{
     settle::{self, OnComplete},
 };
 use crate::{
-    config::{IDLE_POLLS, MAX_CONCURRENCY, MAX_LEASE, MAX_WEIGHT, MIN_LEASE},
     context::{JobContext, StateMap},
     dead_letter::{DeadLetterMode, DeadLetters},
-    error::{Error, Result},
-    job::{DEFAULT_QUEUE, Handler, Job, JobError, QueueName, check_whole_millis},
+    job::{Handler, Job, JobError},
     middleware::{JobRequest, JobService},
     queue::Queue,
     registry::{Handled, HandlerResult, Pattern, RawHandler, Registration, Registry},
     retry::RetryPolicy,
     telemetry::JobMetrics,
 };
+
+pub(super) use validate::check_concurrency;
 
 type Wrap = Box<dyn FnOnce(JobService) -> JobService + Send>;
 
@@ -39,6 +41,7 @@ pub struct WorkerBuilder {
     pub(crate) queue: Queue,
     pub(crate) settings: Settings,
     named_queues: Vec<(String, u32)>,
+    queue_concurrency: Vec<(String, usize)>,
     explicit: Vec<Handled>,
     patterns: Vec<Pattern>,
     discover: bool,
@@ -56,6 +59,7 @@ impl WorkerBuilder {
         let worker = &config.worker;
         let settings = Settings {
             concurrency: worker.concurrency,
+            queue_concurrency: worker.queue_concurrency.clone(),
             prefetch: worker.prefetch,
             queues: worker
                 .queues
@@ -77,6 +81,7 @@ impl WorkerBuilder {
             queue,
             settings,
             named_queues: Vec::new(),
+            queue_concurrency: Vec::new(),
             explicit: Vec::new(),
             patterns: Vec::new(),
             discover: true,
@@ -91,6 +96,24 @@ impl WorkerBuilder {
     /// Sets the maximum number of jobs running at once.
     pub fn concurrency(mut self, jobs: usize) -> Self {
         self.settings.concurrency = jobs;
+        self
+    }
+
+    /// Sets the maximum number of jobs of one queue that this worker runs at once: 1 to 100,000. They also count towards
+    /// [`concurrency`](Self::concurrency). Further jobs stay in the queue for other workers, and nothing is written to the
+    /// backend. A call of a bulk handler counts as one job.
+    ///
+    /// This does not add the queue to [those that the worker serves](Self::queue). For a maximum over all workers, use a
+    /// [`Limit`](crate::limit::Limit).
+    ///
+    /// ```
+    /// # fn example(queue: &goqueue_core::Queue) {
+    /// // At most 2 videos, which leaves at least 30 slots to the other queues.
+    /// let worker = goqueue_core::Worker::builder(queue).concurrency(32).queue_concurrency("video", 2);
+    /// # }
+    /// ```
+    pub fn queue_concurrency(mut self, queue: impl Into<String>, jobs: usize) -> Self {
+        self.queue_concurrency.push((queue.into(), jobs));
         self
     }
 
@@ -109,7 +132,7 @@ impl WorkerBuilder {
     /// Adds a queue to serve, with a weight of 1 to 1000. The first call replaces the queues of the
     /// configuration. Without any queues, a worker serves those of its job types and `default`.
     ///
-    /// Queues with a backlog are served in proportion to their weights.
+    /// Queues with a backlog start jobs in proportion to their weights, also while other queues are empty or paused.
     pub fn queue(mut self, name: impl Into<String>, weight: u32) -> Self {
         self.named_queues.push((name.into(), weight));
         self
@@ -292,49 +315,6 @@ impl WorkerBuilder {
         self
     }
 
-    /// Validates the settings and completes them. Returns the job types.
-    pub(crate) fn validate(&mut self) -> Result<Registry> {
-        let mut registry = if self.discover {
-            Registry::discovered()?
-        } else {
-            Registry::default()
-        };
-        for registration in self.explicit.drain(..) {
-            registry.add(&registration)?;
-        }
-        for pattern in self.patterns.drain(..) {
-            registry.add_pattern(pattern)?;
-        }
-        if registry.is_empty() {
-            return Err(Error::EmptyRegistry);
-        }
-        let settings = &mut self.settings;
-        let are_named = !(self.named_queues.is_empty() && settings.queues.is_empty());
-        settings.queues = queues(&self.named_queues, &settings.queues, &registry)?;
-        check(settings)?;
-        let idle_poll = self.queue.config().worker.idle_poll;
-        if let Some(given) = idle_poll.filter(|time| !IDLE_POLLS.contains(time)) {
-            return Err(Error::InvalidSetting {
-                setting: "idle_poll",
-                given: format!("{given:?}"),
-                allowed: "1s to 1h",
-            });
-        }
-        if settings.prefetch > 0 && !self.queue.capabilities().release_without_attempt {
-            return Err(self.queue.unsupported("worker.prefetch"));
-        }
-        if !registry.has_patterns() {
-            hint_at_misspelt(&settings.queues, &registry.queues());
-        } else if !are_named {
-            tracing::warn!(
-                served = ?Vec::from_iter(settings.queues.iter().map(|(queue, _)| queue.as_str())),
-                "a handler from `register_raw` adds no queue to the worker: name the queues with `.queue(..)`, \
-                 or use `.handle(..)` for a job type"
-            );
-        }
-        Ok(registry)
-    }
-
     pub(crate) fn assemble(mut self, registry: Registry, hooks: Hooks) -> Worker {
         let registry = Arc::new(registry);
         let handlers = JobService::handlers(Arc::clone(&registry));
@@ -357,94 +337,6 @@ impl WorkerBuilder {
             receivers,
         }
     }
-}
-
-fn queues(
-    named: &[(String, u32)],
-    configured: &[(QueueName, u32)],
-    registry: &Registry,
-) -> Result<Vec<(QueueName, u32)>> {
-    let mut queues: Vec<(QueueName, u32)> = Vec::new();
-    for (name, weight) in named {
-        if !(1..=MAX_WEIGHT).contains(weight) {
-            return Err(Error::InvalidSetting {
-                setting: "queue weight",
-                given: format!("{weight} for queue `{name}`"),
-                allowed: "1 to 1000",
-            });
-        }
-        let name = QueueName::new(name)?;
-        if queues.iter().any(|(known, _)| *known == name) {
-            return Err(Error::InvalidSetting {
-                setting: "queue",
-                given: format!("`{name}` twice"),
-                allowed: "each queue once",
-            });
-        }
-        queues.push((name, *weight));
-    }
-    if !queues.is_empty() {
-        return Ok(queues);
-    }
-    if !configured.is_empty() {
-        return Ok(configured.to_vec());
-    }
-    let mut names = registry.queues();
-    if !names.contains(&DEFAULT_QUEUE) {
-        names.push(DEFAULT_QUEUE);
-    }
-    names
-        .into_iter()
-        .map(|name| Ok((QueueName::new(name)?, 1)))
-        .collect()
-}
-
-/// Warns about queues that may be misspelt. They are not an error, since jobs can be enqueued to
-/// any queue.
-fn hint_at_misspelt(served: &[(QueueName, u32)], of_types: &[&'static str]) {
-    if served
-        .iter()
-        .any(|(queue, _)| of_types.contains(&queue.as_str()))
-    {
-        return;
-    }
-    let served: Vec<_> = served.iter().map(|(queue, _)| queue.as_str()).collect();
-    tracing::warn!(
-        ?served,
-        ?of_types,
-        "no job type uses any of the served queues: only jobs enqueued with `.queue(..)` will run"
-    );
-}
-
-pub(super) fn check_concurrency(jobs: usize) -> Result<()> {
-    if !(1..=MAX_CONCURRENCY).contains(&jobs) {
-        return Err(Error::InvalidSetting {
-            setting: "concurrency",
-            given: jobs.to_string(),
-            allowed: "1 to 100000",
-        });
-    }
-    Ok(())
-}
-
-fn check(settings: &Settings) -> Result<()> {
-    check_concurrency(settings.concurrency)?;
-    if !(MIN_LEASE..=MAX_LEASE).contains(&settings.lease) {
-        return Err(Error::InvalidSetting {
-            setting: "lease",
-            given: format!("{:?}", settings.lease),
-            allowed: "100ms to 12h (the lease is extended while the job runs)",
-        });
-    }
-    if settings.max_lost_workers == 0 {
-        return Err(Error::InvalidSetting {
-            setting: "max_lost_workers",
-            given: "0".into(),
-            allowed: "at least 1",
-        });
-    }
-    settings.retry.check()?;
-    check_whole_millis("timeout", settings.timeout)
 }
 
 impl fmt::Debug for WorkerBuilder {
