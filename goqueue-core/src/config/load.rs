@@ -1,6 +1,7 @@
 //! Loads the configuration from a file and environment variables.
 
 mod names;
+mod queue_lists;
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +28,8 @@ use super::{
     unexpanded,
 };
 use crate::{driver::tables as driver_tables, error::Result};
-use names::{Respelt, take_respelt};
+use names::take_respelt;
+use queue_lists::{QueueList, take_lists};
 
 const PREFIX: &str = "GOQUEUE_";
 /// Variables that are not settings: those of the tests and of the dashboard.
@@ -86,6 +88,7 @@ pub(super) fn from_environment(
             settings.insert(name.to_owned(), value);
         }
     }
+    let lists = take_lists(&mut settings)?;
     // With another variable for a key inside the table, either could win.
     for (name, value) in &settings {
         check_table(&key_of(name), &value.as_str().into(), &|_| {
@@ -109,18 +112,15 @@ pub(super) fn from_environment(
     if let Some(path) = &file {
         layers = layers.add_source(file_source(path)?);
     }
-    // A file that cannot be parsed is reported below.
-    let of_file = layers
-        .build_cloned()
-        .and_then(|file| file.try_deserialize());
-    let respelt = take_respelt(&mut settings, &of_file.unwrap_or_default())?;
+    let of_file = |_: &str| file.as_ref().map(|path| path.display().to_string());
+    let respelt = take_respelt(&mut settings, &merge(layers.clone(), &of_file)?)?;
     let keys = settings.keys().rev().map(|name| (key_of(name), name));
     let keys = keys.chain(
         respelt
             .iter()
             .map(|one| (one.path.join("."), &one.variable)),
     );
-    let variables: BTreeMap<_, _> = keys.collect();
+    let variables: BTreeMap<_, _> = lists.iter().flat_map(QueueList::keys).chain(keys).collect();
     layers = layers.add_source(
         Environment::with_prefix("GOQUEUE")
             .prefix_separator("_")
@@ -129,22 +129,27 @@ pub(super) fn from_environment(
     );
     let origin = |key: &str| match variables.get(key) {
         Some(name) => Some((*name).clone()),
-        None => file.as_ref().map(|path| path.display().to_string()),
+        None => of_file(key),
     };
-    finish(layers, &respelt, &origin)
+    let mut value = merge(layers, &origin)?;
+    for list in &lists {
+        list.replace_in(&mut value);
+    }
+    for variable in &respelt {
+        variable.apply(&mut value);
+    }
+    finish(value, &origin)
 }
 
 pub(super) fn from_file(path: &Path) -> Result<Config> {
     let layers = config::Config::builder().add_source(file_source(path)?);
-    finish(layers, &[], &|_| Some(path.display().to_string()))
+    let origin = |_: &str| Some(path.display().to_string());
+    finish(merge(layers, &origin)?, &origin)
 }
 
 pub(super) fn from_toml(text: &str) -> Result<Config> {
-    finish(
-        config::Config::builder().add_source(File::from_str(text, FileFormat::Toml)),
-        &[],
-        &|_| None,
-    )
+    let layers = config::Config::builder().add_source(File::from_str(text, FileFormat::Toml));
+    finish(merge(layers, &|_| None)?, &|_| None)
 }
 
 /// Returns whether Kubernetes sets this variable for a service such as `goqueue` or `goqueue-redis`.
@@ -203,23 +208,23 @@ fn read_text(path: &Path) -> io::Result<String> {
     String::from_utf8(bytes).map_err(io::Error::other)
 }
 
-fn finish(
+/// Returns the settings of all sources as one value.
+fn merge(
     layers: config::ConfigBuilder<config::builder::DefaultState>,
-    respelt: &[Respelt],
     origin: Origin<'_>,
-) -> Result<Config> {
+) -> Result<Value, ConfigError> {
     let broken = |error: config::ConfigError| ConfigError {
         key: String::new(),
         origin: origin(""),
         problem: without_source(&error.to_string()),
     };
-    let mut value: Value = layers
+    layers
         .build()
         .and_then(|c| c.try_deserialize())
-        .map_err(broken)?;
-    for variable in respelt {
-        variable.apply(&mut value);
-    }
+        .map_err(broken)
+}
+
+fn finish(mut value: Value, origin: Origin<'_>) -> Result<Config> {
     for table in tables() {
         if let Some(given) = value.pointer(&format!("/{}", table.replace('.', "/"))) {
             check_table(table, given, origin)?;

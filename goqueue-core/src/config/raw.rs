@@ -70,10 +70,10 @@ struct RawWorker {
     /// How many jobs one worker runs at a time: 1 to 100,000. Default: `32`.
     concurrency: usize,
     /// The queues to serve, with weights of 1 to 1,000. With `{ critical = 6, default = 3, low = 1 }`, busy queues are
-    /// served in the ratio 6 : 3 : 1, and none starves. There is one variable for each queue:
-    /// `GOQUEUE_WORKER__QUEUES__NAME`. Default: those of the job types, and `default`.
+    /// served in the ratio 6 : 3 : 1, and none starves. `GOQUEUE_WORKER__QUEUES="video=3,mail"` replaces the whole list, and
+    /// `GOQUEUE_WORKER__QUEUES__NAME` adds or changes one queue. Default: those of the job types, and `default`.
     queues: BTreeMap<String, u32>,
-    /// How many jobs of [a single queue](limits.md#the-queues-of-one-worker) one worker runs at a time, as in
+    /// How many jobs of [a single queue](limits.md#limits-per-worker) one worker runs at a time, as in
     /// `{ video = 2 }`: 1 to 100,000. Default: no limit beyond `worker.concurrency`.
     queue_concurrency: BTreeMap<String, usize>,
     /// Serves a queue only while those with a higher weight are empty. Default: `false`.

@@ -44,7 +44,7 @@ fn a_variable_for_a_table_is_refused_whatever_is_beside_it() {
             ("GOQUEUE_WORKER__QUEUES__MAIL", "3"),
         ]);
         let text = from_environment(set).unwrap_err().to_string();
-        let expected = "config key `worker.queues` (GOQUEUE_WORKER__QUEUES): expected a table";
+        let expected = "config key `worker.queues` (GOQUEUE_WORKER__QUEUES): expected either";
         assert!(text.starts_with(expected), "{text}");
     }
     let deep = format!("GOQUEUE_{}B", "A__".repeat(20_000));
