@@ -50,11 +50,23 @@ pub struct JobOptions {
 }
 
 impl JobOptions {
+    /// Returns the maximum number of attempts, whether it is set by itself or in the retry policy.
+    fn attempts(&self) -> Option<u32> {
+        self.max_attempts
+            .or(self.retry.and_then(|policy| policy.attempts()))
+    }
+
     /// Overrides these options with those set in `over`.
     pub(crate) fn overridden_by(mut self, over: JobOptions) -> JobOptions {
+        // The attempts of a policy count like `max_attempts` of the same level, even if the policy itself is replaced.
+        let max_attempts = match over.retry {
+            Some(policy) if policy.attempts().is_some() => over.max_attempts,
+            Some(_) => over.max_attempts.or(self.attempts()),
+            None => over.max_attempts.or(self.max_attempts),
+        };
         self.tags.extend(over.tags);
         JobOptions {
-            max_attempts: over.max_attempts.or(self.max_attempts),
+            max_attempts,
             timeout: over.timeout.or(self.timeout),
             retry: over.retry.or(self.retry),
             ordering_key: over.ordering_key.or(self.ordering_key),
@@ -83,7 +95,7 @@ pub(crate) struct FromType {
 impl FromType {
     pub(crate) fn of(of_type: &JobOptions, of_call: &JobOptions) -> Self {
         Self {
-            max_attempts: of_type.max_attempts.is_some() && of_call.max_attempts.is_none(),
+            max_attempts: of_type.attempts().is_some() && of_call.attempts().is_none(),
             timeout: of_type.timeout.is_some() && of_call.timeout.is_none(),
             retry: of_type.retry.is_some() && of_call.retry.is_none(),
         }
@@ -106,16 +118,18 @@ impl Envelope {
     pub(crate) fn options_of_runs(&self, of_type: Option<JobOptions>) -> RunOptions {
         let outdated = of_type.as_ref().map(|_| self.from_type).unwrap_or_default();
         let of_type = of_type.unwrap_or_default();
+        let retry = self.retry.filter(|_| !outdated.retry);
         RunOptions {
             max_attempts: self
                 .max_attempts
                 .filter(|_| !outdated.max_attempts)
-                .or(of_type.max_attempts),
+                .or(retry.and_then(|policy| policy.attempts()))
+                .or(of_type.attempts()),
             timeout: self
                 .timeout
                 .filter(|_| !outdated.timeout)
                 .or(of_type.timeout),
-            retry: self.retry.filter(|_| !outdated.retry).or(of_type.retry),
+            retry: retry.or(of_type.retry),
         }
     }
 }

@@ -38,7 +38,6 @@ impl Settings {
     ) -> (RetryPolicy, u32) {
         let policy_of_job = policy.unwrap_or(self.retry);
         let max_attempts = max_attempts
-            .or(policy_of_job.attempts())
             .or(self.retry.attempts())
             .unwrap_or(DEFAULT_MAX_ATTEMPTS);
         (policy_of_job, max_attempts.max(1))

@@ -213,8 +213,10 @@ impl WorkerBuilder {
     }
 
     /// Sets the default retry policy, instead of the table `[retry]`. A policy on the call or on the job type comes first.
+    /// If the policy sets no number of attempts, `retry.max_attempts` still applies.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
-        self.settings.retry = policy;
+        let attempts = policy.attempts().or(self.settings.retry.attempts());
+        self.settings.retry = attempts.map_or(policy, |attempts| policy.max_attempts(attempts));
         self
     }
 
