@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// All attributes, each with an example.
-const ALLOWED: [(&str, &str); 26] = [
+const ALLOWED: [(&str, &str); 27] = [
     ("name", r#"name = "mail.welcome""#),
     ("aliases", r#"aliases = ["mail.hello"]"#),
     ("queue", r#"queue = "mail""#),
@@ -27,6 +27,7 @@ const ALLOWED: [(&str, &str); 26] = [
     ("multiplier", "multiplier = 2.0"),
     ("max_delay", r#"max_delay = "10m""#),
     ("jitter", "jitter = 0.1"),
+    ("unique", "unique"),
     ("unique_by", r#"unique_by = "self.user_id""#),
     ("unique_key", r#"unique_key = "self.user_id""#),
     ("unique_for", r#"unique_for = "1h""#),
@@ -58,6 +59,7 @@ pub(crate) struct Attributes {
     pub(crate) timeout: Option<Setting<Duration>>,
     pub(crate) retry: Retry,
     pub(crate) routing: Routing,
+    unique: Option<Setting<bool>>,
     pub(crate) unique_by: Option<Setting<KeyExpression>>,
     pub(crate) unique_key: Option<Setting<KeyExpression>>,
     pub(crate) unique_for: Option<Setting<Duration>>,
@@ -108,6 +110,11 @@ impl Attributes {
         }
     }
 
+    /// Returns whether jobs are unique by their whole payload.
+    pub(crate) fn is_unique(&self) -> bool {
+        self.unique.as_ref().is_some_and(|setting| setting.value)
+    }
+
     pub(crate) fn is_registered(&self) -> bool {
         self.register.as_ref().is_none_or(|setting| setting.value)
     }
@@ -129,6 +136,7 @@ impl Attributes {
             "multiplier" => put(&mut self.retry.multiplier, key, value.number(1.0, None)),
             "max_delay" => put(&mut self.retry.max_delay, key, value.duration()),
             "jitter" => put(&mut self.retry.jitter, key, value.number(0.0, Some(1.0))),
+            "unique" => put(&mut self.unique, key, value.flag()),
             "unique_by" => put(&mut self.unique_by, key, KeyExpression::read(&value)),
             "unique_key" => put(&mut self.unique_key, key, KeyExpression::read(&value)),
             "unique_for" => put(&mut self.unique_for, key, value.positive_duration()),
@@ -167,13 +175,17 @@ impl Attributes {
             return Err(Error::new(key.span(), problem));
         }
         let unique = self.unique_by.as_ref().or(self.unique_key.as_ref());
+        if let (Some(Setting { key, .. }), true) = (unique, self.is_unique()) {
+            let problem = format!("expected either `unique` or `{key}`, got both");
+            return Err(Error::new(key.span(), problem));
+        }
         let hold = self.unique_for.as_ref().map(|setting| &setting.key);
         let until_started = self
             .unique_until_started
             .as_ref()
             .filter(|setting| setting.value);
         let until_started = until_started.map(|setting| &setting.key);
-        if let (Some(key), None) = (hold.or(until_started), unique) {
+        if let (Some(key), None, false) = (hold.or(until_started), unique, self.is_unique()) {
             let problem =
                 format!("`{key}` requires a unique key: add `unique_by = \"self.user_id\"`");
             return Err(Error::new(key.span(), problem));
@@ -214,7 +226,7 @@ impl Parse for Entry {
         let (attribute, example) = known.ok_or_else(|| unknown(&key))?;
         let expr = if input.parse::<Option<Token![=]>>()?.is_some() {
             input.parse::<Expr>()?
-        } else if key == "unique_until_started" {
+        } else if key == "unique" || key == "unique_until_started" {
             syn::parse_quote!(true)
         } else {
             let problem = format!("`{key}` needs a value: write it as `{example}`");

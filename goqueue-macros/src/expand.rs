@@ -150,8 +150,11 @@ fn options(attributes: &Attributes, krate: &Path) -> TokenStream {
         let key = setting.value.evaluated(krate);
         quote!(#krate::__private::key_of_type(#krate::Job::name_of_variant(self), &#key))
     });
+    let by_payload = attributes
+        .is_unique()
+        .then(|| quote!(#krate::__private::key_of_payload(self)));
     let keys = [
-        ("unique_key", unique_by),
+        ("unique_key", unique_by.or(by_payload)),
         (
             "unique_key",
             unique_key

@@ -47,8 +47,8 @@ pub use priority::Priority;
 pub use route::{GroupId, GroupRoute, Route};
 pub use tags::{MAX_TAG, MAX_TAGS};
 pub(crate) use tags::{MAX_WITH_INHERITED, check_tag, checked_tags, is_tag};
-pub(crate) use unique::note_shared_key;
-pub use unique::{key_of_tuple, key_of_type};
+pub use unique::{key_of_payload, key_of_tuple, key_of_type};
+pub(crate) use unique::{note_shared_key, shorten_key};
 
 /// A job type: a payload that serializes to JSON, with a stable name.
 ///

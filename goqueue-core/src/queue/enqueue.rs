@@ -270,7 +270,7 @@ macro_rules! enqueue_in_setters {
 
 impl Enqueue {
     /// Allows only one waiting or running job of this type with this value in the queue. Sets the unique key to
-    /// `NAME#VALUE`, which may have up to 256 bytes.
+    /// `NAME#VALUE`. The value may be any text; a long one is stored as a hash.
     pub fn unique_by(self, value: impl std::fmt::Display) -> Self {
         let key = key_of_type(&self.draft.name, &value.to_string());
         self.unique_key(key)

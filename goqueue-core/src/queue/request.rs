@@ -11,7 +11,7 @@ use crate::{
     job::{
         BATCH, BATCH_KEY, CODEC, Envelope, FromType, GROUP, Group, Headers, Job, JobId, JobOptions,
         QueueName, TRACKED, UNTIL_STARTED, check_header, check_job_name, check_key,
-        check_whole_millis, membership::Role, note_instance, note_shared_key, to_json,
+        check_whole_millis, membership::Role, note_instance, note_shared_key, shorten_key, to_json,
     },
 };
 
@@ -120,6 +120,9 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
     queue.hooks().before(&mut job)?;
     for name in job.headers.keys() {
         check_header(name)?;
+    }
+    if let Some(key) = &mut job.options.unique_key {
+        shorten_key(key);
     }
     super::successors::prepare(queue, &mut job.options, over.replaces)?;
     if job.options.unique_until_started && batch.is_some() {
