@@ -1,12 +1,13 @@
 //! The error type of goqueue.
 
 pub(crate) mod bulk;
+pub(crate) mod chain;
 pub(crate) mod config;
 pub(crate) mod secrets;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use self::{bulk::BulkError, config::ConfigError};
+use self::{bulk::BulkError, chain::describe, config::ConfigError};
 use crate::job::{JobId, batch_status::BatchStatus, membership::BatchId, status::JobStatus};
 
 /// Any boxed error, as used by tower and many other libraries.
@@ -206,7 +207,10 @@ pub enum Error {
     },
 
     /// The backend or the connection to it failed.
-    #[error("driver `{driver}` failed to {operation}: {source}")]
+    ///
+    /// The message includes the error of the client library. So the method `source` does not return that error, which
+    /// would make reports print it again. Use the field to downcast it.
+    #[error("driver `{driver}` failed to {operation}: {}", describe(&**r#source))]
     Backend {
         /// The driver's name.
         driver: &'static str,
@@ -215,7 +219,8 @@ pub enum Error {
         /// Whether the same call may succeed later without intervention.
         transient: bool,
         /// The error of the client library, without secrets.
-        source: BoxError,
+        // The `r#` keeps `thiserror` from treating the field as the source.
+        r#source: BoxError,
     },
 
     /// The message has been redelivered, so this delivery can no longer be settled. Nothing was

@@ -1,7 +1,13 @@
 use std::{fmt, sync::Arc, time::Duration};
 
-use super::foreign::{Carrier, carried, chain};
-use crate::{context::MissingState, error::BoxError};
+use super::foreign::{Carrier, carried};
+use crate::{
+    context::MissingState,
+    error::{
+        BoxError,
+        chain::{chain, describe},
+    },
+};
 
 /// The result of a handler.
 pub type JobResult = Result<(), JobError>;
@@ -205,19 +211,6 @@ impl fmt::Debug for JobError {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Restored(String);
-
-/// Formats an error and its sources as one line, without sources that are already part of the text.
-fn describe(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = error.to_string();
-    for source in chain(error).skip(1) {
-        let source = source.to_string();
-        if !text.contains(&source) {
-            text.push_str(": ");
-            text.push_str(&source);
-        }
-    }
-    text
-}
 
 #[cfg(test)]
 mod tests {

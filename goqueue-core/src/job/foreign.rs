@@ -5,7 +5,7 @@
 use std::{error::Error, fmt};
 
 use super::JobError;
-use crate::error::BoxError;
+use crate::error::{BoxError, chain::chain};
 
 /// A [`JobError`] as a standard error.
 #[derive(Debug)]
@@ -42,13 +42,6 @@ impl Error for Carried {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         self.0.original()
     }
-}
-
-/// Iterates over an error and its sources.
-pub(super) fn chain<'a>(
-    error: &'a (dyn Error + 'static),
-) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
-    std::iter::successors(Some(error), |&error| error.source())
 }
 
 /// Returns the outermost `JobError` in an error.
