@@ -121,7 +121,13 @@ impl Server {
     ///
     /// # Errors
     /// The unrecoverable error of the worker.
-    pub async fn run_until(self, signal: impl Future<Output = ()> + Send) -> Result<()> {
+    pub async fn run_until(
+        self,
+        signal: impl goqueue_core::worker::StopSignal + Send,
+    ) -> Result<()> {
+        let signal = async {
+            signal.await;
+        };
         let (probes, ended) = (self.probes, CancellationToken::new());
         let signal = async {
             signal.await;

@@ -93,6 +93,7 @@ use crate::{
     error::{Error, Result},
     job::QueueName,
     queue::Queue,
+    worker::StopSignal,
 };
 
 use records::{Calls, Scope};
@@ -198,8 +199,14 @@ impl Mover {
     ///
     /// # Errors
     /// As for [`run`](Self::run).
-    pub async fn run_until(self, stop: impl Future<Output = ()>) -> Result<MoveReport> {
-        self.until(stop, self.move_all()).await
+    pub async fn run_until(self, stop: impl StopSignal) -> Result<MoveReport> {
+        self.until(
+            async {
+                stop.await;
+            },
+            self.move_all(),
+        )
+        .await
     }
 
     /// Forwards jobs as they arrive, until `stop` completes: the source is an outbox. Dead letters
@@ -208,8 +215,14 @@ impl Mover {
     ///
     /// # Errors
     /// An invalid setting, a target that is the source, or an error that [is fatal](Error::is_fatal).
-    pub async fn forward_until(self, stop: impl Future<Output = ()>) -> Result<MoveReport> {
-        self.until(stop, self.forward_all()).await
+    pub async fn forward_until(self, stop: impl StopSignal) -> Result<MoveReport> {
+        self.until(
+            async {
+                stop.await;
+            },
+            self.forward_all(),
+        )
+        .await
     }
 
     async fn until(

@@ -50,7 +50,7 @@ pub use monitor::{
     report::Report,
     stats::{OVERLOADED, WorkerStats},
 };
-pub use signal::shutdown_signal;
+pub use signal::{StopSignal, shutdown_signal};
 
 pub(crate) use self::{
     alarm::TIMER_INTERVAL,
@@ -151,7 +151,7 @@ impl Worker {
     /// # Errors
     /// An unrecoverable error, such as an incompatible schema. Running jobs get their grace period
     /// first.
-    pub async fn run_until(self, signal: impl Future<Output = ()> + Send) -> Result<Report> {
+    pub async fn run_until(self, signal: impl StopSignal + Send) -> Result<Report> {
         self.supervise(Mode::Serve, signal).await
     }
 
@@ -167,7 +167,7 @@ impl Worker {
 
     /// Supervises the worker, which runs in its own task so that it can shut down cleanly when this
     /// future is dropped.
-    async fn supervise(self, mode: Mode, signal: impl Future<Output = ()>) -> Result<Report> {
+    async fn supervise(self, mode: Mode, signal: impl StopSignal) -> Result<Report> {
         let shared = Arc::clone(&self.shared);
         let _abort_on_drop = shared.abort.clone().drop_guard();
         let life = self.spawn(mode);

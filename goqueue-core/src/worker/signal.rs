@@ -6,6 +6,17 @@ use tokio_util::sync::CancellationToken;
 /// Cancelled by the second signal that [`shutdown_signal`] receives.
 static SECOND: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
 
+/// Any future without a result, as the signal to stop. The trait only gives other futures a helpful compile error.
+#[diagnostic::on_unimplemented(
+    message = "the signal to stop has to be a future that returns `()`, such as `goqueue::shutdown_signal()`",
+    note = "`shutdown_signal()` waits for Ctrl-C, and also for the SIGTERM of Docker, Kubernetes and systemd",
+    note = "to use another future, ignore its result: `async {{ let _ = signal.await; }}`"
+)]
+pub trait StopSignal: Future {}
+
+#[diagnostic::do_not_recommend]
+impl<F: Future<Output = ()>> StopSignal for F {}
+
 /// Resolves on the first Ctrl-C or, on Unix, SIGTERM. A second signal aborts workers that are
 /// shutting down.
 ///
