@@ -72,5 +72,7 @@ pub use retry::RetryPolicy;
 pub use schedule::Schedule;
 pub use state::{JobRef, JobStatus};
 pub use telemetry::{JobMetrics, JobOutcome};
-pub use worker::{Report, Worker, WorkerBuilder, WorkerHandle, WorkerStats, shutdown_signal};
+pub use worker::{
+    Report, StopReason, Worker, WorkerBuilder, WorkerHandle, WorkerStats, shutdown_signal,
+};
 pub use workflow::Workflow;

@@ -95,9 +95,9 @@ pub use goqueue_core::{
     BoxError, Config, DeadLetter, DeadLetterMode, DeadLetters, EnqueueHook, Enqueued, Envelope,
     Error, Handler, Job, JobContext, JobError, JobErrorKind, JobId, JobMetrics, JobOptions,
     JobOutcome, JobRef, JobResult, JobStatus, Priority, Queue, QueueName, Report, Result,
-    RetryPolicy, Schedule, Worker, WorkerBuilder, WorkerHandle, WorkerStats, async_trait, config,
-    context, dead_letter, driver, error, job, queue, registry, retry, schedule, shutdown_signal,
-    state, telemetry, worker,
+    RetryPolicy, Schedule, StopReason, Worker, WorkerBuilder, WorkerHandle, WorkerStats,
+    async_trait, config, context, dead_letter, driver, error, job, queue, registry, retry,
+    schedule, shutdown_signal, state, telemetry, worker,
 };
 /// Makes a type a job:
 ///

@@ -69,7 +69,7 @@ impl RunningJob {
         Some(threads.tracker.wait().boxed())
     }
 
-    pub(super) fn has_abandoned_threads(&self) -> bool {
+    pub(crate) fn has_abandoned_threads(&self) -> bool {
         let threads = self.attachments.get::<Threads>();
         threads.is_some_and(|threads| threads.are_abandoned.load(Ordering::Acquire))
     }

@@ -22,7 +22,7 @@ use crate::{
 };
 
 pub(crate) use attachment::{Attachment, Attachments, Conductor, HandlerFuture};
-pub(crate) use running::{Polled, RunningJob, Slot, StopReason, after};
+pub(crate) use running::{Interruption, Polled, RunningJob, Slot, after};
 pub use state::MissingState;
 pub(crate) use state::StateMap;
 
@@ -198,7 +198,8 @@ impl JobContext {
     }
 
     /// Waits until this run should stop because its job was cancelled, its lease was lost, or the worker's
-    /// shutdown grace is over. The handler's future is dropped shortly afterwards.
+    /// shutdown grace is over. The handler's future is dropped shortly afterwards. [`stopping`](Self::stopping) resolves
+    /// earlier in a shutdown, and returns the reason.
     pub fn cancelled(&self) -> WaitForCancellationFuture<'_> {
         self.0.running.token().cancelled()
     }
@@ -206,7 +207,7 @@ impl JobContext {
     /// Returns whether this run should stop, or has ended while a [thread](Self::blocking) of it goes on.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
-        self.0.running.stop_reason().is_some() || self.0.running.has_abandoned_threads()
+        self.0.running.interruption().is_some() || self.0.running.has_abandoned_threads()
     }
 
     /// Returns the token behind [`cancelled`](JobContext::cancelled), to pass to other tasks.

@@ -52,7 +52,7 @@ pub(crate) struct RunningJob {
     /// By the clock of this process, counted from the start of the driver call, so that the lease
     /// of the backend never ends earlier.
     expires_at: Mutex<Instant>,
-    stopped: Mutex<Option<StopReason>>,
+    stopped: Mutex<Option<Interruption>>,
     /// Created when something waits for it: most jobs end before.
     token: OnceLock<CancellationToken>,
     /// Whether the backend refuses to settle the job.
@@ -74,7 +74,7 @@ pub(crate) struct RunningJob {
 
 /// The reason why a running job was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum StopReason {
+pub(crate) enum Interruption {
     LeaseLost,
     Cancelled,
     Shutdown,
@@ -258,8 +258,8 @@ impl RunningJob {
 
     /// Cancels the handler. The first reason is kept, with two exceptions: a job without a lease can no longer be
     /// settled, and one whose handler is not called cannot finish.
-    pub(crate) fn stop(&self, reason: StopReason) {
-        use StopReason::{LeaseLost, Revoked, Shutdown, Uncalled};
+    pub(crate) fn stop(&self, reason: Interruption) {
+        use Interruption::{LeaseLost, Revoked, Shutdown, Uncalled};
         let mut stopped = self.stopped.lock();
         if let (None, _) | (_, LeaseLost) | (Some(Shutdown | Revoked), Uncalled) =
             (*stopped, reason)
@@ -274,11 +274,11 @@ impl RunningJob {
 
     /// Releases a job that has passed the middleware. The worker ignores the returned error, which layers do not count as a failure.
     pub(crate) fn leave_uncalled(&self) -> JobError {
-        self.stop(StopReason::Uncalled);
+        self.stop(Interruption::Uncalled);
         JobError::snooze(Duration::ZERO)
     }
 
-    pub(crate) fn stop_reason(&self) -> Option<StopReason> {
+    pub(crate) fn interruption(&self) -> Option<Interruption> {
         *self.stopped.lock()
     }
 
@@ -297,7 +297,7 @@ impl RunningJob {
                 Ok(())
             }
             _ => {
-                self.stop(StopReason::LeaseLost);
+                self.stop(Interruption::LeaseLost);
                 Err(LeaseLost.into())
             }
         }

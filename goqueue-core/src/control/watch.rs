@@ -22,7 +22,7 @@ use super::{
     review::{self, Returned},
 };
 use crate::{
-    context::{JobContext, RunningJob, StopReason},
+    context::{Interruption, JobContext, RunningJob},
     driver::{Record, RecordKey},
     ending::repair::finish_due,
     error::Result,
@@ -144,7 +144,7 @@ impl Watch for Controls {
         }
         let mut listed = shared
             .running
-            .matching(|job| lists.contains_key(&job.lease().queue) && job.stop_reason().is_none());
+            .matching(|job| lists.contains_key(&job.lease().queue) && job.interruption().is_none());
         listed.retain(|job| self.is_listed(job));
         if !listed.is_empty() {
             // One of them may have been requeued and reserved while the reply was on its way.
@@ -153,7 +153,7 @@ impl Watch for Controls {
         let stop = async |job: Arc<RunningJob>| {
             if self.is_cancelled(shared, &job).await? {
                 tracing::info!(job = %job.lease().id, queue = %job.lease().queue, "cancelling running job");
-                job.stop(StopReason::Cancelled);
+                job.stop(Interruption::Cancelled);
             }
             Result::<()>::Ok(())
         };
@@ -175,7 +175,7 @@ impl Controls {
             let is_cancelled = if shared.read_again(job).await {
                 self.is_cancelled(shared, job).await.ok()
             } else {
-                (job.stop_reason() == Some(StopReason::Cancelled)).then_some(true)
+                (job.interruption() == Some(Interruption::Cancelled)).then_some(true)
             };
             if is_cancelled.ok_or_else(|| Refusal::Later(shared.without_store()))? {
                 tracing::info!(job = %context.id(), name = context.name(), "job was cancelled; not running it");

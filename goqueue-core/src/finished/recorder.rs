@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     codec::StoredValue,
-    context::{Attachment, JobContext, RunningJob, StopReason},
+    context::{Attachment, Interruption, JobContext, RunningJob},
     error::Result,
     journal::steps_of,
     queue::Queue,
@@ -106,7 +106,7 @@ impl FinishedJobs {
     fn add(&self, run: &Run, steps: Option<Vec<StepSummary>>) -> Option<u64> {
         let trace: &Trace = run.running.attachments.get_or_default();
         let (running, outcome) = (&run.running, run.decision.outcome);
-        let is_called = running.stop_reason() != Some(StopReason::Uncalled);
+        let is_called = running.interruption() != Some(Interruption::Uncalled);
         let started_at = trace.started_at.get().copied().filter(|_| is_called);
         if run.is_surplus() || (started_at.is_none() && !outcome.is_final()) {
             return None;

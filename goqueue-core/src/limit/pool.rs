@@ -15,7 +15,7 @@ use super::{
     usage::{self, Amount, Holder, Usage, usage_key},
 };
 use crate::{
-    context::StopReason,
+    context::Interruption,
     driver::Record,
     error::Result,
     job::QueueName,
@@ -184,11 +184,11 @@ impl Pool {
             }
             if self.lock().limit.concurrency.is_some() {
                 for job in running.matching(|job| {
-                    job.stop_reason().is_none()
+                    job.interruption().is_none()
                         && job.permit().is_some_and(|permit| permit.runs_in(self))
                 }) {
                     tracing::warn!(limit = self.name, job = %job.lease().id, "permit expired; releasing job");
-                    job.stop(StopReason::Revoked);
+                    job.stop(Interruption::Revoked);
                 }
             }
             sleep(self.owner.lease / 4).await;

@@ -15,7 +15,7 @@ use tokio::{
 use super::{JobRecord, Outcome, Tracked, outcome_key, read_ahead::WithoutRecord};
 use crate::{
     batch::creation::start::Unpacked,
-    context::{Attachment, JobContext, RunningJob, StopReason},
+    context::{Attachment, Interruption, JobContext, RunningJob},
     driver::{RecordWrite, Verdict},
     error::{Error, Result},
     retry::TransientBackoff,
@@ -252,7 +252,7 @@ fn write_of(run: &Run) -> Option<RecordWrite> {
 /// Returns whether a stored outcome is from before the job was requeued. Without a lease it can also be that of a later
 /// delivery.
 fn is_superseded(outcome: &Outcome, running: &RunningJob) -> bool {
-    let has_lease = running.stop_reason() != Some(StopReason::LeaseLost)
+    let has_lease = running.interruption() != Some(Interruption::LeaseLost)
         && Instant::now() < running.expires_at();
     has_lease && outcome.is_former(running.attempt())
 }

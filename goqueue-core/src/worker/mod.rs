@@ -50,6 +50,7 @@ pub use monitor::{
     report::Report,
     stats::{OVERLOADED, WorkerStats},
 };
+pub use run::stopping::StopReason;
 pub use signal::{StopSignal, shutdown_signal};
 
 pub(crate) use self::{
@@ -136,7 +137,7 @@ impl Worker {
 
     /// Runs until `signal` resolves, then shuts down gracefully.
     ///
-    /// After the signal, the worker reserves no more jobs. Running jobs may continue for the
+    /// After the signal, the worker reserves no more jobs. Running jobs [hear of it](crate::JobContext::stopping), and may continue for the
     /// shutdown grace period. Then they are cancelled, have [`CANCEL_GRACE`] to stop, and are
     /// released unfinished, without counting an attempt if the backend supports it. With
     /// [`shutdown_signal`], a second signal aborts the worker like [`WorkerHandle::abort`].

@@ -3,7 +3,7 @@
 mod error;
 mod layer;
 
-use std::future::Future;
+use std::{future::Future, pin::pin};
 
 use goqueue_core::{JobResult, middleware::JobRequest};
 
@@ -20,11 +20,16 @@ impl TimeoutLayer {
         F: Future<Output = JobResult> + Send + 'static,
     {
         let limit = self.limit_of(request.name());
+        let context = request.context().clone();
         let work = run(request);
         answer(async move {
-            match tokio::time::timeout(limit, work).await {
+            let mut work = pin!(work);
+            match tokio::time::timeout(limit, &mut work).await {
                 Ok(answer) => answer,
-                Err(_) => Err(TimedOut { limit }.into()),
+                Err(_) => {
+                    context.time_out(work).await;
+                    Err(TimedOut { limit }.into())
+                }
             }
         })
     }

@@ -19,7 +19,7 @@ use crate::{
         },
     },
     codec::StoredValue,
-    context::{Attachment, JobContext, RunningJob, StopReason},
+    context::{Attachment, Interruption, JobContext, RunningJob},
     dead_letter::DeadReason,
     driver::{Record, RecordKey},
     error::Result,
@@ -237,7 +237,7 @@ impl Watch for Batches {
                     .running
                     .matching(|job| job.member().is_some_and(is_meant))
                 {
-                    job.stop(StopReason::Cancelled);
+                    job.stop(Interruption::Cancelled);
                 }
             }
         }

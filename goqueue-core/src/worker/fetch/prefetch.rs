@@ -66,7 +66,7 @@ impl Prefetch {
         start: impl Fn(Vec<(Arc<RunningJob>, Slot)>),
     ) {
         let until = Instant::now() + LONGEST_WAIT;
-        let may_start = |job: &Arc<RunningJob>| job.stop_reason().is_none();
+        let may_start = |job: &Arc<RunningJob>| job.interruption().is_none();
         while self.waiting.front().is_some_and(may_start) && Instant::now() < until {
             // Lets short jobs finish, so that the next ones start together.
             yield_now().await;

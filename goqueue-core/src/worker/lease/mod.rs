@@ -19,7 +19,7 @@ use tokio::{
 
 use super::{pass_panic_on, shared::Shared};
 use crate::{
-    context::{RunningJob, StopReason},
+    context::{Interruption, RunningJob},
     driver::{Lease, LeaseOutcome},
 };
 
@@ -100,7 +100,7 @@ async fn extend_due(shared: &Shared, lease: Duration) -> bool {
     let now = Instant::now();
     let mut due = shared.running.matching(|job| {
         job.expires_at().saturating_duration_since(now) <= lease * 3 / 4
-            && job.stop_reason() != Some(StopReason::LeaseLost)
+            && job.interruption() != Some(Interruption::LeaseLost)
             && !job.is_in_place()
     });
     due.sort_unstable_by_key(|job| job.expires_at());
@@ -124,7 +124,7 @@ async fn extend(shared: &Shared, jobs: &[Arc<RunningJob>], lease: Duration) -> b
                     LeaseOutcome::Done => job.extended_to(now + lease),
                     // The settlement may have come first. Its own answer tells whether the lease was lost.
                     LeaseOutcome::Lost if job.is_settling.load(Relaxed) => {
-                        job.stop(StopReason::LeaseLost);
+                        job.stop(Interruption::LeaseLost);
                     }
                     LeaseOutcome::Lost => lose(job),
                 }
@@ -139,8 +139,8 @@ async fn extend(shared: &Shared, jobs: &[Arc<RunningJob>], lease: Duration) -> b
 }
 
 fn lose(job: &RunningJob) {
-    if job.stop_reason() != Some(StopReason::LeaseLost) {
+    if job.interruption() != Some(Interruption::LeaseLost) {
         tracing::warn!(job = %job.lease().id, queue = %job.lease().queue, "lease lost");
-        job.stop(StopReason::LeaseLost);
+        job.stop(Interruption::LeaseLost);
     }
 }

@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use crate::{
-    context::{RunningJob, StopReason, after},
+    context::{Interruption, RunningJob, after},
     driver::Reserved,
     job::JobId,
 };
@@ -60,7 +60,7 @@ impl RunningSet {
         let job = Arc::new(RunningJob::new(key, reserved, expires_at));
         self.lock().insert(key, Arc::clone(&job));
         if self.stopped_at.get().is_some() {
-            job.stop(StopReason::Shutdown);
+            job.stop(Interruption::Shutdown);
         }
         job
     }
@@ -175,7 +175,7 @@ impl RunningSet {
         let jobs = self.lock();
         let holding = jobs
             .values()
-            .filter(|job| job.stop_reason() != Some(StopReason::LeaseLost));
+            .filter(|job| job.interruption() != Some(Interruption::LeaseLost));
         holding.map(|job| job.expires_at()).min()
     }
 
@@ -188,7 +188,7 @@ impl RunningSet {
     pub(crate) fn stop_all(&self) {
         self.stopped_at.get_or_init(Instant::now);
         for job in self.matching(|_| true) {
-            job.stop(StopReason::Shutdown);
+            job.stop(Interruption::Shutdown);
         }
     }
 

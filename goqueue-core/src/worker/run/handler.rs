@@ -9,9 +9,12 @@ use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
 use tower::Service;
 
-use super::decision::{Decision, decide};
+use super::{
+    decision::{Decision, decide},
+    stopping::has_yielded_to_shutdown,
+};
 use crate::{
-    context::{JobContext, RunningJob, StopReason},
+    context::{Interruption, JobContext, RunningJob},
     job::{JobError, JobErrorKind, JobResult},
     middleware::JobRequest,
     telemetry::JobOutcome,
@@ -57,11 +60,11 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
 /// Returns the decision for a handler that has answered, perhaps after it was stopped.
 fn judge(shared: &Shared, context: &JobContext, answer: JobResult) -> Decision {
     let (running, plan) = (context.running(), context.plan());
-    let is_void = match running.stop_reason() {
-        None => false,
-        Some(StopReason::Cancelled | StopReason::Uncalled) => answer.is_err(),
-        Some(StopReason::Shutdown | StopReason::Revoked) => is_failure(&answer),
-        Some(StopReason::LeaseLost) => {
+    let is_void = match running.interruption() {
+        None => is_failure(&answer) && has_yielded_to_shutdown(running),
+        Some(Interruption::Cancelled | Interruption::Uncalled) => answer.is_err(),
+        Some(Interruption::Shutdown | Interruption::Revoked) => is_failure(&answer),
+        Some(Interruption::LeaseLost) => {
             // A job whose end has to be recorded runs again, since that has not happened.
             let mut recorders = shared.hooks.recorders.iter();
             if answer.is_ok() && !recorders.any(|hook| hook.wants(running, &Decision::succeeded()))
@@ -111,6 +114,7 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
                 Err(_) => left = running.more_time(limit),
             }
         }
+        context.time_out(&mut guarded).await;
         Err(JobError::from(format!("timed out after {limit:?}")))
     };
     let overdue = async {
@@ -154,16 +158,16 @@ fn is_failure(answer: &JobResult) -> bool {
 
 /// Returns the decision for a job that was stopped before it finished.
 fn stopped(running: &RunningJob, error: Option<JobError>) -> Decision {
-    let mut decision = match running.stop_reason() {
-        Some(StopReason::Cancelled) => Decision::cancelled(),
-        Some(StopReason::Uncalled) => match error.as_ref().map(JobError::kind) {
+    let mut decision = match running.interruption() {
+        Some(Interruption::Cancelled) => Decision::cancelled(),
+        Some(Interruption::Uncalled) => match error.as_ref().map(JobError::kind) {
             Some(JobErrorKind::Snooze(delay)) => Decision::released_for(delay),
             _ => Decision::released(),
         },
         _ => Decision::released(),
     };
     decision.error = error.map(|error| error.message().into());
-    if running.stop_reason() == Some(StopReason::LeaseLost) {
+    if running.interruption() == Some(Interruption::LeaseLost) {
         decision.outcome = JobOutcome::LeaseLost;
     }
     decision

@@ -9,6 +9,7 @@ pub(super) mod decision;
 mod deliveries;
 mod executor;
 pub(super) mod handler;
+pub(super) mod stopping;
 pub(super) mod suspects;
 mod unknown;
 

@@ -21,7 +21,7 @@ use tokio::{
 
 use super::{admission::ask, decision::Decision, deliveries::limit_of_suspect};
 use crate::{
-    context::{JobContext, RunningJob, StopReason},
+    context::{Interruption, JobContext, RunningJob},
     dead_letter::DeadReason,
     driver::{Record, RecordKey, WriteCondition},
     error::Result,
@@ -131,7 +131,7 @@ async fn isolate(
         return Err(error);
     }
     let decision = run.await;
-    if job.stop_reason() != Some(StopReason::LeaseLost) {
+    if job.interruption() != Some(Interruption::LeaseLost) {
         unmark(shared, job).await;
     }
     Ok(Ok(decision))

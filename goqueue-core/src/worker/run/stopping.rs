@@ -1,0 +1,120 @@
+//! Tells a handler that it should stop, and why.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    context::{Attachment, Interruption, JobContext, RunningJob},
+    worker::{CANCEL_GRACE, Shared},
+};
+
+/// Why a handler should stop. See [`JobContext::stopping`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StopReason {
+    /// The worker is shutting down, and drops the handler when the grace period is over. If the handler returns an ordinary
+    /// error, the job goes back to its queue and spends no attempt.
+    Shutdown,
+    /// The job was cancelled, and will not run again.
+    Cancelled,
+    /// The run has reached its timeout. It counts as a failure, whatever the handler returns. A
+    /// [thread](JobContext::blocking) also gets this reason if its handler has ended without waiting for it.
+    TimedOut,
+    /// The worker could not renew the lease of the job, or its place in a limit. Another worker may be running it already.
+    LeaseLost,
+}
+
+/// Attached to a run when its handler first asks whether it should stop, or when it times out.
+#[derive(Debug, Default)]
+struct StopNotice {
+    timed_out: CancellationToken,
+    knows_of_shutdown: AtomicBool,
+}
+
+impl Attachment for StopNotice {}
+
+impl JobContext {
+    /// Waits until this run should stop, and returns the reason.
+    ///
+    /// Unlike [`cancelled`](Self::cancelled), it resolves as soon as a shutdown begins, so the handler has the whole grace
+    /// period to save its work. After any other reason, the handler is dropped within [`CANCEL_GRACE`].
+    ///
+    /// Return an error if the work is unfinished, since `Ok(())` ends the job.
+    ///
+    /// ```
+    /// # use goqueue_core::{JobContext, JobResult, StopReason};
+    /// # async fn import() -> JobResult { Ok(()) }
+    /// # async fn save_position() -> JobResult { Ok(()) }
+    /// # async fn example(cx: JobContext) -> JobResult {
+    /// let reason = tokio::select! {
+    ///     result = import() => return result,
+    ///     reason = cx.stopping() => reason,
+    /// };
+    /// if reason == StopReason::Shutdown {
+    ///     save_position().await?;
+    /// }
+    /// Err("the import was stopped".into())
+    /// # }
+    /// ```
+    pub async fn stopping(&self) -> StopReason {
+        let shutdown = Shared::of(self)
+            .map(|worker| worker.stop.clone())
+            .unwrap_or_default();
+        loop {
+            if let Some(reason) = self.stop_reason() {
+                return reason;
+            }
+            tokio::select! {
+                biased;
+                () = self.cancelled() => {}
+                () = self.stop_notice().timed_out.cancelled() => {}
+                () = shutdown.cancelled() => {}
+            }
+        }
+    }
+
+    /// Returns why this run should stop, or `None` if it may go on. This is [`stopping`](Self::stopping) for loops and for
+    /// blocking code.
+    #[must_use]
+    pub fn stop_reason(&self) -> Option<StopReason> {
+        let notice = self.stop_notice();
+        match self.running().interruption() {
+            Some(Interruption::LeaseLost | Interruption::Revoked) => Some(StopReason::LeaseLost),
+            Some(Interruption::Cancelled) => Some(StopReason::Cancelled),
+            Some(Interruption::Shutdown | Interruption::Uncalled) => Some(StopReason::Shutdown),
+            None if notice.timed_out.is_cancelled() => Some(StopReason::TimedOut),
+            None if Shared::of(self).is_none_or(|worker| worker.stop.is_cancelled()) => {
+                notice.knows_of_shutdown.store(true, Ordering::Release);
+                Some(StopReason::Shutdown)
+            }
+            None => self
+                .running()
+                .has_abandoned_threads()
+                .then_some(StopReason::TimedOut),
+        }
+    }
+
+    /// Ends a handler that has reached its timeout. One that has asked for stop reasons first gets time to react. Public for
+    /// `TimeoutLayer`; not part of the API.
+    #[doc(hidden)]
+    pub async fn time_out(&self, handler: impl Future) {
+        let has_asked = self.running().attachments.get::<StopNotice>().is_some();
+        self.stop_notice().timed_out.cancel();
+        if has_asked {
+            let _ = timeout(CANCEL_GRACE, handler).await;
+        }
+    }
+
+    fn stop_notice(&self) -> &StopNotice {
+        self.running().attachments.get_or_default()
+    }
+}
+
+/// Returns whether the handler was told of a shutdown, so that its error most likely only reports that it has stopped.
+pub(super) fn has_yielded_to_shutdown(job: &RunningJob) -> bool {
+    job.attachments.get::<StopNotice>().is_some_and(|notice| {
+        notice.knows_of_shutdown.load(Ordering::Acquire) && !notice.timed_out.is_cancelled()
+    })
+}
