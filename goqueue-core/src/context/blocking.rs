@@ -1,11 +1,9 @@
 //! Work on other threads, which no timeout can stop.
 
-use std::{
-    panic::resume_unwind,
-    sync::atomic::{AtomicBool, Ordering},
-};
+use std::{panic::resume_unwind, sync::OnceLock, time::Duration};
 
 use futures_util::future::{BoxFuture, FutureExt};
+use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::{Attachment, JobContext, RunningJob};
@@ -14,8 +12,8 @@ use super::{Attachment, JobContext, RunningJob};
 #[derive(Debug, Default)]
 struct Threads {
     tracker: TaskTracker,
-    /// Whether the handler has ended, so that their results are of no use.
-    are_abandoned: AtomicBool,
+    /// When the handler ended without their results, and for how long they may still run.
+    abandoned: OnceLock<(Instant, Duration)>,
 }
 
 impl Attachment for Threads {}
@@ -25,7 +23,8 @@ impl JobContext {
     ///
     /// A timeout or a cancellation cannot stop a thread. So unlike with `spawn_blocking`, the job keeps its slot, its lease, its keys
     /// and its place in limits until the thread ends. Long work should check [`is_cancelled`](Self::is_cancelled) on a clone of the
-    /// context, which is also true after a timeout.
+    /// context, which is also true after a timeout. If a thread outlasts the timeout by a lease and ten seconds, the worker is no
+    /// longer [live](crate::WorkerHandle::is_live), since only a restart can free the job.
     ///
     /// ```
     /// # use goqueue_core::{JobContext, JobResult};
@@ -59,18 +58,32 @@ impl JobContext {
 
 impl RunningJob {
     /// Returns the wait for the threads that a handler has left behind, if there are any.
-    pub(crate) fn abandon_threads(&self) -> Option<BoxFuture<'_, ()>> {
+    pub(crate) fn abandon_threads(&self, timeout: Option<Duration>) -> Option<BoxFuture<'_, ()>> {
         let threads = self.attachments.get::<Threads>()?;
         threads.tracker.close();
         if threads.tracker.is_empty() {
             return None;
         }
-        threads.are_abandoned.store(true, Ordering::Release);
+        // A job that was stopped from outside has not used up its time.
+        let left = self
+            .interruption()
+            .map_or(Duration::ZERO, |_| timeout.unwrap_or(Duration::MAX));
+        threads.abandoned.get_or_init(|| (Instant::now(), left));
         Some(threads.tracker.wait().boxed())
     }
 
     pub(crate) fn has_abandoned_threads(&self) -> bool {
         let threads = self.attachments.get::<Threads>();
-        threads.is_some_and(|threads| threads.are_abandoned.load(Ordering::Acquire))
+        threads.is_some_and(|threads| threads.abandoned.get().is_some())
+    }
+
+    /// Returns for how long a thread of this run has been going on beyond the timeout.
+    pub(crate) fn thread_overrun(&self) -> Option<Duration> {
+        let threads = self
+            .attachments
+            .get::<Threads>()
+            .filter(|threads| !threads.tracker.is_empty())?;
+        let (since, left) = threads.abandoned.get()?;
+        since.elapsed().checked_sub(*left)
     }
 }

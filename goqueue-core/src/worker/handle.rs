@@ -79,12 +79,15 @@ impl WorkerHandle {
         self.0.endpoints()
     }
 
-    /// Returns false if the worker has ended, or if its own timers are late by more than a lease and ten seconds, since its
-    /// runtime is blocked. Long jobs and a backend that is down do not count. Makes no call.
+    /// Returns false if the worker has ended, or needs a restart. It needs one if its runtime is blocked, so that its own timers
+    /// are late by more than a lease and ten seconds, or if a [thread](crate::JobContext::blocking) has outlasted the timeout
+    /// of its job by that long. Long jobs and a backend that is down do not count. Makes no call.
     #[must_use]
     pub fn is_live(&self) -> bool {
+        let most = Some(self.0.settings.lease + STALL);
         let late = self.0.next_beat.lock().map(|due| due.elapsed());
-        let is_stalled = late.is_some_and(|late| late > self.0.settings.lease + STALL);
+        let hanging = self.0.running.matching(|job| job.thread_overrun() > most);
+        let is_stalled = late > most || !hanging.is_empty();
         !is_stalled && !self.0.ended.is_cancelled()
     }
 

@@ -27,7 +27,7 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
         return Decision::released();
     }
     let answer = call(shared, context).await;
-    if let Some(threads) = running.abandon_threads() {
+    if let Some(threads) = running.abandon_threads(context.timeout()) {
         let (job, name) = (context.id(), context.name());
         tracing::warn!(%job, name, "a run has ended before its blocking work; the job waits for that");
         // Also when the worker stops: if the job were released, its next run could begin beside the thread.
