@@ -105,6 +105,10 @@ impl RunningJob {
         }
     }
 
+    pub(crate) fn reserved(&self) -> &Reserved {
+        &self.reserved
+    }
+
     pub(crate) fn lease(&self) -> &Lease {
         &self.reserved.lease
     }

@@ -143,6 +143,10 @@ impl Rationing for Limits {
         }
     }
 
+    fn applies_to(&self, queue: &QueueName) -> bool {
+        self.queues.borrow().iter().any(|one| one.name == *queue)
+    }
+
     fn expect_jobs(&self) {
         for queue in &**self.queues.borrow() {
             queue.backlog.lock().forget();

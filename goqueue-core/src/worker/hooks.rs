@@ -79,6 +79,9 @@ pub(crate) trait Rationing: Send + Sync {
         grants: &mut Grants,
     ) -> Result<Vec<Reserved>>;
 
+    /// Returns whether the jobs of this queue need a grant.
+    fn applies_to(&self, queue: &QueueName) -> bool;
+
     /// Makes the next reservation claim from all queues, also those that were just empty.
     fn expect_jobs(&self);
 
@@ -96,6 +99,8 @@ pub(crate) enum Refusal {
     Decided(Decision),
     /// Likewise, but no recorder learns of it: this is a surplus copy of a job that does run.
     Surplus(Decision),
+    /// Another worker of this process has taken the job over, together with its lease.
+    Passed,
 }
 
 /// The answer to whether a job may run.

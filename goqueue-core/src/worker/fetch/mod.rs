@@ -245,7 +245,7 @@ async fn reserve_last(
     }
 }
 
-fn rationing(shared: &Shared) -> Option<&dyn Rationing> {
+pub(super) fn rationing(shared: &Shared) -> Option<&dyn Rationing> {
     shared
         .hooks
         .before_claim

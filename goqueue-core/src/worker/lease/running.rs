@@ -79,6 +79,10 @@ impl RunningSet {
         }
     }
 
+    pub(crate) fn has_isolated_job(&self) -> bool {
+        self.isolated.borrow().is_some()
+    }
+
     /// Waits until no suspect has the worker to itself.
     pub(crate) async fn isolation_ended(&self) {
         // The sender lives as long as `self`.

@@ -1,8 +1,15 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::{sync::Mutex, time::Instant};
 
-use crate::{error::Result, job::QueueName, queue::Queue, registry::endpoint::EndpointInfo};
+use crate::{
+    error::Result,
+    job::QueueName,
+    queue::Queue,
+    registry::{choose, endpoint::EndpointInfo},
+    worker::Shared,
+};
 
 /// Workers report themselves at this interval.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(15);
@@ -44,6 +51,9 @@ pub struct WorkerInfo {
     /// How many milliseconds later its next report may come, if it is dormant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rests_for: Option<u64>,
+    /// The job names and patterns that it has handlers for. Only other workers read them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) handles: Vec<String>,
 }
 
 impl WorkerInfo {
@@ -62,6 +72,12 @@ impl Queue {
     /// [`Error::Unsupported`](crate::Error::Unsupported) if the backend has no state store and `state.url` is not set,
     /// or the error of the backend.
     pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
+        let mut workers = self.worker_reports().await?;
+        workers.iter_mut().for_each(|worker| worker.handles.clear());
+        Ok(workers)
+    }
+
+    async fn worker_reports(&self) -> Result<Vec<WorkerInfo>> {
         let store = self.store("listing workers")?;
         let (reports, now) = (
             store.list_all::<WorkerInfo>(WORKER).await?,
@@ -74,5 +90,39 @@ impl Queue {
         workers.retain(|worker| !worker.is_lost(now));
         workers.sort_by(|a, b| (&a.host, a.started_at).cmp(&(&b.host, b.started_at)));
         Ok(workers)
+    }
+}
+
+/// The reports of all workers, as a worker that gets jobs without a handler has last read them.
+#[derive(Default)]
+pub(in crate::worker) struct OtherWorkers(Mutex<Option<(Instant, Vec<WorkerInfo>)>>);
+
+impl OtherWorkers {
+    /// How long the reports are used before they are read again.
+    const FRESH: Duration = Duration::from_secs(3);
+
+    /// Returns whether a live worker serves the queue and has a handler for the name. False if the store cannot tell.
+    pub(in crate::worker) async fn have_handler(
+        &self,
+        shared: &Shared,
+        name: &str,
+        queue: &QueueName,
+    ) -> bool {
+        let mut last = self.0.lock().await;
+        last.take_if(|(read_at, _)| read_at.elapsed() >= Self::FRESH);
+        if last.is_none() && !shared.is_store_away() {
+            let reports = shared
+                .stop
+                .run_until_cancelled(shared.queue.worker_reports())
+                .await;
+            *last = Some((
+                Instant::now(),
+                reports.and_then(Result::ok).unwrap_or_default(),
+            ));
+        }
+        last.iter().flat_map(|(_, workers)| workers).any(|worker| {
+            worker.queues.contains(queue)
+                && choose(&worker.handles, |pattern| (pattern, &[]), (name, queue)).is_some()
+        })
     }
 }

@@ -102,6 +102,7 @@ async fn report(
         started_at: now.saturating_sub(age),
         reported_at: now,
         endpoints: shared.endpoints(),
+        handles: reported_names(shared),
         rests_for: is_dormant.then(|| millis(shared.longest_rest())),
     };
     if let Some(Place { number, version }) = places.held.clone()
@@ -126,6 +127,23 @@ async fn report(
         }
     }
     Ok(is_dormant)
+}
+
+/// Returns the job names of a worker, as far as they fit into its record.
+fn reported_names(shared: &Shared) -> Vec<String> {
+    const MAX_BYTES: usize = 32 << 10;
+    let mut bytes = 0;
+    let fits = |name: &&String| {
+        bytes += name.len() + r#""","#.len();
+        bytes <= MAX_BYTES
+    };
+    shared
+        .run
+        .job_names()
+        .iter()
+        .take_while(fits)
+        .cloned()
+        .collect()
 }
 
 /// Returns a place to take: the worker's own, that of a lost worker, or a new one. After a conflict, other workers are starting

@@ -1,13 +1,14 @@
 //! Decides whether this worker runs a job now.
 //!
 //! A job without a handler is released before any layer sees it, for as long as it has already waited. That needs nothing
-//! stored: the age of the job and the worker's memory of its name are enough.
+//! stored: the age of the job and the worker's memory of its name are enough. While another worker is known to have the
+//! handler, that time does not grow.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::sleep;
 
-use super::{decision::Decision, unknown::pause};
+use super::{decision::Decision, siblings, unknown::pause};
 use crate::{
     codec::DecodeError,
     context::{JobContext, RunningJob},
@@ -43,7 +44,7 @@ pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
         .await?;
     }
     if context.plan().handler.is_none() {
-        return Err(without_handler(shared, running, context));
+        return Err(Box::pin(without_handler(shared, running, context)).await);
     }
     if !is_plain {
         ask(&shared.hooks.before_own_run, |hook| {
@@ -207,7 +208,7 @@ fn spends_attempt(shared: &Shared) -> bool {
     !shared.queue.capabilities().release_without_attempt
 }
 
-fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) -> Refusal {
+async fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) -> Refusal {
     let name = context.name();
     let age = crate::system::now().duration_since(context.enqueued_at());
     let age = age.unwrap_or_default();
@@ -218,7 +219,15 @@ fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) 
     let patience = shared.settings.unknown_job_timeout;
     // In a large fleet, each of these few deliveries may go to a worker that has never seen the name.
     let counted = doubled(running.attempt()).min(away);
-    if seen.waited >= patience || counted >= patience.max(LEAST_COUNTED_WAIT) {
+    let is_handled = siblings::with_handler(shared, context).is_some()
+        || shared
+            .run
+            .others
+            .have_handler(shared, name, &running.lease().queue)
+            .await;
+    if is_handled {
+        shared.run.unknown.start_over(name);
+    } else if seen.waited >= patience || counted >= patience.max(LEAST_COUNTED_WAIT) {
         let known = shared.run.job_names.join("`, `");
         let error = format!(
             "no handler for job `{name}`: this worker only handles `{known}`, and no other worker took \
@@ -233,10 +242,15 @@ fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) 
             "no handler for job, leaving it for another worker"
         );
     }
-    let delay = pause_of(shared, running, seen.waited);
-    if seen.waited.is_zero() {
+    let waited = if is_handled {
+        Duration::ZERO
+    } else {
+        seen.waited
+    };
+    let delay = pause_of(shared, running, waited);
+    if waited.is_zero() {
         // Workers that restart would otherwise use up the job's deliveries.
         return Refusal::Later(delay);
     }
-    Refusal::Later(delay.min(pause(patience - seen.waited, true)))
+    Refusal::Later(delay.min(pause(patience - waited, true)))
 }

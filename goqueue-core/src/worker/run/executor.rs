@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::{
     Ready,
     admission::{admit, undecodable},
-    handler,
+    handler, siblings,
     suspects::{is_suspect, run_alone},
 };
 use crate::{
@@ -47,6 +47,7 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
     let mut run = match ended {
         Ok(decision) | Err(Refusal::Decided(decision)) => Run::new(running, decision),
         Err(Refusal::Surplus(decision)) => Run::new(running, decision).unrecorded(),
+        Err(Refusal::Passed) => return,
         Err(Refusal::Later(delay)) => {
             return shared.settle.send(Run::released(running, delay)).await;
         }
@@ -75,6 +76,9 @@ async fn execute(
         .map_err(|error| undecodable(shared, running, &error))?;
     let is_suspect = is_suspect(shared, running);
     let context = decoded.insert(plan(shared, running, envelope, !is_suspect));
+    if context.plan().handler.is_none() && !is_suspect {
+        Box::pin(siblings::pass_on(shared, context)).await?;
+    }
     admit(shared, context).await?;
     if is_suspect {
         // Boxed, so that it does not enlarge the future of every job.

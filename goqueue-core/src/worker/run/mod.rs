@@ -9,6 +9,7 @@ pub(super) mod decision;
 mod deliveries;
 mod executor;
 pub(super) mod handler;
+pub(super) mod siblings;
 pub(super) mod stopping;
 pub(super) mod suspects;
 mod unknown;
@@ -23,10 +24,13 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::{sync::Notify, task::yield_now};
+use tokio::{
+    sync::{Notify, Semaphore},
+    task::yield_now,
+};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::Shared;
+use super::{Shared, monitor::info::OtherWorkers};
 use crate::{
     context::{RunningJob, Slot, StateMap},
     job::QueueName,
@@ -45,6 +49,9 @@ pub(super) struct Stage {
     job_names: Vec<String>,
     state: Arc<StateMap>,
     unknown: unknown::Unknown,
+    others: OtherWorkers,
+    /// Has a permit for each job that may wait for a sibling.
+    passing: Semaphore,
     /// The jobs that no runner has started yet.
     ready: Mutex<VecDeque<Ready>>,
     added: Notify,
@@ -58,6 +65,8 @@ impl Stage {
             registry,
             state: Arc::new(state),
             unknown: unknown::Unknown::default(),
+            others: OtherWorkers::default(),
+            passing: Semaphore::new(siblings::MOST_WAITING),
             ready: Mutex::default(),
             added: Notify::new(),
         }

@@ -49,6 +49,13 @@ pub(crate) struct Seen {
 }
 
 impl Unknown {
+    /// Counts the waiting time of the jobs with this name from now.
+    pub(crate) fn start_over(&self, name: &str) {
+        if let Some(known) = self.0.lock().get_mut(name) {
+            known.since = Instant::now();
+        }
+    }
+
     /// Records a job with this name and age.
     ///
     /// The waiting time starts when the worker first sees the name, since a job may be old before
