@@ -23,6 +23,7 @@ use crate::{
     history::reporter::Reporter,
     journal::Journals,
     limit::Limits,
+    middleware::JobService,
     once::ReceiptKeeper,
     outcome::{
         cancelled::CancelledOutcomes,
@@ -30,6 +31,7 @@ use crate::{
         recorder::{Outcomes, StoredOutcomes},
     },
     queue::Queue,
+    registry::Registry,
     remote::Endpoints,
     schedule::scheduler::Scheduler,
     step::StepKeeper,
@@ -66,10 +68,25 @@ impl WorkerBuilder {
     /// [`Error::Invalid`](crate::Error::Invalid) for a name, and [`Error::InvalidSetting`](crate::Error::InvalidSetting)
     /// for a value out of range.
     pub fn build(mut self) -> Result<Worker> {
-        let registry = self.validate()?;
-        let scheduler = Arc::new(Scheduler::new(&mut self, &registry)?);
+        let registry = Arc::new(self.validate()?);
+        let service = self.service(&registry);
+        self.wire(registry, service)
+    }
+
+    /// Returns a function that builds the worker again and again, with the same state and layers. Their drains do not wait
+    /// for limits. For `TestQueue`, which moves the clock between the drains; not part of the public API.
+    #[doc(hidden)]
+    pub fn into_factory(mut self) -> Result<impl FnMut() -> Result<Worker>> {
+        self.settings.drain_waits = false;
+        let registry = Arc::new(self.validate()?);
+        let service = self.service(&registry);
+        Ok(move || self.wire(Arc::clone(&registry), service.clone()))
+    }
+
+    fn wire(&mut self, registry: Arc<Registry>, service: JobService) -> Result<Worker> {
+        let scheduler = Arc::new(Scheduler::new(self, &registry)?);
         let limits = Arc::new(Limits::new(&self.queue, &self.settings)?);
-        let history = Arc::new(Reporter::new(&mut self, &registry));
+        let history = Arc::new(Reporter::new(self, &registry));
         let batches = Arc::new(Batches::new(&self.queue));
         let attempts = Arc::new(AttemptWriter::new(&self.queue));
         let controls = Arc::new(Controls::default());
@@ -141,6 +158,6 @@ impl WorkerBuilder {
             hooks.background.push(endpoints);
         }
         FinishedJobs::add_to(&mut hooks, &self.queue)?;
-        Ok(self.assemble(registry, hooks))
+        Ok(self.assemble(registry, service, hooks))
     }
 }

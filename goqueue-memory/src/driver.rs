@@ -4,7 +4,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use async_trait::async_trait;
@@ -78,6 +78,8 @@ pub(crate) struct Shared {
     store: Mutex<(Store, Instant)>,
     dispatcher: Dispatcher,
     channel: Channel,
+    /// Whether the queues on this store tell the time by its clock.
+    is_for_test: bool,
 }
 
 impl Shared {
@@ -88,6 +90,7 @@ impl Shared {
             store: Mutex::new((store, Instant::now())),
             dispatcher: Dispatcher::new(),
             channel: Channel::new(),
+            is_for_test: false,
         }
     }
 
@@ -106,6 +109,14 @@ impl MemoryDriver {
     #[must_use]
     pub fn new() -> Self {
         Self::on(Arc::new(Shared::new(Settings::default())))
+    }
+
+    /// Creates the driver of a `TestQueue`.
+    pub(crate) fn for_test() -> Self {
+        Self::on(Arc::new(Shared {
+            is_for_test: true,
+            ..Shared::new(Settings::default())
+        }))
     }
 
     /// Returns a builder for a driver with an empty store and other settings.
@@ -279,6 +290,12 @@ impl Driver for MemoryDriver {
             next: MAINTENANCE,
             ..Maintenance::default()
         })
+    }
+
+    fn test_time(&self) -> Option<SystemTime> {
+        // Due times are stored in 64 bits of nanoseconds, and a much later time would overflow.
+        let now = || self.shared.lock().now.min(Duration::from_nanos(u64::MAX));
+        self.shared.is_for_test.then(|| UNIX_EPOCH + now())
     }
 
     fn routing(&self) -> Option<&dyn Routing> {

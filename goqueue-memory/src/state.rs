@@ -75,6 +75,12 @@ impl Store {
         Some(stored.record.clone())
     }
 
+    /// Returns the time of the first timer after this one.
+    pub(crate) fn next_timer(&self, after: Duration) -> Option<Duration> {
+        let timers = self.records.values().filter_map(|stored| stored.wakes_at);
+        timers.filter(|at| *at > after).min()
+    }
+
     /// Removes expired records.
     pub(crate) fn clean_up_records(&mut self) {
         let now = self.now;

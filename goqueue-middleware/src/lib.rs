@@ -32,6 +32,8 @@
 
 #[cfg(any(feature = "concurrency-limit", feature = "rate-limit"))]
 mod backlog;
+#[cfg(any(feature = "circuit-breaker", feature = "rate-limit"))]
+mod clock;
 #[cfg(any(
     feature = "circuit-breaker",
     feature = "concurrency-limit",

@@ -177,6 +177,10 @@ impl<A: Around> Driver for Wrapped<A> {
         self.0.polling()
     }
 
+    fn test_time(&self) -> Option<std::time::SystemTime> {
+        self.0.inner().test_time()
+    }
+
     fn long_poll(&self) -> Option<&dyn LongPoll> {
         self.0.long_poll()
     }

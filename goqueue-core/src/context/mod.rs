@@ -159,6 +159,12 @@ impl JobContext {
         SystemTime::UNIX_EPOCH + Duration::from_millis(self.0.envelope.enqueued_at)
     }
 
+    /// Returns the current time. Use it instead of `SystemTime::now`, so that a `TestQueue` can move it.
+    #[must_use]
+    pub fn now(&self) -> SystemTime {
+        self.0.queue.now()
+    }
+
     /// Returns the payload as it was enqueued.
     #[must_use]
     pub fn payload(&self) -> &RawValue {

@@ -2,21 +2,23 @@ use std::{
     any::{Any, TypeId, type_name},
     collections::HashMap,
     fmt,
+    sync::Arc,
 };
 
 /// Shared values by type.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct StateMap(HashMap<TypeId, Value>);
 
+#[derive(Clone)]
 struct Value {
-    value: Box<dyn Any + Send + Sync>,
+    value: Arc<dyn Any + Send + Sync>,
     of: Option<&'static str>,
 }
 
 impl StateMap {
     pub(crate) fn insert<T: Send + Sync + 'static>(&mut self, value: T) {
         let value = Value {
-            value: Box::new(value),
+            value: Arc::new(value),
             of: Some(type_name::<T>()),
         };
         self.0.insert(TypeId::of::<T>(), value);
@@ -24,13 +26,13 @@ impl StateMap {
 
     /// Adds a value of the runtime, which errors do not list.
     pub(crate) fn insert_unlisted<T: Send + Sync + 'static>(&mut self, value: T) {
-        let value = Box::new(value);
+        let value = Arc::new(value);
         self.0.insert(TypeId::of::<T>(), Value { value, of: None });
     }
 
-    pub(crate) fn remove<T: Send + Sync + 'static>(&mut self) -> Option<T> {
+    pub(crate) fn remove<T: Clone + Send + Sync + 'static>(&mut self) -> Option<T> {
         let known = self.0.remove(&TypeId::of::<T>())?;
-        known.value.downcast().ok().map(|value| *value)
+        known.value.downcast().ok().map(Arc::unwrap_or_clone)
     }
 
     pub(crate) fn get<T: Send + Sync + 'static>(&self) -> Result<&T, MissingState> {
@@ -94,8 +96,6 @@ impl MissingState {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     #[test]

@@ -208,7 +208,7 @@ pub(super) async fn tidy_cancellations(
     };
     forget_ended(queue, name, to_check).await?;
     let tidy = |mut list: Entry<Cancellations>| async move {
-        let (now, names) = (now_millis(), list.value.names.len());
+        let (now, names) = (queue.now_millis(), list.value.names.len());
         list.value
             .names
             .retain(|_, before| *before + FORGET_NAME > now);
@@ -237,7 +237,7 @@ impl Queue {
         check_job_name(name)?;
         let key = cancellations_key(&QueueName::new(queue)?);
         let cancel = self.store("cancel")?.edit(key, |list: &mut Cancellations| {
-            let now = now_millis();
+            let now = self.now_millis();
             list.names.retain(|_, before| *before + FORGET_NAME > now);
             // Jobs that were enqueued in this millisecond are meant as well. Each cancellation has a time of its own.
             let before = list.names.entry(name.into()).or_default();

@@ -9,7 +9,6 @@ use crate::{
     job::QueueName,
     queue::Queue,
     store::{Write, decode},
-    system::now_millis,
 };
 
 pub(crate) fn pause_key(queue: &QueueName) -> RecordKey {
@@ -69,7 +68,7 @@ impl Pause {
 
     async fn store(mut self) -> Result<()> {
         let key = pause_key(&QueueName::new(self.name)?);
-        self.info.since = now_millis();
+        self.info.since = self.queue.now_millis();
         self.info.until = self
             .resume_after
             .and_then(|pause| u64::try_from(pause.as_millis()).ok())
@@ -147,7 +146,7 @@ impl Queue {
         let info = |(key, record): (_, Option<Record>)| match decode(key, record.as_ref()) {
             // Workers only check that the record exists.
             Err(error @ Error::Record { .. }) => Ok(Some(PauseInfo {
-                since: now_millis(),
+                since: self.now_millis(),
                 reason: Some(error.to_string()),
                 ..PauseInfo::default()
             })),

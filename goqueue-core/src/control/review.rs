@@ -23,7 +23,6 @@ use crate::{
     job::{Envelope, JobId, QueueName},
     retry::jitter,
     store::Pages,
-    system::now_millis,
     telemetry::JobOutcome,
     worker::{POLL_INTERVAL, Run, Shared, TIMER_INTERVAL},
 };
@@ -284,7 +283,7 @@ async fn has_stale_ready(shared: &Shared, controls: &Controls, queue: &QueueName
     let waited = stats.oldest_ready.unwrap_or_default();
     let lists = controls.lists();
     let named = lists.get(queue).and_then(|list| list.last_name_at());
-    let age = named.map(|at| Duration::from_millis(now_millis().saturating_sub(at)));
+    let age = named.map(|at| Duration::from_millis(shared.queue.now_millis().saturating_sub(at)));
     // The margin covers different clocks, and the time until the next pass.
     Ok(waited > STALLED || age.is_some_and(|age| age < waited + LATEST))
 }

@@ -204,6 +204,12 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
         None
     }
 
+    /// Returns the time of a clock that a test moves, which [`Queue::now`](crate::Queue::now) then returns in place of the
+    /// system's time.
+    fn test_time(&self) -> Option<std::time::SystemTime> {
+        None
+    }
+
     /// Returns the long poll of a backend that jobs have to be waited for at. Other backends are
     /// asked again when they said that the next job is due.
     fn long_poll(&self) -> Option<&dyn LongPoll> {

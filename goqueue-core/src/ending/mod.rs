@@ -106,7 +106,7 @@ impl Ties {
         let is_back = !due_in.is_zero()
             && job
                 .as_ref()
-                .is_some_and(|job| first_due(job) < now_millis());
+                .is_some_and(|job| job.delayed_for.is_none() || first_due(job) < now_millis());
         Self {
             id,
             has_run: has_attempts || is_back,

@@ -13,7 +13,6 @@ use crate::{
     job::{QueueName, membership::Role},
     queue::Queue,
     store::Pages,
-    system::now_millis,
 };
 
 /// The number of jobs per call.
@@ -40,7 +39,7 @@ pub(crate) async fn purge(
     if queue.optional_store().is_none() {
         return inspect.purge(name).await;
     }
-    let (started, stats) = (now_millis(), inspect.quick_stats(name).await?.stats);
+    let (started, stats) = (queue.now_millis(), inspect.quick_stats(name).await?.stats);
     let is_large = stats.ready + stats.scheduled > FEW;
     let mut purge = Purge {
         queue,
@@ -175,7 +174,7 @@ impl Purge<'_> {
     async fn tell(&mut self, intention: Intention, removed: usize) -> Result<()> {
         self.purged += removed as u64;
         if removed > 0 {
-            self.recorded.get_or_insert_with(now_millis);
+            self.recorded.get_or_insert(self.queue.now_millis());
         }
         intention.tell().await
     }

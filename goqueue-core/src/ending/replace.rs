@@ -17,7 +17,6 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, QueueName},
     queue::{Enqueued, Prepared, Queue, answer},
-    system::now_millis,
 };
 
 /// Returns the key of the intention that says that a running job was replaced. It stays for as long as that job does.
@@ -52,7 +51,7 @@ async fn store(queue: &Queue, job: &NewJob, replaced: &mut Replaced) -> Result<E
                 {
                     replaced.own = found
                         .as_ref()
-                        .and_then(|other| overtaken(job, other.job.as_ref()?));
+                        .and_then(|other| overtaken(job, other.job.as_ref()?, queue.now_millis()));
                     if replaced.own.is_some() {
                         return Ok(Enqueued::Stored(job.id));
                     }
@@ -78,10 +77,10 @@ async fn intend(queue: &Queue, name: &QueueName, job: Option<Ties>) -> Intention
 }
 
 /// Returns the envelope of `job` if the new holder of its key would have replaced it.
-fn overtaken(job: &NewJob, other: &Envelope) -> Option<Envelope> {
+fn overtaken(job: &NewJob, other: &Envelope, now: u64) -> Option<Envelope> {
     let own = Envelope::decode(&job.body).ok()?;
     // Concurrent calls take about equally long. A job from before that is a dead letter that was retried, or one that was moved.
-    let taken = now_millis().saturating_sub(own.enqueued_at);
+    let taken = now.saturating_sub(own.enqueued_at);
     let is_concurrent = own.enqueued_at <= other.enqueued_at.saturating_add(taken);
     (other.is_debounced && is_concurrent).then_some(own)
 }

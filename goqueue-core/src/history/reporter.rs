@@ -95,7 +95,7 @@ impl Background for Reporter {
 
 impl Reporter {
     pub(crate) fn new(builder: &mut WorkerBuilder, registry: &Registry) -> Self {
-        let is_recorded = builder.options.remove().is_none_or(|IsRecorded(is)| is);
+        let is_recorded = builder.options.get().ok().is_none_or(|IsRecorded(is)| *is);
         builder.settings.times_runs = is_recorded && builder.queue.state_store().is_some();
         Self {
             queue: builder.queue.patient(),

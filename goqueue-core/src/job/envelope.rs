@@ -181,14 +181,25 @@ impl Envelope {
         queue: QueueName,
         payload: Box<RawValue>,
     ) -> Self {
+        Self::at(crate::system::now_millis(), id, name.into(), queue, payload)
+    }
+
+    /// Like [`new`](Self::new), enqueued at this time.
+    pub(crate) fn at(
+        enqueued_at: u64,
+        id: JobId,
+        name: String,
+        queue: QueueName,
+        payload: Box<RawValue>,
+    ) -> Self {
         Self {
             v: ENVELOPE_VERSION,
             id,
-            name: name.into(),
+            name,
             queue,
             payload,
             headers: Headers::new(),
-            enqueued_at: crate::system::now_millis(),
+            enqueued_at,
             delayed_for: None,
             max_attempts: None,
             retry: None,

@@ -29,7 +29,7 @@ use crate::{
 #[must_use = "the jobs are enqueued when this is awaited"]
 #[derive(Debug)]
 pub struct EnqueueAll {
-    queue: Queue,
+    pub(super) queue: Queue,
     drafts: Vec<Draft>,
     over: Overrides,
 }

@@ -3,7 +3,9 @@
 //! Hooks run when such a job is defined, and the worker that pushes it may have none. So a second header marks the expiry as
 //! one to move. Workers of earlier releases ignore it, and keep the time of the definition.
 
-use super::IncomingJob;
+use std::time::SystemTime;
+
+use super::{Enqueue, EnqueueAll, IncomingJob};
 use crate::job::Headers;
 
 /// The header of the deadline middleware, in milliseconds since the Unix epoch.
@@ -20,6 +22,24 @@ impl IncomingJob {
         {
             self.headers.insert(RELATIVE.into(), time.clone());
         }
+    }
+}
+
+impl Enqueue {
+    /// Returns the time of its queue. For `ExpireExt`; not part of the public API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn time_of_queue(&self) -> SystemTime {
+        self.handle().now()
+    }
+}
+
+impl EnqueueAll {
+    /// Returns the time of its queue. For `ExpireExt`; not part of the public API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn time_of_queue(&self) -> SystemTime {
+        self.queue.now()
     }
 }
 

@@ -1,6 +1,10 @@
 //! Hooks that run when jobs are enqueued.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use serde_json::value::RawValue;
 
@@ -49,6 +53,7 @@ pub struct IncomingJob {
     pub(super) driver: &'static str,
     pub(super) name: String,
     pub(super) queue: QueueName,
+    pub(super) enqueued_at: SystemTime,
     pub(super) delay: Duration,
     pub(super) headers: Headers,
     pub(super) options: JobOptions,
@@ -91,6 +96,12 @@ impl IncomingJob {
     /// Sets the queue.
     pub fn set_queue(&mut self, queue: QueueName) {
         self.queue = queue;
+    }
+
+    /// Returns the time of the call, by the [clock of the queue](Queue::now).
+    #[must_use]
+    pub fn enqueued_at(&self) -> SystemTime {
+        self.enqueued_at
     }
 
     /// Returns the delay until it is due.

@@ -18,7 +18,7 @@ mod successors;
 mod template;
 mod watch;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::SystemTime};
 
 use crate::{
     codec::Codecs,
@@ -27,6 +27,7 @@ use crate::{
     error::{Error, Result},
     job::Job,
     store::{Combiners, within},
+    system,
 };
 
 pub use crate::{error::bulk::BulkError, job::enqueued::Enqueued};
@@ -196,6 +197,18 @@ impl Queue {
     #[must_use]
     pub fn capabilities(&self) -> &Capabilities {
         self.0.driver.capabilities()
+    }
+
+    /// Returns the current time: that of the system, or that of the `TestQueue` which this queue belongs to. Deadlines and
+    /// [`at`](Enqueue::at) go by this clock. Makes no call.
+    #[must_use]
+    pub fn now(&self) -> SystemTime {
+        self.0.driver.test_time().unwrap_or_else(system::now)
+    }
+
+    /// Returns that time in milliseconds since the Unix epoch. Use it for every comparison with the time of an envelope.
+    pub(crate) fn now_millis(&self) -> u64 {
+        system::unix_millis(self.now())
     }
 
     /// Returns the driver.

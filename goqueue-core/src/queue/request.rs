@@ -13,6 +13,7 @@ use crate::{
         QueueName, TRACKED, UNTIL_STARTED, check_header, check_job_name, check_key,
         check_whole_millis, membership::Role, note_instance, note_shared_key, shorten_key, to_json,
     },
+    system::unix_millis,
 };
 
 /// A job with the options of its type.
@@ -67,13 +68,11 @@ pub(crate) enum Due {
 
 impl Due {
     /// Returns the delay from now. A time in the past means no delay.
-    fn delay(self) -> Duration {
+    fn delay(self, now: SystemTime) -> Duration {
         match self {
             Due::Now => Duration::ZERO,
             Due::In(delay) => delay,
-            Due::At(time) => time
-                .duration_since(crate::system::now())
-                .unwrap_or_default(),
+            Due::At(time) => time.duration_since(now).unwrap_or_default(),
         }
     }
 }
@@ -106,12 +105,14 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
     };
     let packed = batch.as_ref().filter(|of| of.role == Role::Start);
     let id = over.id.or(packed.map(|of| of.id.start()));
+    let now = queue.now();
     let mut job = IncomingJob {
+        enqueued_at: now,
         id: id.unwrap_or_default(),
         driver: queue.capabilities().driver,
         name: draft.name,
         queue: to,
-        delay: over.due.delay(),
+        delay: over.due.delay(now),
         headers: over.headers.clone(),
         options: draft.options.overridden_by(over.options.clone()),
         payload,
@@ -135,7 +136,13 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
 
 fn encode(queue: &Queue, job: IncomingJob, over: &Overrides) -> Result<Prepared> {
     let mut options = job.options;
-    let mut envelope = Envelope::new(job.id, job.name, job.queue, job.payload);
+    let mut envelope = Envelope::at(
+        unix_millis(job.enqueued_at),
+        job.id,
+        job.name,
+        job.queue,
+        job.payload,
+    );
     envelope.priority = options.priority.unwrap_or_default();
     envelope.group = Group::take(&mut options)?;
     envelope.is_debounced = over.replaces;

@@ -215,10 +215,11 @@ type Make = dyn Fn(&Queue, Slot) -> Enqueue + Send + Sync;
 
 /// A schedule that a worker fires, and the job that it enqueues. `#[derive(Job)]` creates one for `cron`; use
 /// [`WorkerBuilder::schedule`](crate::WorkerBuilder::schedule) otherwise.
+#[derive(Clone)]
 pub struct Declared {
     pub(crate) name: String,
     pub(crate) schedule: Schedule,
-    pub(crate) make: Box<Make>,
+    pub(crate) make: std::sync::Arc<Make>,
     has_group: bool,
 }
 
@@ -236,7 +237,7 @@ impl Declared {
         Self {
             name,
             schedule,
-            make: Box::new(move |queue, slot| queue.enqueue(make(slot))),
+            make: std::sync::Arc::new(move |queue, slot| queue.enqueue(make(slot))),
             has_group: J::DERIVES_GROUP,
         }
     }

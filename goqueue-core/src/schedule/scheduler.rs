@@ -59,13 +59,13 @@ impl WorkerBuilder {
 }
 
 /// The schedules of a worker.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Scheduler(Vec<Declared>);
 
 impl Scheduler {
     /// Takes the schedules of a builder and of its job types, and validates them.
-    pub(crate) fn new(builder: &mut WorkerBuilder, registry: &Registry) -> Result<Self> {
-        let Self(mut schedules) = builder.options.remove().unwrap_or_default();
+    pub(crate) fn new(builder: &WorkerBuilder, registry: &Registry) -> Result<Self> {
+        let Self(mut schedules) = builder.options.get::<Self>().cloned().unwrap_or_default();
         schedules.extend(registry.schedules());
         check_schedules(&builder.queue, &schedules)?;
         Ok(Self(schedules))

@@ -59,7 +59,8 @@ impl Clock {
 
     /// Returns the last reading if it is younger than `max_age`, and otherwise a new one.
     pub(crate) async fn read(&self, store: Store<'_>, max_age: Duration) -> Result<Reading> {
-        let last = *self.0.lock();
+        // A test may have moved the clock since the last reading.
+        let last = self.0.lock().filter(|_| store.driver.test_time().is_none());
         if let Some(last) = last.filter(|last| last.answered.elapsed() < max_age) {
             return Ok(last);
         }
@@ -83,7 +84,7 @@ impl Clock {
 
     /// Returns the time of the store, mostly without a call.
     pub(crate) async fn estimate(&self, store: Store<'_>) -> Result<u64> {
-        match self.recent() {
+        match self.recent().filter(|_| store.driver.test_time().is_none()) {
             Some(last) => Ok(last.earliest()),
             None => Ok(self.refresh(store).await?.time),
         }

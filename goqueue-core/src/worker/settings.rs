@@ -27,6 +27,8 @@ pub(crate) struct Settings {
     pub(crate) dead_letter: DeadLetterMode,
     /// Whether a feature needs the timing of each run.
     pub(crate) times_runs: bool,
+    /// Whether a drain waits for due jobs that a feature withholds.
+    pub(crate) drain_waits: bool,
 }
 
 impl Settings {

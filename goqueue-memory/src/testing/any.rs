@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use goqueue_core::{
-    Envelope, Job, JobId, Queue, QueueName, Report, Result, Worker,
+    Envelope, Job, JobId, Queue, QueueName, Report, Result, Worker, WorkerBuilder,
     driver::{DeadLetterInfo, Inspect, JobState, Page, PageRequest},
 };
 
@@ -69,25 +69,37 @@ impl QueueExt for Queue {
     }
 
     async fn drain(&self) -> Result<Report> {
-        let (mut total, mut served) = (Report::default(), None);
-        loop {
-            let queues = self.inspect()?.queues().await?;
-            if served == Some(queues.len()) {
-                return Ok(total);
-            }
-            // The jobs may enqueue into queues that are not known yet.
-            served = Some(queues.len());
-            let worker = Worker::builder(self).concurrency(1);
-            let worker = queues
-                .iter()
-                .fold(worker, |worker, name| worker.queue(name.as_str(), 1));
-            let report = worker.build()?.drain().await?;
-            total.finished += report.finished;
-            total.failed += report.failed;
-            total.released += report.released;
-            total.abandoned += report.abandoned;
-        }
+        drain_all(self, WorkerBuilder::build).await
     }
+}
+
+/// Drains all queues of the backend, one job at a time.
+pub(super) async fn drain_all(
+    queue: &Queue,
+    build: fn(WorkerBuilder) -> Result<Worker>,
+) -> Result<Report> {
+    let mut total = Report::default();
+    let mut served = None;
+    loop {
+        let queues = queue.inspect()?.queues().await?;
+        if served == Some(queues.len()) {
+            return Ok(total);
+        }
+        // The jobs may enqueue into queues that are not known yet.
+        served = Some(queues.len());
+        let worker = Worker::builder(queue).concurrency(1);
+        let worker = queues
+            .iter()
+            .fold(worker, |worker, name| worker.queue(name.as_str(), 1));
+        add(&mut total, &build(worker)?.drain().await?);
+    }
+}
+
+pub(super) fn add(total: &mut Report, report: &Report) {
+    total.finished += report.finished;
+    total.failed += report.failed;
+    total.released += report.released;
+    total.abandoned += report.abandoned;
 }
 
 /// A live job.

@@ -35,8 +35,7 @@
 //! ```
 
 mod any;
-
-use std::time::Duration;
+mod time;
 
 use futures_util::FutureExt;
 use goqueue_core::{
@@ -60,7 +59,7 @@ impl TestQueue {
     /// Creates an empty queue with the default settings.
     #[must_use]
     pub fn new() -> Self {
-        let driver = MemoryDriver::new();
+        let driver = MemoryDriver::for_test();
         let queue = Queue::new(driver.clone());
         Self { driver, queue }
     }
@@ -135,12 +134,6 @@ impl TestQueue {
     /// [`drain_with`](TestQueue::drain_with) or to run.
     pub fn worker(&self) -> WorkerBuilder {
         Worker::builder(&self.queue)
-    }
-
-    /// Advances the queue's clock: delayed jobs and retries become due, and leases and holds of unique keys
-    /// expire.
-    pub fn advance(&self, by: Duration) {
-        self.driver.advance(by);
     }
 
     /// Returns the last error of each job that will be retried, the oldest job first. The errors of other

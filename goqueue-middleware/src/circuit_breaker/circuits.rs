@@ -4,7 +4,7 @@ use goqueue_core::JobContext;
 use tokio::time::Instant;
 
 use super::circuit::{Admission, Change, Circuit, Rule, Sign};
-use crate::key::ByKey;
+use crate::{clock, key::ByKey};
 
 /// The circuits of all keys.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ impl Circuits {
 
     /// Admits a job, or returns how long to snooze it.
     pub(super) fn admit(&self, key: &str, context: &JobContext) -> Result<Watch, Duration> {
-        let now = Instant::now();
+        let now = clock::now(context);
         let mut circuits = self.by_key.lock();
         let known = circuits.entry(key, |known| known.is_over(now, &self.rule));
         let known = known.or_default();
@@ -60,8 +60,7 @@ impl Circuits {
         })
     }
 
-    fn saw(&self, key: &str, opened: u64, sign: Sign) {
-        let now = Instant::now();
+    fn saw(&self, key: &str, opened: u64, sign: Sign, now: Instant) {
         let mut circuits = self.by_key.lock();
         let Some(known) = circuits.get_mut(key) else {
             return;
@@ -108,7 +107,8 @@ impl Watch {
             Sign::Bad if self.context.is_cancelled() => Sign::None,
             sign => sign,
         };
-        self.circuits.saw(&self.key, self.opened, sign);
+        self.circuits
+            .saw(&self.key, self.opened, sign, clock::now(&self.context));
     }
 }
 

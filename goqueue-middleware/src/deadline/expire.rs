@@ -28,7 +28,7 @@ pub trait ExpireExt: Sized {
     /// Expires the job this long from now, including its delay. Compares the clocks of enqueuer and worker.
     #[must_use]
     fn expires_in(self, time: Duration) -> Self {
-        self.expires_at(after(time))
+        self.expires_at(after(goqueue_core::system::now(), time))
     }
 }
 
@@ -36,11 +36,21 @@ impl ExpireExt for Enqueue {
     fn expires_at(self, time: impl Into<SystemTime>) -> Self {
         self.header(EXPIRES_AT, written(time.into()))
     }
+
+    fn expires_in(self, time: Duration) -> Self {
+        let end = after(self.time_of_queue(), time);
+        self.expires_at(end)
+    }
 }
 
 impl ExpireExt for EnqueueAll {
     fn expires_at(self, time: impl Into<SystemTime>) -> Self {
         self.header(EXPIRES_AT, written(time.into()))
+    }
+
+    fn expires_in(self, time: Duration) -> Self {
+        let end = after(self.time_of_queue(), time);
+        self.expires_at(end)
     }
 }
 
@@ -63,7 +73,10 @@ impl ExpiryHook {
 impl EnqueueHook for ExpiryHook {
     fn before(&self, job: &mut IncomingJob) -> Result<(), BoxError> {
         if !job.headers().contains_key(EXPIRES_AT) {
-            let time = after(job.delay().saturating_add(self.after_due));
+            let time = after(
+                job.enqueued_at(),
+                job.delay().saturating_add(self.after_due),
+            );
             job.headers_mut().insert(EXPIRES_AT.into(), written(time));
             job.mark_expiry_as_relative();
         }
@@ -72,9 +85,8 @@ impl EnqueueHook for ExpiryHook {
 }
 
 /// Returns the time that is this long from now, at most `MAX_MILLIS`.
-fn after(time: Duration) -> SystemTime {
+fn after(now: SystemTime, time: Duration) -> SystemTime {
     let farthest = Duration::from_millis(MAX_MILLIS);
-    let now = goqueue_core::system::now();
     now.checked_add(time.min(farthest)).unwrap_or(now)
 }
 
@@ -98,7 +110,7 @@ mod tests {
         assert_eq!(written(time), "1500");
         let before = SystemTime::UNIX_EPOCH - Duration::from_secs(5);
         assert_eq!(written(before), "0");
-        let forever: u128 = written(after(Duration::MAX)).parse().unwrap();
+        let forever: u128 = written(after(time, Duration::MAX)).parse().unwrap();
         assert!(forever > u128::from(MAX_MILLIS));
     }
 }

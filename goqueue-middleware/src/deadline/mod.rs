@@ -40,9 +40,7 @@ impl DeadlineLayer {
             );
             return Some(JobError::permanent(error));
         };
-        let late = goqueue_core::system::now()
-            .duration_since(expires_at)
-            .ok()?;
+        let late = request.context().now().duration_since(expires_at).ok()?;
         if late.is_zero() {
             return None;
         }

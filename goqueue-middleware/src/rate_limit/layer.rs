@@ -52,8 +52,7 @@ impl RateLimitLayer {
     }
 
     /// Records the start of a job, or returns how long to snooze it.
-    pub(super) fn take(&self, key: &str) -> Result<(), Duration> {
-        let now = Instant::now();
+    pub(super) fn take(&self, key: &str, now: Instant) -> Result<(), Duration> {
         let mut windows = self.windows.lock();
         let window = windows.entry(key, |window| window.is_over(now, self.per));
         window.or_default().take(now, self.most, self.per)

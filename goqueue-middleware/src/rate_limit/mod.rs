@@ -18,7 +18,10 @@ impl RateLimitLayer {
     where
         F: Future<Output = JobResult> + Send + 'static,
     {
-        let wait = self.key.of(&request).and_then(|key| self.take(&key).err());
+        let wait = self
+            .key
+            .of(&request)
+            .and_then(|key| self.take(&key, crate::clock::now(request.context())).err());
         match wait {
             Some(wait) => refuse(JobError::snooze(wait)),
             None => answer(run(request)),

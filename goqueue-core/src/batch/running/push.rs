@@ -20,7 +20,7 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, hash_key, membership::Role},
     queue::{Enqueued, Prepared},
-    system::{now_millis, random_number},
+    system::random_number,
 };
 
 /// How long to wait for the key of a running job of a cancelled batch, and the pause between two tries.
@@ -255,7 +255,7 @@ impl Ledger {
             mut delay,
             has_fixed_time,
         } = job;
-        let defined_at = std::mem::replace(&mut envelope.enqueued_at, now_millis());
+        let defined_at = std::mem::replace(&mut envelope.enqueued_at, self.queue.now_millis());
         let was_due = i128::from(defined_at) + i128::from(delay);
         if has_fixed_time {
             // One more, since both times are rounded.

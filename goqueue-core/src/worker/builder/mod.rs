@@ -76,6 +76,7 @@ impl WorkerBuilder {
             retry: config.retry,
             dead_letter: config.dead_letter.mode,
             times_runs: false,
+            drain_waits: true,
         };
         Self {
             queue,
@@ -260,7 +261,7 @@ impl WorkerBuilder {
         mut self,
         callback: impl Fn(&JobMetrics) + Send + Sync + 'static,
     ) -> Self {
-        self.on_complete.push(Box::new(callback));
+        self.on_complete.push(Arc::new(callback));
         self
     }
 
@@ -318,21 +319,39 @@ impl WorkerBuilder {
         self
     }
 
-    pub(crate) fn assemble(mut self, registry: Registry, hooks: Hooks) -> Worker {
-        let registry = Arc::new(registry);
-        let handlers = JobService::handlers(Arc::clone(&registry));
+    /// Wraps the handlers in the layers.
+    pub(crate) fn service(&mut self, registry: &Arc<Registry>) -> JobService {
+        let handlers = JobService::handlers(Arc::clone(registry));
         // Applied in reverse order, so that the first layer is the outermost.
-        let service = self
-            .layers
-            .into_iter()
+        self.layers
+            .drain(..)
             .rev()
-            .fold(handlers, |inner, wrap| wrap(inner));
-        let (settle, receivers) =
-            settle::Stage::new(&self.settings, &hooks, self.sink, self.on_complete);
+            .fold(handlers, |inner, wrap| wrap(inner))
+    }
+
+    pub(crate) fn assemble(
+        &self,
+        registry: Arc<Registry>,
+        service: JobService,
+        hooks: Hooks,
+    ) -> Worker {
+        let (settle, receivers) = settle::Stage::new(
+            &self.settings,
+            &hooks,
+            self.sink.clone(),
+            self.on_complete.clone(),
+        );
         let shared = Arc::new_cyclic(|worker| {
-            self.state.insert_unlisted(worker.clone());
-            let run = run::Stage::new(service, registry, self.state);
-            Shared::new(self.queue, self.settings, hooks, run, settle)
+            let mut state = self.state.clone();
+            state.insert_unlisted(worker.clone());
+            let run = run::Stage::new(service, registry, state);
+            Shared::new(
+                self.queue.clone(),
+                self.settings.clone(),
+                hooks,
+                run,
+                settle,
+            )
         });
         Worker {
             end: shared.ended.clone().drop_guard(),

@@ -196,7 +196,7 @@ async fn may_have_more(
 ) -> Result<bool> {
     let has_more = async {
         let withheld = async {
-            match rationing(shared) {
+            match rationing(shared).filter(|_| shared.settings.drain_waits) {
                 Some(rationing) => rationing.withholds_jobs(shared, was_idle).await,
                 None => Ok(false),
             }

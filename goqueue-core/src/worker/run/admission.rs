@@ -210,7 +210,7 @@ fn spends_attempt(shared: &Shared) -> bool {
 
 async fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) -> Refusal {
     let name = context.name();
-    let age = crate::system::now().duration_since(context.enqueued_at());
+    let age = context.now().duration_since(context.enqueued_at());
     let age = age.unwrap_or_default();
     // Where pauses grow without a limit, a job that comes back may have been away for most of its life.
     let is_back = spends_attempt(shared) && running.attempt() > 1;

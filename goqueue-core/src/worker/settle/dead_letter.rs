@@ -58,7 +58,7 @@ pub(crate) async fn dead_letter(
         reason,
         error: error.into(),
         attempts: running.attempt(),
-        died_at: unix_millis(crate::system::now()),
+        died_at: unix_millis(shared.queue.now()),
         body: running.body().clone(),
     };
     tokio::select! {

@@ -53,7 +53,7 @@ const MAX_REFUSED: usize = 1_000;
 const MAX_UNRECORDED: usize = 256;
 
 /// A callback for the metrics of settled runs.
-pub(super) type OnComplete = Box<dyn Fn(&JobMetrics) + Send + Sync>;
+pub(super) type OnComplete = Arc<dyn Fn(&JobMetrics) + Send + Sync>;
 
 /// What only this stage uses.
 pub(super) struct Stage {

@@ -96,7 +96,7 @@ pub(in crate::worker) fn measure(
     let has_waited = attachments.iter().any(|value| value.has_waited());
     if !shared.settle.on_complete.is_empty() {
         let (lease, duration) = (run.running.lease(), started.elapsed());
-        let age = job.and_then(|job| crate::system::now().duration_since(job.enqueued_at()).ok());
+        let age = job.and_then(|job| job.now().duration_since(job.enqueued_at()).ok());
         run.metrics = Some(Box::new(JobMetrics {
             id: lease.id,
             name: job.map(|job| job.name().to_owned()),
@@ -118,7 +118,7 @@ pub(in crate::worker) fn measure(
             .filter(|job| job.attempt() == 1 && !has_waited)
             .map(|job| {
                 let since_due =
-                    unix_millis(crate::system::now()).saturating_sub(job.envelope().first_due_at());
+                    unix_millis(job.now()).saturating_sub(job.envelope().first_due_at());
                 since_due.saturating_mul(1_000).saturating_sub(duration)
             });
         run.timing = Some(Timing {
