@@ -6,7 +6,7 @@ use async_trait::async_trait;
 
 use crate::{
     batch::end::removal,
-    control::{DeadLetters, lift_cancellations, without_cancelled_batches},
+    control::{DeadLetters, lift_cancellations, only_runnable},
     driver::{
         Blocking, ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest,
         QueueStats, QuickStats, Removal, Selection,
@@ -22,8 +22,8 @@ use crate::{
 
 impl Queue {
     /// Returns the administrative calls. Unlike those of the driver itself, they lift the cancellations of dead letters
-    /// that they requeue. The dead letters of a cancelled batch stay, and selecting only such ones returns
-    /// [`Error::CancelledBatch`].
+    /// that they requeue. The dead letters of a cancelled batch stay, and so do those whose deadline has passed. Selecting
+    /// only such ones returns [`Error::CancelledBatch`] or [`Error::Expired`].
     ///
     /// `purge` reads the jobs before it deletes them, so that their batches count them, and fails if the state store
     /// does. The exception is a queue of more than 10,000 jobs while no batch or workflow is kept: `purge` then warns,
@@ -56,17 +56,15 @@ impl Inner {
     reason = "a default would hide the driver's method"
 )]
 impl Inspect for Inner {
-    async fn requeue_dead(&self, queue: &QueueName, mut which: Selection) -> Result<u64> {
+    async fn requeue_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
         let (handle, inspect) = (self.to_queue(), self.of_driver()?);
+        let letters = DeadLetters {
+            inspect,
+            name: queue,
+            can_look_up: handle.can_look_up(),
+        };
+        let which = only_runnable(&handle, &letters, which).await?;
         if let Some(store) = handle.optional_store() {
-            let letters = DeadLetters {
-                inspect,
-                name: queue,
-                can_look_up: handle.can_look_up(),
-            };
-            if removal::has_batches(store).await? {
-                which = without_cancelled_batches(&handle, &letters, which).await?;
-            }
             note_letters(store, &letters, &which).await?;
             lift_cancellations(store, &letters, &which).await?;
         }

@@ -254,7 +254,7 @@ fn failed(cx: &RequestContext<'_>, error: &Error) -> Response<Full<Bytes>> {
     let status = match error {
         Error::Invalid { .. } | Error::InvalidSetting { .. } => StatusCode::BAD_REQUEST,
         Error::UnknownBatch { .. } => StatusCode::NOT_FOUND,
-        Error::CancelledBatch(_) => StatusCode::CONFLICT,
+        Error::CancelledBatch(_) | Error::Expired(_) => StatusCode::CONFLICT,
         Error::Unsupported { .. } => StatusCode::NOT_IMPLEMENTED,
         error if error.is_transient() => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,

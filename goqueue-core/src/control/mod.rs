@@ -11,4 +11,4 @@ pub use cancel::MAX_CANCELLED;
 pub(crate) use cancel::{Cancellations, cancel_running, cancellations_key};
 use pause::pause_key;
 pub use pause::{Pause, PauseInfo};
-pub(crate) use requeue::{DeadLetters, is_requeued, lift_cancellations, without_cancelled_batches};
+pub(crate) use requeue::{DeadLetters, is_requeued, lift_cancellations, only_runnable};

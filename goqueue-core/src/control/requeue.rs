@@ -1,5 +1,5 @@
-//! Lifts the cancellations of dead letters that are requeued. Otherwise a worker would drop them. Those of a cancelled batch
-//! stay where they are.
+//! Lifts the cancellations of dead letters that are requeued. Otherwise a worker would drop them. Those of a cancelled batch,
+//! and those whose deadline has passed, stay where they are.
 //!
 //! An id is removed from the list. A name still applies to other jobs, so the dead letter gets a record of its own.
 
@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{Cancellations, cancel::FORGET_NAME, cancellations_key};
@@ -22,6 +23,8 @@ use crate::{
 
 /// The maximum number of dead letters per call.
 const CHUNK: usize = 200;
+/// The number of dead letters that are looked up at the same time.
+const LOOKUPS: usize = 8;
 
 #[derive(Serialize, Deserialize)]
 struct Requeued {
@@ -39,18 +42,31 @@ pub(crate) async fn is_requeued(store: Store<'_>, id: JobId, cancelled_at: u64) 
     Ok(found.is_some_and(|found| found.after == cancelled_at))
 }
 
-/// Leaves out the jobs of cancelled batches. It is an error if no other one is selected.
-pub(crate) async fn without_cancelled_batches(
+/// Leaves out the jobs that a worker would not run: expired ones, and those of cancelled batches. It is an error if no other
+/// one is selected.
+pub(crate) async fn only_runnable(
     queue: &Queue,
     dead: &DeadLetters<'_>,
     which: Selection,
 ) -> Result<Selection> {
-    let (mut letters, mut heads) = (Vec::new(), BTreeMap::new());
-    let note = |letter: DeadLetterInfo| letters.push((letter.id, member_in(&letter.body)));
+    let mut letters = Vec::new();
+    let note = |letter: DeadLetterInfo| {
+        letters.push((
+            letter.id,
+            queue.has_expired(&letter.body),
+            member_in(&letter.body),
+        ))
+    };
     dead.visit(&which, note).await?;
-    let (mut allowed, mut refused) = (Vec::new(), Vec::new());
-    for (id, member) in letters {
-        if let Some((batch, role)) = member {
+    let mut heads = BTreeMap::new();
+    let mut allowed = Vec::new();
+    let mut refusal = None;
+    for &(id, has_expired, member) in &letters {
+        if has_expired {
+            refusal.get_or_insert(Error::Expired(id));
+            continue;
+        }
+        if let Some((batch, role)) = member.filter(|_| queue.optional_store().is_some()) {
             if let Entry::Vacant(entry) = heads.entry(batch) {
                 entry.insert(Ledger::new(queue, batch).head().await?);
             }
@@ -58,17 +74,17 @@ pub(crate) async fn without_cancelled_batches(
                 .as_ref()
                 .is_some_and(|head| head.cancels(role))
             {
-                refused.push(id);
+                refusal.get_or_insert(Error::CancelledBatch(id));
                 continue;
             }
         }
         allowed.push(id);
     }
-    match refused.first() {
+    match refusal {
         None => Ok(which),
-        Some(id) if allowed.is_empty() => Err(Error::CancelledBatch(*id)),
-        Some(_) => {
-            tracing::warn!(queue = %dead.name, jobs = refused.len(), "not retrying dead letters of a cancelled batch or workflow");
+        Some(error) if allowed.is_empty() => Err(error),
+        Some(first) => {
+            tracing::warn!(queue = %dead.name, jobs = letters.len() - allowed.len(), %first, "not retrying dead letters that would not run");
             Ok(Selection::Ids(allowed))
         }
     }
@@ -138,10 +154,16 @@ impl DeadLetters<'_> {
             .as_ref()
             .filter(|ids| self.can_look_up || ids.len() < 2)
         {
-            for id in ids {
-                if let Some(letter) = self.inspect.dead_letter(self.name, *id).await? {
-                    visit(letter);
-                }
+            for ids in Vec::from_iter(ids.iter().copied()).chunks(LOOKUPS) {
+                let lookups = Vec::from_iter(
+                    ids.iter()
+                        .map(|id| self.inspect.dead_letter(self.name, *id)),
+                );
+                try_join_all(lookups)
+                    .await?
+                    .into_iter()
+                    .flatten()
+                    .for_each(&mut visit);
             }
             return Ok(());
         }

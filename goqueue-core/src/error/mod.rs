@@ -276,6 +276,10 @@ pub enum Error {
     /// The dead letter was not requeued, and stays.
     #[error("cannot retry job {0}: its batch or workflow is cancelled")]
     CancelledBatch(crate::job::JobId),
+
+    /// The dead letter was not requeued, and stays, since a worker would drop the job without running it.
+    #[error("cannot retry job {0}: its deadline has passed; enqueue a new job instead")]
+    Expired(JobId),
 }
 
 impl Error {

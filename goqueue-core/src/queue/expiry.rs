@@ -5,8 +5,8 @@
 
 use std::time::SystemTime;
 
-use super::{Enqueue, EnqueueAll, IncomingJob};
-use crate::job::Headers;
+use super::{Enqueue, EnqueueAll, IncomingJob, Queue};
+use crate::job::{Envelope, Headers};
 
 /// The header of the deadline middleware, in milliseconds since the Unix epoch.
 pub(crate) const EXPIRES_AT: &str = "goqueue-expires-at";
@@ -40,6 +40,15 @@ impl EnqueueAll {
     #[must_use]
     pub fn time_of_queue(&self) -> SystemTime {
         self.queue.now()
+    }
+}
+
+impl Queue {
+    /// Returns whether a stored job has a deadline that has passed.
+    pub(crate) fn has_expired(&self, body: &[u8]) -> bool {
+        let deadline = |job: Envelope| job.headers.get(EXPIRES_AT)?.parse::<u64>().ok();
+        let deadline = Envelope::decode(body).ok().and_then(deadline);
+        deadline.is_some_and(|time| time <= self.now_millis())
     }
 }
 

@@ -207,7 +207,7 @@ pub(crate) async fn take_up(
             .requeue_dead(&child.queue, Selection::Ids(vec![child.id]))
             .await
         {
-            Err(Error::Unsupported { .. }) => return Ok(()),
+            Err(Error::Unsupported { .. } | Error::Expired(_)) => return Ok(()),
             requeued => requeued?,
         };
         let is_gone = requeued == 0

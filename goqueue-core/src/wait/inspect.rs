@@ -182,8 +182,10 @@ impl Queue {
             self.store("steps")?,
             self.inspect()?,
         );
-        if inspect.dead_letter(&queue, job).await?.is_none() {
-            return Ok(false);
+        match inspect.dead_letter(&queue, job).await? {
+            None => return Ok(false),
+            Some(letter) if self.has_expired(&letter.body) => return Err(Error::Expired(job)),
+            Some(_) => {}
         }
         let forgotten = self.steps_from(job, step).await?;
         let waiters = Vec::from_iter(forgotten.iter().filter_map(|step| step.waiter_key(job)));

@@ -281,6 +281,7 @@ impl Change {
             Action::Retry => match queue.inspect()?.requeue_dead(&name, which).await {
                 // These stay, and later pages may have others.
                 Err(Error::CancelledBatch(_)) if self.search.is_some() => 0,
+                Err(Error::Expired(_)) if self.search.is_some() || self.summary.matched > 1 => 0,
                 requeued => requeued?,
             },
             Action::Delete => queue.inspect()?.delete_dead(&name, which).await?,

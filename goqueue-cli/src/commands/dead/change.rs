@@ -99,8 +99,8 @@ async fn change(run: &Run<'_>, ids: &[JobId]) -> Result {
             && !is_interrupted
         {
             say!(
-                "note: a dead letter is not retried while a live job has its unique key, if its batch is cancelled, or if \
-                 another process has just retried or deleted it"
+                "note: a dead letter is not retried while a live job has its unique key, if its batch is cancelled, if \
+                 its deadline has passed, or if another process has just retried or deleted it"
             );
         }
     }

@@ -30,7 +30,8 @@ impl Process {
                 | Error::InvalidSetting { .. }
                 | Error::Invalid { .. }
                 | Error::UnknownBatch { .. }
-                | Error::CancelledBatch { .. },
+                | Error::CancelledBatch { .. }
+                | Error::Expired(_),
             ) => Reply::Nothing,
             Err(error) => Reply::Failed(error.to_string()),
         };
