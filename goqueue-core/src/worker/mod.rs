@@ -42,7 +42,7 @@ use tracing::Instrument;
 
 use crate::{context::after, error::Result, queue::Queue};
 
-pub use builder::WorkerBuilder;
+pub use builder::{LayerRole, WorkerBuilder};
 pub use handle::WorkerHandle;
 pub use monitor::{
     health::{Health, HealthStatus},

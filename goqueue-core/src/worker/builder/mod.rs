@@ -1,8 +1,7 @@
+mod layers;
 mod validate;
 
 use std::{fmt, sync::Arc, time::Duration};
-
-use tower::{Layer, Service};
 
 use super::{
     Shared, Worker,
@@ -14,17 +13,16 @@ use super::{
 use crate::{
     context::{JobContext, StateMap},
     dead_letter::{DeadLetterMode, DeadLetters},
-    job::{Handler, Job, JobError},
-    middleware::{JobRequest, JobService},
+    job::{Handler, Job},
+    middleware::JobService,
     queue::Queue,
     registry::{Handled, HandlerResult, Pattern, RawHandler, Registration, Registry},
     retry::RetryPolicy,
     telemetry::JobMetrics,
 };
 
+pub use layers::LayerRole;
 pub(super) use validate::check_concurrency;
-
-type Wrap = Box<dyn FnOnce(JobService) -> JobService + Send>;
 
 /// A builder for a [`Worker`]. Starts with the configuration of the queue; each setter overrides
 /// it.
@@ -45,7 +43,7 @@ pub struct WorkerBuilder {
     explicit: Vec<Handled>,
     patterns: Vec<Pattern>,
     discover: bool,
-    layers: Vec<Wrap>,
+    layers: Vec<layers::AddedLayer>,
     pub(crate) state: StateMap,
     sink: Option<Arc<dyn DeadLetters>>,
     on_complete: Vec<OnComplete>,
@@ -222,19 +220,6 @@ impl WorkerBuilder {
         self
     }
 
-    /// Adds a middleware layer. The first one added is the outermost.
-    pub fn layer<L>(mut self, layer: L) -> Self
-    where
-        L: Layer<JobService> + Send + 'static,
-        L::Service: Service<JobRequest, Response = ()> + Send + 'static,
-        <L::Service as Service<JobRequest>>::Error: Into<JobError>,
-        <L::Service as Service<JobRequest>>::Future: Send + 'static,
-    {
-        self.layers
-            .push(Box::new(move |inner| inner.wrapped_in(&layer)));
-        self
-    }
-
     /// Adds a value that all handlers can access by its type with
     /// [`JobContext::state`](crate::JobContext::state). A second value of the same type replaces
     /// the first.
@@ -317,16 +302,6 @@ impl WorkerBuilder {
     pub fn only_registered(mut self) -> Self {
         self.discover = false;
         self
-    }
-
-    /// Wraps the handlers in the layers.
-    pub(crate) fn service(&mut self, registry: &Arc<Registry>) -> JobService {
-        let handlers = JobService::handlers(Arc::clone(registry));
-        // Applied in reverse order, so that the first layer is the outermost.
-        self.layers
-            .drain(..)
-            .rev()
-            .fold(handlers, |inner, wrap| wrap(inner))
     }
 
     pub(crate) fn assemble(
