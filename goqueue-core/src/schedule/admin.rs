@@ -27,7 +27,7 @@ pub struct ScheduleInfo {
     pub last_job: Option<(QueueName, JobId)>,
     /// The time of its last job, in milliseconds since the Unix epoch.
     pub last_run: Option<u64>,
-    /// How many times were left out, because no worker was running or the last job had not ended.
+    /// How many times were left out, because no worker was running, the last job had not ended, or its unique key was taken.
     pub skipped: u64,
     /// Its job if it was [set at run time](Queue::set_schedule). `None` if a worker has declared it.
     pub job: Option<ScheduledJob>,

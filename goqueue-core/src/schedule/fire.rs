@@ -3,7 +3,7 @@
 //! A worker first enqueues the job and then stores that this is done. If it is lost in between, the next one finds the
 //! job by its id, which follows from the schedule and the time.
 
-use std::panic::AssertUnwindSafe;
+use std::{panic::AssertUnwindSafe, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::{sync::Semaphore, time::Instant};
@@ -18,7 +18,7 @@ use crate::{
     job::{JobId, QueueName},
     outcome::JobStatus,
     queue::{Enqueue, Enqueued, Prepared, Queue, push},
-    store::{Store, Versioned},
+    store::{Store, Versioned, millis},
     system::unix_millis,
     worker::panic_message,
 };
@@ -178,7 +178,7 @@ impl<'a> Firing<'a> {
             if record.schedule.overlap_policy() == Overlap::Queue {
                 job = job.ordering_key(format!("{IN_TURN}{name}"));
             }
-            let (batch, job) = (job.starts_batch(), job.prepare()?);
+            let (batch, mut job) = (job.starts_batch(), job.prepare()?);
             let (queue, mut id) = (job.job.queue.clone(), job.job.id);
             if !is_repeated || !is_known(self, &queue, id).await? {
                 let _permit = match job.job.is_plain() {
@@ -188,7 +188,13 @@ impl<'a> Firing<'a> {
                 if !hold.keep(&self.writes).await? {
                     return Ok(false);
                 }
-                id = enqueue(self, name, job).await?;
+                if let Some(unique) = &mut job.job.unique {
+                    let now = now + millis(self.since.elapsed());
+                    unique.hold = key_hold(unique.hold, unix_millis(slot.time()), timetable, now);
+                }
+                let holder = enqueue(self, name, job).await?;
+                record.skipped += u64::from(holder != id);
+                id = holder;
             }
             let slot = unix_millis(slot.time());
             record.job = Some(LastJob {
@@ -203,11 +209,35 @@ impl<'a> Firing<'a> {
     }
 }
 
+/// Returns for how long from `now` the job for the time `slot` keeps its unique key.
+///
+/// Each job is enqueued a little late. So with a `unique_for` as long as the interval, the key would often still be taken at the
+/// next time. The hold therefore ends shortly before the first time that `unique_for` allows.
+fn key_hold(unique_for: Duration, slot: u64, timetable: &Timetable, now: u64) -> Duration {
+    const MARGIN: u64 = 10_000;
+    let hold = millis(unique_for);
+    let Some(next) = timetable.next(slot) else {
+        return unique_for;
+    };
+    let interval = next - slot;
+    // A day of 23 hours, or a February, is a whole interval too.
+    let allowed = match interval >= hold - hold / 10 {
+        true => Some(next),
+        false => timetable.next(slot.saturating_add(hold - 1)),
+    };
+    let left =
+        |time: u64| Duration::from_millis(time.saturating_sub(now + MARGIN.min(interval / 2)));
+    allowed.map_or(unique_for, left).min(unique_for)
+}
+
 /// Enqueues the job for one time. Returns its id, or that of the job that has its unique key.
 async fn enqueue(firing: &Firing<'_>, schedule: &str, job: Prepared) -> Result<JobId> {
+    let id = job.job.id;
     let enqueued = push(firing.queue.clone(), Ok(job)).await?;
-    if let Enqueued::Duplicate(existing) = enqueued {
-        tracing::info!(
+    if let Enqueued::Duplicate(existing) = enqueued
+        && existing != id
+    {
+        tracing::warn!(
             schedule, job = %existing,
             "the job of the schedule was not enqueued, since another one has its unique key"
         );
