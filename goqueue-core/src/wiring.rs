@@ -61,7 +61,7 @@ impl Queue {
 }
 
 impl WorkerBuilder {
-    /// Validates the settings and builds the worker.
+    /// Validates the settings and builds the worker. Logs a warning for each option that would have no effect.
     ///
     /// # Errors
     /// [`Error::DuplicateJob`](crate::Error::DuplicateJob), [`Error::EmptyRegistry`](crate::Error::EmptyRegistry),

@@ -31,7 +31,7 @@ use crate::{driver::tables as driver_tables, error::Result};
 use names::take_respelt;
 use queue_lists::{QueueList, take_lists};
 
-const PREFIX: &str = "GOQUEUE_";
+pub(super) const PREFIX: &str = "GOQUEUE_";
 /// Variables that are not settings: those of the tests and of the dashboard.
 const OTHERS: [&str; 2] = ["GOQUEUE_TEST_", "GOQUEUE_WEB_"];
 /// The tables of the runtime. Each registered driver has one of its own.

@@ -84,6 +84,19 @@ impl Config {
         list.settings
     }
 
+    /// Returns the environment variable that has set a key, or any key inside the table of that name.
+    pub(crate) fn variable_of(&self, key: &str) -> Option<&str> {
+        let is_meant = |other: &str| {
+            other
+                .strip_prefix(key)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        };
+        let mut sources = self.sources.0.iter();
+        let (_, variable) = sources
+            .find(|(other, source)| is_meant(other) && source.starts_with(super::load::PREFIX))?;
+        Some(variable)
+    }
+
     fn put_worker(&self, list: &mut List<'_>) {
         let worker = &self.worker;
         list.put("worker.concurrency", &worker.concurrency);

@@ -104,6 +104,11 @@ impl From<Registration> for Handled {
 }
 
 impl Handled {
+    /// Returns the name and the queue of the job type.
+    pub(crate) fn name_and_queue(&self) -> (&'static str, &'static str) {
+        (self.of.name, self.of.queue)
+    }
+
     pub(crate) fn by<T: Job, F>(
         function: impl FnOnce(T, JobContext) -> F + Clone + Send + Sync + 'static,
     ) -> Self

@@ -1,4 +1,5 @@
 mod layers;
+mod unused;
 mod validate;
 
 use std::{fmt, sync::Arc, time::Duration};

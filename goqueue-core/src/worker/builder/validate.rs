@@ -17,8 +17,8 @@ impl WorkerBuilder {
         } else {
             Registry::default()
         };
-        for registration in self.explicit.drain(..) {
-            registry.add(&registration)?;
+        for registration in &self.explicit {
+            registry.add(registration)?;
         }
         for pattern in self.patterns.drain(..) {
             registry.add_pattern(pattern)?;
@@ -46,15 +46,7 @@ impl WorkerBuilder {
         if settings.prefetch > 0 && !self.queue.capabilities().release_without_attempt {
             return Err(self.queue.unsupported("worker.prefetch"));
         }
-        if !registry.has_patterns() {
-            hint_at_misspelt(&settings.queues, &registry.queues());
-        } else if !are_named {
-            tracing::warn!(
-                served = ?Vec::from_iter(settings.queues.iter().map(|(queue, _)| queue.as_str())),
-                "a handler from `register_raw` adds no queue to the worker: name the queues with `.queue(..)`, \
-                 or use `.handle(..)` for a job type"
-            );
-        }
+        self.warn_of_unused(&registry, are_named);
         Ok(registry)
     }
 }
@@ -97,23 +89,6 @@ fn queues(
         .into_iter()
         .map(|name| Ok((QueueName::new(name)?, 1)))
         .collect()
-}
-
-/// Warns about queues that may be misspelt. They are not an error, since jobs can be enqueued to
-/// any queue.
-fn hint_at_misspelt(served: &[(QueueName, u32)], of_types: &[&'static str]) {
-    if served
-        .iter()
-        .any(|(queue, _)| of_types.contains(&queue.as_str()))
-    {
-        return;
-    }
-    let served: Vec<_> = served.iter().map(|(queue, _)| queue.as_str()).collect();
-    tracing::warn!(
-        ?served,
-        ?of_types,
-        "no job type uses any of the served queues: only jobs enqueued with `.queue(..)` will run"
-    );
 }
 
 pub(in crate::worker) fn check_concurrency(setting: &'static str, jobs: usize) -> Result<()> {
