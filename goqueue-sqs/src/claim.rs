@@ -194,14 +194,19 @@ impl Inner {
         let is_empty = messages.is_empty() || (messages.len() < max && !wait.is_zero());
         *queue.empty_since.lock() = is_empty.then(Instant::now);
         let longest = self.settings.table.max_visibility;
-        let read = |raw| {
-            let message = Message::read(queue, raw, (began, lease), &self.clock, longest);
-            if message.is_none() {
+        let mut read = Vec::new();
+        for raw in messages {
+            let Some(mut message) = Message::read(queue, raw, (began, lease), &self.clock, longest)
+            else {
                 tracing::error!(queue = %queue.name, "received a message without a valid id");
+                continue;
+            };
+            if message.attempt > 1 && self.is_ordered(&message) {
+                self.notes.subtract_unused(&mut message).await;
             }
-            message.map(|message| Arc::new(self.unused.subtract(message)))
-        };
-        Ok(messages.into_iter().filter_map(read).collect())
+            read.push(Arc::new(message));
+        }
+        Ok(read)
     }
 
     /// Returns the jobs that are due, and puts back those that are early or too new.

@@ -22,10 +22,9 @@ use crate::{
     limits::{DEDUPLICATION, MAX_BATCH, MAX_MESSAGE, RESERVED},
     long_poll::Polls,
     names::Kind,
-    push::Recent,
+    notes::Notes,
     queues::{Queues, RedrivePolicy},
     scan::Scans,
-    unused::Unused,
 };
 
 pub(crate) const NAME: &str = "sqs";
@@ -64,7 +63,7 @@ pub static STANDARD: Capabilities = Capabilities {
 pub static FIFO: Capabilities = Capabilities {
     ordering: true,
     unique: UniqueCapability::Window(DEDUPLICATION),
-    // Only a copy would not count the attempt, and it would go behind the other jobs of its key.
+    // Without a state store, other processes count the release of a job that has an ordering key.
     release_without_attempt: false,
     ..STANDARD
 };
@@ -88,10 +87,9 @@ pub(crate) struct Inner {
     /// Tasks that continue when their caller is cancelled. Closed from the start, so that it can be
     /// awaited.
     pub(crate) tasks: TaskTracker,
-    pub(crate) recent: Recent,
     pub(crate) refusals: Refusals,
     pub(crate) scans: Scans,
-    pub(crate) unused: Unused,
+    pub(crate) notes: Notes,
 }
 
 impl SqsDriver {
@@ -119,10 +117,9 @@ impl SqsDriver {
             dispatcher: Dispatcher::new(),
             polls: Polls::default(),
             tasks,
-            recent: Recent::default(),
             refusals: Refusals::default(),
             scans: Scans::default(),
-            unused: Unused::default(),
+            notes: Notes::default(),
         })))
     }
 
@@ -212,6 +209,10 @@ impl Driver for SqsDriver {
 
     fn inspect(&self) -> Option<&dyn Inspect> {
         Some(self)
+    }
+
+    fn share_state_through(&self, backend: Arc<dyn Driver>) {
+        self.0.notes.share_through(backend);
     }
 
     fn long_poll(&self) -> Option<&dyn LongPoll> {

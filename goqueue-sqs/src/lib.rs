@@ -35,6 +35,7 @@ mod limits;
 mod long_poll;
 mod message;
 mod names;
+mod notes;
 mod push;
 mod queues;
 mod routing;
@@ -42,7 +43,6 @@ mod scan;
 mod settle;
 mod sweep;
 mod transfer;
-mod unused;
 
 pub use config::{SCHEMES, SqsConfig, check, connect};
 pub use dead_letters::SqsDeadLetters;

@@ -3,27 +3,23 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::future::join_all;
 use goqueue_core::{
-    Error, JobId, Result,
+    Error, Result,
     driver::{Attempts, AttemptsById, NewJob, PushOutcome},
 };
-use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use crate::{
     attributes::{BASE, DUE_IN, Outgoing, job_message, number},
     driver::Inner,
-    error::Operation,
+    error::{Fault, Operation},
     keys,
-    limits::{DEDUPLICATION, MAX_MESSAGE, RESERVED, millis, seconds},
+    limits::{MAX_MESSAGE, RESERVED, millis, seconds},
     names::Kind,
     queues::SqsQueue,
 };
 
 const PUSH: Operation = "push";
-
-/// The most unique jobs to remember.
-const REMEMBERED: usize = 10_000;
 
 impl Inner {
     pub(crate) async fn push(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
@@ -63,13 +59,23 @@ impl Inner {
                 Err(error) => outcomes[index] = PushOutcome::Refused(error),
             }
         }
-        for (index, result) in indexes.into_iter().zip(self.send(messages, PUSH).await) {
-            outcomes[index] = match result {
-                Ok(message_id) => self.recent.outcome(&jobs[index], message_id),
-                Err(fault) => PushOutcome::Refused(fault.into()),
-            };
+        let sent = indexes.iter().zip(self.send(messages, PUSH).await);
+        let sent = Vec::from_iter(sent.map(|(index, result)| self.outcome(&jobs[*index], result)));
+        for (index, outcome) in indexes.into_iter().zip(join_all(sent).await) {
+            outcomes[index] = outcome;
         }
         Ok(outcomes)
+    }
+
+    async fn outcome(&self, job: &NewJob, sent: Result<String, Fault>) -> PushOutcome {
+        match sent {
+            Ok(_) if job.unique.is_none() => PushOutcome::Stored,
+            Ok(message_id) => match self.notes.first_job(message_id, job.id).await {
+                first if first == job.id => PushOutcome::Stored,
+                first => PushOutcome::Duplicate(first),
+            },
+            Err(fault) => PushOutcome::Refused(fault.into()),
+        }
     }
 
     fn message(
@@ -110,30 +116,4 @@ fn largest_job(max_message: usize) -> usize {
     }
     // A queue may accept as little as 1 KiB.
     max_message - RESERVED.min(max_message / 4)
-}
-
-/// The unique jobs that this process has pushed within the deduplication interval, by message id. For
-/// a duplicate, SQS returns success and the id of the first message.
-#[derive(Debug, Default)]
-pub(crate) struct Recent(Mutex<HashMap<String, (Instant, JobId)>>);
-
-impl Recent {
-    fn outcome(&self, job: &NewJob, message_id: String) -> PushOutcome {
-        if job.unique.is_none() {
-            return PushOutcome::Stored;
-        }
-        let mut jobs = self.0.lock();
-        if jobs.len() >= REMEMBERED {
-            jobs.retain(|_, (since, _)| since.elapsed() < DEDUPLICATION);
-        }
-        if jobs.len() >= REMEMBERED {
-            jobs.clear();
-        }
-        let (_, first) = jobs.entry(message_id).or_insert((Instant::now(), job.id));
-        if *first == job.id {
-            PushOutcome::Stored
-        } else {
-            PushOutcome::Duplicate(*first)
-        }
-    }
 }

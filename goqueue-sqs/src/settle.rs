@@ -1,6 +1,6 @@
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::join;
+use futures_util::future::{join, join_all};
 use goqueue_core::{
     DeadLetter, Error, Result,
     driver::{Lease, LeaseOutcome, Settlement, Verdict},
@@ -33,6 +33,8 @@ pub(crate) enum End {
     Delete,
     /// Hide it for this long.
     Hide(Duration),
+    /// Likewise, and do not count this receive as an attempt.
+    GiveBack(Duration),
     /// Send another message to a queue, then delete it.
     Replace(Arc<SqsQueue>, Outgoing),
 }
@@ -47,8 +49,8 @@ impl Inner {
             };
             let end = match verdict {
                 // A worker has no use for the job, and does not ask to keep its place.
-                Verdict::Release { delay } if delay.is_zero() && lease.is_without_place() => {
-                    self.give_back(&message)
+                Verdict::Release { delay } if lease.is_without_place() => {
+                    self.give_back(&message, delay)
                 }
                 verdict => self.end_of(&message, verdict).await,
             };
@@ -160,14 +162,17 @@ impl Inner {
         self.settings.names.is_fifo && message.group != Some(message.id.to_string())
     }
 
-    /// Makes a due message ready again, without counting this receive as an attempt.
-    fn give_back(&self, message: &Message) -> Result<End> {
+    /// Makes a due message ready again after a delay, without counting this receive as an attempt.
+    fn give_back(&self, message: &Message, delay: Duration) -> Result<End> {
         // A copy would go behind the other jobs of its ordering key.
-        if self.is_ordered(message) && self.next_hop(message, Duration::ZERO).is_some() {
-            self.unused.add(message);
-            return Ok(End::Hide(Duration::ZERO));
+        if self.is_ordered(message)
+            && self
+                .next_hop(message, delay)
+                .is_some_and(|hop| hop >= delay)
+        {
+            return Ok(End::GiveBack(delay));
         }
-        self.copy(message, message.attempt.saturating_sub(1), Duration::ZERO)
+        self.copy(message, message.attempt.saturating_sub(1), delay)
     }
 
     /// Puts back messages that no worker has started: early ones until they are due, and those that
@@ -178,7 +183,7 @@ impl Inner {
             let delay = self.due_in(&message);
             let end = match self.next_hop(&message, delay) {
                 _ if message.is_too_new() => Ok(message.leave(self.settings.table.max_visibility)),
-                _ if delay.is_zero() => self.give_back(&message),
+                _ if delay.is_zero() => self.give_back(&message, delay),
                 // An early receive does not count as an attempt.
                 Some(hop) if self.settings.names.is_fifo => Ok(End::Hide(hop)),
                 // All receives of this message were early.
@@ -204,6 +209,14 @@ impl Inner {
         ends: Vec<(Arc<Message>, End)>,
         operation: Operation,
     ) -> Vec<Result<(), Fault>> {
+        // Noted first, since the next receive may follow at once.
+        let unused = ends
+            .iter()
+            .filter(|(_, end)| matches!(end, End::GiveBack(_)));
+        join_all(Vec::from_iter(
+            unused.map(|(message, _)| self.notes.add_unused(message)),
+        ))
+        .await;
         let messages: Vec<_> = ends
             .iter()
             .map(|(message, _)| Arc::clone(message))
@@ -212,7 +225,7 @@ impl Inner {
         let (mut replaced, mut hidden, mut deleted) = (Vec::new(), Vec::new(), Vec::new());
         for (index, (message, end)) in ends.into_iter().enumerate() {
             match end {
-                End::Hide(by) => hidden.push((index, (message, by))),
+                End::Hide(by) | End::GiveBack(by) => hidden.push((index, (message, by))),
                 End::Replace(queue, replacement) if !message.is_replaced() => {
                     replaced.push((index, (queue, replacement)));
                 }

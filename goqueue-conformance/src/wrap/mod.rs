@@ -177,6 +177,10 @@ impl<A: Around> Driver for Wrapped<A> {
         self.0.polling()
     }
 
+    fn share_state_through(&self, backend: Arc<dyn Driver>) {
+        self.0.inner().share_state_through(backend);
+    }
+
     fn test_time(&self) -> Option<std::time::SystemTime> {
         self.0.inner().test_time()
     }

@@ -183,6 +183,10 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
         None
     }
 
+    /// Takes the backend that is configured as `state.url`, for a driver that has to share notes with other processes and
+    /// cannot store them itself.
+    fn share_state_through(&self, _backend: std::sync::Arc<dyn Driver>) {}
+
     /// Returns the store for finished jobs, if the backend has one.
     fn finished(&self) -> Option<&dyn FinishedStore> {
         None

@@ -76,7 +76,7 @@ fn classify(write: &RecordWrite, scope: &Scope) -> Class {
         _ if kind.starts_with("batch") || kind.starts_with("workflow") => return Class::OfBatch,
         // These describe the processes of the source. Limits are copied one by one.
         "worker" | "ending" | "dispute" | "suspect" | "mover" | "moveprobe" | "moved"
-        | "limits" => false,
+        | "limits" | "sqsnote" => false,
         // These do not name their queue, and expire.
         "step" | "attempts" | "requeued" | "signal" | RECEIPT => true,
         "steps" | "waiter" => json(write)["queue"]

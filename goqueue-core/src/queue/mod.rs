@@ -87,6 +87,9 @@ impl Queue {
                     .await?,
             ),
         };
+        if let Some(state) = &state {
+            driver.share_state_through(Arc::clone(state));
+        }
         Ok(Self::of(Arc::new(Inner {
             driver,
             state,
@@ -233,6 +236,7 @@ impl Queue {
     /// Returns a handle to the same backend that keeps shared state in another one.
     #[must_use]
     pub fn with_state(&self, driver: Arc<dyn Driver>) -> Self {
+        self.0.driver.share_state_through(Arc::clone(&driver));
         Self::of(Arc::new(Inner {
             driver: Arc::clone(&self.0.driver),
             state: Some(driver),

@@ -38,8 +38,10 @@ async fn script(
     b.elapse(b.lease()).await;
     let seen: Vec<_> = worker.metrics().iter().map(|run| run.outcome).collect();
     promise!(seen == outcomes, "the outcomes of {acts:?} are {outcomes:?}"; "{seen:?}");
+    let counted = b.records.attempts("job");
+    let counts_each_run = counted.iter().copied().eq(1..=attempts.len() as u32);
     promise!(
-        b.records.attempts("job") == attempts,
+        counted == attempts || (counts_each_run && !b.can().release_without_attempt),
         "the runs of {acts:?} are attempts {attempts:?}";
         "the runs were:{}",
         b.records.summary()
@@ -134,15 +136,12 @@ pub(crate) async fn a_permanent_error_is_not_retried(h: &dyn Harness) {
 
 pub(crate) async fn a_snooze_does_not_count_an_attempt(h: &dyn Harness) {
     let lease = h.timing().lease;
-    let driver = h.driver().await;
-    let gives_back = driver.capabilities().release_without_attempt;
-    let attempts: &[u32] = if gives_back { &[1, 1, 1] } else { &[1, 2, 3] };
     let snoozed = JobOutcome::Snoozed(lease);
     let acts = [Act::snooze(lease), Act::snooze(lease), Act::Succeed];
     script(
         h,
         &acts,
-        attempts,
+        &[1, 1, 1],
         &[snoozed, snoozed, JobOutcome::Succeeded],
     )
     .await;

@@ -213,8 +213,12 @@ async fn without_handler(shared: &Shared, running: &RunningJob, context: &JobCon
     let age = context.now().duration_since(context.enqueued_at());
     let age = age.unwrap_or_default();
     // Where pauses grow without a limit, a job that comes back may have been away for most of its life.
-    let is_back = spends_attempt(shared) && running.attempt() > 1;
-    let away = if is_back { age } else { Duration::ZERO };
+    let delay = Duration::from_millis(context.envelope().delayed_for.unwrap_or_default());
+    let away = if spends_attempt(shared) {
+        age.saturating_sub(delay)
+    } else {
+        Duration::ZERO
+    };
     let seen = shared.run.unknown.see(name, context.id(), age, away);
     let patience = shared.settings.unknown_job_timeout;
     // In a large fleet, each of these few deliveries may go to a worker that has never seen the name.
@@ -225,6 +229,9 @@ async fn without_handler(shared: &Shared, running: &RunningJob, context: &JobCon
             .others
             .have_handler(shared, name, &running.lease().queue)
             .await;
+    // Without a store, other processes may count each release as an attempt, so the pauses have to grow.
+    let is_handled =
+        is_handled && (!spends_attempt(shared) || shared.queue.state_store().is_some());
     if is_handled {
         shared.run.unknown.start_over(name);
     } else if seen.waited >= patience || counted >= patience.max(LEAST_COUNTED_WAIT) {
