@@ -4,13 +4,12 @@ use std::{
         Arc, Weak,
         atomic::{AtomicUsize, Ordering},
     },
-    time::Duration,
 };
 
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, Semaphore},
-    time::{Instant, sleep},
+    time::Instant,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -44,6 +43,8 @@ pub(crate) struct Shared {
     pub(crate) running: RunningSet,
     pub(crate) slots: Slots,
     pub(super) queue_slots: QueueSlots,
+    /// Notified when a job that is reserved already waits for a slot.
+    pub(super) slot_wanted: Notify,
     /// The slots for runs whose jobs stay in their queues.
     pub(super) in_place: Arc<Semaphore>,
     /// Notified when the report of the worker should not wait for its time.
@@ -99,6 +100,7 @@ impl Shared {
             queue_slots: QueueSlots::new(&settings),
             in_place: Arc::new(Semaphore::new(in_place::AT_ONCE)),
             has_news: Notify::new(),
+            slot_wanted: Notify::new(),
             settings,
             tasks: TaskTracker::new(),
             threads: TaskTracker::new(),
@@ -166,23 +168,22 @@ impl Shared {
 
     /// Waits for a slot of the worker, and for one of the queue if that has a concurrency of its own.
     pub(super) async fn take_slots_for(&self, queue: &QueueName) -> (Slot, Option<Slot>) {
-        let take = async {
-            let of_queue = self.queue_slots.take_one(queue).await;
-            (self.slots.take_one().await, of_queue)
-        };
-        // A reservation holds all free slots while it waits, and may be about to begin.
-        let interrupt = async {
-            let mut pause = Duration::from_millis(10);
-            loop {
-                self.interrupt_claim();
-                sleep(pause).await;
-                pause = Duration::from_millis(640).min(pause * 2);
-            }
+        let of_queue = self.ask_for_slot(self.queue_slots.take_one(queue)).await;
+        (self.ask_for_slot(self.slots.take_one()).await, of_queue)
+    }
+
+    /// Awaits a slot. If none is free, it also ends the current or the next reservation, which holds all free slots while it
+    /// waits for jobs. Slots are given out in the order of the requests, so later reservations cannot take this one.
+    async fn ask_for_slot<T>(&self, take: impl Future<Output = T>) -> T {
+        let ask = async {
+            self.slot_wanted.notify_one();
+            std::future::pending().await
         };
         tokio::select! {
             biased;
-            slots = take => slots,
-            never = interrupt => never,
+            // Without a budget, the request would not be queued yet.
+            slot = tokio::task::unconstrained(take) => slot,
+            never = ask => never,
         }
     }
 

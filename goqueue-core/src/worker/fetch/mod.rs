@@ -113,7 +113,11 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
             }
         };
         let interrupt = async {
-            full_queues.any_has_room().await;
+            tokio::select! {
+                biased;
+                () = shared.slot_wanted.notified() => {}
+                () = full_queues.any_has_room() => {}
+            }
             shared.interrupt_claim();
             std::future::pending().await
         };
@@ -261,10 +265,10 @@ async fn reserve(
     queue_slots: &FreeQueueSlots<'_>,
     grants: &mut Grants,
 ) -> Result<Vec<Reserved>> {
+    let change = shared.claim_token();
     if !shared.has_read_watched() {
         shared.read_watched().await?;
     }
-    let change = shared.claim_token();
     request.cancel = change.clone();
     request.queues = weights.shares(
         request.max,
