@@ -82,6 +82,8 @@ spec! {
     WorkerSpec {
         /// The concurrency, less one.
         extra_slots: usize,
+        /// The concurrency of the first queue.
+        queue_slots: Option<usize>,
         prefetch: u16,
         strict: bool,
         only_queue: Option<usize>,

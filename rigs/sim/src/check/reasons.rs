@@ -121,6 +121,16 @@ impl Model<'_> {
                 .filter(|run| run.pid == *pid)
                 .map(|run| self.slot_of(run));
             periods.extend(crowded(runs, self.setup.worker(*number).extra_slots + 1));
+            if let Some(slots) = self
+                .setup
+                .worker(*number)
+                .queue_slots
+                .filter(|_| queue == 0)
+            {
+                let runs = self.runs_where(|life| life.spec.queue == 0);
+                let runs = runs.iter().filter(|run| run.pid == *pid);
+                periods.extend(crowded(runs.map(|run| self.slot_of(run)), slots));
+            }
         }
         let is_limited = self.setup.is_limited(queue);
         for op in self.ops.iter().filter(|op| op.may_have_effect()) {

@@ -246,6 +246,12 @@ impl Process {
                 });
             })
             .layer(DeadlineLayer::new());
+        if let Some(slots) = spec
+            .queue_slots
+            .filter(|slots| *slots <= spec.extra_slots && spec.only_queue != Some(1))
+        {
+            builder = builder.queue_concurrency(QUEUES[0], slots);
+        }
         if spec.strict {
             builder = builder.strict().strict_priorities();
         }
