@@ -49,6 +49,46 @@ async fn served_by_weight(h: &dyn Harness, concurrency: usize) {
     worker.stop(b.patience()).await;
 }
 
+pub(crate) async fn weights_hold_beside_an_empty_queue(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    fill(&b, &["default", "low"], 120).await;
+    let worker = b.worker(|w| {
+        w.queue("low", 1)
+            .queue("default", 3)
+            .queue("critical", 6)
+            .concurrency(2)
+    });
+    b.records.ended(120, b.patience() * 4).await;
+    let served = served(&b, 120);
+    promise!(
+        served.get("default").is_some_and(|runs| runs.abs_diff(90) <= 3),
+        "the busy queues, with weights of 3 and 1, get 90 and 30 of 120 runs";
+        "{served:?}"
+    );
+    worker.stop(b.patience()).await;
+}
+
+pub(crate) async fn a_full_queue_leaves_the_slots_to_the_others(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    let worker = b.worker(|w| {
+        w.queue("default", 9)
+            .queue("mail", 1)
+            .concurrency(8)
+            .queue_concurrency("default", 2)
+    });
+    for _ in 0..10 {
+        b.enqueue(Probe::gated("video")).await;
+    }
+    b.records.started("video", 2, b.patience()).await;
+    fill(&b, &["mail"], 20).await;
+    b.records.ended(20, b.patience()).await;
+    promise!(b.records.of("video").len() == 2, "two jobs of a queue with a concurrency of 2 run"; "{}", b.records.summary());
+    b.records.open_gate();
+    b.records.ended(30, b.patience() * 4).await;
+    promise!(b.records.attempts("video") == [1; 10], "waiting for a slot of the queue spends no attempt"; "{}", b.records.summary());
+    worker.stop(b.patience()).await;
+}
+
 pub(crate) async fn no_queue_starves(h: &dyn Harness) {
     let b = Bench::new(h).await;
     fill(&b, &["high"], 400).await;

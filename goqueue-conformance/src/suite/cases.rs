@@ -223,6 +223,8 @@ macro_rules! for_each_case {
             C13 c13_weights {
                 full_queues_are_served_by_weight,
                 weights_hold_for_many_slots,
+                weights_hold_beside_an_empty_queue,
+                a_full_queue_leaves_the_slots_to_the_others,
                 no_queue_starves,
                 the_share_of_an_empty_queue_goes_to_the_others,
                 queues_get_their_shares,

@@ -44,6 +44,8 @@ mod schedules;
 mod set_schedules;
 mod settling;
 mod shared_calls;
+mod shares;
+mod siblings;
 mod sinks;
 mod slow_backend;
 mod starting;

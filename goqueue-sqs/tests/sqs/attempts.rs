@@ -177,3 +177,61 @@ async fn a_job_that_a_worker_gives_back_keeps_its_attempt_and_its_order() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_snooze_spends_no_attempt_in_any_process() {
+    for key in [None, Some("k")] {
+        let url = MINISTACK.url(Kind::Fifo);
+        let drivers = [connect(&url).await, connect(&url).await];
+        let state = goqueue_conformance::MemoryDriver::new();
+        // Only a job with an ordering key needs the store.
+        for driver in drivers.iter().filter(|_| key.is_some()) {
+            driver.share_state_through(Arc::new(state.clone()));
+        }
+        let keyed = |body| NewJob {
+            ordering_key: key.map(Into::into),
+            ..job("q", body)
+        };
+        let jobs = [keyed("first")]
+            .into_iter()
+            .chain(key.map(|_| keyed("second")));
+        drivers[0].push(jobs.collect()).await.unwrap();
+        let snooze = || Verdict::Release {
+            delay: Duration::from_secs(1),
+        };
+        let runs = [
+            (1, snooze()),
+            (1, snooze()),
+            (1, retry(Duration::ZERO)),
+            (2, snooze()),
+            (2, Verdict::Ack),
+        ];
+        for (driver, (attempt, verdict)) in drivers.iter().cycle().zip(runs) {
+            let job = next(driver, "q", PATIENCE).await;
+            assert_eq!((&*job.body, job.attempt), (&b"first"[..], attempt));
+            settle(driver, &job.lease.without_place(), verdict).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn another_process_is_told_of_a_duplicate_after_the_first_job_has_ended() {
+    let url = MINISTACK.url(Kind::Fifo);
+    let state = Arc::new(goqueue_conformance::MemoryDriver::new());
+    let one = client(&url).await.with_state(state.clone());
+    let other = client(&url).await.with_state(state);
+    let enqueue = |queue: &Queue, value| queue.enqueue(Work { kills: false }).unique_by(value);
+    let first = enqueue(&one, 7).await.unwrap().id();
+    let report = worker(&one, &Runs::default())
+        .build()
+        .unwrap()
+        .drain()
+        .await
+        .unwrap();
+    assert_eq!(report.finished, 1);
+    assert_eq!(
+        enqueue(&other, 7).await.unwrap(),
+        goqueue_core::Enqueued::Duplicate(first)
+    );
+    assert!(!enqueue(&other, 8).await.unwrap().is_duplicate());
+}

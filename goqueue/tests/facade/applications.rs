@@ -202,27 +202,6 @@ async fn each_instance_of_a_generic_job_has_its_name() {
     assert_eq!(test.enqueued_in::<Traced<Refund>>(BILLING).len(), 1);
 }
 
-/// Returns the errors that are logged while `work` runs.
-async fn errors_logged(work: impl Future<Output: Sized>) -> String {
-    #[derive(Clone, Default)]
-    struct Text(Arc<Mutex<Vec<u8>>>);
-    impl std::io::Write for Text {
-        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            self.0.lock().unwrap().write(bytes)
-        }
-        fn flush(&mut self) -> std::io::Result<()> {
-            Ok(())
-        }
-    }
-    let text = Text::default();
-    let writer = text.clone();
-    let subscriber = tracing_subscriber::fmt().with_max_level(tracing::Level::ERROR);
-    let _guard =
-        tracing::subscriber::set_default(subscriber.with_writer(move || writer.clone()).finish());
-    work.await;
-    String::from_utf8(text.0.lock().unwrap().clone()).unwrap()
-}
-
 #[tokio::test]
 async fn instances_that_share_a_name_are_reported() {
     const SHARED: &str = "shared";
@@ -233,7 +212,10 @@ async fn instances_that_share_a_name_are_reported() {
     let test = TestQueue::new();
     let charges = || worker(&test).handle(async |_: Shared<Charge>, _| JobResult::Ok(()));
     charges().build().unwrap();
-    let logged = errors_logged(async { test.queue().enqueue(Shared(Refund(7))).await }).await;
+    let logged = crate::support::logged(tracing::Level::ERROR, async {
+        test.queue().enqueue(Shared(Refund(7))).await
+    })
+    .await;
     assert!(
         logged.contains("Refund>") && logged.contains("traced.{T::NAME}"),
         "{logged}"
@@ -247,9 +229,12 @@ async fn a_dead_letter_is_logged_as_an_error_and_a_retry_is_not() {
     let test = TestQueue::new();
     test.queue().enqueue(Charge(1)).await.unwrap();
     let failing = || test.drain_with(worker(&test).handle(async |_: Charge, _| Err(Declined)));
-    assert_eq!(errors_logged(failing()).await, "");
+    assert_eq!(
+        crate::support::logged(tracing::Level::ERROR, failing()).await,
+        ""
+    );
     test.advance(HOUR);
-    let logged = errors_logged(failing()).await;
+    let logged = crate::support::logged(tracing::Level::ERROR, failing()).await;
     assert!(
         logged.contains("job is dead") && logged.contains("card declined"),
         "{logged}"

@@ -13,6 +13,8 @@ mod layers_on_redis;
 mod log;
 mod moving;
 mod once;
+#[cfg(all(feature = "memory", feature = "middleware"))]
+mod plain;
 mod refusals;
 mod retry_trace;
 #[cfg(feature = "memory")]

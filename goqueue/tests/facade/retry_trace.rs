@@ -30,7 +30,7 @@ impl Handler for Hopeless {
 type Step = (u32, String);
 
 /// Connects to every driver, each with an empty store.
-async fn drivers() -> Vec<(&'static str, Queue)> {
+pub(crate) async fn drivers() -> Vec<(&'static str, Queue)> {
     let unique = unique();
     let prefix = format!("redis.prefix = '{unique}'");
     let mut all = Vec::new();

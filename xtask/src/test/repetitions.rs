@@ -16,6 +16,7 @@ const REPETITIONS: &[&str] = &[
     "runtime waits::messages::the_sender_and_the_worker_may_be_lost_at_each_call",
     // With many seeds.
     "memory c26_generated::",
+    "runtime shares::busy_queues_get_their_weights",
     "runtime suspects::exactly_the_jobs_that_kill_workers",
     "runtime suspects::only_the_killer_dies",
     // At a size that shows how the costs grow.
@@ -42,6 +43,8 @@ const REPETITIONS: &[&str] = &[
     "runtime waits::messages::unread_messages_have_a_bound",
     "web dashboard::selecting::a_filtered_list_of_batches",
     "web dashboard::work::only_the_members_of_a_batch",
+    // On each backend, after it has run in memory.
+    "facade plain::pairs::no_job_disappears_on_any_backend",
     // At the other isolation levels, and through an outbox.
     "shared::copies_of_rows_are_current_at_repeatable_read",
     "shared::copies_of_rows_are_current_at_serializable",
