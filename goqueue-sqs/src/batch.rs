@@ -20,7 +20,7 @@ use crate::{
     error::{Fault, Meaning, Operation},
     limits::{MAX_BATCH, MAX_MESSAGE, attribute_size, seconds},
     message::Message,
-    queues::SqsQueue,
+    queues::{SqsQueue, once_created},
 };
 
 /// The most concurrent calls, if order does not matter.
@@ -237,7 +237,7 @@ async fn call_until_done<T: Clone, Fut: Future<Output = Result<Vec<Answer>, Faul
     let mut done = Vec::with_capacity(entries.len());
     let mut backoff = TransientBackoff::new();
     for left in (0..tries).rev() {
-        let answers = match call(Arc::clone(&queue), entries.clone()).await {
+        let answers = match once_created(|| call(Arc::clone(&queue), entries.clone())).await {
             Ok(answers) => answers,
             Err(fault) => {
                 let failed = entries

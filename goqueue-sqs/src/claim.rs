@@ -15,7 +15,7 @@ use crate::{
     limits::{MAX_BATCH, seconds},
     message::{Message, SYSTEM},
     names::Kind,
-    queues::SqsQueue,
+    queues::{SqsQueue, once_created},
 };
 
 pub(crate) const CLAIM: Operation = "claim";
@@ -117,7 +117,7 @@ impl Inner {
             let receives = (0..calls).map(|nth| {
                 let max = (left - nth * each).min(each);
                 let wait = Duration::ZERO;
-                self.receive(queue, Receive { max, lease, wait })
+                once_created(move || self.receive(queue, Receive { max, lease, wait }))
             });
             let mut failed = None;
             for received in join_all(receives).await {
@@ -190,9 +190,7 @@ impl Inner {
         let received =
             received.map_err(|error| self.fault_on(queue, Fault::of(CLAIM, &error), CLAIM))?;
         let messages = received.messages.unwrap_or_default();
-        // A long poll asks all servers of the service, another receive only some.
-        let is_empty = messages.is_empty() || (messages.len() < max && !wait.is_zero());
-        *queue.empty_since.lock() = is_empty.then(Instant::now);
+        queue.note_receive(messages.len(), max, wait);
         let longest = self.settings.table.max_visibility;
         let mut read = Vec::new();
         for raw in messages {

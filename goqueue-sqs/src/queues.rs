@@ -12,7 +12,7 @@ use std::{
 use aws_sdk_sqs::{Client, types::QueueAttributeName as Attribute};
 use goqueue_core::{QueueName, Result};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::{
     claim::CLAIM,
@@ -25,6 +25,10 @@ use crate::{
 
 /// How long a missing queue is not looked up again.
 const MISSING: Duration = Duration::from_secs(10);
+/// SQS may report a queue as missing for this long after its creation.
+const CREATION: Duration = Duration::from_secs(1);
+/// How many short polls in a row have to be empty until a queue that has had jobs counts as empty.
+const SHORT_POLLS: usize = 5;
 
 /// The redrive policy of a queue: SQS itself moves a message that was received too often, without a reason
 /// and bypassing goqueue's dead letters.
@@ -53,6 +57,8 @@ pub(crate) struct SqsQueue {
     /// When a receive last found no further messages.
     pub(crate) empty_since: Mutex<Option<Instant>>,
     receives: AtomicUsize,
+    /// The number of empty short polls since the last receive with messages.
+    misses: AtomicUsize,
 }
 
 impl PartialEq for SqsQueue {
@@ -66,6 +72,18 @@ impl SqsQueue {
     /// queue has a backlog.
     pub(crate) fn receives(&self) -> usize {
         self.receives.load(Ordering::Relaxed)
+    }
+
+    /// Records whether a receive has shown the queue to be empty. A long poll asks all servers of SQS. A short poll asks
+    /// only some, so it may return nothing in the middle of a backlog.
+    pub(crate) fn note_receive(&self, received: usize, max: usize, wait: Duration) {
+        let misses = match received {
+            _ if received < max && !wait.is_zero() => SHORT_POLLS,
+            0 => SHORT_POLLS.min(self.misses.load(Ordering::Relaxed) + 1),
+            _ => 0,
+        };
+        self.misses.store(misses, Ordering::Relaxed);
+        *self.empty_since.lock() = (misses == SHORT_POLLS).then(Instant::now);
     }
 
     /// Records whether all receives returned as many messages as they asked for. Then there are
@@ -131,7 +149,8 @@ impl Inner {
             }
             url => url?,
         };
-        let queue = Arc::new(self.read_attributes(name, on_sqs, url, operation).await?);
+        let read = || self.read_attributes(name, on_sqs.clone(), url.clone(), operation);
+        let queue = Arc::new(once_created(read).await?);
         let known = Known::Queue(Arc::clone(&queue));
         self.queues.lock().insert(queue.on_sqs.clone(), known);
         Ok(Some(queue))
@@ -177,7 +196,7 @@ impl Inner {
                     .as_service_error()
                     .is_some_and(|e| e.is_queue_name_exists()) =>
             {
-                url_of(&self.client, on_sqs, operation).await
+                once_created(|| url_of(&self.client, on_sqs, operation)).await
             }
             Err(error) => Err(Fault::of(operation, &error)),
         }
@@ -238,8 +257,21 @@ impl Inner {
             warned: Mutex::default(),
             empty_since: Mutex::default(),
             receives: AtomicUsize::new(1),
+            misses: AtomicUsize::new(SHORT_POLLS),
         })
     }
+}
+
+/// Makes a call on a queue that is known to exist, and repeats it if the queue is not usable yet.
+pub(crate) async fn once_created<T, F: Future<Output = Result<T, Fault>>>(
+    call: impl Fn() -> F,
+) -> Result<T, Fault> {
+    match call().await {
+        Err(fault) if fault.meaning == Meaning::NoQueue => {}
+        result => return result,
+    }
+    sleep(CREATION).await;
+    Box::pin(call()).await
 }
 
 /// Returns the URL of a queue by its name on SQS.

@@ -12,9 +12,11 @@ use std::{
 };
 
 use crate::support::*;
+use goqueue_conformance::MemoryDriver;
 use goqueue_core::{
     Handler, Job, JobContext, JobResult, Queue, Worker,
     driver::{Driver, Inspect},
+    limit::Limit,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
@@ -258,4 +260,33 @@ impl Handler for Numbered {
         *seen.0.lock().unwrap().entry(self.number).or_default() += 1;
         Ok(())
     }
+}
+
+#[tokio::test]
+async fn a_queue_with_a_limit_is_emptied_although_every_second_poll_is_empty() {
+    const JOBS: usize = 120;
+    let url = MINISTACK.url(Kind::Standard);
+    let proxy = Arc::new(Proxy::before(&url).await);
+    let queue = client(&proxy.through(&url))
+        .await
+        .with_state(Arc::new(MemoryDriver::new()));
+    queue
+        .set_limit("one", Limit::new(["q"]).concurrency(1))
+        .await
+        .unwrap();
+    queue.enqueue_all(jobs(JOBS)).await.unwrap();
+    let relay = Arc::clone(&proxy);
+    proxy.rewrite(move |action, _, _| {
+        if action == "ReceiveMessage" {
+            relay.answer(Instead {
+                action: "ReceiveMessage",
+                status: "200 OK",
+                body: "{}".into(),
+                times: 1,
+            });
+        }
+    });
+    let count = Count::default();
+    let all_done = until(|| count.0.load(Ordering::SeqCst) == JOBS);
+    worker(&queue, &count, 4).run_until(all_done).await.unwrap();
 }

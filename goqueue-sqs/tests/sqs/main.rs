@@ -3,6 +3,7 @@
 mod attempts;
 mod conformance;
 mod connect;
+mod consistency;
 mod cost;
 mod dead_letters;
 mod diagnose;
