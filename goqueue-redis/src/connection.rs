@@ -117,6 +117,11 @@ impl Connection {
         })
     }
 
+    /// Returns whether the server was a read-only replica at the start.
+    pub(crate) fn is_to_replica(&self) -> bool {
+        matches!(self.client, AnyClient::Server(_, _, Some(_)))
+    }
+
     /// Rejects new calls, and waits for those in flight.
     pub(crate) async fn close(&self) {
         self.gate.close().await;

@@ -78,8 +78,10 @@ impl Inspect for RedisDriver {
         state: JobState,
         page: PageRequest,
     ) -> Result<Page<JobInfo>> {
-        // Moves jobs that became due, so that they are listed as ready.
-        self.0.catch_up(queue).await?;
+        // Moves jobs that became due to their places. Otherwise they are listed after the other ready jobs.
+        if !self.0.connection.is_to_replica() {
+            self.0.catch_up(queue).await?;
+        }
         let after = page.after.as_deref().map(peek_cursor).transpose()?;
         let mut search_from = None;
         let (now, next, records) = loop {
@@ -268,7 +270,7 @@ impl Inner {
     /// Builds the index of ids, if the queue can have one. Lookups work without it.
     async fn build_index(&self, queue: &QueueName) {
         let command = INDEX.command(&self.prefix, queue);
-        loop {
+        while !self.connection.is_to_replica() {
             match self.connection.run("index jobs", &INDEX, &command).await {
                 Ok(Some(false)) => {}
                 Ok(Some(true) | None) => return,

@@ -4,7 +4,7 @@
 
 use goqueue_core::{
     Config, Queue,
-    driver::{Driver, FindingStatus, Inspect, PageRequest, Polling},
+    driver::{Driver, FindingStatus, Inspect, JobState, PageRequest, Polling},
     worker::HealthStatus,
 };
 use goqueue_redis::RedisDriver;
@@ -83,6 +83,11 @@ async fn a_replica_can_be_read_unless_it_would_accept_jobs() {
         .settle(vec![settled(lease, dead("no"))])
         .await
         .unwrap();
+    // It becomes due, and nobody moves it.
+    let mut due = job("q", "due");
+    due.delay = std::time::Duration::from_millis(1);
+    primary.push(vec![due]).await.unwrap();
+    until(async || primary.stats(&name).await.unwrap().ready == 2).await;
     // It keeps its data while the primary does not answer.
     server
         .ask(&format!("REPLICAOF 127.0.0.1 {}", free_port()))
@@ -92,11 +97,34 @@ async fn a_replica_can_be_read_unless_it_would_accept_jobs() {
     let error = reader.push(vec![job("q", "x")]).await.unwrap_err();
     assert!(error.to_string().contains("read-only replica"), "{error}");
     assert_eq!(reader.queues().await.unwrap(), [queue("q")]);
-    assert_eq!(reader.stats(&name).await.unwrap().ready, 1);
+    assert_eq!(reader.stats(&name).await.unwrap().ready, 2);
+    for (state, jobs) in [
+        (JobState::Ready, 2),
+        (JobState::Scheduled, 0),
+        (JobState::Running, 0),
+    ] {
+        let page = reader.peek(&name, state, PageRequest::first(9)).await;
+        assert_eq!(page.unwrap().items.len(), jobs, "{state}");
+    }
+    let blocking = reader.blocking().unwrap();
+    blocking.ready_counts(&name, &[]).await.unwrap();
+    assert!(blocking.standing(&name, ready).await.unwrap().is_some());
+    assert!(blocking.group_ids(&name, 9).await.unwrap().0.is_empty());
     let letters = reader.dead_letters(&name, PageRequest::first(9)).await;
     assert_eq!(letters.unwrap().items.len(), 1);
     let reader = Queue::new(reader);
     assert!(reader.paused("q").await.unwrap().is_none());
+    assert!(reader.schedules().await.unwrap().is_empty());
+    assert!(reader.limits().await.unwrap().is_empty());
+    assert!(reader.steps(ready).await.unwrap().is_empty());
+    assert!(
+        reader
+            .batches(PageRequest::first(9))
+            .await
+            .unwrap()
+            .items
+            .is_empty()
+    );
     assert!(reader.workers().await.unwrap().is_empty());
     assert!(reader.job("q", ready).info().await.unwrap().is_some());
 
