@@ -37,6 +37,8 @@ const OLDEST: Duration = Duration::from_secs(20);
 /// Ends a request to a machine that is gone, also if the job has no timeout.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an idle connection may take to become ready for the next request.
+const READY_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub(super) struct Client {
     uri: Uri,
@@ -89,7 +91,7 @@ impl Client {
                 // Boxed, so that it does not enlarge the future of every job.
                 return Box::pin(self.connect()).await;
             };
-            if since.elapsed() < IDLE && idle.is_young() && idle.sender.ready().await.is_ok() {
+            if since.elapsed() < IDLE && idle.is_young() && idle.is_ready().await {
                 return Ok(idle);
             }
         }
@@ -152,6 +154,14 @@ impl Connection {
             Some(_) => Failure::Unsent,
             None => Failure::Sent(error.into_error()),
         })
+    }
+
+    /// An endpoint may reply before it has read the request. The connection then keeps writing that request, perhaps for ever.
+    async fn is_ready(&mut self) -> bool {
+        matches!(
+            timeout(READY_TIMEOUT, self.sender.ready()).await,
+            Ok(Ok(()))
+        )
     }
 
     fn is_young(&self) -> bool {

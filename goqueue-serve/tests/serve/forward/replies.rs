@@ -7,7 +7,10 @@ use goqueue_core::{JobOutcome, dead_letter::DeadReason, state::MAX_OUTPUT};
 use hmac::{Hmac, KeyInit, Mac};
 use serde_json::json;
 use sha2::Sha256;
-use tokio::{io::AsyncWriteExt, time::timeout};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    time::timeout,
+};
 
 use super::{HANG, HOUR, RETRIED, Rig, SECRET};
 
@@ -276,4 +279,30 @@ async fn the_timeout_of_the_job_ends_its_request() {
     let job = rig.queue.enqueue_raw("ocr.page", "1").max_attempts(1);
     job.timeout(Duration::from_millis(50)).await.unwrap();
     assert_eq!(rig.run().await, (EXHAUSTED, "timed out after 50ms".into()));
+}
+
+#[tokio::test]
+async fn a_reply_to_an_unread_request_does_not_hold_up_the_next_job() {
+    let mut rig = Rig::new().await;
+    // More than the buffers of both sockets hold.
+    let payload = format!("\"{}\"", "x".repeat(7_000_000));
+    rig.queue.enqueue_raw("ocr.page", payload).await.unwrap();
+    rig.start(rig.endpoint());
+    let mut unread = loop {
+        let mut stream = timeout(HANG, rig.listener.accept())
+            .await
+            .unwrap()
+            .unwrap()
+            .0;
+        if stream.read_u8().await.is_ok() {
+            break stream;
+        }
+    };
+    let reply = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
+    unread.write_all(reply).await.unwrap();
+    assert_eq!(rig.run().await.0, JobOutcome::Succeeded);
+
+    rig.enqueue(1).await;
+    rig.call().await.reply("200 OK", "").await;
+    assert_eq!(rig.run().await.0, JobOutcome::Succeeded);
 }
