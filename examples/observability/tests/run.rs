@@ -42,7 +42,7 @@ const EXPECTED: [(&str, &str); 16] = [
     (metric::SETTLE_LATENCY, "gauge"),
 ];
 
-/// Metrics that exist only after a failure.
+/// Counters that stay at zero without a failure.
 const OF_FAILURES: [&str; 2] = [metric::ENQUEUE_ERRORS, metric::SAMPLE_ERRORS];
 
 async fn get(address: &str, path: &str) -> (String, String) {
@@ -82,10 +82,16 @@ async fn prometheus_shows_every_figure_by_its_name() {
     let has_all = |scrape: &str| {
         let seen = parse(scrape);
         let outcomes = ["succeeded", "retried", "snoozed", "discarded", "dead"];
-        EXPECTED.iter().all(|(name, _)| seen.contains_key(name))
+        let has_counted = |part: &str| {
+            scrape
+                .lines()
+                .any(|line| line.contains(part) && !line.ends_with(" 0"))
+        };
+        has_counted("goqueue_jobs_duplicate_total{")
+            && EXPECTED.iter().all(|(name, _)| seen.contains_key(name))
             && outcomes
                 .iter()
-                .all(|o| scrape.contains(&format!("outcome=\"{o}\"")))
+                .all(|o| has_counted(&format!("outcome=\"{o}\"")))
     };
     let mut scrape = String::new();
     let complete = async {
@@ -106,7 +112,8 @@ async fn prometheus_shows_every_figure_by_its_name() {
     }
     assert!(is_complete, "an outcome is missing:\n{scrape}");
     for name in OF_FAILURES {
-        assert!(!seen.contains_key(name), "{name}:\n{scrape}");
+        let is_zero = |sample: &&str| sample.ends_with(" 0");
+        assert!(seen[name].1.iter().all(is_zero), "{name}:\n{scrape}");
     }
     for sample in [
         r#"goqueue_jobs_enqueued_total{queue="images",name="image.resize"} "#,

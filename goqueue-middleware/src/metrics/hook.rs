@@ -9,7 +9,7 @@ use goqueue_core::{
 };
 use metrics::{counter, histogram};
 
-use super::labels;
+use super::{labels, zeros};
 
 /// Counts the jobs that are enqueued through a queue handle, and the batches and workflows that it ends, for
 /// [`Queue::with_hook`](goqueue_core::Queue::with_hook).
@@ -36,6 +36,7 @@ impl EnqueueHook for MetricsHook {
             Err(_) => ENQUEUE_ERRORS,
         };
         let labels = labels(job.queue.as_str(), &job.name);
+        zeros::of_enqueues(&labels);
         counter!(counted, &labels).increment(1);
     }
 

@@ -39,6 +39,7 @@ mod hook;
 mod layer;
 mod record;
 mod sampler;
+mod zeros;
 
 use std::future::Future;
 
@@ -75,6 +76,7 @@ impl MetricsLayer {
         F: Future<Output = JobResult> + Send + 'static,
     {
         let labels = labels(request.queue(), request.name());
+        zeros::of_runs(&labels);
         counter!(STARTED, &labels).increment(1);
         let running = InFlight::start(gauge!(IN_FLIGHT, &labels));
         let work = run(request);

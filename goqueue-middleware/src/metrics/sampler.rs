@@ -77,6 +77,7 @@ impl Sampler {
     /// Samples until it is dropped. Failures are logged at level `WARN` and counted; the gauges keep their
     /// last values until the next interval.
     pub async fn run(self) {
+        counter!(SAMPLE_ERRORS).increment(0);
         let mut ticks = interval(self.every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

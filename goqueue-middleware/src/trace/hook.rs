@@ -31,7 +31,7 @@ impl EnqueueHook for TraceHook {
             { field::OPERATION_TYPE } = "create",
             { field::ID } = %job.id(),
             { field::QUEUE } = job.queue().as_str(),
-            { field::SYSTEM } = job.driver(),
+            { field::SYSTEM } = super::system(job.driver()),
             { field::NAME } = job.name(),
             otel.name = super::otel_name("enqueue", job.queue().as_str()),
             otel.kind = super::otel_kind("producer"),

@@ -11,7 +11,7 @@
 //! | `messaging.operation.type` | `process`, or `create` |
 //! | `messaging.message.id` | the job's id |
 //! | `messaging.destination.name` | the queue |
-//! | `messaging.system` | the driver |
+//! | `messaging.system` | the driver; `aws_sqs` for SQS |
 //! | `job.name` | the job type's name |
 //!
 //! Spans of runs also have:
@@ -108,7 +108,7 @@ impl TraceLayer {
             { field::OPERATION_TYPE } = "process",
             { field::ID } = %request.id(),
             { field::QUEUE } = request.queue(),
-            { field::SYSTEM } = context.queue_handle().capabilities().driver,
+            { field::SYSTEM } = system(context.queue_handle().capabilities().driver),
             { field::NAME } = request.name(),
             { field::ATTEMPT } = request.attempt(),
             { TRACEPARENT } = request.headers().get(TRACEPARENT).map(String::as_str),
@@ -181,5 +181,21 @@ impl Drop for Run {
             self.span.record(field::OUTCOME, outcome);
             self.failed(outcome, outcome);
         }
+    }
+}
+
+/// Returns the value of `messaging.system`. Of the drivers, the conventions of OpenTelemetry name only SQS.
+fn system(driver: &str) -> &str {
+    match driver {
+        "sqs" => "aws_sqs",
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn sqs_has_its_conventional_name() {
+        assert_eq!(["sqs", "redis"].map(super::system), ["aws_sqs", "redis"]);
     }
 }

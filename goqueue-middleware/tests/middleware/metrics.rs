@@ -29,6 +29,13 @@ fn samples(handle: &PrometheusHandle, name: &str) -> Vec<String> {
     samples
 }
 
+/// The same without the counters that are at zero.
+fn counted(handle: &PrometheusHandle, name: &str) -> Vec<String> {
+    let mut samples = samples(handle, name);
+    samples.retain(|sample| !sample.ends_with(" 0"));
+    samples
+}
+
 const LABELS: &str = r#"queue="default",name="act""#;
 
 #[tokio::test(start_paused = true)]
@@ -56,7 +63,7 @@ async fn runs_are_counted_by_their_outcome_and_timed() {
         .unwrap();
     serve(&queue, 600, with_metrics).await;
 
-    let finished = samples(&handle, "goqueue_jobs_finished_total");
+    let finished = counted(&handle, "goqueue_jobs_finished_total");
     let by = |outcome: &str, count: u32| format!(r#"{{{LABELS},outcome="{outcome}"}} {count}"#);
     assert_eq!(
         finished,
@@ -115,7 +122,7 @@ async fn the_ends_of_batches_and_workflows_are_counted() {
         r#"{kind="batch",outcome="failed"} 1"#,
         r#"{kind="workflow",outcome="succeeded"} 1"#,
     ];
-    assert_eq!(samples(&handle, "goqueue_batches_ended_total"), ends);
+    assert_eq!(counted(&handle, "goqueue_batches_ended_total"), ends);
     assert_eq!(
         samples(&handle, "goqueue_batch_duration_seconds_count"),
         ends
@@ -142,7 +149,7 @@ async fn names_that_nobody_knows_are_one() {
     let unknown = r#"queue="default",name="unknown""#;
     assert_eq!(samples(&handle, "goqueue_jobs_started_total"), [""; 0]);
     assert_eq!(
-        samples(&handle, "goqueue_jobs_finished_total"),
+        counted(&handle, "goqueue_jobs_finished_total"),
         [format!(r#"{{{unknown},outcome="dead"}} 50"#)]
     );
 }
@@ -196,9 +203,9 @@ async fn what_is_enqueued_is_counted_by_its_answer() {
         samples(&handle, "goqueue_jobs_enqueued_total"),
         [format!("{{{LABELS}}} 2"), format!("{{{mail}}} 1")]
     );
-    let duplicates = samples(&handle, "goqueue_jobs_duplicate_total");
+    let duplicates = counted(&handle, "goqueue_jobs_duplicate_total");
     assert_eq!(duplicates, [format!("{{{mail}}} 2")]);
-    let errors = samples(&handle, "goqueue_enqueue_errors_total");
+    let errors = counted(&handle, "goqueue_enqueue_errors_total");
     assert_eq!(errors, [format!("{{{LABELS}}} 1")]);
 }
 
@@ -288,7 +295,7 @@ async fn a_sampler_runs_on_when_the_backend_fails() {
     let sampling = tokio::spawn(sampler.run());
     tokio::time::sleep(15 * SECOND).await;
     assert_eq!(samples(&handle, "goqueue_queue_depth").len(), 4);
-    assert!(samples(&handle, "goqueue_queue_sample_errors_total").is_empty());
+    assert_eq!(samples(&handle, "goqueue_queue_sample_errors_total"), ["0"]);
     queue.close().await.unwrap();
     tokio::time::sleep(20 * SECOND).await;
     assert_eq!(samples(&handle, "goqueue_queue_sample_errors_total"), ["2"]);
@@ -317,4 +324,27 @@ async fn a_worker_is_sampled() {
     assert_eq!(samples(&handle, "goqueue_worker_reserve_seconds").len(), 1);
     assert!(samples(&handle, "goqueue_worker_settle_seconds").is_empty());
     working.abort();
+}
+
+#[tokio::test(start_paused = true)]
+async fn counters_are_at_zero_before_the_first_incident() {
+    let (recorder, handle) = recorder();
+    let _guard = metrics::set_default_local_recorder(recorder);
+    let queue = memory().with_hook(MetricsHook::new());
+    tokio::spawn(Sampler::new(&queue).run());
+    queue.enqueue(Act::Succeed).await.unwrap();
+    serve(&queue, 10, with_metrics).await;
+    let text = handle.render();
+    for series in [
+        &format!(r#"jobs_finished_total{{{LABELS},outcome="lease_lost"}}"#),
+        &format!(r#"jobs_finished_total{{{LABELS},outcome="dead"}}"#),
+        &format!("enqueue_errors_total{{{LABELS}}}"),
+        r#"batches_ended_total{kind="workflow",outcome="failed"}"#,
+        "queue_sample_errors_total",
+    ] {
+        assert!(
+            text.contains(&format!("goqueue_{series} 0\n")),
+            "{series} in {text}"
+        );
+    }
 }
