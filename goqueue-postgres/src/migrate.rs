@@ -38,6 +38,10 @@ pub(crate) const VERSION: i32 = MIGRATIONS.len() as i32;
 /// How often a migration tries to lock a table that is in use, and the pause in which others get it.
 const LOCK_TRIES: (u32, Duration) = (20, Duration::from_millis(1_500));
 
+/// The condition under which migration 8 builds an optional index itself. That needs a lock on the records, which
+/// overlapping transactions may never leave free. So only the first try builds it, and later ones leave it to `id_index`.
+const HAS_FEW_RECORDS: &str = "pg_relation_size('goqueue_records') < 1000000";
+
 /// Why existing tables have no version.
 pub(crate) const NO_VERSION: &str =
     "the table `goqueue_schema` is empty, as after restoring a dump without data";
@@ -197,11 +201,11 @@ pub(crate) async fn version(
 /// Applies missing migrations, and returns the version before.
 async fn migrate(connection: &mut PgConnection, settings: &PostgresConfig) -> Result<i32, Fault> {
     let (tries, pause) = LOCK_TRIES;
-    for _ in 1..tries {
-        match migrate_once(connection, settings).await {
+    for number in 1..tries {
+        match migrate_once(connection, settings, number == 1).await {
             Err(fault) if matches!(fault.code(), Some("55P03" | "40P01")) => {
                 tracing::warn!(
-                    "the migration waits for an open transaction that has changed `goqueue_jobs`"
+                    "the migration waits for an open transaction that uses the tables of goqueue"
                 );
                 // Sends the rollback.
                 connection.ping().await?;
@@ -210,12 +214,13 @@ async fn migrate(connection: &mut PgConnection, settings: &PostgresConfig) -> Re
             done => return done,
         }
     }
-    migrate_once(connection, settings).await
+    migrate_once(connection, settings, false).await
 }
 
 async fn migrate_once(
     connection: &mut PgConnection,
     settings: &PostgresConfig,
+    is_first_try: bool,
 ) -> Result<i32, Fault> {
     // Otherwise the database's default could hide what another program created while this one waited
     // for the lock. Poolers do not accept the driver's session settings.
@@ -247,7 +252,13 @@ async fn migrate_once(
         from = version(&mut tx, &location).await?;
     }
     for migration in MIGRATIONS.iter().skip(from.unsigned_abs() as usize) {
-        sqlx::raw_sql(*migration).execute(&mut *tx).await?;
+        let migration = match is_first_try {
+            true => (*migration).to_owned(),
+            false => migration.replace(HAS_FEW_RECORDS, "false"),
+        };
+        sqlx::raw_sql(AssertSqlSafe(migration))
+            .execute(&mut *tx)
+            .await?;
     }
     tx.commit().await?;
     Ok(from)

@@ -60,3 +60,27 @@ async fn a_migration_that_waits_for_the_table_lets_others_through() {
     assert_eq!(migrated.unwrap().from, 4);
     database.drop().await;
 }
+
+#[tokio::test]
+async fn the_index_of_a_few_records_does_not_stop_a_start() {
+    let database = Database::on(&server_url("GOQUEUE_TEST_POSTGRES_URL")).await;
+    database.driver().await;
+    database
+        .run("DROP INDEX goqueue_records_listed; UPDATE goqueue_schema SET version = 7")
+        .await;
+    let mut open = database.connection().await;
+    open.execute("BEGIN; DELETE FROM goqueue_records")
+        .await
+        .unwrap();
+
+    let driver = database.driver().await;
+    push(&driver, vec![job("meanwhile")]).await;
+    assert_eq!(take(&driver, 9).await.len(), 1);
+    open.execute("COMMIT").await.unwrap();
+    let built = "SELECT count(*) FROM pg_index WHERE indexrelid = to_regclass('goqueue_records_listed') AND indisvalid";
+    until("the index is built", async || {
+        database.number(built).await == 1
+    })
+    .await;
+    database.drop().await;
+}
