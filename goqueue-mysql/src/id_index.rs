@@ -9,7 +9,7 @@ use sqlx::{Connection, MySqlConnection};
 
 use crate::{
     error::Fault,
-    migrate::{TABLE_WAIT, ask, change},
+    migrate::{ask, change, take_turn},
     row,
     sql::sql,
 };
@@ -68,8 +68,9 @@ pub(crate) async fn start(mut connection: MySqlConnection, prefix: &str) {
     });
 }
 
-async fn is_galera(connection: &mut MySqlConnection) -> Result<bool, Fault> {
-    let answers = ask(connection, "SHOW GLOBAL VARIABLES LIKE 'wsrep_on'").await?;
+pub(crate) async fn is_galera(connection: &mut MySqlConnection) -> Result<bool, Fault> {
+    // In Percona XtraDB Cluster, the variable exists only for sessions.
+    let answers = ask(connection, "SHOW VARIABLES LIKE 'wsrep_on'").await?;
     match answers[0].rows.first() {
         Some(variable) => Ok(row::get::<String>(variable, "Value")? == "ON"),
         None => Ok(false),
@@ -78,10 +79,6 @@ async fn is_galera(connection: &mut MySqlConnection) -> Result<bool, Fault> {
 
 /// Returns whether this connection may build. A second ALTER would make others wait for the table.
 async fn lock(connection: &mut MySqlConnection, prefix: &str, wait: u32) -> Result<bool, Fault> {
-    let lock = format!(
-        "SET SESSION lock_wait_timeout = {TABLE_WAIT}; SELECT 1 FROM DUAL \
-         WHERE GET_LOCK(SHA2(CONCAT('goqueue-index/', DATABASE(), '/{prefix}'), 256), {wait})"
-    );
-    let answers = ask(connection, &lock).await?;
-    Ok(answers.iter().any(|answer| !answer.rows.is_empty()))
+    let lock = format!("SHA2(CONCAT('goqueue-index/', DATABASE(), '/{prefix}'), 256)");
+    take_turn(connection, &lock, wait).await
 }

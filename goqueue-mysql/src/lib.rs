@@ -30,6 +30,7 @@ mod id_index;
 mod inspect;
 mod key_permits;
 pub mod log;
+mod log_index;
 mod maintain;
 mod migrate;
 mod ordering;

@@ -14,7 +14,7 @@ use crate::{
     config::MysqlConfig,
     dial::Target,
     error::Fault,
-    id_index,
+    id_index, log_index,
     requirements::{check_engines, check_server},
     row,
     session::{Answer, send},
@@ -61,7 +61,7 @@ pub(crate) const OURS: u32 = STEPS[STEPS.len() - 1].version;
 const LOCK_WAIT: u32 = 60;
 /// How long altering a table waits for transactions that use it, in seconds. All other users of the
 /// table queue behind it, so it gives up soon, lets them through, and retries.
-pub(crate) const TABLE_WAIT: u32 = 1;
+const TABLE_WAIT: u32 = 1;
 const NO_SUCH_TABLE: u16 = 1146;
 
 /// The result of [`migrate`].
@@ -80,6 +80,8 @@ pub(crate) struct Server {
     pub(crate) max_packet: usize,
     /// Whether INSERT supports RETURNING.
     pub(crate) has_returning: bool,
+    /// Whether the index `pending` existed when the driver connected.
+    pub(crate) has_log_index: bool,
 }
 
 /// Migrates the tables, whatever `mysql.auto_migrate` says. Safe to run from several programs at
@@ -96,6 +98,16 @@ pub async fn migrate(config: &Config) -> Result<Migrated> {
         check_server(&mut connection).await?;
         let migrated = bring_up(&mut connection, &settings.prefix).await?;
         id_index::build(&mut connection, &settings.prefix).await?;
+        if log_index::is_missing(&mut connection, &settings.prefix).await? {
+            let all = Vec::from_iter(
+                STEPS
+                    .iter()
+                    .flat_map(|step| step.statements(&settings.prefix)),
+            );
+            if let Some(build) = all.iter().find(|text| log_index::is_built_by(text)) {
+                change(&mut connection, build).await?;
+            }
+        }
         // A failure to close cleanly does no harm.
         let _ = connection.close().await;
         Ok(migrated)
@@ -118,7 +130,7 @@ pub(crate) async fn prepare(
     connection: &mut MySqlConnection,
     settings: &MysqlConfig,
 ) -> Result<Server, Fault> {
-    let server = check_server(connection).await?;
+    let mut server = check_server(connection).await?;
     check_engines(connection, &settings.prefix).await?;
     let state = state(connection, &settings.prefix).await?;
     refuse_newer(&state, &settings.prefix)?;
@@ -135,6 +147,13 @@ pub(crate) async fn prepare(
             .into());
         }
         bring_up(connection, &settings.prefix).await?;
+    }
+    if log_index::is_missing(connection, &settings.prefix).await? {
+        tracing::warn!(
+            "{}; run `goqueue migrate` at a quiet time",
+            log_index::MISSING
+        );
+        server.has_log_index = false;
     }
     Ok(server)
 }
@@ -186,27 +205,43 @@ pub(crate) async fn state(connection: &mut MySqlConnection, prefix: &str) -> Res
     }
 }
 
-/// Applies the missing migrations, one program at a time.
-async fn bring_up(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrated, Fault> {
-    // Named locks are global to the server and have at most 64 characters.
-    let lock =
-        format!("LEFT(CONCAT('goqueue-migrate-', SHA2(CONCAT(DATABASE(), '/{prefix}'), 256)), 64)");
-    let text = format!("SELECT GET_LOCK({lock}, {LOCK_WAIT}) AS got");
-    let answers = ask(connection, &text).await?;
-    let got: Option<i64> = match answers.first().and_then(|answer| answer.rows.first()) {
-        Some(answer) => row::get(answer, "got")?,
-        None => None,
-    };
-    if got != Some(1) {
-        return Err(Fault::Unusable(format!(
-            "timed out after {LOCK_WAIT} s: another program is migrating the tables `{prefix}_*`"
-        )));
-    }
+/// Waits up to this many seconds for a named lock, and returns whether this connection may alter tables.
+///
+/// Percona XtraDB Cluster and some versions of Galera refuse named locks. There each program goes ahead: the cluster runs
+/// one change of a table at a time, and each statement tolerates its own result.
+pub(crate) async fn take_turn(
+    connection: &mut MySqlConnection,
+    lock: &str,
+    wait: u32,
+) -> Result<bool, Fault> {
+    const PROHIBITED: u16 = 1105;
+    const NOT_SUPPORTED: u16 = 1235;
     ask(
         connection,
         &format!("SET SESSION lock_wait_timeout = {TABLE_WAIT}"),
     )
     .await?;
+    match ask(
+        connection,
+        &format!("SELECT 1 FROM DUAL WHERE GET_LOCK({lock}, {wait})"),
+    )
+    .await
+    {
+        Err(fault) if matches!(fault.number(), Some(PROHIBITED | NOT_SUPPORTED)) => Ok(true),
+        answers => Ok(answers?.iter().any(|answer| !answer.rows.is_empty())),
+    }
+}
+
+/// Applies the missing migrations, one program at a time.
+async fn bring_up(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrated, Fault> {
+    // Named locks are global to the server and have at most 64 characters.
+    let lock =
+        format!("LEFT(CONCAT('goqueue-migrate-', SHA2(CONCAT(DATABASE(), '/{prefix}'), 256)), 64)");
+    if !take_turn(connection, &lock, LOCK_WAIT).await? {
+        return Err(Fault::Unusable(format!(
+            "timed out after {LOCK_WAIT} s: another program is migrating the tables `{prefix}_*`"
+        )));
+    }
     let migrated = apply(connection, prefix).await;
     let _ = ask(connection, "SET SESSION lock_wait_timeout = DEFAULT").await;
     // The lock is released with the connection at the latest.
@@ -262,7 +297,7 @@ impl Step {
 }
 
 async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrated, Fault> {
-    ask(connection, &table_of_versions(prefix)).await?;
+    change(connection, &table_of_versions(prefix)).await?;
     let state = state(connection, prefix).await?;
     refuse_newer(&state, prefix)?;
     let from = state.version;
@@ -270,6 +305,11 @@ async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrate
         // Tables cannot be created in a transaction. An interrupted migration starts over, so each
         // of its statements must tolerate its own result.
         for statement in &step.statements(prefix) {
+            if log_index::is_built_by(statement)
+                && log_index::would_stop_writes(connection, prefix).await?
+            {
+                continue;
+            }
             let is_of_log = statement.contains(&format!("{prefix}_queue_"));
             match change(connection, statement).await {
                 // A program that does not use the log may have dropped its tables.
@@ -277,7 +317,7 @@ async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrate
                 changed => changed?,
             }
         }
-        ask(connection, &step.note(prefix)).await?;
+        change(connection, &step.note(prefix)).await?;
         tracing::info!(version = step.version, prefix, "migration applied");
     }
     Ok(Migrated {
@@ -291,13 +331,18 @@ pub(crate) async fn change(connection: &mut MySqlConnection, statement: &str) ->
     const COLUMN_EXISTS: u16 = 1060;
     const INDEX_EXISTS: u16 = 1061;
     const TABLE_IN_USE: u16 = 1205;
+    // In a cluster, another program's change of a table aborts the statements that use it.
+    const DEADLOCK: u16 = 1213;
     let until = Instant::now() + Duration::from_secs(LOCK_WAIT.into());
     loop {
         match ask(connection, statement).await {
             Err(fault) if matches!(fault.number(), Some(COLUMN_EXISTS | INDEX_EXISTS)) => {
                 return Ok(());
             }
-            Err(fault) if fault.number() == Some(TABLE_IN_USE) && Instant::now() < until => {
+            Err(fault)
+                if matches!(fault.number(), Some(TABLE_IN_USE | DEADLOCK))
+                    && Instant::now() < until =>
+            {
                 sleep(Duration::from_secs(TABLE_WAIT.into())).await;
             }
             done => return done.map(drop),

@@ -120,6 +120,7 @@ pub(crate) async fn check_server(connection: &mut MySqlConnection) -> Result<Ser
     Ok(Server {
         max_packet,
         has_returning: is_mariadb(&version),
+        has_log_index: true,
     })
 }
 

@@ -8,7 +8,7 @@ use super::log;
 use crate::{
     config::MysqlConfig,
     error::Fault,
-    id_index,
+    id_index, log_index,
     migrate::{OURS, State, state},
     row,
     session::send,
@@ -83,6 +83,13 @@ pub(super) async fn look(
             findings.push(Finding::warning(
                 "index",
                 id_index::MISSING,
+                "run `goqueue migrate`",
+            ));
+        }
+        if let Ok(true) = log_index::is_missing(connection, &settings.prefix).await {
+            findings.push(Finding::warning(
+                "index",
+                log_index::MISSING,
                 "run `goqueue migrate`",
             ));
         }

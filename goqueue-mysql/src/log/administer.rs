@@ -82,6 +82,7 @@ impl Inner {
         let query = sql!(
             "log/offsets/stored",
             self.prefix(),
+            by_pending = self.by_pending(),
             topic = Word::from(topic),
             at = u64::MAX,
             after = "",

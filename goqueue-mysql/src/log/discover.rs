@@ -42,6 +42,7 @@ impl Inner {
         text.add(sql!(
             "log/across/waiting",
             self.prefix(),
+            by_pending = self.by_pending(),
             topic = Word::from(topic),
             group = Word::from(group),
             instance = subscriber.instance,
@@ -209,6 +210,7 @@ impl Inner {
         text.add(sql!(
             "log/across/lag",
             self.prefix(),
+            by_pending = self.by_pending(),
             topic = Word::from(topic),
             group = Word::from(group),
             at = if is_announced { 0 } else { u64::MAX }

@@ -160,6 +160,14 @@ impl Inner {
         &self.shared.settings.prefix
     }
 
+    /// Returns the hint for the index `pending`, if that exists.
+    fn by_pending(&self) -> &'static str {
+        match self.shared.server.has_log_index {
+            true => "FORCE INDEX (pending)",
+            false => "",
+        }
+    }
+
     /// Runs a call, unless the log is closed.
     async fn call<T>(
         &self,

@@ -115,7 +115,12 @@ impl Inner {
         topic: &TopicName,
     ) -> Result<(Vec<GroupName>, u64, u64), Fault> {
         let (mut text, topic) = (Text::new(), Word::from(topic));
-        text.add(sql!("log/offsets/groups", self.prefix(), topic = topic));
+        text.add(sql!(
+            "log/offsets/groups",
+            self.prefix(),
+            by_pending = self.by_pending(),
+            topic = topic
+        ));
         text.add(sql!("log/offsets/keep_acked", self.prefix(), topic = topic));
         let answers = session.open(text).await?;
         let groups = answers[0]
@@ -148,7 +153,12 @@ impl Inner {
                 // Waits for a running collection, and blocks the next one.
                 text.add(sql!("log/across/gate", self.prefix(), topic = topic));
                 let known = self.put_is_known(&mut text, name, member);
-                let read = text.add(sql!("log/offsets/is_read", self.prefix(), topic = topic));
+                let read = text.add(sql!(
+                    "log/offsets/is_read",
+                    self.prefix(),
+                    by_pending = self.by_pending(),
+                    topic = topic
+                ));
                 let answers = session.open(text).await?;
                 if !answers[known].rows.is_empty() {
                     session.roll_back().await;
@@ -166,6 +176,7 @@ impl Inner {
                     text.add(sql!(
                         "log/offsets/register_at_end",
                         self.prefix(),
+                        by_pending = self.by_pending(),
                         topic = topic,
                         group = group
                     ));
@@ -273,6 +284,7 @@ impl Inner {
         text.add(sql!(
             "log/offsets/groups",
             self.prefix(),
+            by_pending = self.by_pending(),
             topic = Word::from(topic)
         ));
         self.ask(text).await?[0]

@@ -140,6 +140,7 @@ impl Inner {
         text.add(sql!(
             "log/offsets/stored",
             self.prefix(),
+            by_pending = self.by_pending(),
             topic = Word::from(topic),
             at = until,
             after = after,

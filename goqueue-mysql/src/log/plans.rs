@@ -41,6 +41,7 @@ const VALUES: &[(&str, &str)] = &[
     ("retention", "60000"),
     ("dead", "60000"),
     ("valid", "60000"),
+    ("by_pending", "FORCE INDEX (pending)"),
     ("which", ""),
     ("after", ""),
     ("id", "x'31'"),

@@ -9,7 +9,11 @@ use goqueue_mysql::{
     MysqlDriver, migrate,
     sqlx::{self, mysql::MySqlPoolOptions},
 };
-use tokio::task::JoinSet;
+use tokio::{
+    io::{self, AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+    task::JoinSet,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_number_of_programs_may_migrate_at_once() {
@@ -146,5 +150,51 @@ async fn jobs_are_migrated_without_the_tables_of_the_log() {
         .run("DELETE FROM goqueue_migrations WHERE version >= 12")
         .await;
     assert_eq!(migrate(&database.config()).await.unwrap().from, 11);
+    database.drop().await;
+}
+
+/// Relays a connection, and lets each statement with a named lock fail as on Percona XtraDB Cluster.
+async fn refuse_named_locks(mut client: TcpStream, server: String) -> io::Result<()> {
+    const REFUSAL: &[u8] = b"\x03SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1105, \
+        MESSAGE_TEXT = 'Percona-XtraDB-Cluster prohibits use of GET_LOCK'";
+    let (mut replies, mut to_server) = TcpStream::connect(server).await?.into_split();
+    let (mut requests, mut to_client) = client.split();
+    let forward = async {
+        // A packet begins with three bytes for its length, and one for its number.
+        while let Ok(mut header) = requests.read_u32_le().await {
+            let mut packet = vec![0; header as usize & 0xff_ffff];
+            requests.read_exact(&mut packet).await?;
+            if packet.windows(6).any(|part| part == b"_LOCK(") {
+                packet = REFUSAL.into();
+                header = packet.len() as u32;
+            }
+            to_server
+                .write_all(&[&header.to_le_bytes()[..], &packet].concat())
+                .await?;
+        }
+        to_server.shutdown().await
+    };
+    tokio::try_join!(forward, io::copy(&mut replies, &mut to_client)).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn programs_create_the_tables_on_a_server_without_named_locks() {
+    let database = Database::new().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let config = config_of(
+        &database.url_through(listener.local_addr().unwrap().port()),
+        "",
+    );
+    let server = database.address().to_owned();
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            tokio::spawn(refuse_named_locks(client, server.clone()));
+        }
+    });
+    let (driver, _) = tokio::try_join!(MysqlDriver::connect(&config), migrate(&config)).unwrap();
+    let findings = diagnose(&config).await.unwrap();
+    assert!(findings.iter().all(|finding| finding.check != "index"));
+    push(&driver, vec![job("q", "x")]).await;
+    assert_eq!(bodies(&driver, 9).await, ["x"]);
     database.drop().await;
 }

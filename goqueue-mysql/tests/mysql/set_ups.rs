@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use goqueue_conformance::{
     server::free_port,
     transactions::{check, enqueue},
@@ -12,7 +13,7 @@ use goqueue_core::{
     Config, Queue,
     driver::{Finding, FindingStatus},
 };
-use goqueue_log::{Log, NewMessage};
+use goqueue_log::{Log, NewMessage, SubscriptionConfig};
 use goqueue_mysql::{
     MysqlDriver,
     log::{MysqlLog, PublishIn},
@@ -255,6 +256,28 @@ async fn a_galera_cluster_builds_a_large_index_only_when_asked() {
     assert_eq!(database.number(is_free).await, 1);
     assert!(finding(&config, "index").await.is_some());
     assert_eq!(bodies(&driver, 9).await, ["first", "last"]);
+    goqueue_mysql::migrate(&config).await.unwrap();
+    assert_eq!(finding(&config, "index").await, None);
+
+    let many_keys_at_schema_11 = "ALTER TABLE goqueue_queue_offsets DROP KEY pending;
+        ALTER TABLE goqueue_queue_offsets DROP has_key, DROP pending;
+        DELETE FROM goqueue_migrations WHERE version >= 12;
+        INSERT INTO goqueue_queue_offsets (topic, consumer_group, partition_key, last_offset, done_offset)
+        SELECT 't', '', seq, 1, 1 FROM seq_1_to_10001";
+    database.run(many_keys_at_schema_11).await;
+    let log = Log::new(MysqlLog::beside(&database.driver().await));
+    let missing = finding(&config, "index").await.unwrap();
+    assert!(missing.found.contains("of the log"), "{missing:?}");
+    log.publish("t", [NewMessage::new("m", "", "7")])
+        .await
+        .unwrap();
+    let mut deliveries = log
+        .subscribe("t", SubscriptionConfig::new("s", "g"))
+        .await
+        .unwrap();
+    let delivery = tokio::time::timeout(HANG, deliveries.next()).await.unwrap();
+    delivery.unwrap().ack().await.unwrap();
+    deliveries.close().await;
     goqueue_mysql::migrate(&config).await.unwrap();
     assert_eq!(finding(&config, "index").await, None);
 }

@@ -37,7 +37,8 @@ impl Kind {
 
     pub fn program(self) -> PathBuf {
         match self {
-            Self::MariaDb => "mariadbd".into(),
+            Self::MariaDb => std::env::var_os("GOQUEUE_TEST_MARIADBD")
+                .map_or_else(|| "mariadbd".into(), PathBuf::from),
             Self::Mysql => std::env::var_os("GOQUEUE_TEST_MYSQLD")
                 .map_or_else(|| "mysqld".into(), PathBuf::from),
         }

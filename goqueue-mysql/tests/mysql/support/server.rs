@@ -60,7 +60,8 @@ impl Server {
                 make
             }
             Kind::MariaDb => {
-                let mut make = self.command(Path::new("mariadb-install-db"));
+                let mut make =
+                    self.command(&self.kind.program().with_file_name("mariadb-install-db"));
                 make.args(["--auth-root-authentication-method=normal", "--skip-test-db"]);
                 make
             }

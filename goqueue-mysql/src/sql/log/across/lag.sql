@@ -12,7 +12,7 @@ SELECT COUNT(*) AS behind,
         WHERE later.topic = {topic} AND later.partition_key = own.partition_key
             AND later.`offset` > COALESCE(place.done_offset, 0)
         ORDER BY later.topic, later.partition_key, later.`offset` LIMIT 1))) AS SIGNED) AS age
-FROM {prefix}_queue_offsets listed FORCE INDEX (pending)
+FROM {prefix}_queue_offsets listed {by_pending}
 STRAIGHT_JOIN {prefix}_queue_offsets own FORCE INDEX (PRIMARY)
     ON own.topic = {topic} AND own.consumer_group = '' AND own.partition_key = listed.partition_key
 LEFT JOIN {prefix}_queue_offsets place FORCE INDEX (PRIMARY)

@@ -1,6 +1,6 @@
 -- Returns the partitions that wait for a reader, and counts the leases of other subscribers. Scans a
 -- range of `pending` in order, with a lookup in the leases per row, and the group's leases.
-SELECT place.partition_key FROM {prefix}_queue_offsets place FORCE INDEX (pending)
+SELECT place.partition_key FROM {prefix}_queue_offsets place {by_pending}
 LEFT JOIN {prefix}_queue_partition_leases lease FORCE INDEX (PRIMARY)
     ON lease.topic = {topic} AND lease.consumer_group = {group}
     AND lease.partition_key = place.partition_key AND lease.expires_at > {now}
