@@ -105,6 +105,19 @@ pub(crate) const ALL: &[Service] = &[
         )],
     },
     Service {
+        name: "mariadb-new",
+        crates: &["goqueue-mysql"],
+        install: &["mariadb"],
+        ready: ("", "MariaDB"),
+        variables: &[
+            (
+                "GOQUEUE_TEST_MARIADB_NEW_URL",
+                "mysql://root@127.0.0.1:{port}/test",
+            ),
+            ("GOQUEUE_TEST_MARIADBD", "{cache}/mariadb-11.8/bin/mariadbd"),
+        ],
+    },
+    Service {
         name: "mysql-old",
         crates: &["goqueue-mysql"],
         install: &["conda", "mysql-server", "8.0.33"],
@@ -122,7 +135,7 @@ pub(crate) const ALL: &[Service] = &[
     },
     Service {
         name: "mysql",
-        crates: &["goqueue-chaos", "goqueue-mysql"],
+        crates: &["goqueue-chaos", "goqueue-compat", "goqueue-mysql"],
         install: &["conda", "mysql-server", "9.6.0"],
         ready: ("", "caching_sha2_password"),
         variables: &[
@@ -241,6 +254,16 @@ pub(crate) const ALL: &[Service] = &[
             "\"ready\":true",
         ),
         variables: &[("GOQUEUE_TEST_CHROMIUM_URL", "http://127.0.0.1:{port}")],
+    },
+    Service {
+        name: "clients",
+        crates: &["goqueue-compat"],
+        install: &["clients"],
+        ready: NO_SERVER,
+        variables: &[(
+            "GOQUEUE_TEST_MYSQL_CLIENTS",
+            "{cache}/conda/mysql-client-9.6.0/bin",
+        )],
     },
     Service {
         name: "languages",

@@ -1,6 +1,7 @@
 //! Which tests run on which servers.
 
 use super::build::{Kind, Test};
+use super::repetitions;
 
 /// A run of some tests with one set of servers.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +45,7 @@ const EXTRA_CRATES: &[&str] = &[
 ];
 
 /// The first pass is the first tier, and the others are the second.
-pub(super) const PASSES: [Pass; 4] = [
+pub(super) const PASSES: [Pass; 5] = [
     Pass {
         name: "main",
         services: &["redis", "mariadb", "postgres", "sqs"],
@@ -63,6 +64,7 @@ pub(super) const PASSES: [Pass; 4] = [
             "sqs",
             "sqs-strict",
             "chromium",
+            "clients",
             "languages",
         ],
         aliases: &[],
@@ -76,7 +78,7 @@ pub(super) const PASSES: [Pass; 4] = [
     },
     Pass {
         name: "newest",
-        services: &["valkey", "mysql", "postgres-new"],
+        services: &["valkey", "mysql", "postgres-new", "clients"],
         aliases: &[
             ("REDIS_URL", "VALKEY_URL"),
             ("REDIS_SERVER", "VALKEY_SERVER"),
@@ -88,6 +90,15 @@ pub(super) const PASSES: [Pass; 4] = [
                 test,
                 &["goqueue-redis", "goqueue-mysql", "goqueue-postgres"],
             ) || needs_mysql9(test)
+        },
+    },
+    Pass {
+        name: "mariadb",
+        services: &["mariadb-new"],
+        aliases: &[("MYSQL_URL", "MARIADB_NEW_URL")],
+        runs: |test| {
+            let is_of_the_core = repetitions::subject(&test.name).is_some();
+            is_of(test, &["goqueue-mysql"]) && !test.is_repetition && !is_of_the_core
         },
     },
 ];
@@ -131,7 +142,7 @@ mod tests {
         );
         assert_eq!(
             passes("goqueue-mysql", Integration, "log::a"),
-            ["main", "oldest", "newest"]
+            ["main", "oldest", "newest", "mariadb"]
         );
     }
 

@@ -91,7 +91,7 @@ pub(super) fn mark<'a>(tests: impl Iterator<Item = &'a mut Test>) {
 }
 
 /// Returns the part of a name that is the same on all backends, if the test needs only one of them.
-fn subject(name: &str) -> Option<&str> {
+pub(super) fn subject(name: &str) -> Option<&str> {
     if name.contains(" conformance::") {
         let clause = OF_THE_CORE.iter().find_map(|clause| name.find(clause))?;
         return Some(&name[clause..]);

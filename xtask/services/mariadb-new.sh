@@ -1,0 +1,2 @@
+PATH=$(dirname "$GOQUEUE_TEST_MARIADBD"):$PATH
+. "$(dirname "$0")/mariadb.sh"
