@@ -93,6 +93,7 @@ impl WorkerBuilder {
         let outcomes = Arc::new(Outcomes::default());
         let held_groups = Arc::new(HeldGroups::default());
         self.state.insert_unlisted(held_groups.clone());
+        let key_starts = Arc::new(KeyStarts::new(&self.queue, &self.settings));
         let read_ahead = Arc::new(ReadAhead::default());
         let (replaced, journals) = (Arc::new(Replaced), Arc::new(Journals::default()));
         self.state.insert_unlisted(journals.clone());
@@ -110,7 +111,7 @@ impl WorkerBuilder {
                 batches.clone(),
                 controls.clone(),
                 held_groups.clone(),
-                Arc::new(KeyStarts::new(&self.settings)),
+                key_starts.clone(),
                 Arc::new(Starts(batches.clone())),
             ],
             before_own_run: vec![
@@ -131,7 +132,7 @@ impl WorkerBuilder {
                 outcomes.clone(),
             ],
             // A job keeps to an outcome that another worker has stored, so its batch has to record that one.
-            recorders: vec![outcomes, Arc::new(MemberEnds), children],
+            recorders: vec![outcomes, Arc::new(MemberEnds), children, key_starts],
             watches: vec![
                 limits.clone(),
                 controls.clone(),

@@ -63,6 +63,10 @@ impl Jobs {
         mem::replace(&mut self.by_rank, others)
     }
 
+    pub(crate) fn has_priorities(&self) -> bool {
+        self.by_priority.is_some()
+    }
+
     /// Returns the first jobs of a priority, up to the rank `last`.
     pub(crate) fn first_with(
         &self,

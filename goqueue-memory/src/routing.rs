@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use goqueue_core::{
     JobId, Priority, QueueName, Result,
     driver::{Feature, ReadyPriorities, Routing},
+    job::Route,
 };
 
 use crate::{
@@ -12,6 +13,22 @@ use crate::{
 };
 
 impl Queue {
+    /// Gives a waiting job the priority of its duplicate, if that is higher.
+    pub(crate) fn raise(&mut self, id: JobId, duplicate: &[u8]) {
+        let priority = Route::of(duplicate).priority;
+        for jobs in [&mut self.waiting, &mut self.blocked] {
+            // The first lookup builds an index, which a program without priorities does not need.
+            if (priority == Priority::High || jobs.has_priorities())
+                && let Some(rank) = jobs.rank_of(id)
+                && let Some(body) = Route::raised(&jobs[&rank].body, priority)
+                && let Some(mut job) = jobs.remove(&rank)
+            {
+                job.body = body.into();
+                jobs.insert(rank, job);
+            }
+        }
+    }
+
     /// Returns the first jobs of one priority that can be claimed.
     pub(crate) fn first_with(&self, priority: Priority, limit: usize) -> Vec<(Rank, JobId)> {
         let now = self.last_due();

@@ -59,6 +59,7 @@ impl Store {
         if let Some(unique) = &job.unique
             && let Some(holder) = self.queue(&job.queue).holder(&unique.key)
         {
+            self.queue(&job.queue).raise(holder, &job.body);
             return PushOutcome::Duplicate(holder);
         }
         if let Err(error) = self.take_room(&job.queue) {

@@ -35,6 +35,8 @@ pub(crate) enum Action {
     Read = 0,
     Delete = 1,
     RunNow = 2,
+    RaiseToNormal = 4,
+    RaiseToHigh = 5,
 }
 
 #[async_trait]

@@ -17,7 +17,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, join_all, select};
 use goqueue_core::{
     Error, JobId, QueueName, Result,
     driver::{AttemptsById, Lease, LeaseToken, NewJob, PushOutcome, Reserved},
@@ -30,6 +30,7 @@ use uuid::Uuid;
 use crate::{
     claim::new_token,
     driver::Inner,
+    inspect::Action,
     record::{Record, millis, truncated},
     scripts::{PUSH, PUSH_ANY, PUSH_LEASED, Script, call_per_group},
 };
@@ -121,12 +122,28 @@ impl Inner {
             command.arg(millis(job.delay)).arg(millis(hold)).arg(record);
         }
         command.arg(are_promised.then_some(1));
-        let holders: Vec<Option<Uuid>> = self.run_push(queue, &PUSH_ANY, &command).await?;
+        let (holders, urgent): (Vec<Option<Uuid>>, Vec<usize>) =
+            self.run_push(queue, &PUSH_ANY, &command).await?;
+        let raises = urgent
+            .into_iter()
+            .filter_map(|at| Some(self.raise(holders[at]?.into(), jobs[at])));
+        join_all(Vec::from_iter(raises)).await;
         let outcome = |holder| match holder {
             Some(id) => PushOutcome::Duplicate(JobId::from(id)),
             None => PushOutcome::Stored,
         };
         Ok(holders.into_iter().map(outcome).collect())
+    }
+
+    /// Gives a waiting job the higher priority of its duplicate. An error must not hide that other jobs of the call are stored.
+    async fn raise(&self, holder: JobId, duplicate: &NewJob) {
+        let action = match Route::of(&duplicate.body).priority.is_normal() {
+            true => Action::RaiseToNormal,
+            false => Action::RaiseToHigh,
+        };
+        if let Err(error) = self.locate(&duplicate.queue, holder, action).await {
+            tracing::warn!(%error, job = %holder, "failed to raise the priority of a job");
+        }
     }
 
     /// Stores a job for a waiting worker. Returns `None` if earlier jobs are ready.

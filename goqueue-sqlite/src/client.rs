@@ -11,7 +11,7 @@ use goqueue_core::{
 };
 use uuid::Uuid;
 
-use crate::{driver::NAME, time};
+use crate::{driver::NAME, routing, time};
 use Value::{Blob, Number, Text};
 
 pub(crate) async fn push_in(
@@ -96,6 +96,7 @@ async fn store(client: &mut dyn SqlClient, now: i64, job: &NewJob) -> Result<Pus
         if let Some(holder) = run(client, find, &[queue, key, Number(now)]).await?.first() {
             let unexpected = |_| Statement::unexpected(NAME, "an id", slice::from_ref(holder));
             let holder = Uuid::try_parse(holder).map_err(unexpected)?;
+            raise(client, now, job, key).await?;
             return Ok(PushOutcome::Duplicate(holder.into()));
         }
     }
@@ -113,6 +114,33 @@ async fn store(client: &mut dyn SqlClient, now: i64, job: &NewJob) -> Result<Pus
         run(client, sql!("hold_key"), &[queue, key, id, until]).await?;
     }
     Ok(PushOutcome::Stored)
+}
+
+/// Gives the waiting job with a key the priority of its duplicate, if that is higher.
+async fn raise(
+    client: &mut dyn SqlClient,
+    now: i64,
+    duplicate: &NewJob,
+    key: Value<'_>,
+) -> Result<()> {
+    let queue = Text(duplicate.queue.as_str());
+    let priority = Route::of(&duplicate.body).priority;
+    let offset = Number(routing::offset(priority));
+    let find = concat!(
+        "SELECT hex(body) AS value FROM (",
+        sql!("lower_holder"),
+        ")"
+    );
+    let body = run(client, find, &[queue, key, offset]).await?.pop();
+    if let Some(body) = body.and_then(|body| Route::raised(&hex::decode(body).ok()?, priority)) {
+        run(
+            client,
+            sql!("raise"),
+            &[queue, key, offset, Blob(&body), Number(now)],
+        )
+        .await?;
+    }
+    Ok(())
 }
 
 #[derive(Clone, Copy)]

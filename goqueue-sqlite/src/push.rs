@@ -8,7 +8,7 @@ use goqueue_core::{
 use rusqlite::{Connection, OptionalExtension, params};
 use uuid::Uuid;
 
-use crate::{claim::Delivery, groups, time, writer::Tx};
+use crate::{claim::Delivery, groups, routing, time, writer::Tx};
 
 /// This many plain jobs are stored with one statement, which takes a quarter less time than one statement each.
 const ROWS: usize = 25;
@@ -105,6 +105,7 @@ fn store(connection: &Connection, now: i64, job: &NewJob) -> rusqlite::Result<Pu
         let mut holder = connection.prepare_cached(sql!("key_holder"))?;
         let holder = holder.query_row(params![queue, unique.key, now], |row| row.get(0));
         if let Some(id) = holder.optional()? {
+            raise(connection, now, job, &unique.key)?;
             return Ok(PushOutcome::Duplicate(job_id(id)));
         }
         if !unique.hold.is_zero() {
@@ -134,6 +135,23 @@ fn store(connection: &Connection, now: i64, job: &NewJob) -> rusqlite::Result<Pu
         )?;
     }
     Ok(PushOutcome::Stored)
+}
+
+/// Gives the waiting job with a key the priority of its duplicate, if that is higher.
+fn raise(connection: &Connection, now: i64, duplicate: &NewJob, key: &str) -> rusqlite::Result<()> {
+    let queue = duplicate.queue.as_str();
+    let priority = Route::of(&duplicate.body).priority;
+    let offset = routing::offset(priority);
+    let mut find = connection.prepare_cached(sql!("lower_holder"))?;
+    let body: Option<Vec<u8>> = find
+        .query_row(params![queue, key, offset], |row| row.get(0))
+        .optional()?;
+    if let Some(body) = body.and_then(|body| Route::raised(&body, priority)) {
+        connection
+            .prepare_cached(sql!("raise"))?
+            .execute(params![queue, key, offset, body, now])?;
+    }
+    Ok(())
 }
 
 fn insert(

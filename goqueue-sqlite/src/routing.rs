@@ -18,10 +18,15 @@ const STEP: i64 = 100_000_000_000_000_000;
 /// The most jobs that one call sorts.
 const MOST: usize = 1_000;
 
+/// Returns what is subtracted from `visible_after` of a ready job.
+pub(crate) fn offset(priority: Priority) -> i64 {
+    STEP * i64::from(priority.steps())
+}
+
 /// Returns the first and the last `visible_after` of the ready jobs with a priority, or with any.
 pub(crate) fn range(priority: Option<Priority>, now: i64) -> (i64, i64) {
     priority.map_or((i64::MIN, now), |priority| {
-        let zero = -STEP * i64::from(priority.steps());
+        let zero = -offset(priority);
         (zero - STEP / 2, now.min(zero + STEP / 2))
     })
 }

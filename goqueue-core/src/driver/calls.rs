@@ -11,6 +11,13 @@ use crate::{
     job::{Envelope, JobId, Priority, QueueName},
 };
 
+/// The end of the body of an [extra job](NewJob::to_extra).
+const EXTRA: &[u8] = br#","is_extra":true}"#;
+
+pub(crate) fn is_extra(body: &[u8]) -> bool {
+    body.ends_with(EXTRA)
+}
+
 /// A job to be stored.
 #[derive(Clone, Debug)]
 pub struct NewJob {
@@ -43,6 +50,21 @@ impl NewJob {
         self.unique.is_some()
             && self.ordering_key.is_some()
             && Envelope::decode(&self.body).is_ok_and(|job| job.is_unique_until_started())
+    }
+
+    /// Returns a job that [is unique until started](Self::is_unique_until_started) as an *extra job*, which takes no unique key. A
+    /// transaction stores that if it cannot get the key at once. Workers merge such jobs.
+    #[must_use]
+    pub fn to_extra(&self) -> Self {
+        let fields = self.body.strip_suffix(b"}");
+        Self {
+            body: fields.map_or_else(
+                || self.body.clone(),
+                |fields| [fields, EXTRA].concat().into(),
+            ),
+            unique: None,
+            ..self.clone()
+        }
     }
 
     /// Returns whether the job was accepted earlier, and has waited elsewhere: a callback, a job of a workflow, or a member
@@ -79,7 +101,8 @@ impl UniqueKey {
 pub enum PushOutcome {
     /// The job was stored.
     Stored,
-    /// The job was not stored, since the job with this id holds its unique key.
+    /// The job was not stored, since the job with this id holds its unique key. If that job waits with a lower priority, a driver
+    /// with priorities [raises](crate::job::Route::raised) it to that of the duplicate.
     Duplicate(JobId),
     /// The job was not stored because of this error.
     Refused(Error),

@@ -26,6 +26,7 @@ use std::{any::Any, fmt, time::Duration};
 
 use async_trait::async_trait;
 
+pub(crate) use self::calls::is_extra;
 pub use administer::{
     DiagnoseFuture, Finding, FindingStatus, MigrateFuture, SchemaChange, check, check_exists,
     diagnose, migrate, migration_sql, unsupported,

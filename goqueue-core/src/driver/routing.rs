@@ -1,6 +1,7 @@
 //! The calls for groups, priorities and unique keys.
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures_util::future::try_join_all;
 
 use super::{Driver, Lease, Verdict};
@@ -27,7 +28,7 @@ pub enum Feature {
     Replace,
     /// A transaction *pins* the job that it has dropped a duplicate for, until it ends: a job that waits, or any job if the duplicate
     /// [is unique until started](super::NewJob::is_unique_until_started). [`start_holders`](Routing::start_holders) tells of that. A pin
-    /// must not delay the calls for other jobs.
+    /// must not delay the calls for other jobs. Later transactions must not keep a job from starting that a worker has postponed.
     Pins,
 }
 
@@ -79,6 +80,23 @@ pub trait Routing: Send + Sync {
         let frees = jobs.iter().filter(|job| job.frees_key);
         try_join_all(frees.map(|job| self.free_key(&job.queue, &job.key, job.id))).await?;
         Ok(vec![true; jobs.len()])
+    }
+
+    /// Returns the bodies of those among the first `limit` jobs of an ordering key that have never had their turn, and hold no unique
+    /// key. It may leave out large ones. Only for drivers that store [extra jobs](super::NewJob::to_extra); the default returns none.
+    async fn blocked_jobs(
+        &self,
+        _queue: &QueueName,
+        _ordering_key: &str,
+        _limit: usize,
+    ) -> Result<Vec<Bytes>> {
+        Ok(Vec::new())
+    }
+
+    /// Removes jobs that [`blocked_jobs`](Self::blocked_jobs) has returned, unless they are locked or have had their turn by now.
+    /// Returns the number removed.
+    async fn remove_blocked(&self, _queue: &QueueName, _ids: &[JobId]) -> Result<usize> {
+        Ok(0)
     }
 }
 

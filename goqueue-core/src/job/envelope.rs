@@ -265,7 +265,7 @@ impl Envelope {
             Ok(text) => serde_json::from_str::<Self>(text),
             Err(_) => serde_json::from_slice(bytes),
         };
-        let envelope = match decoded {
+        let mut envelope = match decoded {
             Ok(envelope) => envelope,
             // Distinguishes a newer version from corrupt data.
             Err(error) => {
@@ -278,6 +278,8 @@ impl Envelope {
         if !(1..=ENVELOPE_VERSION).contains(&envelope.v) {
             return Err(EnvelopeError::Version(envelope.v));
         }
+        // An urgent duplicate changes only the route.
+        envelope.priority = Route::priority_in(bytes).unwrap_or(envelope.priority);
         Ok(envelope)
     }
 }

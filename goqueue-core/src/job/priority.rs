@@ -45,6 +45,15 @@ impl Priority {
         *self == Self::Normal
     }
 
+    /// Returns whether this priority is higher than `other`.
+    #[must_use]
+    pub fn is_above(self, other: Self) -> bool {
+        matches!(
+            (self, other),
+            (Self::High, Self::Normal | Self::Low) | (Self::Normal, Self::Low)
+        )
+    }
+
     /// Returns 0 for normal, 1 for low and 2 for high. Drivers that sort jobs by time move ready ones this many steps
     /// into the past, which gives each priority a range of its own.
     #[must_use]

@@ -78,6 +78,25 @@ impl Route {
         *self == Self::default()
     }
 
+    /// Returns the body with a higher priority in its route, which counts before the one in the rest of the envelope. Returns `None` if
+    /// the priority is not higher, or the body is no JSON object.
+    #[must_use]
+    pub fn raised(body: &[u8], to: Priority) -> Option<Vec<u8>> {
+        if !to.is_above(Self::of(body).priority) || !body.starts_with(b"{\"") {
+            return None;
+        }
+        let route = Self::encode(to, None).into_bytes();
+        Some(match body.strip_prefix(START.as_bytes()) {
+            Some(rest) => [&route[..=START.len()], rest.get(1..)?].concat(),
+            None => [&route[..], &body[1..]].concat(),
+        })
+    }
+
+    /// Returns the priority of a body that has a route.
+    pub(super) fn priority_in(body: &[u8]) -> Option<Priority> {
+        Some(Self::parse(body.strip_prefix(START.as_bytes())?.get(..1)?)?.priority)
+    }
+
     fn parse(text: &[u8]) -> Option<Self> {
         let priority = match text.first()? {
             b'h' => Priority::High,

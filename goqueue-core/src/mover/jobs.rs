@@ -19,7 +19,7 @@ use super::{
 use crate::{
     batch::end::removal,
     control::{Cancellations, cancellations_key, is_requeued},
-    driver::{AttemptsById, Export, ExportedJob, Feature, NewJob, PushOutcome},
+    driver::{AttemptsById, Export, ExportedJob, Feature, NewJob, PushOutcome, is_extra},
     ending::{Cause, Ends, Ties},
     error::Result,
     job::QueueName,
@@ -237,7 +237,8 @@ impl Pass<'_> {
                 pending.push((at, job));
                 continue;
             }
-            if !is_remembered(&job) {
+            // A busy key has many extra jobs, and a further run of one is harmless.
+            if !is_remembered(&job) && !is_extra(&job.body) {
                 ended.extend(job.ordering_key.clone());
             }
             chunk.push((at, job));

@@ -203,8 +203,8 @@ macro_rules! enqueue_in_setters {
             self.map(|enqueue| enqueue.unique_for(hold))
         }
 
-        /// Frees the unique key when the job starts, not when it ends. So a run starts after the commit, at most one job with the key
-        /// waits for its start, and two never run at once.
+        /// Frees the unique key when the job starts, not when it ends. So a run starts after the commit, and two never run at once. The
+        /// call waits for no other transaction; it stores an extra job instead.
         pub fn unique_until_started(self) -> Self {
             self.map(|enqueue| enqueue.unique_until_started())
         }

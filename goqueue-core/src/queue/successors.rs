@@ -35,6 +35,7 @@ impl Enqueue {
     /// - The key also acts as an ordering key, so a job that waits for a retry holds back the next one. If you set an
     ///   ordering key yourself, use the same one for all jobs of the unique key.
     /// - No caller waits for a handler. A run also starts after each call through an outbox.
+    /// - Overlapping transactions do not wait for each other. They may store extra jobs, which workers merge.
     /// - A retried dead letter has no unique key, so it may wait beside another job. They still run one at a time.
     pub fn unique_until_started(mut self) -> Self {
         self.over.options.unique_until_started = true;

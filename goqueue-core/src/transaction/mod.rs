@@ -14,11 +14,10 @@
 //!
 //! Any isolation level works. If a job's unique key is taken, the call returns `Enqueued::Duplicate`, and
 //! the transaction continues. The job that has the key then sees your changes if it is still waiting, since
-//! it does not start before the transaction ends. A running one may miss them, unless the jobs are
-//! `unique_until_started`.
+//! it does not start before the transaction ends. One that a worker has already claimed may miss them, unless
+//! the jobs are `unique_until_started`.
 //!
-//! Transactions that each enqueue several of the same unique keys can deadlock, even with one call and in
-//! the same order.
+//! Transactions that enqueue the same unique keys with several calls can deadlock if their order differs.
 //!
 //! `enqueue_in` takes your own [`SqlClient`] too, but not while the trait `EnqueueIn` of a driver is in
 //! scope. The prelude imports that trait if MySQL is your only SQL driver. `store_in` always works.
@@ -46,7 +45,8 @@ impl Transactional {
     /// [`Queue::enqueue`], then await it. See [`transaction`](crate::transaction) for an example.
     ///
     /// If another open transaction has just taken the job's unique key, the call waits until that
-    /// transaction ends. If a waiting job has the key, that job does not start before `tx` ends.
+    /// transaction ends, except with `unique_until_started`. If the job is dropped as the duplicate of a
+    /// waiting one, that one does not start before `tx` ends.
     ///
     /// # Errors
     /// As for [`Queue::enqueue`], and [`Error::Unsupported`](crate::Error::Unsupported) if the queue

@@ -10,6 +10,9 @@
 --
 -- With 3 in place of 2, further ids follow the other arguments. As long as the index knows them, these jobs are made
 -- due. Then it returns how many of the ids it has dealt with, and how many jobs were not due before.
+--
+-- With 4 or 5 in place of 2, a waiting job gets normal or high priority, if that is higher than its own.
+local raises_to = ({ ['4'] = 'n', ['5'] = 'h' })[ARGV[2]]
 local id, deletes, part, cursor = ARGV[1], ARGV[2] == '1', tonumber(ARGV[3]), ARGV[4]
 local makes_due, has_found = ARGV[2] == '2' or ARGV[2] == '3', ARGV[5] == '1'
 local now = clock()
@@ -84,6 +87,48 @@ end
 
 local is_known
 
+local function take_out(key, member, position)
+  if key == ready then
+    -- From the nearer end.
+    redis.call('LREM', ready, position and position < redis.call('LLEN', ready) / 2 and 1 or -1, member)
+    -- A build counts its position from the end of the list.
+    local number = not is_known and is_indexed() and tonumber(redis.call('HGET', ids, id))
+    if number and number > tonumber(redis.call('HGET', ids, 'built') or 0) then
+      redis.call('HINCRBY', ids, 'seen', -1)
+    end
+  else
+    redis.call('ZREM', key, member)
+    redis.call('ZREM', blocked_due, member)
+    redis.call('HDEL', running, member)
+  end
+end
+
+-- Changes the route as `Route::raised` does. A ready job joins the end of its new priority, and any other keeps its place.
+local function raise(job, key, member, position)
+  if not is_above(raises_to, priority_of(job.body, 1)) or string.sub(job.body, 1, 2) ~= '{"' then
+    return
+  end
+  local has_route = string.sub(job.body, 1, 10) == '{"route":"'
+  job.body = '{"route":"' .. raises_to .. (has_route and string.sub(job.body, 12) or '",' .. string.sub(job.body, 2))
+  local score = key ~= ready and redis.call('ZSCORE', key, member)
+  take_out(key, member, position)
+  if key == blocked then
+    local changed = string.sub(member, 1, 6) .. encode(job)
+    redis.call('ZADD', blocked, score, changed)
+    index_member('b', changed, score)
+    if job.due > now then
+      redis.call('ZADD', blocked_due, job.due, changed)
+    end
+  elseif score and tonumber(score) > now then
+    schedule(encode(job), score)
+  else
+    make_ready(job, now)
+  end
+  if holder(job.unique_key, now) == job.id then
+    take_unique(job, (struct.unpack('>I6', redis.call('HGET', unique, job.unique_key), 17)))
+  end
+end
+
 -- Deletes one copy or makes it due, if that is asked for. Returns the reply, and whether the copy has changed.
 local function act(key, member, position)
   local record, expiry = member, false
@@ -102,6 +147,9 @@ local function act(key, member, position)
     return refuse_newer()
   end
   local is_old = key == old_blocked or key == old_scheduled or key == old_ready or key == old_leases
+  if raises_to and not (expiry or is_old) and is_readable(record) then
+    raise(decode(record), key, member, position)
+  end
   record = (is_old and converted or valid)(record, now)
   run_now = run_now and struct.unpack('>I6', record, 2) > now
   if run_now then
@@ -134,19 +182,7 @@ local function act(key, member, position)
   elseif delete and is_old then
     return { -1, 0, false }
   elseif delete then
-    if key == ready then
-      -- From the nearer end.
-      redis.call('LREM', ready, position and position < redis.call('LLEN', ready) / 2 and 1 or -1, member)
-      -- A build counts its position from the end of the list.
-      local number = not is_known and is_indexed() and tonumber(redis.call('HGET', ids, id))
-      if number and number > tonumber(redis.call('HGET', ids, 'built') or 0) then
-        redis.call('HINCRBY', ids, 'seen', -1)
-      end
-    else
-      redis.call('ZREM', key, member)
-      redis.call('ZREM', blocked_due, member)
-      redis.call('HDEL', running, member)
-    end
+    take_out(key, member, position)
     unindex(id)
     local job = decode(record)
     drop_unique(job, now)

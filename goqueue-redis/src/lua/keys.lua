@@ -9,8 +9,8 @@
 -- while it has a place or is blocked. The key and '#' is a field of `ordering` that counts the places.
 --
 -- `unique` maps each unique key to the id of its job (16 bytes) and the time until which the key
--- is taken even if the job ends earlier (6 bytes). Keys whose job has ended are in `unique_held`,
--- by that time.
+-- is taken even if the job ends earlier (6 bytes). 'h' or 'l' follows if the job has that priority.
+-- Keys whose job has ended are in `unique_held`, by that time.
 
 -- When the first job stored by this script is due.
 local first_due = math.huge
@@ -185,7 +185,8 @@ local function holder(unique_key, now)
 end
 
 local function take_unique(job, held_until)
-  redis.call('HSET', unique, job.unique_key, job.id .. struct.pack('>I6', held_until))
+  local priority = priority_of(job.body or '', 1) or ''
+  redis.call('HSET', unique, job.unique_key, job.id .. struct.pack('>I6', held_until) .. priority)
   redis.call('ZREM', unique_held, job.unique_key)
 end
 

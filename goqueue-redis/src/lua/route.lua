@@ -5,6 +5,11 @@ local function priority_of(text, at)
   return string.match(text, '^{"route":"([hl])', at)
 end
 
+-- Returns whether the first of two priorities is higher. Anything but 'h' and 'l' is normal.
+local function is_above(one, other)
+  return one ~= other and (one == 'h' or other == 'l')
+end
+
 -- Returns the concurrency and the key of a job's group, and whether it has a rate.
 local function group_of(job)
   local kind, concurrency, id = string.match(job.body, '^{"route":"[hnl]([cr])(%d%d%d%d)([0-9a-f]+)')

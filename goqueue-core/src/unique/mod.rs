@@ -1,0 +1,177 @@
+//! The start and the end of a job that has a unique key.
+//!
+//! A transaction that drops its job as a duplicate relies on the holder of the key to see its changes. So the driver *pins* the holder
+//! until that transaction ends, and a worker asks for pins before the start. With `unique_until_started`, the same call frees the key.
+//!
+//! A pin is a row lock, so deleting a pinned job would block the call that settles all jobs of the worker. The worker therefore asks
+//! again before it ends such a job, for example one that was cancelled.
+
+mod extras;
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use futures_util::{StreamExt, stream};
+use tokio::{
+    sync::{Semaphore, mpsc},
+    time::{Instant, sleep, timeout},
+};
+
+use crate::{
+    context::{Attachment, JobContext, RunningJob},
+    driver::{Feature, KeyHolder, is_extra},
+    error::Result,
+    job::membership::Role,
+    queue::Queue,
+    store::Combiner,
+    worker::{
+        Decision, Onward, Run, Settings, Shared,
+        hooks::{BeforeRun, Check, Recorder, Refusal},
+    },
+};
+
+/// For how long a pinned job keeps its slot.
+const KEEPS_SLOT: Duration = Duration::from_millis(100);
+/// For how long a pinned job is postponed after that.
+const POSTPONED: Duration = Duration::from_millis(250);
+/// For how long a task waits for the end of a pin, and the pause after an error.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// The most tasks that wait. Each may occupy a connection.
+const MOST_WAITING: usize = 4;
+/// The most ended jobs that wait for their transactions. With more, the worker waits.
+const MOST_ENDED: usize = 10_000;
+
+pub(crate) struct KeyStarts {
+    first_calls: Combiner<KeyHolder, bool, 2>,
+    waiting: Arc<Semaphore>,
+    has_pins: bool,
+}
+
+/// Marks a job that runs with its key, so that recorders see its end.
+#[derive(Debug, Default)]
+struct KeepsKey;
+
+impl Attachment for KeepsKey {}
+
+impl KeyStarts {
+    pub(crate) fn new(queue: &Queue, settings: &Settings) -> Self {
+        Self {
+            first_calls: Combiner::gathering(),
+            waiting: Arc::new(Semaphore::new(
+                settings.concurrency.div_ceil(2).min(MOST_WAITING),
+            )),
+            has_pins: queue.driver().routing_for(Feature::Pins).is_some(),
+        }
+    }
+
+    async fn is_unpinned(&self, queue: &Queue, job: &KeyHolder) -> Result<bool> {
+        let serve = |jobs: Vec<KeyHolder>| async move { ask(queue, &jobs, false).await };
+        if self.first_calls.submit(job.clone(), serve).await? {
+            return Ok(true);
+        }
+        let Ok(place) = Arc::clone(&self.waiting).try_acquire_owned() else {
+            return Ok(false);
+        };
+        let queue = queue.clone();
+        let job = [job.clone()];
+        // The task outlasts the job's slot. On MySQL, only a call that waits can free the key between two transactions.
+        let wait = tokio::spawn(async move {
+            let _place = place;
+            let began = Instant::now();
+            while began.elapsed() < PATIENCE {
+                sleep(began.elapsed() / 2).await;
+                if ask(&queue, &job, true).await? == [true] {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        });
+        match timeout(KEEPS_SLOT, wait).await {
+            Ok(Ok(answer)) => answer,
+            _ => Ok(false),
+        }
+    }
+}
+
+async fn ask(queue: &Queue, jobs: &[KeyHolder], waits: bool) -> Result<Vec<bool>> {
+    let routing = queue.driver().routing();
+    let routing = routing.ok_or_else(|| queue.unsupported("unique_key"))?;
+    routing.start_holders(jobs, waits).await
+}
+
+fn holder(running: &RunningJob) -> Option<KeyHolder> {
+    let job = running.envelope().ok()?;
+    Some(KeyHolder {
+        key: job.unique_key.clone()?,
+        queue: running.lease().queue.clone(),
+        id: job.id,
+        frees_key: job.is_unique_until_started(),
+    })
+}
+
+impl BeforeRun for KeyStarts {
+    fn check<'a>(&'a self, shared: &'a Shared, context: &'a JobContext) -> Option<Check<'a>> {
+        let job = context.envelope();
+        let queue = &shared.queue;
+        let holder = holder(context.running())?;
+        let is_packed = job.batch.as_ref().is_some_and(|of| of.role == Role::Start);
+        if context.plan().handler.is_none() && !is_packed {
+            return None;
+        }
+        let routing = queue.driver().routing_for(match holder.frees_key {
+            true => Feature::Replace,
+            false => Feature::Pins,
+        })?;
+        if !holder.frees_key {
+            context.running().attachments.get_or_default::<KeepsKey>();
+        }
+        Some(Box::pin(async move {
+            match queue
+                .within_deadline("check a job", self.is_unpinned(queue, &holder))
+                .await
+            {
+                Ok(true) => {}
+                Ok(false) => return Err(Refusal::InTurn(POSTPONED)),
+                Err(error) => {
+                    if shared.may_warn_of_store() {
+                        tracing::warn!(%error, job = %job.id, "failed to check the unique key of a job; postponing it");
+                    }
+                    return Err(Refusal::InTurn(PATIENCE));
+                }
+            }
+            if let Some(key) = &job.ordering_key
+                && is_extra(context.running().body())
+                && let Err(error) = queue
+                    .within_deadline("check a job", extras::merge(routing, &holder.queue, key))
+                    .await
+            {
+                tracing::debug!(%error, job = %job.id, "failed to remove extra jobs; the next one tries again");
+            }
+            Ok(())
+        }))
+    }
+}
+
+#[async_trait]
+impl Recorder for KeyStarts {
+    fn wants(&self, job: &RunningJob, decision: &Decision) -> bool {
+        self.has_pins && decision.outcome.is_final() && holder(job).is_some()
+    }
+
+    async fn record(&self, shared: &Shared, mut runs: mpsc::Receiver<Run>, onward: Onward<'_>) {
+        let queue = &shared.queue;
+        let pass_on = |run: Run| async move {
+            if let Some(job) = holder(&run.running) {
+                // After an error the settler takes over, which retries while the backend is unreachable.
+                let check = || queue.within_deadline("check a job", self.is_unpinned(queue, &job));
+                while matches!(check().await, Ok(false)) && !shared.must_give_up() {
+                    sleep(POSTPONED).await;
+                }
+            }
+            onward.send(run).await;
+        };
+        stream::poll_fn(|cx| runs.poll_recv(cx))
+            .for_each_concurrent(MOST_ENDED, pass_on)
+            .await;
+    }
+}
