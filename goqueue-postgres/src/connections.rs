@@ -114,6 +114,10 @@ impl Connections {
         }
     }
 
+    pub(crate) fn schema(&self) -> Option<&str> {
+        self.settings.schema.as_deref()
+    }
+
     /// Advances the sequences if a pooler may have switched to another server.
     pub(crate) async fn advance_sequences(&self) -> Result<()> {
         if self.servers.is_pooled() {

@@ -11,6 +11,7 @@ use goqueue_core::{
     },
 };
 use sqlx::postgres::PgRow;
+use tokio::time::{Instant, sleep};
 
 use crate::{
     PostgresDriver,
@@ -121,7 +122,13 @@ impl Inspect for PostgresDriver {
             let remove = sqlx::query(crate::sql::REMOVE_JOB).bind(queue.as_str());
             remove.bind(id.to_string())
         };
-        let rows = self.connections().rows("remove a job", remove).await?;
+        let began = Instant::now();
+        let rows = loop {
+            let rows = self.connections().rows("remove a job", remove).await?;
+            if !self.pause_if_locked("remove a job", &rows, began).await? {
+                break rows;
+            }
+        };
         let Some(row) = rows.first() else {
             return Ok(Removal::Missing);
         };
@@ -179,6 +186,7 @@ impl Inspect for PostgresDriver {
 
     async fn purge(&self, queue: &QueueName) -> Result<u64> {
         let mut purged = 0;
+        let mut last_pass = None;
         loop {
             let purge = || {
                 rare(crate::sql::PURGE)
@@ -188,7 +196,11 @@ impl Inspect for PostgresDriver {
             let rows = self.connections().rows("purge", purge).await?;
             let chunk: i64 = rows.first().map_or(Ok(0), |row| column(row, "purged"))?;
             purged += chunk.unsigned_abs();
-            if chunk < CHUNK as i64 {
+            if chunk < CHUNK as i64
+                && !self
+                    .pause_if_locked("purge", &rows, *last_pass.get_or_insert_with(Instant::now))
+                    .await?
+            {
                 return Ok(purged);
             }
         }
@@ -196,6 +208,31 @@ impl Inspect for PostgresDriver {
 }
 
 impl PostgresDriver {
+    /// Returns whether a statement has skipped a locked job, and is to be repeated. Fails once `answer_timeout` has passed.
+    async fn pause_if_locked(
+        &self,
+        operation: &'static str,
+        rows: &[PgRow],
+        since: Instant,
+    ) -> Result<bool> {
+        if !rows
+            .first()
+            .map_or(Ok(false), |row| column(row, "is_locked"))?
+        {
+            return Ok(false);
+        }
+        if since.elapsed() >= self.settings().answer_timeout {
+            return Err(Error::Backend {
+                driver: crate::driver::NAME,
+                operation,
+                transient: true,
+                source: "another transaction keeps a job locked; try again".into(),
+            });
+        }
+        sleep((since.elapsed() / 2).min(Duration::from_millis(100))).await;
+        Ok(true)
+    }
+
     /// Returns a page of jobs. One of running jobs ends after about `window` scheduled ones.
     async fn jobs_page(
         &self,

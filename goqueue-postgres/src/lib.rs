@@ -27,6 +27,7 @@ mod error;
 mod estimate;
 mod finished;
 mod groups;
+mod holders;
 mod id_index;
 mod inspect;
 mod maintain;

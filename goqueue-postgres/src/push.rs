@@ -8,7 +8,6 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use goqueue_core::{
     Error, JobId, Result,
     driver::{AttemptsById, Lease, NewJob, PushOutcome, Reserved, random_token},
-    transaction::Statement,
 };
 use sqlx::postgres::PgRow;
 
@@ -16,7 +15,7 @@ use crate::{
     PostgresDriver,
     claim::{Delivery, FRONT},
     connections::column,
-    driver::NAME,
+    holders,
     routing::visible_in,
     runner::{Array, Runner},
     sql,
@@ -83,11 +82,11 @@ async fn push_or_find(
     let is_stored: Vec<bool> = jobs.iter().map(is_stored).collect();
     let each = jobs.iter().zip(&is_stored);
     let duplicates: Vec<_> = each
-        .filter_map(|(job, is_stored)| (!is_stored).then_some(job))
+        .filter_map(|(job, is_stored)| (!is_stored).then_some(*job))
         .collect();
     // An error must not hide that the other jobs are stored.
-    let found = match holders(runner, &duplicates).await {
-        Ok(found) => found,
+    let found = match holders::find(runner, &duplicates).await {
+        Ok(found) => Vec::from_iter(found.into_iter().map(|id| id.map(PushOutcome::Duplicate))),
         Err(error) => refused(&duplicates, error),
     };
     let mut found = found.into_iter();
@@ -135,94 +134,25 @@ async fn push_unique(
                 .collect(),
         ),
     ]);
-    let ids = runner.values(sql!("push_unique"), &arrays).await?;
+    let is_sorted = jobs
+        .iter()
+        .filter_map(|job| Some((job.queue.as_str(), unique_key(job)?)))
+        .is_sorted();
+    let statement = if !is_sorted && runner.values(sql::MAY_NUMBER, &[]).await? == ["true"] {
+        sql::PUSH_BY_KEY
+    } else {
+        sql::PUSH_UNIQUE
+    };
+    let ids = runner.values(statement, &arrays).await?;
     ids.iter().map(|id| id.parse()).collect()
 }
 
-/// Returns for each job the one that has its unique key.
-async fn holders(runner: &mut Runner<'_>, jobs: &[&&NewJob]) -> Result<Vec<Option<PushOutcome>>> {
-    if jobs.is_empty() {
-        return Ok(Vec::new());
-    }
-    let arrays = [
-        Array::Texts(jobs.iter().map(|job| Some(job.queue.as_str())).collect()),
-        Array::Texts(jobs.iter().map(|job| unique_key(job)).collect()),
-    ];
-    let statement = match runner {
-        Runner::Own(_) => sql::KEY_HOLDERS,
-        _ => sql::PIN_HOLDERS,
-    };
-    let ids = ids_of(&runner.values(statement, &arrays).await?, jobs.len())?;
-    Ok(ids
-        .into_iter()
-        .map(|id| id.map(PushOutcome::Duplicate))
-        .collect())
-}
-
-/// Reads a row for each job, with an id or nothing.
-fn ids_of(rows: &[String], jobs: usize) -> Result<Vec<Option<JobId>>> {
-    if rows.len() != jobs {
-        // Otherwise a client that drops the rows would make the push repeat itself forever.
-        return Err(Statement::unexpected(NAME, "one row per unique key", rows));
-    }
-    let id = |row: &String| (!row.is_empty()).then(|| row.parse()).transpose();
-    rows.iter().map(id).collect()
-}
-
-/// Stores jobs that are unique until they start, in the caller's transaction. Mostly takes one statement, or two for a duplicate.
-pub(crate) async fn push_until_started<'a>(
-    runner: &mut Runner<'_>,
-    jobs: &'a [NewJob],
-) -> Result<Vec<PushOutcome>> {
-    let with_keys = |jobs: &[&'a NewJob]| {
-        let mut arrays = arrays(jobs);
-        arrays.push(Array::Texts(
-            jobs.iter().map(|job| unique_key(job)).collect(),
-        ));
-        arrays
-    };
-    if let [job] = jobs {
-        let stored = runner
-            .values(sql!("push_if_free"), &with_keys(&[job]))
-            .await?;
-        if !stored.is_empty() {
-            return Ok(vec![PushOutcome::Stored]);
-        }
-    }
-    let mut holders = vec![None; jobs.len()];
-    loop {
-        let open = holders
-            .iter_mut()
-            .zip(jobs)
-            .filter(|(holder, _)| holder.is_none());
-        let (open, left): (Vec<_>, Vec<_>) = open.unzip();
-        if left.is_empty() {
-            break;
-        }
-        let arrays = with_keys(&left);
-        let rows = runner.values(sql!("push_until_started"), &arrays).await?;
-        for (holder, id) in open.into_iter().zip(ids_of(&rows, left.len())?) {
-            *holder = id;
-        }
-    }
-    let outcome = |(holder, job): (JobId, &NewJob)| match holder == job.id {
-        true => PushOutcome::Stored,
-        false => PushOutcome::Duplicate(holder),
-    };
-    Ok(holders
-        .into_iter()
-        .flatten()
-        .zip(jobs)
-        .map(outcome)
-        .collect())
-}
-
-fn unique_key(job: &NewJob) -> Option<&str> {
+pub(crate) fn unique_key(job: &NewJob) -> Option<&str> {
     Some(&job.unique.as_ref()?.key)
 }
 
 /// Returns the parameters of `push.sql`.
-fn arrays<'a>(jobs: &[&'a NewJob]) -> Vec<Array<'a>> {
+pub(crate) fn arrays<'a>(jobs: &[&'a NewJob]) -> Vec<Array<'a>> {
     vec![
         Array::Texts(jobs.iter().map(|job| Some(job.queue.as_str())).collect()),
         Array::Ids(jobs.iter().map(|job| job.id.to_string()).collect()),

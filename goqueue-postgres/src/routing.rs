@@ -5,13 +5,14 @@
 //! until two priorities compete.
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use goqueue_core::{
     JobId, Priority, QueueName, Result,
     driver::{Feature, KeyHolder, NewJob, ReadyPriorities, Routing},
     job::Route,
 };
 
-use crate::{PostgresDriver, connections::column, push::secs, sql};
+use crate::{PostgresDriver, connections::column, holders, push::secs, sql};
 
 /// The most jobs that one call sorts.
 const MOST: i64 = 1_000;
@@ -58,12 +59,13 @@ impl Routing for PostgresDriver {
             sqlx::query(sql::KEY_HOLDERS)
                 .bind(vec![queue.as_str()])
                 .bind(vec![key])
+                .bind(vec![0_i64])
         };
         let row = &self.connections().rows("read a unique key", find).await?[0];
-        Ok(column::<&str>(row, "value")?.parse().ok())
+        Ok(holders::id_in(column(row, "value")?))
     }
 
-    /// Need not wait: no further transaction pins a job that is claimed, or has lost its key.
+    /// Need not wait: no further transaction pins a job that is claimed or postponed, or has lost its key.
     async fn start_holders(&self, jobs: &[KeyHolder], _waits: bool) -> Result<Vec<bool>> {
         let start = || {
             sqlx::query(sql!("start_holders"))
@@ -78,6 +80,33 @@ impl Routing for PostgresDriver {
             .take(jobs.len())
             .map(|place| !pinned.contains(&place))
             .collect())
+    }
+
+    async fn blocked_jobs(
+        &self,
+        queue: &QueueName,
+        ordering_key: &str,
+        limit: usize,
+    ) -> Result<Vec<Bytes>> {
+        let list = || {
+            sqlx::query(sql!("blocked_jobs"))
+                .bind(queue.as_str())
+                .bind(ordering_key)
+                .bind(limit as i64)
+        };
+        let rows = self.connections().rows("list jobs", list).await?;
+        rows.iter()
+            .map(|row| column::<Vec<u8>>(row, "body").map(Bytes::from))
+            .collect()
+    }
+
+    async fn remove_blocked(&self, queue: &QueueName, ids: &[JobId]) -> Result<usize> {
+        let remove = || {
+            sqlx::query(sql!("remove_blocked"))
+                .bind(queue.as_str())
+                .bind(Vec::from_iter(ids.iter().map(JobId::to_string)))
+        };
+        Ok(self.connections().rows("remove a job", remove).await?.len())
     }
 
     async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {

@@ -17,13 +17,21 @@ use crate::{
 pub(crate) enum Runner<'a> {
     /// In a transaction of its own.
     Own(&'a Connections),
-    /// In the caller's transaction, with the schema that its search path may lack.
-    Given(&'a mut PgConnection, Option<&'a str>),
+    /// In the caller's transaction, whose search path may lack the schema of the driver.
+    Given(&'a mut PgConnection, &'a Connections),
     /// The same through another client than sqlx.
-    Client(&'a mut dyn SqlClient, Option<&'a str>),
+    Client(&'a mut dyn SqlClient, &'a Connections),
 }
 
-impl Runner<'_> {
+impl<'a> Runner<'a> {
+    /// Returns the driver's connections, unless the statements run there anyway.
+    pub(crate) fn outside(&self) -> Option<Self> {
+        match self {
+            Self::Own(_) => None,
+            Self::Given(_, own) | Self::Client(_, own) => Some(Self::Own(own)),
+        }
+    }
+
     /// Returns the column `value` of each row. The parameters are written as `$1::text[]`.
     pub(crate) async fn values(
         &mut self,
@@ -33,18 +41,21 @@ impl Runner<'_> {
         let bind = |query| arrays.iter().fold(query, |query, array| array.bind(query));
         let rows = match self {
             Self::Own(own) => own.rows("push", || bind(sqlx::query(statement))).await?,
-            Self::Given(connection, schema) => {
-                let query = bind(sqlx::query(AssertSqlSafe(qualified(statement, *schema))));
+            Self::Given(connection, own) => {
+                let query = bind(sqlx::query(AssertSqlSafe(qualified(
+                    statement,
+                    own.schema(),
+                ))));
                 // Not prepared by name, since the connection may lead to a pooler.
                 let rows = query.persistent(false).fetch_all(&mut **connection).await;
                 rows.map_err(|error| Fault::from(error).during("push"))?
             }
-            Self::Client(client, schema) => {
+            Self::Client(client, own) => {
                 let sql = (1..=arrays.len()).fold(statement.to_owned(), |sql, n| {
                     sql.replace(&format!("${n}::"), &format!("${n}::text::"))
                 });
                 let values = arrays.iter().map(Array::to_text).collect();
-                let statement = Statement::new(qualified(&sql, *schema), values, true);
+                let statement = Statement::new(qualified(&sql, own.schema()), values, true);
                 return statement.run(*client, NAME).await;
             }
         };

@@ -34,8 +34,26 @@ pub(crate) const CLAIM_PRIORITY: &str =
 pub(crate) const STANDING: &str = sql!("standing", first_of_key = sql!("parts/first_of_key"));
 pub(crate) const TAKE_KEYS: &str = sql!("take_keys", first_of_key = sql!("parts/first_of_key"));
 
-pub(crate) const KEY_HOLDERS: &str = sql!("key_holders", pin = "");
-pub(crate) const PIN_HOLDERS: &str = sql!("key_holders", pin = sql!("parts/pin_holder"));
+const HOLDER: &str = sql!("parts/holder");
+pub(crate) const KEY_HOLDERS: &str = sql!("key_holders", holder = HOLDER, pin = "");
+pub(crate) const PIN_HOLDERS: &str = sql!(
+    "key_holders",
+    holder = HOLDER,
+    pin = sql!("parts/pin_holder", holder = HOLDER)
+);
+pub(crate) const TRY_KEYS: &str =
+    sql!("try_keys", holder = HOLDER, try_key = sql!("parts/try_key"));
+pub(crate) const PUSH_IF_FREE: &str = sql!("push_if_free", try_key = sql!("parts/try_key"));
+
+pub(crate) const PUSH_UNIQUE: &str = sql!("push_unique", number = "", seq = "", order = "");
+/// Numbers the jobs in the order of the call, and inserts them in the order of their keys. So two calls cannot deadlock.
+pub(crate) const PUSH_BY_KEY: &str = sql!(
+    "push_unique",
+    number = sql!("parts/next_number", sequence = sql!("parts/sequence")),
+    seq = "seq,",
+    order = r#"queue COLLATE "C", unique_key COLLATE "C","#
+);
+pub(crate) const MAY_NUMBER: &str = sql!("may_number", sequence = sql!("parts/sequence"));
 
 const HELD_LEASES: &str = sql!("parts/held_leases");
 pub(crate) const ACK: &str = sql!("ack", held_leases = HELD_LEASES);
@@ -52,7 +70,11 @@ pub(crate) const SETTLE_GROUPS: &str = sql!(
 
 const FREE_HOLDS: &str = sql!("parts/free_holds");
 pub(crate) const REMOVE_JOB: &str = sql!("remove_job", free_holds = FREE_HOLDS);
-pub(crate) const PURGE: &str = sql!("purge", free_holds = FREE_HOLDS);
+pub(crate) const PURGE: &str = sql!(
+    "purge",
+    purgeable = sql!("parts/purgeable"),
+    free_holds = FREE_HOLDS
+);
 pub(crate) const EXPORT_REMOVE: &str = sql!("export_remove", free_holds = FREE_HOLDS);
 
 pub(crate) const SORT: &str = sql!("sort", priority = PRIORITY, has_priority = HAS_PRIORITY);

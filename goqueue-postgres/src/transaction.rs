@@ -1,19 +1,26 @@
 //! Stores jobs and records in the caller's own transaction.
 
 use goqueue_core::{
-    Result,
+    JobId, Priority, Result,
     driver::{Lifetime, NewJob, PushOutcome, Record, RecordKey},
+    job::Route,
     transaction::{Connection, Statement},
 };
 
 use crate::{
     PostgresDriver,
     driver::NAME,
-    push,
+    holders, push,
     runner::{Array, Runner},
+    sql,
 };
 
 goqueue_sql::enqueue_in!(PostgresDriver, sqlx::Postgres, sqlx::PgConnection);
+
+const LEVEL: &str = "SELECT current_setting('transaction_isolation') AS value";
+const SAVEPOINT: &str = "SAVEPOINT goqueue";
+const ROLL_BACK: &str = "ROLLBACK TO SAVEPOINT goqueue";
+const RELEASE: &str = "RELEASE SAVEPOINT goqueue";
 
 impl PostgresDriver {
     pub(crate) async fn store_in(
@@ -22,18 +29,46 @@ impl PostgresDriver {
         jobs: &[NewJob],
     ) -> Result<Vec<PushOutcome>> {
         let mut runner = self.runner_on(connection)?;
-        let queues = || jobs.iter().map(|job| &job.queue);
-        self.remember(queues()).await?;
         let kinds = Vec::from_iter(jobs.iter().map(NewJob::is_unique_until_started));
-        let mut outcomes = Vec::with_capacity(jobs.len());
-        for alike in kinds.chunk_by(|one, other| one == other) {
-            let jobs = &jobs[outcomes.len()..][..alike.len()];
-            outcomes.extend(match alike[0] {
-                true => push::push_until_started(&mut runner, jobs).await?,
-                false => push::push(&mut runner, jobs).await?,
-            });
+        let until_started = jobs
+            .iter()
+            .zip(&kinds)
+            .filter_map(|(job, is)| is.then_some(job));
+        let until_started = Vec::from_iter(until_started);
+        if until_started.is_empty() {
+            return store(&mut runner, jobs).await;
         }
-        Ok(outcomes)
+        if let [job] = jobs {
+            let mut arrays = push::arrays(&[job]);
+            arrays.push(Array::Texts(vec![push::unique_key(job)]));
+            if !runner.values(sql::PUSH_IF_FREE, &arrays).await?.is_empty() {
+                return Ok(vec![PushOutcome::Stored]);
+            }
+        }
+        let rows = runner
+            .values(sql::TRY_KEYS, &holders::keys(&until_started))
+            .await?;
+        let pinned = holders::read_and_raise(&mut runner, &until_started, &rows).await?;
+        let mut tried = pinned.into_iter().zip(rows);
+        let mut duplicates = Vec::new();
+        let mut left = Vec::new();
+        let mut busy = Vec::new();
+        for (job, is_tried) in jobs.iter().zip(kinds) {
+            let (holder, row) = is_tried.then(|| tried.next()).flatten().unwrap_or_default();
+            duplicates.push(holder.map(PushOutcome::Duplicate));
+            if row == "busy" {
+                busy.push(job);
+                left.push(job.to_extra());
+            } else if holder.is_none() {
+                left.push(job.clone());
+            }
+        }
+        raise_for_extras(runner.outside(), busy).await;
+        let mut stored = store(&mut runner, &left).await?.into_iter();
+        Ok(duplicates
+            .into_iter()
+            .filter_map(|outcome| outcome.or_else(|| stored.next()))
+            .collect())
     }
 
     pub(crate) async fn insert_record_in(
@@ -62,10 +97,72 @@ impl PostgresDriver {
     }
 
     fn runner_on<'a>(&'a self, connection: &'a mut Connection<'_>) -> Result<Runner<'a>> {
-        let schema = self.settings().schema.as_deref();
+        let own = self.connections();
         Ok(match connection {
-            Connection::Client(client) => Runner::Client(*client, schema),
-            other => Runner::Given(other.native(NAME)?, schema),
+            Connection::Client(client) => Runner::Client(*client, own),
+            other => Runner::Given(other.native(NAME)?, own),
         })
     }
+}
+
+/// An extra job waits behind the holder of its key, so an urgent one raises that job as a duplicate would.
+async fn raise_for_extras(outside: Option<Runner<'_>>, mut jobs: Vec<&NewJob>) {
+    jobs.retain(|job| Route::of(&job.body).priority == Priority::High);
+    holders::raise_outside(outside, jobs, Priority::High).await;
+}
+
+/// Stores jobs in order.
+///
+/// Above READ COMMITTED, the server fails a statement that meets a job which a worker has changed since the snapshot. So the jobs
+/// are stored under a savepoint, and split until that duplicate is alone. The errors of other clients cannot be told apart.
+async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
+    if jobs.is_empty() {
+        return Ok(Vec::new());
+    }
+    if jobs.iter().all(|job| job.unique.is_none())
+        || runner.values(LEVEL, &[]).await? == ["read committed"]
+        // A connection without a transaction has no savepoints, and no old snapshot.
+        || runner.values(SAVEPOINT, &[]).await.is_err()
+    {
+        return push::push(runner, jobs).await;
+    }
+    let checked = |outcome| match outcome {
+        PushOutcome::Refused(error) => Err(error),
+        outcome => Ok(outcome),
+    };
+    let mut outcomes = Vec::new();
+    let mut parts = vec![jobs];
+    while let Some(part) = parts.pop() {
+        let pushed = push::push(runner, part).await;
+        match pushed.and_then(|all| all.into_iter().map(checked).collect::<Result<Vec<_>>>()) {
+            Ok(stored) => outcomes.extend(stored),
+            Err(error) => match (runner.values(ROLL_BACK, &[]).await, part) {
+                (Err(_), _) => return Err(error),
+                (_, [job]) if job.is_unique_until_started() => {
+                    raise_for_extras(runner.outside(), vec![job]).await;
+                    outcomes.extend(push::push(runner, &[job.to_extra()]).await?);
+                }
+                (_, [job]) => {
+                    let holder = live_holder(runner, job).await?.ok_or(error)?;
+                    outcomes.push(PushOutcome::Duplicate(holder));
+                }
+                _ => parts.extend(part.chunks(part.len().div_ceil(2)).rev()),
+            },
+        }
+        runner.values(RELEASE, &[]).await?;
+        if !parts.is_empty() {
+            runner.values(SAVEPOINT, &[]).await?;
+        }
+    }
+    Ok(outcomes)
+}
+
+/// Returns the job that has the key in the snapshot. Fails if that job has ended since.
+async fn live_holder(runner: &mut Runner<'_>, job: &NewJob) -> Result<Option<JobId>> {
+    let mut arrays = holders::keys(&[job]);
+    arrays.push(Array::Counts(vec![1]));
+    runner.values(sql::PIN_HOLDERS, &arrays).await?;
+    // That lock was only the check. It would delay the end of a job that is known to be running.
+    runner.values(ROLL_BACK, &[]).await?;
+    Ok(holders::find(runner, &[job]).await?.pop().flatten())
 }

@@ -1,14 +1,7 @@
--- Deletes up to $2 jobs that are not running, and frees their keys.
+-- Deletes up to $2 jobs that are not running, and frees their keys. Also returns whether it has skipped a locked job. If it
+-- waited for that job, callers with the keys of all the others would wait too.
 WITH removed AS (
-    DELETE FROM goqueue_jobs WHERE seq = ANY (ARRAY(
-        SELECT seq FROM goqueue_jobs
-        WHERE queue = $1 AND (visible_after <= statement_timestamp() OR token IS NULL
-            -- A claim is about to block it, and cannot deliver it without the key.
-            OR ordering_key IS NOT NULL AND NOT has_key)
-        ORDER BY visible_after
-        LIMIT $2
-        FOR UPDATE
-    ))
+    DELETE FROM goqueue_jobs WHERE seq = ANY (ARRAY({purgeable} FOR UPDATE SKIP LOCKED))
     RETURNING queue, unique_key, id
 ), {free_holds}
-SELECT count(*) AS purged FROM removed
+SELECT count(*) AS purged, count(*) < $2 AND count(*) < cardinality(ARRAY({purgeable})) AS is_locked FROM removed

@@ -1,24 +1,28 @@
--- Stores jobs whose unique key is free, and returns their ids.
+-- Stores jobs whose unique key is free, and returns their ids. `sql.rs` fills the slots.
+--
+-- At SERIALIZABLE, a read of the holds would conflict with each transaction that stores another key. So only
+-- `goqueue_hold_keys` checks them, with a hold of no length: that is an insert without a read.
 WITH new AS MATERIALIZED (
-    SELECT queue, id::uuid, delay, ordering_key, body, unique_key, hold, attempt, lost, last_error, place
+    SELECT {number} queue, id::uuid, delay, ordering_key, body, unique_key, hold, attempt, lost, last_error, place
     FROM unnest($1::text[], $2::text[], $3::float8[], $4::text[], $5::bytea[],
         $6::text[], $7::float8[], $8::bigint[], $9::bigint[], $10::text[])
         WITH ORDINALITY AS new (queue, id, delay, ordering_key, body, unique_key, hold, attempt, lost, last_error, place)
 ), stored AS (
-    INSERT INTO goqueue_jobs (queue, id, visible_after, ordering_key, unique_key, body, attempt, lost, last_error)
-    SELECT queue, id, statement_timestamp() + make_interval(secs => delay + place / 1e6),
+    INSERT INTO goqueue_jobs ({seq} queue, id, visible_after, ordering_key, unique_key, body, attempt, lost, last_error)
+    OVERRIDING SYSTEM VALUE
+    SELECT {seq} queue, id, statement_timestamp() + make_interval(secs => delay + place / 1e6),
         ordering_key, unique_key, body, attempt, lost, last_error
     FROM new
-    WHERE coalesce((
+    WHERE current_setting('transaction_isolation') = 'serializable' OR coalesce((
         SELECT held_until FROM goqueue_held_keys AS held
         WHERE held.queue = new.queue AND held.unique_key = new.unique_key
     ), '-infinity') <= statement_timestamp()
-    ORDER BY place
+    ORDER BY {order} place
     ON CONFLICT (queue, unique_key) WHERE unique_key IS NOT NULL DO NOTHING
     RETURNING tableoid AS jobs, seq, queue, unique_key, id
 ), duplicates AS MATERIALIZED (
     SELECT goqueue_hold_keys(max(jobs), array_agg(seq), array_agg(queue), array_agg(unique_key),
-        array_agg(id), array_agg(hold)) AS seq
+        array_agg(id), array_agg(coalesce(hold, CASE current_setting('transaction_isolation') WHEN 'serializable' THEN 0 END))) AS seq
     FROM stored
     LEFT JOIN (SELECT id, max(hold) AS hold FROM new WHERE hold > 0 GROUP BY id) AS holds USING (id)
     WHERE unique_key IS NOT NULL

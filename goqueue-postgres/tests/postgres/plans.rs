@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The files with slots, and the statements that are made of them.
-const FILLED: [(&str, &str); 20] = [
+const FILLED: [(&str, &str); 25] = [
     ("ack", sql::ACK),
     ("ack_ordered", sql::ACK_ORDERED),
     ("extend", sql::EXTEND),
@@ -24,7 +24,11 @@ const FILLED: [(&str, &str); 20] = [
     ("join_claimed", sql::JOIN_CLAIMED),
     ("key_holders", sql::KEY_HOLDERS),
     ("key_holders pinned", sql::PIN_HOLDERS),
+    ("may_number", sql::MAY_NUMBER),
     ("purge", sql::PURGE),
+    ("push_if_free", sql::PUSH_IF_FREE),
+    ("push_unique", sql::PUSH_UNIQUE),
+    ("push_unique by key", sql::PUSH_BY_KEY),
     ("remove_job", sql::REMOVE_JOB),
     ("runs", sql::RUNS),
     ("runs_of_jobs", sql::RUNS_OF_JOBS),
@@ -35,6 +39,7 @@ const FILLED: [(&str, &str); 20] = [
     ("sort", sql::SORT),
     ("standing", sql::STANDING),
     ("take_keys", sql::TAKE_KEYS),
+    ("try_keys", sql::TRY_KEYS),
 ];
 
 /// These are planned for each call, so a plan for small tables never runs on large ones.

@@ -8,16 +8,17 @@ delayed AS MATERIALIZED (
     )
 ), again AS (
     UPDATE goqueue_jobs AS job
-    SET (visible_after, attempt, last_error) = (
+    SET (visible_after, attempt, last_error, due_at) = (
             SELECT CASE
                 WHEN error IS NULL AND delay = 0 THEN due_at
                 ELSE statement_timestamp() + make_interval(secs => delay)
-            END, attempt - (error IS NULL)::integer, coalesce(error, last_error)
+            END, attempt - (error IS NULL)::integer, coalesce(error, last_error),
+                -- Marks a job as postponed until its next claim, for `pin_holder.sql`.
+                CASE WHEN error IS NULL AND delay > 0 AND unique_key IS NOT NULL THEN '-infinity'::timestamptz END
             FROM array_position((TABLE delayed), seq # token) AS place,
                 LATERAL (SELECT ($3::float8[])[place] AS delay, ($4::text[])[place] AS error) AS own
         ),
         {leave_group}
-        due_at = NULL,
         token = NULL
     -- As in held_leases.sql.
     WHERE seq = ANY (ARRAY(SELECT seq FROM lease WHERE delay IS NOT NULL))

@@ -1,0 +1,1 @@
+nextval({sequence}) AS seq,
