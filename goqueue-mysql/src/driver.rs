@@ -27,7 +27,7 @@ use crate::{
     crowds::Crowds,
     dial::Target,
     error::Fault,
-    id_index,
+    given, id_index,
     key_permits::{KeyPermits, KeysHeld, RowKey},
     migrate::{self, Server},
     pool::Pool,
@@ -98,19 +98,21 @@ impl MysqlDriver {
             let mut connection = target.dial(settings.acquire_timeout).await?;
             let preparing = async {
                 let server = migrate::prepare(&mut connection, &settings).await?;
+                let has_snapshots = given::prepare(&mut connection, &settings.prefix).await?;
                 if settings.auto_migrate {
                     id_index::start(connection, &settings.prefix).await;
                 }
-                Ok(server)
+                Ok((server, has_snapshots))
             };
             timeout(limit, preparing)
                 .await
                 .unwrap_or(Err(Fault::Silent(limit)))
         };
-        let server = preparing.await.map_err(|fault| fault.during("connect"))?;
+        let (server, has_snapshots) = preparing.await.map_err(|fault| fault.during("connect"))?;
         Ok(Self(Arc::new(Shared {
             capabilities: capabilities(server.max_packet),
             server,
+            has_snapshots,
             retention: config.dead_letter.retention,
             pool: Pool::new(target, &settings),
             settings,
@@ -268,6 +270,8 @@ impl fmt::Debug for MysqlDriver {
 pub(crate) struct Shared {
     pub(crate) capabilities: Capabilities,
     pub(crate) server: Server,
+    /// Whether the server has the setting `innodb_snapshot_isolation`.
+    pub(crate) has_snapshots: bool,
     pub(crate) settings: MysqlConfig,
     /// How long dead letters are kept.
     pub(crate) retention: Duration,

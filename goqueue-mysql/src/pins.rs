@@ -1,12 +1,14 @@
-//! The start of jobs with unique keys. A transaction pins such a job with a lock on the row of its key, which no claim needs.
+//! The start and the removal of jobs with unique keys. A transaction pins such a job with a lock on the row of its key, which no claim needs.
 
-use goqueue_core::driver::KeyHolder;
+use goqueue_core::{JobId, QueueName, driver::KeyHolder};
+use sqlx::mysql::MySqlRow;
 
 use crate::{
     driver::Shared,
     error::Fault,
     row,
-    sql::{BEGIN, COMMIT, Hex, Message, Name, sql},
+    session::Session,
+    sql::{BEGIN, COMMIT, Hex, Message, Name, list, sql},
     transaction::{Holders, Key, parse, values},
 };
 
@@ -25,6 +27,63 @@ impl Shared {
             Err(fault) if fault.is_contention() => Ok(vec![false; jobs.len()]),
             answer => answer,
         }
+    }
+
+    /// Locks the unique keys of jobs, and returns the jobs that no transaction has pinned. Waiting for a pin would keep the other
+    /// keys locked, and occupy a connection.
+    pub(crate) async fn unpinned<'a>(
+        &self,
+        session: &mut Session<'_>,
+        jobs: &'a [MySqlRow],
+    ) -> Result<Vec<&'a MySqlRow>, Fault> {
+        let mut keys = Vec::<Option<Key>>::new();
+        for job in jobs {
+            keys.push(Some(row::queue(job)?).zip(row::get(job, "unique_key")?));
+        }
+        let all = Vec::from_iter(keys.iter().flatten());
+        if all.is_empty() {
+            return Ok(Vec::from_iter(jobs));
+        }
+        let mut question = Message::of(&self.known_keys(&all, ""));
+        question.add(self.known_keys(&all, "FOR UPDATE SKIP LOCKED"));
+        let answers = session.open(question).await?;
+        let known = parse(&values(&answers[..1])?).unwrap_or_default();
+        let locked = parse(&values(&answers[1..])?).unwrap_or_default();
+        let is_pinned = |key: &Key| known.contains_key(key) && !locked.contains_key(key);
+        let free = jobs
+            .iter()
+            .zip(&keys)
+            .filter(|(_, key)| !key.as_ref().is_some_and(is_pinned));
+        Ok(free.map(|(job, _)| job).collect())
+    }
+
+    pub(crate) async fn remove_blocked(
+        &self,
+        queue: &QueueName,
+        ids: &[JobId],
+    ) -> Result<usize, Fault> {
+        let mut session = self.pool.session().await?;
+        let find = Message::of(&self.find_seqs(queue, ids));
+        let found = session.finish(find).await?;
+        let seqs = found[0]
+            .rows
+            .iter()
+            .map(|row| row::get(row, "seq"))
+            .collect::<Result<Vec<u64>, _>>()?;
+        if seqs.is_empty() {
+            return Ok(0);
+        }
+        let mut message = Message::of(BEGIN);
+        let locked = message.add(sql!(
+            "lock_blocked",
+            self.settings.prefix,
+            seqs = list(seqs)
+        ));
+        let answers = session.open(message).await?;
+        let deleted = self
+            .delete_and_commit(session, queue, &answers[locked].rows)
+            .await?;
+        Ok(usize::try_from(deleted.count).unwrap_or(usize::MAX))
     }
 
     async fn start_once(&self, jobs: &[KeyHolder], lock: &str) -> Result<Vec<bool>, Fault> {

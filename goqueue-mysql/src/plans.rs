@@ -353,7 +353,7 @@ async fn every_statement_uses_its_index(variable: &str) {
     );
     uses(
         &tables
-            .explain(sql!("drop_free_keys", PREFIX, queue = queue, limit = 500))
+            .explain(sql!("expired_keys", PREFIX, queue = queue, limit = 500))
             .await,
         "taken",
     );
@@ -405,7 +405,7 @@ async fn every_statement_uses_its_index(variable: &str) {
     }
     uses(
         &tables
-            .explain(sql!("drop_records", PREFIX, limit = 500))
+            .explain(sql!("expired_records", PREFIX, limit = 500))
             .await,
         "expired",
     );

@@ -27,6 +27,7 @@ use crate::{
     clock::{self, NOW},
     driver::{NAME, Shared},
     error::Fault,
+    holders::Urgent,
     key_permits::{KeysHeld, RowKey},
     ordering, routing,
     session::send,
@@ -69,6 +70,11 @@ impl Shared {
                 self.note_priority(&job.queue, &job.body).await;
             }
             self.join_pushed(&accepted).await;
+            let mut urgent = Urgent::default();
+            for (job, outcome) in accepted.iter().zip(&outcomes) {
+                urgent.add(job, outcome, false);
+            }
+            self.raise(&urgent, false).await;
         }
         let is_ready = |(job, outcome): &(&&NewJob, &PushOutcome)| {
             job.delay.is_zero() && matches!(outcome, PushOutcome::Stored)

@@ -4,9 +4,13 @@
 //! priority has its own range of the index `ready`. The server has no partial index that would find such jobs when they
 //! become due. Instead, workers read each job that becomes due, in the queues that have ever had a priority.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use goqueue_core::{
     JobId, Priority, QueueName, Result,
     driver::{Feature, KeyHolder, NewJob, ReadyPriorities, Routing},
@@ -76,11 +80,25 @@ impl Shared {
 
     /// Notes a queue if this job has a priority. Pushes and claims both do so, which makes up for a failure.
     pub(crate) async fn note_priority(&self, queue: &QueueName, body: &[u8]) {
-        if Route::of(body).priority.is_normal()
-            || !self.priorities.noted.lock().insert(queue.clone())
-        {
-            return;
+        if self.is_first_priority(queue, body) {
+            self.note_queue(queue).await;
         }
+    }
+
+    /// Does the same in a task, so that the caller's transaction waits for no connection.
+    pub(crate) fn note_priority_soon(self: &Arc<Self>, job: &NewJob) {
+        if self.is_first_priority(&job.queue, &job.body) {
+            let shared = Arc::clone(self);
+            let queue = job.queue.clone();
+            tokio::spawn(async move { shared.note_queue(&queue).await });
+        }
+    }
+
+    fn is_first_priority(&self, queue: &QueueName, body: &[u8]) -> bool {
+        !Route::of(body).priority.is_normal() && self.priorities.noted.lock().insert(queue.clone())
+    }
+
+    async fn note_queue(&self, queue: &QueueName) {
         let note = sql!(
             "note_priorities",
             self.settings.prefix,
@@ -224,6 +242,41 @@ impl Routing for MysqlDriver {
             answers[0].rows.first().map(row::id).transpose()
         };
         shared.call("read a unique key", holder).await
+    }
+
+    async fn blocked_jobs(
+        &self,
+        queue: &QueueName,
+        ordering_key: &str,
+        limit: usize,
+    ) -> Result<Vec<Bytes>> {
+        let shared = self.shared();
+        let find = sql!(
+            "blocked_jobs",
+            shared.settings.prefix,
+            queue = Name(queue),
+            key = Hex(ordering_key.as_bytes()),
+            limit = limit
+        );
+        let bodies = async {
+            let answers = shared.ask(|| Message::of(&find)).await?;
+            answers[0]
+                .rows
+                .iter()
+                .map(|row| row::get(row, "body").map(Bytes::copy_from_slice))
+                .collect()
+        };
+        shared.call("list jobs", bodies).await
+    }
+
+    async fn remove_blocked(&self, queue: &QueueName, ids: &[JobId]) -> Result<usize> {
+        let shared = self.shared();
+        shared
+            .call(
+                "remove a job",
+                shared.transact(|| shared.remove_blocked(queue, ids)),
+            )
+            .await
     }
 
     async fn start_holders(&self, jobs: &[KeyHolder], waits: bool) -> Result<Vec<bool>> {

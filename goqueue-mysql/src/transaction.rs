@@ -1,10 +1,6 @@
 //! Stores jobs and records in the caller's own transaction.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::Write,
-    mem,
-};
+use std::{collections::BTreeMap, fmt::Write, mem, sync::Arc};
 
 use goqueue_core::{
     JobId, QueueName,
@@ -15,12 +11,13 @@ use uuid::Uuid;
 
 use crate::{
     MysqlDriver,
-    client::{ROWS, fixed, with_placeholders},
+    client::{ROWS, fixed},
     clock,
     driver::{NAME, Shared},
     error::Fault,
+    holders::Urgent,
     ordering, routing, row,
-    session::{Answer, Session, send_in_given},
+    session::Answer,
     sql::{BACK_TO_MARK, Hex, MARK, Message, Name, by_key, chunks, joined, sql},
     unique,
 };
@@ -34,7 +31,7 @@ pub(crate) type Holders = BTreeMap<Key, Option<JobId>>;
 
 impl Shared {
     pub(crate) async fn store_in(
-        &self,
+        self: &Arc<Self>,
         connection: &mut Connection<'_>,
         jobs: &[NewJob],
     ) -> Result<Vec<PushOutcome>, Fault> {
@@ -45,19 +42,39 @@ impl Shared {
             .lock()
             .extend(jobs.iter().map(|job| job.queue.clone()));
         for job in jobs {
-            self.note_priority(&job.queue, &job.body).await;
+            self.note_priority_soon(job);
         }
-        let (holders, waiting) = self.committed_holders(jobs).await?;
-        self.with_timeout(async {
-            let stored = self.insert_in(connection, jobs, holders, &waiting).await;
-            if stored.as_ref().is_err_and(Fault::is_answer) {
-                // The program may still commit its own changes. After a deadlock there is no
-                // savepoint, and nothing left to roll back.
-                let _ = send(connection, Message::of(BACK_TO_MARK)).await;
+        let busy = self
+            .with_timeout(self.busy_keys(connection, jobs))
+            .await
+            .map_err(Fault::in_given)?;
+        let new = jobs.iter().zip(&busy).map(|(job, is_busy)| {
+            if *is_busy {
+                job.to_extra()
+            } else {
+                job.clone()
             }
-            stored.map_err(Fault::in_given)
-        })
-        .await
+        });
+        let new = Vec::from_iter(new);
+        let (holders, waiting) = self.committed_holders(&new).await?;
+        let outcomes = self
+            .with_timeout(async {
+                let stored = self.insert_in(connection, &new, holders, &waiting).await;
+                if stored.as_ref().is_err_and(Fault::is_answer) {
+                    // The program may still commit its own changes. After a deadlock there is no
+                    // savepoint, and nothing left to roll back.
+                    let _ = self.run_in(connection, Message::of(BACK_TO_MARK)).await;
+                }
+                stored.map_err(Fault::in_given)
+            })
+            .await?;
+        let mut urgent = Urgent::default();
+        for ((job, outcome), is_extra) in jobs.iter().zip(&outcomes).zip(busy) {
+            urgent.add(job, outcome, is_extra);
+        }
+        let own_jobs = self.raise(&urgent, true).await;
+        self.with_timeout(self.run_in(connection, own_jobs)).await?;
+        Ok(outcomes)
     }
 
     /// Has no timeout, since it waits for another transaction with the key for as long as the server lets it.
@@ -92,7 +109,11 @@ impl Shared {
             id = id
         ));
         // Other clients do not tell the number of changed rows.
-        match &send(connection, message).await.map_err(Fault::in_given)?[..] {
+        match &self
+            .run_in(connection, message)
+            .await
+            .map_err(Fault::in_given)?[..]
+        {
             [version] => Ok(*version == record.version.to_string()),
             rows => Err(Statement::unexpected(NAME, "one row", rows).into()),
         }
@@ -119,7 +140,7 @@ impl Shared {
             {
                 message.add(self.known_keys(keys, "LOCK IN SHARE MODE"));
             }
-            let rows = send(connection, mem::take(&mut message)).await?;
+            let rows = self.run_in(connection, mem::take(&mut message)).await?;
             let unexpected = || Statement::unexpected(NAME, "unique keys", &rows);
             holders.extend(waiting.into_iter().map(|key| (key.clone(), None)));
             holders.extend(parse(&rows).ok_or_else(unexpected)?);
@@ -134,7 +155,7 @@ impl Shared {
                 message.add(self.make_keys(keys));
                 message.add(self.known_keys(keys, "FOR UPDATE"));
             }
-            let rows = send(connection, mem::take(&mut message)).await?;
+            let rows = self.run_in(connection, mem::take(&mut message)).await?;
             let locked = parse(&rows).filter(|locked| locked.len() == free.len());
             let unexpected = || Statement::unexpected(NAME, "one row per unique key", &rows);
             holders.extend(locked.ok_or_else(unexpected)?);
@@ -158,7 +179,7 @@ impl Shared {
             self.add_jobs(&mut message, some, is_prepared);
         }
         if !stored.is_empty() {
-            send(connection, message).await?;
+            self.run_in(connection, message).await?;
         }
         Ok(outcomes)
     }
@@ -199,77 +220,6 @@ impl Shared {
         }
     }
 
-    /// Checks on another connection whether committed jobs have the unique keys. Also returns the keys of those that wait, which the
-    /// caller's transaction pins. A lock on the key of a running job would block that job from finishing until the commit.
-    ///
-    /// A key that is only taken until its job starts counts as free, so that the transaction locks it. That job gives it up before it runs.
-    ///
-    /// A missing key is created and committed. If it were created in the caller's transaction and
-    /// rolled back, all waiting transactions would continue at once, each with a gap lock, and all
-    /// but one would fail with a deadlock.
-    async fn committed_holders(&self, jobs: &[NewJob]) -> Result<(Holders, Vec<Key>), Fault> {
-        let mut holders: Holders = jobs
-            .iter()
-            .filter_map(|job| Some((key_of(job)?, None)))
-            .collect();
-        if holders.is_empty() {
-            return Ok((holders, Vec::new()));
-        }
-        let Some(mut session) = self.pool.spare_session().await else {
-            return Ok((holders, Vec::new()));
-        };
-        let mut keys: Vec<&Key> = holders.keys().collect();
-        let known = self.with_timeout(async {
-            let read = Message::of(&self.known_keys(&keys, ""));
-            let mut known = parse(&values(&session.finish(read).await?)?).unwrap_or_default();
-            keys.retain(|key| !known.contains_key(key));
-            if !keys.is_empty() {
-                match session.finish(Message::of(&self.make_keys(&keys))).await {
-                    Err(fault) if !fault.is_contention() => return Err(fault),
-                    _ => {}
-                }
-            }
-            for key in jobs
-                .iter()
-                .filter(|job| job.is_unique_until_started())
-                .filter_map(key_of)
-            {
-                known.remove(&key);
-            }
-            let waiting = self.waiting(&mut session, &known).await?;
-            Ok((known, waiting))
-        });
-        let (known, waiting) = known.await?;
-        holders.extend(known);
-        Ok((holders, waiting))
-    }
-
-    /// Returns the keys whose holders wait.
-    async fn waiting(
-        &self,
-        session: &mut Session<'_>,
-        holders: &Holders,
-    ) -> Result<Vec<Key>, Fault> {
-        let taken = holders
-            .iter()
-            .filter_map(|(key, id)| Some((key, id.as_ref()?.as_uuid())));
-        let taken = Vec::from_iter(taken);
-        if taken.is_empty() {
-            return Ok(Vec::new());
-        }
-        let ids = by_key(
-            "id",
-            taken
-                .iter()
-                .map(|((queue, _), id)| (queue, &id.as_bytes()[..])),
-        );
-        let read = Message::of(&sql!("waiting_holders", self.settings.prefix, ids = ids));
-        let rows = values(&session.finish(read).await?)?;
-        let ids = BTreeSet::from_iter(rows.iter().filter_map(|id| Uuid::try_parse(id).ok()));
-        let waiting = taken.into_iter().filter(|(_, id)| ids.contains(id));
-        Ok(waiting.map(|(key, _)| key.clone()).collect())
-    }
-
     pub(crate) fn known_keys(&self, keys: &[&Key], lock: &str) -> String {
         let keys = by_key(
             "unique_key",
@@ -286,7 +236,7 @@ impl Shared {
     }
 }
 
-fn key_of(job: &NewJob) -> Option<Key> {
+pub(crate) fn key_of(job: &NewJob) -> Option<Key> {
     Some((job.queue.clone(), job.unique.as_ref()?.key.clone().into()))
 }
 
@@ -299,20 +249,6 @@ pub(crate) fn parse(rows: &[String]) -> Option<Holders> {
         Some((key, Uuid::try_parse(holder).ok().map(JobId::from)))
     };
     rows.iter().map(entry).collect()
-}
-
-/// Runs statements in the caller's transaction, and returns the column `value` of all rows.
-async fn send(connection: &mut Connection<'_>, message: Message) -> Result<Vec<String>, Fault> {
-    let Connection::Client(client) = connection else {
-        return values(&send_in_given(connection.native(NAME)?, message).await?);
-    };
-    let mut values = Vec::new();
-    for packet in message.into_packets() {
-        for text in packet.split_terminator(";\n") {
-            values.extend(with_placeholders(text).run(*client, NAME).await?);
-        }
-    }
-    Ok(values)
 }
 
 pub(crate) fn values(answers: &[Answer]) -> Result<Vec<String>, Fault> {

@@ -150,7 +150,7 @@ impl Shared {
     }
 
     /// Returns the statement that finds the rows of jobs.
-    pub(super) fn find_seqs(&self, queue: &QueueName, ids: &[JobId]) -> String {
+    pub(crate) fn find_seqs(&self, queue: &QueueName, ids: &[JobId]) -> String {
         let ids = joined(ids, ",", |text, id| {
             write!(text, "{}", Hex(id.as_uuid().as_bytes()))
         });
@@ -178,7 +178,7 @@ impl Shared {
     }
 
     /// Removes one copy of a job, and returns how many are still to be removed. Returns `None` if another transaction
-    /// has locked its ordering key.
+    /// has locked one of its keys.
     async fn remove_copy(
         &self,
         queue: &QueueName,
@@ -200,11 +200,12 @@ impl Shared {
             return Ok(Some((Removal::Running, 0)));
         }
         let body = body(row)?;
-        let deleted = self.delete_and_commit(session, queue, rows).await?;
+        let unpinned = self.unpinned(&mut session, rows).await?;
+        let deleted = self.delete_and_commit(session, queue, unpinned).await?;
         self.scan_starts.reset(&deleted.unblocked);
         self.dispatcher.wake(&deleted.unblocked);
         let others = answers[copies].rows.len().saturating_sub(1);
-        Ok((deleted.skipped == 0).then_some((Removal::Removed(body), others)))
+        Ok((deleted.count > 0).then_some((Removal::Removed(body), others)))
     }
 
     /// Repeats its pass until no job from before the call is left. A pass skips locked rows, and even
@@ -272,7 +273,8 @@ impl Shared {
             Some(row) => Some((row::get(row, "visible_after")?, row::get(row, "seq")?)),
             None => None,
         };
-        let deleted = self.delete_and_commit(session, queue, rows).await?;
+        let unpinned = self.unpinned(&mut session, rows).await?;
+        let deleted = self.delete_and_commit(session, queue, unpinned).await?;
         Ok(Purged {
             purged: deleted.count,
             last,
@@ -281,11 +283,11 @@ impl Shared {
     }
 
     /// Deletes jobs whose `rows` the open transaction has locked, frees their keys, and commits.
-    pub(super) async fn delete_and_commit(
+    pub(crate) async fn delete_and_commit(
         &self,
         mut session: Session<'_>,
         queue: &QueueName,
-        rows: &[MySqlRow],
+        rows: impl IntoIterator<Item = &MySqlRow>,
     ) -> Result<Deleted, Fault> {
         let (mut seqs, mut keys, mut ordered) = (Vec::new(), Vec::new(), Vec::new());
         for row in rows {
@@ -314,7 +316,7 @@ impl Shared {
             }
         }
         let mut message = Message::new();
-        let (mut skipped, mut unblocked) = (0, BTreeSet::new());
+        let mut unblocked = BTreeSet::new();
         if !ordered.is_empty() {
             let keys_of: BTreeSet<OrderingKey> =
                 ordered.iter().map(|(job, _)| job.key.clone()).collect();
@@ -324,7 +326,6 @@ impl Shared {
                 ordering::lock_or_open(&mut session, &self.settings.prefix, &keys_of).await?;
             let is_ours = |(job, _): &&(OrderedJob, _)| locked.contains_key(&job.key);
             let ours: Vec<_> = ordered.iter().filter(is_ours).cloned().collect();
-            skipped = (ordered.len() - ours.len()) as u64;
             seqs.extend(ours.iter().map(|(job, _)| job.seq));
             keys.extend(ours.iter().filter_map(|(_, key)| key.clone()));
             let ours: Vec<OrderedJob> = ours.into_iter().map(|(job, _)| job).collect();
@@ -370,7 +371,6 @@ impl Shared {
         session.finish(message).await?;
         Ok(Deleted {
             count: seqs.len() as u64,
-            skipped,
             unblocked,
         })
     }
@@ -382,10 +382,8 @@ struct Purged {
     is_last: bool,
 }
 
-pub(super) struct Deleted {
-    pub(super) count: u64,
-    /// Jobs whose ordering keys are locked by other transactions.
-    skipped: u64,
+pub(crate) struct Deleted {
+    pub(crate) count: u64,
     /// Queues with jobs that were blocked by a deleted one.
     unblocked: BTreeSet<QueueName>,
 }

@@ -43,6 +43,7 @@ const VALUES: &[(&str, &str)] = &[
     ("valid", "60000"),
     ("by_pending", "FORCE INDEX (pending)"),
     ("which", ""),
+    ("lock", "LOCK IN SHARE MODE"),
     ("after", ""),
     ("id", "x'31'"),
     (

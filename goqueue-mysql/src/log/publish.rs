@@ -25,8 +25,8 @@ use super::{
 use crate::{
     clock,
     error::Fault,
+    given::uncommitted,
     row,
-    session::send_in_given,
     session::{Answer, send},
     sql::{BEGIN, COMMIT, Message as Text, joined, sql},
 };
@@ -51,20 +51,19 @@ pub(super) enum Transaction {
     Given,
 }
 
-impl Transaction {
-    async fn send(
-        self,
+impl Inner {
+    async fn send_as(
+        &self,
+        transaction: Transaction,
         connection: &mut MySqlConnection,
         text: Text,
     ) -> Result<Vec<Answer>, sqlx::Error> {
-        match self {
-            Self::Own | Self::Open => send(connection, text).await,
-            Self::Given => send_in_given(connection, text).await,
+        match transaction {
+            Transaction::Own | Transaction::Open => send(connection, text).await,
+            Transaction::Given => self.shared.send_in(connection, text).await,
         }
     }
-}
 
-impl Inner {
     pub(super) async fn publish(&self, request: &PublishRequest) -> Result<Vec<Published>, Fault> {
         let partition = |message: &Outgoing| {
             let key = message.partition.as_str().as_bytes().to_vec();
@@ -121,6 +120,20 @@ impl Inner {
         let heads = self
             .raise_heads(connection, &batch, text, transaction)
             .await?;
+        // An insert that meets a duplicate locks a gap in the index of ids, which all partitions share. So a transaction that may stay
+        // open looks for duplicates first.
+        if transaction == Transaction::Given
+            && let Some(answers) = self
+                .shared
+                .beside(uncommitted(&self.find_ids(&batch, "")))
+                .await
+            && !answers[2].rows.is_empty()
+        {
+            let known = known(&batch, &answers[2])?;
+            return self
+                .store_unknown(connection, &batch, &heads, &known, transaction)
+                .await;
+        }
         let rows = batch.rows(&heads, &Known::new())?;
         let none = Text::new();
         match self
@@ -188,17 +201,34 @@ impl Inner {
                     .await?
             }
         };
-        let known = self.known(connection, batch, text, transaction).await?;
-        let rows = batch.rows(&heads, &known)?;
+        let found = text.add(self.find_ids(batch, "LOCK IN SHARE MODE"));
+        let known = known(
+            batch,
+            &self.send_as(transaction, connection, text).await?[found],
+        )?;
+        self.store_unknown(connection, batch, &heads, &known, transaction)
+            .await
+    }
+
+    /// Stores the messages that are not `known`, and releases the offsets of the others.
+    async fn store_unknown(
+        &self,
+        connection: &mut MySqlConnection,
+        batch: &Batch<'_>,
+        heads: &Heads,
+        known: &Known<'_>,
+        transaction: Transaction,
+    ) -> Result<Vec<Published>, Fault> {
+        let rows = batch.rows(heads, known)?;
         let mut first = Text::new();
         first.add(sql!(
             "log/across/set_heads",
             self.prefix(),
-            rows = batch.heads_without(&heads, &known)
+            rows = batch.heads_without(heads, known)
         ));
         self.store(connection, batch, &rows, heads.now, first, transaction)
             .await?;
-        Ok(batch.outcomes(&rows, &known))
+        Ok(batch.outcomes(&rows, known))
     }
 
     /// Sends `first`, stores rows, and ends the transaction if it is the call's own. Parsing a long
@@ -250,7 +280,7 @@ impl Inner {
             text.add(COMMIT);
         }
         if !text.is_empty() {
-            transaction.send(connection, text).await?;
+            self.send_as(transaction, connection, text).await?;
         }
         Ok(())
     }
@@ -286,19 +316,12 @@ impl Inner {
         if transaction != Transaction::Own {
             text.add(sql!("log/across/mark", self.prefix()));
         }
-        let answers = transaction.send(connection, text).await?;
+        let answers = self.send_as(transaction, connection, text).await?;
         batch.heads(&answers[found])
     }
 
-    /// Sends `text` and returns the offsets of messages whose ids already exist. None are added in
-    /// the meantime, because the partitions are locked.
-    async fn known<'a>(
-        &self,
-        connection: &mut MySqlConnection,
-        batch: &Batch<'a>,
-        mut text: Text,
-        transaction: Transaction,
-    ) -> Result<Known<'a>, Fault> {
+    /// Returns the query for messages whose ids already exist. None are added in the meantime, because the partitions are locked.
+    fn find_ids(&self, batch: &Batch<'_>, lock: &str) -> String {
         // One list per partition: the server takes quadratic time for pairs joined by OR.
         let mut partitions: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for message in batch.unique() {
@@ -313,25 +336,29 @@ impl Inner {
                 key(partition)
             )
         });
-        let ids_found = text.add(sql!(
+        sql!(
             "log/across/offsets_of_ids",
             self.prefix(),
             topic = Word::from(batch.topic),
-            ids = ids
-        ));
-        let answers = transaction.send(connection, text).await?;
-        let mut found = HashMap::new();
-        for row in &answers[ids_found].rows {
-            let identity: (&[u8], &[u8]) = (row::get(row, "partition_key")?, row::get(row, "id")?);
-            found.insert(identity, row::get::<u64>(row, "offset")?);
-        }
-        let place = |message: &'a Outgoing| {
-            let (partition, id) = (&message.partition, &message.id);
-            let offset = found.get(&(partition.as_str().as_bytes(), id.as_str().as_bytes()))?;
-            Some(((partition, id), *offset))
-        };
-        Ok(batch.unique().filter_map(place).collect())
+            ids = ids,
+            lock = lock
+        )
     }
+}
+
+/// Reads the offsets of the messages that exist.
+fn known<'a>(batch: &Batch<'a>, answer: &Answer) -> Result<Known<'a>, Fault> {
+    let mut found = HashMap::new();
+    for row in &answer.rows {
+        let identity: (&[u8], &[u8]) = (row::get(row, "partition_key")?, row::get(row, "id")?);
+        found.insert(identity, row::get::<u64>(row, "offset")?);
+    }
+    let place = |message: &'a Outgoing| {
+        let (partition, id) = (&message.partition, &message.id);
+        let offset = found.get(&(partition.as_str().as_bytes(), id.as_str().as_bytes()))?;
+        Some(((partition, id), *offset))
+    };
+    Ok(batch.unique().filter_map(place).collect())
 }
 
 /// Returns whether the rows are small enough to be sent as text.

@@ -1,21 +1,17 @@
 //! Publishes messages in the caller's own transaction.
 
-use std::{fmt::Write, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use goqueue_core::{Error, Result};
-use goqueue_log::{Log, NewMessage, PartitionKey, Published, store::PublishRequest};
+use goqueue_log::{Log, NewMessage, Published, store::PublishRequest};
 use sqlx::{MySql, Transaction as SqlTransaction};
 
-use super::{
-    Inner, MysqlLog,
-    publish::Transaction,
-    sql::{self, Word, key, keys},
-};
+use super::{Inner, MysqlLog, publish::Transaction};
 use crate::{
     error::Fault,
     session::send_in_given,
-    sql::{MARK, Message as Text, joined, sql},
+    sql::{MARK, Message as Text},
 };
 
 /// Publishes in the caller's own transaction, on a [`Log`] of this driver.
@@ -121,7 +117,6 @@ impl Inner {
         tx: &mut SqlTransaction<'_, MySql>,
         request: PublishRequest,
     ) -> Result<Vec<Published>, Fault> {
-        self.make_partitions(&request).await?;
         let mut mark = Text::new();
         mark.add(MARK);
         let marked = send_in_given(tx, mark).await;
@@ -148,47 +143,5 @@ impl Inner {
             published.extend(answers.map_err(Fault::in_given)?);
         }
         Ok(published)
-    }
-
-    /// Creates the rows of new partitions on another connection, if one is free. If they were
-    /// created in the caller's transaction and rolled back, all waiting transactions would continue
-    /// at once, each with a gap lock, and all but one would fail with a deadlock.
-    async fn make_partitions(&self, request: &PublishRequest) -> Result<(), Fault> {
-        let mut partitions: Vec<&PartitionKey> =
-            request.messages.iter().map(|m| &m.partition).collect();
-        partitions.sort_unstable();
-        partitions.dedup();
-        let topic = Word::from(&request.topic);
-        let Some(mut session) = self.shared.pool.spare_session().await else {
-            return Ok(());
-        };
-        let work = async {
-            for partitions in partitions.chunks(self.capabilities.max_messages) {
-                let all = keys(partitions.iter().copied());
-                let mut text = Text::new();
-                text.add(sql!(
-                    "log/across/known_heads",
-                    self.prefix(),
-                    topic = topic,
-                    partitions = all
-                ));
-                let answers = session.finish(text).await?;
-                let mut new = partitions.to_vec();
-                for row in &answers[0].rows {
-                    let known = sql::partition(row)?;
-                    new.retain(|partition| **partition != known);
-                }
-                let rows = joined(new, ", ", |text, partition| {
-                    write!(text, "({topic}, '', {}, 0, 0)", key(partition))
-                });
-                if !rows.is_empty() {
-                    let mut text = Text::new();
-                    text.add(sql!("log/across/make_heads", self.prefix(), rows = rows));
-                    session.finish(text).await?;
-                }
-            }
-            Ok(())
-        };
-        self.shared.with_timeout(work).await
     }
 }

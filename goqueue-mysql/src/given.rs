@@ -1,0 +1,157 @@
+//! Runs statements in the caller's transaction, whose isolation level the driver does not know.
+
+use std::{collections::BTreeSet, fmt::Write, time::Duration};
+
+use goqueue_core::{driver::NewJob, transaction::Connection};
+use sqlx::MySqlConnection;
+use tokio::time::timeout;
+
+use crate::{
+    client::with_placeholders,
+    driver::{NAME, Shared},
+    error::Fault,
+    session::{Answer, send, send_in_given},
+    sql::{BEGIN, COMMIT, Message, joined, sql},
+    transaction::values,
+};
+
+/// With snapshot isolation, MariaDB rolls a transaction back if it locks a row that has changed since its first read. Workers change
+/// keys and partitions all the time, and the driver wants their latest state. The caller's own statements keep the setting.
+const LATEST: &str = "SET STATEMENT innodb_snapshot_isolation = OFF FOR ";
+/// How long the caller's transaction waits for a statement on a connection of the driver.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Creates the rows that [`Shared::busy_keys`] locks, and returns whether the server has snapshot isolation.
+pub(crate) async fn prepare(connection: &mut MySqlConnection, prefix: &str) -> Result<bool, Fault> {
+    let setting = Message::of("SHOW VARIABLES LIKE 'innodb_snapshot_isolation'");
+    let has_snapshots = !send(connection, setting).await?[0].rows.is_empty();
+    match make_key_locks(connection, prefix).await {
+        // A replica, or a user that may only read. Without the rows, each key counts as busy.
+        Err(error) if error.is_answer() => {
+            tracing::debug!(%error, "failed to create the locks of unique keys")
+        }
+        made => made?,
+    }
+    Ok(has_snapshots)
+}
+
+async fn make_key_locks(connection: &mut MySqlConnection, prefix: &str) -> Result<(), Fault> {
+    if send(connection, Message::of(&sql!("last_key_lock", prefix))).await?[0]
+        .rows
+        .is_empty()
+    {
+        let rows = joined(0..=u8::MAX, ",", |text, bucket| {
+            write!(text, "('', {bucket})")
+        });
+        send(
+            connection,
+            Message::of(&sql!("lock_groups", prefix, rows = rows)),
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+/// Returns the lock of a job with `unique_until_started`. All releases have to choose the same one.
+fn lock_of(job: &NewJob) -> Option<u8> {
+    let key = &job
+        .unique
+        .as_ref()
+        .filter(|_| job.is_unique_until_started())?
+        .key;
+    let bytes = job.queue.as_str().bytes().chain(key.bytes());
+    Some(bytes.fold(0, |hash: u8, byte| hash.wrapping_mul(37).wrapping_add(byte)))
+}
+
+/// Returns a message whose third result is that of a query which also sees the uncommitted rows of the caller's transaction.
+pub(crate) fn uncommitted(query: &str) -> Message {
+    let mut message = Message::of("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;\n");
+    for statement in [BEGIN, query, COMMIT] {
+        message.add(statement);
+    }
+    message
+}
+
+impl Shared {
+    /// Returns for each job whether it has `unique_until_started`, and taking its key might wait for another transaction.
+    ///
+    /// No statement can skip an uncommitted key without locking the gap around it. So transactions tell each other with one of 256 rows
+    /// that always exist.
+    pub(crate) async fn busy_keys(
+        &self,
+        connection: &mut Connection<'_>,
+        jobs: &[NewJob],
+    ) -> Result<Vec<bool>, Fault> {
+        let locks = Vec::from_iter(jobs.iter().map(lock_of));
+        let mut message = Message::new();
+        for bucket in BTreeSet::from_iter(locks.iter().flatten()) {
+            message.add(sql!("try_key_lock", self.settings.prefix, bucket = bucket));
+        }
+        let taken = self.run_in(connection, message).await?;
+        let is_busy =
+            |lock: Option<u8>| lock.is_some_and(|lock| !taken.contains(&lock.to_string()));
+        Ok(locks.into_iter().map(is_busy).collect())
+    }
+
+    /// Runs statements with any client, and returns the column `value` of all rows.
+    pub(crate) async fn run_in(
+        &self,
+        connection: &mut Connection<'_>,
+        message: Message,
+    ) -> Result<Vec<String>, Fault> {
+        if message.is_empty() {
+            return Ok(Vec::new());
+        }
+        let Connection::Client(client) = connection else {
+            return values(&self.send_in(connection.native(NAME)?, message).await?);
+        };
+        let mut values = Vec::new();
+        for packet in message.into_packets() {
+            for text in packet.split_terminator(";\n") {
+                let mut statement = with_placeholders(text);
+                statement.sql.insert_str(0, self.before(text));
+                values.extend(statement.run(*client, NAME).await?);
+            }
+        }
+        Ok(values)
+    }
+
+    /// Runs statements on a connection of sqlx.
+    pub(crate) async fn send_in(
+        &self,
+        connection: &mut MySqlConnection,
+        mut message: Message,
+    ) -> Result<Vec<Answer>, sqlx::Error> {
+        if self.has_snapshots {
+            for packet in std::mem::take(&mut message).into_packets() {
+                for text in packet.split_inclusive(";\n") {
+                    message.add([self.before(text), text].concat());
+                }
+            }
+        }
+        send_in_given(connection, message).await
+    }
+
+    fn before(&self, statement: &str) -> &'static str {
+        let locks = ["INSERT", "SELECT", "UPDATE"]
+            .iter()
+            .any(|verb| statement.starts_with(verb));
+        if self.has_snapshots && locks {
+            LATEST
+        } else {
+            ""
+        }
+    }
+
+    /// Runs statements on a connection of the driver if one is free, and never fails the caller.
+    ///
+    /// Above READ COMMITTED, a transaction can only read the latest state of a row by locking it, or the gap in which it would be.
+    /// A read on another connection saves such locks. Each caller also has to work without its result.
+    pub(crate) async fn beside(&self, message: Message) -> Option<Vec<Answer>> {
+        let run = async {
+            let answers = self.pool.spare_session().await?.finish(message).await;
+            answers.inspect_err(|error| tracing::debug!(%error, "failed to run a statement beside a transaction")).ok()
+        };
+        timeout(PATIENCE, run).await.ok()?
+    }
+}

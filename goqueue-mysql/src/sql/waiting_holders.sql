@@ -1,3 +1,0 @@
--- Returns those of these jobs that no worker has. Uses `by_id`.
--- `ids`: (queue = 'queue' AND id IN (x'id', …)) OR …
-SELECT CAST(HEX(id) AS CHAR) AS value FROM {prefix}_jobs WHERE ({ids}) AND (leased = 0 OR visible_after + 0 <= {now});
