@@ -132,11 +132,11 @@ pub async fn enqueue<Kind>(queue: &Queue, tx: &mut impl Transaction<Kind>) -> Re
     if has_routes(queue) {
         let grouped = queue.enqueue_all([0, 1, 2].map(parcel)).queue(ROUTED);
         grouped.group(ODD).group_concurrency(2).store_in(tx).await?;
-        queue
-            .enqueue_in(tx, parcel(3))
-            .queue(ROUTED)
-            .priority(Priority::High)
-            .await?;
+        // The duplicate raises the priority.
+        for priority in [Priority::Low, Priority::High] {
+            let job = queue.enqueue_in(tx, parcel(3)).queue(ROUTED);
+            job.unique_key(ODD).priority(priority).await?;
+        }
     }
 
     for (key, value) in [(ODD, ODD), (ODD, "second"), (REUSED, ODD)] {

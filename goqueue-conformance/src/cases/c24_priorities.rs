@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use goqueue_core::{
+    Enqueued, Envelope,
     Priority::{High, Low, Normal},
-    driver::{Feature, JobState, PageRequest, Selection},
+    driver::{ClaimRequest, Feature, JobState, PageRequest, QueueShare, Selection},
 };
 
 use crate::{
@@ -149,4 +150,73 @@ pub(crate) async fn keys_and_counts_belong_to_the_queue(h: &dyn Harness) {
     fill(&b, 1).await;
     admin.purge(&client.queue).await.expect("purge");
     client.is_over(0).await;
+}
+
+pub(crate) async fn an_urgent_duplicate_raises_the_priority(h: &dyn Harness) {
+    let Some(b) = Bench::with(h, Feature::Priorities).await else {
+        return;
+    };
+    b.jobs("l", 25).priority(Low).await.expect("enqueue");
+    b.job("n").await.expect("enqueue");
+    for first in [
+        b.job("h").ordering_key("o"),
+        b.job("h").group("g").group_concurrency(1),
+    ] {
+        first.priority(High).await.expect("enqueue");
+    }
+    // The tag is the priority that the job has in the end.
+    let jobs = [
+        (b.job("h"), Low, High, High),
+        (b.job("h"), Normal, High, High),
+        (b.job("n"), Low, Normal, Normal),
+        (b.job("h"), High, Normal, High),
+        (b.job("n"), Normal, Low, Normal),
+        (b.job("blocked").ordering_key("o"), Low, High, High),
+        (
+            b.job("blocked").group("g").group_concurrency(1),
+            Low,
+            High,
+            High,
+        ),
+        (b.job("later").delay(FAR), Low, High, High),
+    ];
+    let client = b.client();
+    for (key, (job, first, second, expected)) in jobs.into_iter().enumerate() {
+        let id = job
+            .unique_by(key)
+            .priority(first)
+            .await
+            .expect("enqueue")
+            .id();
+        let again = b
+            .job("again")
+            .unique_by(key)
+            .priority(second)
+            .await
+            .expect("enqueue");
+        promise!(again == Enqueued::Duplicate(id), "the waiting job keeps its key"; "{again:?}");
+        if let Some(admin) = b.driver.inspect() {
+            let found = admin
+                .job(&client.queue, id)
+                .await
+                .expect("look up")
+                .expect("a job");
+            let priority = Envelope::decode(&found.body).expect("an envelope").priority;
+            promise!(priority == expected, "job {key} has the higher of {first} and {second}"; "{priority}");
+        }
+    }
+    let take = async |priority| {
+        let routing = b.driver.routing().expect("priorities");
+        routing.ready_priorities(&client.queue).await.expect("sort");
+        let mut request = ClaimRequest::new(vec![QueueShare::new(client.queue.clone(), 99)], FAR);
+        request.priority = Some(priority);
+        b.driver.claim(request).await.expect("claim").remove(0).jobs
+    };
+    for (priority, expected) in [(High, "hhhhh"), (High, "blockedblocked"), (Normal, "nnn")] {
+        let jobs = take(priority).await;
+        promise!(tags(&jobs) == expected, "the ready jobs with {priority} priority are {expected}"; "{}", tags(&jobs));
+        for job in &jobs {
+            client.ack(&job.lease).await;
+        }
+    }
 }

@@ -12,6 +12,7 @@ pub mod applications;
 pub mod clients;
 pub mod connections;
 pub mod copies;
+pub mod open_transactions;
 pub mod pins;
 pub mod receipts;
 pub mod shorthands;
@@ -34,6 +35,10 @@ pub trait Database: Sized + 'static {
     const INSERT_LATE_JOB: &str;
     /// Returns the statements that begin a transaction at an isolation level.
     fn begin_at(level: &str) -> String;
+    /// Returns the settings that change what an isolation level means, as statements that end with a semicolon.
+    fn session_settings() -> &'static [&'static str] {
+        &[""]
+    }
 
     fn create() -> impl Future<Output = Self>;
     fn remove(self) -> impl Future<Output = ()>;
@@ -62,6 +67,15 @@ macro_rules! database_tests {
             clients::a_client_that_drops_the_rows_gets_an_error
             connections::losing_all_connections_fails_at_most_one_call
             connections::one_timeout_is_enough_to_leave_a_silent_primary
+            open_transactions::a_cancelled_job_that_is_pinned_holds_up_no_other
+            open_transactions::a_job_starts_although_transactions_with_its_key_keep_overlapping
+            open_transactions::a_purge_waits_only_with_the_job_that_is_pinned
+            open_transactions::a_transaction_needs_no_connection_of_the_driver
+            open_transactions::a_worker_does_not_fail_a_transaction_that_has_read
+            open_transactions::an_urgent_duplicate_in_a_transaction_raises_the_priority
+            open_transactions::calls_with_the_same_keys_in_opposite_order_do_not_deadlock
+            open_transactions::transactions_with_other_keys_do_not_meet
+            open_transactions::unique_until_started_waits_for_no_transaction
             pins::a_running_job_ends_beside_a_transaction_with_its_key
             pins::a_waiting_job_starts_after_the_transaction_that_has_dropped_its_duplicate
             pins::an_old_snapshot_drops_no_job_for_one_that_has_started

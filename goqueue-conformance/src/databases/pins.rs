@@ -10,6 +10,7 @@ use goqueue_memory::MemoryDriver;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{mpsc, oneshot},
+    task::JoinHandle,
     time::timeout,
 };
 
@@ -18,13 +19,13 @@ use super::{Database, copies, shorthands::*};
 pub const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
 
 #[derive(Serialize, Deserialize)]
-struct Refresh;
+pub(super) struct Refresh;
 
 impl Job for Refresh {
     const NAME: &'static str = "refresh";
 }
 
-fn keyed(queue: &Queue, key: &str, until_started: bool) -> Enqueue {
+pub(super) fn keyed(queue: &Queue, key: &str, until_started: bool) -> Enqueue {
     let job = queue.enqueue(Refresh).unique_key(key);
     if until_started {
         job.unique_until_started()
@@ -34,13 +35,14 @@ fn keyed(queue: &Queue, key: &str, until_started: bool) -> Enqueue {
 }
 
 /// A worker whose runs last until the test drops their ends.
-struct Runs(
+pub(super) struct Runs(
     mpsc::UnboundedReceiver<(JobId, oneshot::Sender<()>)>,
     WorkerHandle,
+    JoinHandle<()>,
 );
 
 impl Runs {
-    fn start(queue: &Queue) -> Self {
+    pub(super) fn start(queue: &Queue) -> Self {
         let (started, runs) = mpsc::unbounded_channel();
         let run = move |_: Refresh, cx: JobContext| async move {
             let (end, ended) = oneshot::channel();
@@ -55,11 +57,13 @@ impl Runs {
             .lease(LEASE);
         let worker = worker.build().unwrap();
         let handle = worker.handle();
-        tokio::spawn(worker.run());
-        Self(runs, handle)
+        let task = tokio::spawn(async {
+            worker.run().await.unwrap();
+        });
+        Self(runs, handle, task)
     }
 
-    async fn next(&mut self) -> (JobId, oneshot::Sender<()>) {
+    pub(super) async fn next(&mut self) -> (JobId, oneshot::Sender<()>) {
         timeout(HANG, self.0.recv())
             .await
             .expect("a job starts")
@@ -67,14 +71,14 @@ impl Runs {
     }
 
     /// Checks that later jobs run, and none before them.
-    async fn pass_by(&mut self, queue: &Queue) {
+    pub(super) async fn pass_by(&mut self, queue: &Queue) {
         for _ in 0..3 {
             let other = queue.enqueue(Refresh).await.unwrap().id();
             assert_eq!(self.next().await.0, other);
         }
     }
 
-    async fn stop(self, queue: &Queue) {
+    pub(super) async fn stop(self, queue: &Queue) {
         let stats = async || {
             queue
                 .inspect()
@@ -89,10 +93,11 @@ impl Runs {
         })
         .await;
         self.1.shutdown();
+        self.2.await.unwrap();
     }
 }
 
-async fn queue_in<D: Database>(database: &D) -> Queue {
+pub(super) async fn queue_in<D: Database>(database: &D) -> Queue {
     Queue::new(D::driver(&database.config()).await).with_config(database.config())
 }
 

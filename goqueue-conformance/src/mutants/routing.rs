@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use goqueue_core::{Envelope, driver::Verdict};
+use goqueue_core::{Envelope, Priority, driver::Verdict};
 
 use super::{
     Mutant,
@@ -101,6 +101,17 @@ pub const ROUTING_MUTANTS: &[Mutant] = &[
             (C13, "a_job_keeps_its_priority"),
         ],
         fault: |_, step| change_pushed(step, |job| job.priority = Default::default()),
+    },
+    Mutant {
+        name: "ignores_the_priority_of_a_duplicate",
+        cases: &[(C13, "an_urgent_duplicate_raises_the_priority")],
+        fault: |_, step| {
+            change_pushed(step, |job| {
+                if job.payload.get().contains("again") {
+                    job.priority = Priority::Low;
+                }
+            });
+        },
     },
     Mutant {
         name: "keeps_replaced_jobs",

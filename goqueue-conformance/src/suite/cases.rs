@@ -255,6 +255,7 @@ macro_rules! for_each_case {
                 priorities_are_served_16_to_4_to_1,
                 strict_priorities_are_served_in_order,
                 a_job_keeps_its_priority,
+                an_urgent_duplicate_raises_the_priority,
                 keys_and_counts_belong_to_the_queue,
             }
             C14 c14_honest_failure {

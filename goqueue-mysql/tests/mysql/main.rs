@@ -16,6 +16,7 @@ mod log_conformance;
 mod log_limits;
 mod log_many_partitions;
 mod log_sql;
+mod log_transactions;
 mod migrations;
 mod odd_transactions;
 mod records;

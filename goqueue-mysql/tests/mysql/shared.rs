@@ -9,7 +9,10 @@ use goqueue_mysql::{
     sqlx::{AssertSqlSafe, Executor, MySqlConnection, Row},
 };
 
-use crate::{clients::Client, support::Database};
+use crate::{
+    clients::Client,
+    support::{Database, Kind},
+};
 
 database_tests!(Database);
 
@@ -23,6 +26,16 @@ impl databases::Database for Database {
 
     fn begin_at(level: &str) -> String {
         format!("SET TRANSACTION ISOLATION LEVEL {level}; BEGIN")
+    }
+
+    fn session_settings() -> &'static [&'static str] {
+        match Kind::of_this_binary() {
+            Kind::Mysql => &[""],
+            Kind::MariaDb => &[
+                "SET innodb_snapshot_isolation = OFF; ",
+                "SET innodb_snapshot_isolation = ON; ",
+            ],
+        }
     }
 
     async fn create() -> Self {
