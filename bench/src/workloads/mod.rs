@@ -3,6 +3,7 @@
 mod backlog;
 mod dashboard;
 mod drains;
+mod global_key;
 mod schedules;
 mod transactions;
 mod until_started;
@@ -62,6 +63,8 @@ pub(crate) enum Workload {
     Transactions(Setup),
     /// Measure transactions that change a row and enqueue with `unique_until_started`, compared with a plain job (PostgreSQL)
     UntilStarted(Setup),
+    /// Measure overlapping transactions with one `unique_until_started` key, compared with a plain job (PostgreSQL, MySQL)
+    GlobalKey(Setup),
     /// Measure how late the jobs of schedules start that are due together
     Schedules(Setup),
 }
@@ -96,6 +99,7 @@ impl Workload {
         | Self::Prefetch(setup)
         | Self::Function(setup)
         | Self::UntilStarted(setup)
+        | Self::GlobalKey(setup)
         | Self::Lookups(setup)
         | Self::Counts(setup)
         | Self::Dashboard { setup, .. }
@@ -131,6 +135,7 @@ impl Workload {
             Self::Prefetch(setup) => drains::prefetch(setup).await,
             Self::Function(setup) => drains::function(setup).await,
             Self::UntilStarted(setup) => until_started::run(setup).await,
+            Self::GlobalKey(setup) => global_key::run(setup).await,
             Self::Lookups(setup) => backlog::lookups(setup).await,
             Self::Counts(setup) => backlog::counts(setup).await,
             Self::Dashboard {

@@ -95,7 +95,7 @@ async fn commits(
 }
 
 /// Keeps the jobs of one round out of the next.
-async fn drained(queue: &Queue) -> Result<(), Failure> {
+pub(super) async fn drained(queue: &Queue) -> Result<(), Failure> {
     let name = QueueName::new(Noop::QUEUE)?;
     loop {
         let stats = queue.inspect()?.stats(&name).await?;
