@@ -41,7 +41,7 @@ async fn make_key_locks(connection: &mut MySqlConnection, prefix: &str) -> Resul
         .is_empty()
     {
         let rows = joined(0..=u8::MAX, ",", |text, bucket| {
-            write!(text, "('', {bucket})")
+            write!(text, "('*', {bucket})")
         });
         send(
             connection,

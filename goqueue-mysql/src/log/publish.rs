@@ -25,7 +25,6 @@ use super::{
 use crate::{
     clock,
     error::Fault,
-    given::uncommitted,
     row,
     session::{Answer, send},
     sql::{BEGIN, COMMIT, Message as Text, joined, sql},
@@ -89,6 +88,18 @@ impl Inner {
         request: &PublishRequest,
         transaction: Transaction,
     ) -> Result<Vec<Published>, Fault> {
+        self.append_except(connection, request, &Answer::default(), transaction)
+            .await
+    }
+
+    /// Does the same if [`find_ids`](Self::find_ids) has already `found` some duplicates.
+    pub(super) async fn append_except(
+        &self,
+        connection: &mut MySqlConnection,
+        request: &PublishRequest,
+        found: &Answer,
+        transaction: Transaction,
+    ) -> Result<Vec<Published>, Fault> {
         if request.messages.is_empty() {
             return Ok(Vec::new());
         }
@@ -120,27 +131,12 @@ impl Inner {
         let heads = self
             .raise_heads(connection, &batch, text, transaction)
             .await?;
-        // An insert that meets a duplicate locks a gap in the index of ids, which all partitions share. So a transaction that may stay
-        // open looks for duplicates first.
-        if transaction == Transaction::Given
-            && let Some(answers) = self
-                .shared
-                .beside(uncommitted(&self.find_ids(&batch, "")))
-                .await
-            && !answers[2].rows.is_empty()
-        {
-            let known = known(&batch, &answers[2])?;
-            return self
-                .store_unknown(connection, &batch, &heads, &known, transaction)
-                .await;
-        }
-        let rows = batch.rows(&heads, &Known::new())?;
-        let none = Text::new();
+        let known = known(&batch, found)?;
         match self
-            .store(connection, &batch, &rows, heads.now, none, transaction)
+            .store_unknown(connection, &batch, &heads, &known, transaction)
             .await
         {
-            Ok(()) => Ok(batch.outcomes(&rows, &Known::new())),
+            Ok(published) => Ok(published),
             Err(fault) if fault.is_duplicate() => {
                 let heads = (transaction != Transaction::Own).then_some(heads);
                 self.append_unknown(connection, &batch, heads, transaction)
@@ -221,11 +217,13 @@ impl Inner {
     ) -> Result<Vec<Published>, Fault> {
         let rows = batch.rows(heads, known)?;
         let mut first = Text::new();
-        first.add(sql!(
-            "log/across/set_heads",
-            self.prefix(),
-            rows = batch.heads_without(heads, known)
-        ));
+        if !known.is_empty() {
+            first.add(sql!(
+                "log/across/set_heads",
+                self.prefix(),
+                rows = batch.heads_without(heads, known)
+            ));
+        }
         self.store(connection, batch, &rows, heads.now, first, transaction)
             .await?;
         Ok(batch.outcomes(&rows, known))
@@ -321,7 +319,7 @@ impl Inner {
     }
 
     /// Returns the query for messages whose ids already exist. None are added in the meantime, because the partitions are locked.
-    fn find_ids(&self, batch: &Batch<'_>, lock: &str) -> String {
+    pub(super) fn find_ids(&self, batch: &Batch<'_>, lock: &str) -> String {
         // One list per partition: the server takes quadratic time for pairs joined by OR.
         let mut partitions: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for message in batch.unique() {

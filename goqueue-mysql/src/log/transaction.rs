@@ -1,17 +1,22 @@
 //! Publishes messages in the caller's own transaction.
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt::Write, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use goqueue_core::{Error, Result};
 use goqueue_log::{Log, NewMessage, Published, store::PublishRequest};
 use sqlx::{MySql, Transaction as SqlTransaction};
 
-use super::{Inner, MysqlLog, publish::Transaction};
+use super::{
+    Inner, MysqlLog,
+    batch::Batch,
+    publish::Transaction,
+    sql::{Word, key},
+};
 use crate::{
     error::Fault,
-    session::send_in_given,
-    sql::{MARK, Message as Text},
+    given::uncommitted,
+    sql::{MARK, Message as Text, joined, sql},
 };
 
 /// Publishes in the caller's own transaction, on a [`Log`] of this driver.
@@ -119,9 +124,21 @@ impl Inner {
     ) -> Result<Vec<Published>, Fault> {
         let mut mark = Text::new();
         mark.add(MARK);
-        let marked = send_in_given(tx, mark).await;
-        marked.map_err(|error| Fault::from(error).in_given())?;
         let (most, bytes) = (self.capabilities.max_messages, self.capabilities.max_bytes);
+        // Locks all partitions in a fixed order, so that no other transaction has uncommitted messages in them.
+        let topic = Word::from(&request.topic);
+        for partitions in Batch::new(&request).partitions.chunks(most) {
+            let rows = joined(partitions, ", ", |text, (partition, _)| {
+                write!(text, "({topic}, '', {}, 0, 0)", key(partition))
+            });
+            mark.add(sql!("log/across/raise_heads", self.prefix(), rows = rows));
+        }
+        let lock = async { Ok(self.shared.send_in(tx, mark).await?) };
+        self.shared
+            .with_timeout(lock)
+            .await
+            .map_err(Fault::in_given)?;
+        let mut batches = Vec::new();
         let mut published = Vec::with_capacity(request.messages.len());
         let mut left = request.messages.into_iter().peekable();
         while left.peek().is_some() {
@@ -138,7 +155,18 @@ impl Inner {
                 messages: batch,
                 delay: request.delay,
             };
-            let append = self.append(tx, &batch, Transaction::Given);
+            // An insert that meets a duplicate locks a gap in the index of ids, which all partitions share. These reads come before
+            // the first insert, since a call that is dropped during one of them does not make the commit fail.
+            let find = uncommitted(&self.find_ids(&Batch::new(&batch), ""));
+            let found = self
+                .shared
+                .beside(find)
+                .await
+                .map(|mut answers| answers.swap_remove(2));
+            batches.push((batch, found.unwrap_or_default()));
+        }
+        for (batch, found) in &batches {
+            let append = self.append_except(tx, batch, found, Transaction::Given);
             let answers = self.shared.with_timeout(append).await;
             published.extend(answers.map_err(Fault::in_given)?);
         }
