@@ -6,7 +6,8 @@ use std::{panic::AssertUnwindSafe, time::Duration};
 use futures_util::{FutureExt, future::join_all};
 use goqueue_core::{
     Enqueued, Job, JobContext, JobId, JobOptions, JobResult, JobStatus, Priority, Queue, Worker,
-    driver::Verdict, queue::Enqueue,
+    driver::{QueueShare, ReserveRequest, Verdict},
+    queue::Enqueue,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -253,6 +254,15 @@ pub async fn unique_until_started_waits_for_no_transaction<D: Database>() {
         let tracked = tx.store(job().tracked(LEASE)).await.id();
         let newest = tx.store(job()).await.id();
         tx.commit().await;
+        // Blocks the later jobs now. A merge leaves those to the next start that a claim has locked at that moment.
+        let driver = &**queue.driver();
+        let share = QueueShare::new(shorthands::queue("default"), 99);
+        let first = driver
+            .reserve(ReserveRequest::new(vec![share], 99, LEASE))
+            .await
+            .unwrap();
+        let delay = Duration::ZERO;
+        settle(driver, &first, Verdict::Release { delay }).await;
         // The first start removes the jobs that the newest one stands in for.
         let mut runs = Runs::start(queue);
         assert_eq!(runs.next().await.0, ids[0]);
