@@ -197,6 +197,7 @@ impl Worker {
 
     /// Neither generic nor async, so that the worker is compiled in this crate and not in each program.
     fn spawn(self, mode: Mode) -> tokio::task::JoinHandle<Result<Report>> {
+        self.shared.mode.get_or_init(|| mode);
         run::siblings::join(&self.shared);
         tokio::spawn(self.live(mode).in_current_span())
     }

@@ -34,6 +34,8 @@ pub(super) struct Poll {
     wanted: Notify,
     /// Cancelled at the end of the next read that begins.
     next_read: Mutex<CancellationToken>,
+    /// The first read of a worker that was dormant. All jobs wait for it, not only the one that has woken the worker.
+    read_after_waking: Mutex<Option<CancellationToken>>,
     pub(super) alarm: Heard,
 }
 
@@ -130,13 +132,19 @@ impl Shared {
 
     /// Called with new jobs. A dormant worker first reads what has changed. Returns whether it was dormant.
     pub(super) async fn catch_up(&self) -> bool {
-        let was_dormant = self.wake();
-        if was_dormant {
-            let read = self.poll.next_read.lock().clone();
-            self.poll.wanted.notify_one();
+        let read = {
+            let mut read = self.poll.read_after_waking.lock();
+            if self.wake() {
+                *read = Some(self.poll.next_read.lock().clone());
+                self.poll.wanted.notify_one();
+            }
+            read.take_if(|read| read.is_cancelled());
+            read.clone()
+        };
+        if let Some(read) = &read {
             self.stop.run_until_cancelled(read.cancelled()).await;
         }
-        was_dormant
+        read.is_some()
     }
 
     /// Has the next read begin at once, and waits for it. Jobs that wait at the same time share it. Returns false if the store

@@ -1,7 +1,7 @@
 use std::{
     fmt, mem,
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicUsize, Ordering},
     },
 };
@@ -14,7 +14,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    QueueSlots, Report, RunningSet, Slots,
+    Mode, QueueSlots, Report, RunningSet, Slots,
     dormancy::Dormancy,
     hooks::Hooks,
     in_place,
@@ -40,6 +40,8 @@ pub(crate) struct Shared {
     /// The same with a longer deadline, for the calls that the worker makes by itself.
     pub(crate) patient: Queue,
     pub(crate) settings: Settings,
+    /// Set when the worker starts.
+    pub(super) mode: OnceLock<Mode>,
     pub(crate) running: RunningSet,
     pub(crate) slots: Slots,
     pub(super) queue_slots: QueueSlots,
@@ -94,6 +96,7 @@ impl Shared {
         let attention = Arc::new(AtomicUsize::new(attentive.count()));
         Self {
             patient: queue.patient(),
+            mode: OnceLock::new(),
             queue,
             running: RunningSet::new(settings.lease),
             slots: Slots::new(settings.concurrency),
@@ -125,6 +128,10 @@ impl Shared {
     /// Returns the worker that runs a job, unless it is gone.
     pub(crate) fn of(job: &JobContext) -> Option<Arc<Self>> {
         job.state::<Weak<Self>>().ok()?.upgrade()
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.mode.get() == Some(&Mode::Drain)
     }
 
     pub(crate) fn driver(&self) -> &dyn Driver {
@@ -181,7 +188,7 @@ impl Shared {
         };
         tokio::select! {
             biased;
-            // Without a budget, the request would not be queued yet.
+            // If the task had used up tokio's cooperative budget, the first poll would not queue the request.
             slot = tokio::task::unconstrained(take) => slot,
             never = ask => never,
         }

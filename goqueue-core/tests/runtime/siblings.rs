@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use goqueue_core::{Job, JobResult, Queue, Worker, WorkerBuilder, WorkerHandle};
+use goqueue_core::{Config, Job, JobResult, Queue, Worker, WorkerBuilder, WorkerHandle};
 use goqueue_memory::{MemoryDriver, testing::TestQueue};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -107,4 +107,57 @@ async fn between_programs_the_delay_stays_short_while_a_worker_has_the_handler()
     queue.enqueue(Kind::<1>(0)).await.unwrap();
     pass(110).await;
     assert_eq!(wrong.stats().dead, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dormant_sibling_runs_no_cancelled_job() {
+    let test = TestQueue::new();
+    let queue = test
+        .queue()
+        .with_config(Config::from_toml("worker.idle_poll = '10m'").unwrap());
+    let (_, starts) = start::<1>(Worker::builder(&queue).concurrency(2));
+    start::<0>(Worker::builder(&queue));
+    start::<2>(Worker::builder(&queue));
+    for _ in 0..5 {
+        pass(30).await;
+        queue
+            .enqueue_all((0..20).map(|_| Kind::<1>(0)))
+            .delay(Duration::from_secs(5))
+            .await
+            .unwrap();
+        queue.cancel_named("default", "b").await.unwrap();
+    }
+    pass(30).await;
+    assert_eq!(
+        (starts.lock().len(), test.enqueued::<Kind<1>>().len()),
+        (0, 0)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_backlog_of_a_busy_sibling_is_not_claimed_all_the_time_and_lets_a_drain_end() {
+    let queue = TestQueue::new().queue().clone();
+    start::<1>(Worker::builder(&queue).concurrency(1));
+    let (idle, _) = start::<0>(Worker::builder(&queue));
+    queue
+        .enqueue_all((0..500).map(|_| Kind::<1>(3_600_000)))
+        .await
+        .unwrap();
+    pass(30).await;
+    let before = idle.stats().released;
+    pass(20).await;
+    assert!(
+        idle.stats().released - before <= 20 * 60,
+        "{before} {:?}",
+        idle.stats()
+    );
+    idle.shutdown();
+    pass(20).await;
+    let drain = Worker::builder(&queue)
+        .only_registered()
+        .handle(|_: Kind<0>, _| async { JobResult::Ok(()) });
+    tokio::time::timeout(Duration::from_secs(1), drain.build().unwrap().drain())
+        .await
+        .unwrap()
+        .unwrap();
 }

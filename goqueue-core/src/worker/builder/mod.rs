@@ -207,7 +207,8 @@ impl WorkerBuilder {
     ///
     /// Until then, the worker puts the job back: for a second at first, and for up to a minute later on. It warns once a
     /// minute for each name. While [another worker](Queue::workers) of the queue has the handler, the job is put back for only a
-    /// second, and this time does not count. If that worker is built on the same [`Queue`], it gets the job directly.
+    /// second, or longer in a backlog, and this time does not count.
+    /// If that worker is built on the same [`Queue`], it gets the job directly.
     pub fn unknown_job_timeout(mut self, timeout: Duration) -> Self {
         self.settings.unknown_job_timeout = timeout;
         self

@@ -2,13 +2,17 @@
 //!
 //! A job without a handler is released before any layer sees it, for as long as it has already waited. That needs nothing
 //! stored: the age of the job and the worker's memory of its name are enough. While another worker is known to have the
-//! handler, that time does not grow.
+//! handler, the delay only depends on the number of such jobs.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::sleep;
 
-use super::{decision::Decision, siblings, unknown::pause};
+use super::{
+    decision::Decision,
+    siblings,
+    unknown::{SHORTEST, pause},
+};
 use crate::{
     codec::DecodeError,
     context::{JobContext, RunningJob},
@@ -223,18 +227,11 @@ async fn without_handler(shared: &Shared, running: &RunningJob, context: &JobCon
     let patience = shared.settings.unknown_job_timeout;
     // In a large fleet, each of these few deliveries may go to a worker that has never seen the name.
     let counted = doubled(running.attempt()).min(away);
-    let is_handled = siblings::with_handler(shared, context).is_some()
-        || shared
-            .run
-            .others
-            .have_handler(shared, name, &running.lease().queue)
-            .await;
-    // Without a store, other processes may count each release as an attempt, so the pauses have to grow.
-    let is_handled =
-        is_handled && (!spends_attempt(shared) || shared.queue.state_store().is_some());
-    if is_handled {
-        shared.run.unknown.start_over(name);
-    } else if seen.waited >= patience || counted >= patience.max(LEAST_COUNTED_WAIT) {
+    let has_sibling = siblings::with_handler(shared, context).is_some();
+    let queue = &running.lease().queue;
+    let is_handled = has_sibling || shared.run.others.have_handler(shared, name, queue).await;
+    let unhandled = seen.waited.min(shared.run.unknown.unhandled_for(name));
+    if !is_handled && (unhandled >= patience || counted >= patience.max(LEAST_COUNTED_WAIT)) {
         let known = shared.run.job_names.join("`, `");
         let error = format!(
             "no handler for job `{name}`: this worker only handles `{known}`, and no other worker took \
@@ -243,21 +240,24 @@ async fn without_handler(shared: &Shared, running: &RunningJob, context: &JobCon
         );
         return Refusal::Decided(Decision::dead(DeadReason::UnknownJob, error));
     }
-    if seen.is_news {
+    if seen.is_news && !has_sibling {
         tracing::warn!(
             name, job = %context.id(), queue = context.queue(), known = ?shared.run.job_names,
             "no handler for job, leaving it for another worker"
         );
     }
-    let waited = if is_handled {
-        Duration::ZERO
-    } else {
-        seen.waited
-    };
-    let delay = pause_of(shared, running, waited);
-    if waited.is_zero() {
+    let delay = pause_of(shared, running, seen.waited);
+    if is_handled {
+        let paced = shared.run.unknown.pace(name, delay);
+        // Short pauses would keep a drain from ending, or use up the attempts of the job if other processes count them.
+        let must_grow = shared.is_draining()
+            || (spends_attempt(shared) && shared.queue.state_store().is_none());
+        let least = if has_sibling { SHORTEST / 10 } else { SHORTEST };
+        return Refusal::Later(if must_grow { delay } else { paced.max(least) });
+    }
+    if seen.waited.is_zero() {
         // Workers that restart would otherwise use up the job's deliveries.
         return Refusal::Later(delay);
     }
-    Refusal::Later(delay.min(pause(patience - waited, true)))
+    Refusal::Later(delay.min(pause(patience - unhandled, true)))
 }

@@ -20,10 +20,10 @@ use crate::{
 
 /// The most jobs of a worker that wait for the slot of a sibling. Further ones are released like any job without a handler.
 pub(super) const MOST_WAITING: usize = 256;
-/// How long a job waits for that slot.
+/// How long a job waits for that slot. It is then released, so that other processes can claim it.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// For how long it is then released, so that other processes can claim it.
-const AWAY: Duration = Duration::from_millis(100);
+/// The same in a drain, which cannot end while a job waits.
+const PATIENCE_OF_DRAIN: Duration = Duration::from_millis(100);
 
 /// The running workers of this process.
 static WORKERS: Mutex<Vec<Weak<Shared>>> = Mutex::new(Vec::new());
@@ -60,25 +60,30 @@ pub(super) async fn pass_on(shared: &Shared, context: &JobContext) -> Result<(),
         return Ok(());
     };
     // A permit of a limit belongs to the worker that has taken it.
-    if !job.attachments.is_empty()
-        || rationing(&sibling).is_some_and(|limits| limits.applies_to(queue))
-    {
+    if !job.attachments.is_empty() {
         return Ok(());
     }
     shared.running.free_slot(job);
     // Keeps the sibling from ending before it has started or released the job.
     let task = sibling.tasks.token();
+    let patience = if shared.is_draining() {
+        PATIENCE_OF_DRAIN
+    } else {
+        PATIENCE
+    };
+    let take = async {
+        // A dormant sibling does not know of recent pauses, limits and cancellations.
+        sibling.catch_up().await;
+        sibling.take_slots_for(queue).await
+    };
     let slots = tokio::select! {
         biased;
         () = shared.stop.cancelled() => None,
         () = sibling.stop.cancelled() => None,
-        slots = timeout(PATIENCE, sibling.take_slots_for(queue)) => slots.ok(),
+        slots = timeout(patience, take) => slots.ok(),
     };
     let Some((slot, of_queue)) = slots.filter(|_| may_move(shared, &sibling, job)) else {
-        return match shared.queue.capabilities().release_without_attempt {
-            true => Err(Refusal::Later(AWAY)),
-            false => Ok(()),
-        };
+        return Ok(());
     };
     let running = sibling.running.add(job.reserved().clone(), Instant::now());
     running.extended_to(running.expires_at().min(job.expires_at()));
@@ -109,6 +114,8 @@ fn may_move(shared: &Shared, sibling: &Shared, job: &RunningJob) -> bool {
         lease < sibling.settings.lease && job.expires_at() <= Instant::now() + lease * 3 / 4;
     job.interruption().is_none()
         && !may_be_shortened
+        && sibling.has_read_watched()
         && sibling.serves(queue)
+        && rationing(sibling).is_none_or(|limits| !limits.applies_to(queue))
         && !sibling.running.has_isolated_job()
 }

@@ -10,8 +10,11 @@ use crate::job::JobId;
 
 /// The minimum and maximum delay of a released job. During a deployment, a worker with the handler
 /// is often available within a second.
-const SHORTEST: Duration = Duration::from_secs(1);
+pub(super) const SHORTEST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(60);
+/// The time between the returns of two jobs that another worker has the handler for. It keeps a backlog of such jobs from being
+/// claimed and released all the time.
+const PACE: Duration = Duration::from_millis(20);
 /// How often a job name without a handler is logged.
 const REMIND: Duration = Duration::from_secs(60);
 /// Names that were not seen for this long are forgotten, unless a job was released for longer. Usually their jobs are
@@ -35,6 +38,10 @@ struct Name {
     since: Instant,
     seen: Instant,
     logged: Instant,
+    /// When another worker was last known to have the handler, or else when the name was first seen.
+    handled: Instant,
+    /// When the last of the paced jobs is due again.
+    last_return: Instant,
     /// The oldest first.
     jobs: VecDeque<JobId>,
 }
@@ -49,11 +56,26 @@ pub(crate) struct Seen {
 }
 
 impl Unknown {
-    /// Counts the waiting time of the jobs with this name from now.
-    pub(crate) fn start_over(&self, name: &str) {
-        if let Some(known) = self.0.lock().get_mut(name) {
-            known.since = Instant::now();
-        }
+    /// Notes that another worker has the handler for this name. Returns for how long to release one more of its jobs, so that
+    /// they come back at a steady pace.
+    pub(crate) fn pace(&self, name: &str, longest: Duration) -> Duration {
+        let now = Instant::now();
+        let mut names = self.0.lock();
+        let Some(known) = names.get_mut(name) else {
+            return longest;
+        };
+        let delay = (known.last_return - now + PACE).min(longest);
+        known.handled = now;
+        known.last_return = known.last_return.max(now + delay);
+        delay
+    }
+
+    /// Returns for how long no worker with a handler for this name has been known.
+    pub(crate) fn unhandled_for(&self, name: &str) -> Duration {
+        self.0
+            .lock()
+            .get(name)
+            .map_or(Duration::ZERO, |known| known.handled.elapsed())
     }
 
     /// Records a job with this name and age.
@@ -73,6 +95,8 @@ impl Unknown {
                     since: now,
                     seen: now,
                     logged: now,
+                    handled: now,
+                    last_return: now,
                     jobs: VecDeque::from([job]),
                 };
                 names.insert(name.into(), name_now);
