@@ -57,17 +57,13 @@ impl JobContext {
 }
 
 impl RunningJob {
-    /// Returns the wait for the threads that a handler has left behind, if there are any.
-    pub(crate) fn abandon_threads(&self, timeout: Option<Duration>) -> Option<BoxFuture<'_, ()>> {
+    /// Returns the wait for the threads that a handler has left behind, if there are any. They count as hanging after `left`.
+    pub(crate) fn abandon_threads(&self, left: Duration) -> Option<BoxFuture<'_, ()>> {
         let threads = self.attachments.get::<Threads>()?;
         threads.tracker.close();
         if threads.tracker.is_empty() {
             return None;
         }
-        // A job that was stopped from outside has not used up its time.
-        let left = self
-            .interruption()
-            .map_or(Duration::ZERO, |_| timeout.unwrap_or(Duration::MAX));
         threads.abandoned.get_or_init(|| (Instant::now(), left));
         Some(threads.tracker.wait().boxed())
     }

@@ -3,7 +3,7 @@
 //! A handler that is stopped has [`CANCEL_GRACE`] before its future is dropped. An ordinary error in this time is not a
 //! failure, since it most likely only reports the stop.
 
-use std::{any::Any, future::poll_fn, panic::AssertUnwindSafe, pin::pin};
+use std::{any::Any, future::poll_fn, panic::AssertUnwindSafe, pin::pin, time::Duration};
 
 use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
@@ -11,7 +11,7 @@ use tower::Service;
 
 use super::{
     decision::{Decision, decide},
-    stopping::has_yielded_to_shutdown,
+    stopping::{has_timed_out, has_yielded_to_shutdown},
 };
 use crate::{
     context::{Interruption, JobContext, RunningJob},
@@ -27,7 +27,11 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
         return Decision::released();
     }
     let answer = call(shared, context).await;
-    if let Some(threads) = running.abandon_threads(context.timeout()) {
+    let left = match has_timed_out(running) {
+        true => Duration::ZERO,
+        false => context.timeout().unwrap_or(Duration::MAX),
+    };
+    if let Some(threads) = running.abandon_threads(left) {
         let (job, name) = (context.id(), context.name());
         tracing::warn!(%job, name, "a run has ended before its blocking work; the job waits for that");
         // Also when the worker stops: if the job were released, its next run could begin beside the thread.

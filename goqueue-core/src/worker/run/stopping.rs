@@ -118,3 +118,8 @@ pub(super) fn has_yielded_to_shutdown(job: &RunningJob) -> bool {
         notice.knows_of_shutdown.load(Ordering::Acquire) && !notice.timed_out.is_cancelled()
     })
 }
+
+pub(super) fn has_timed_out(job: &RunningJob) -> bool {
+    let notice = job.attachments.get::<StopNotice>();
+    notice.is_some_and(|notice| notice.timed_out.is_cancelled())
+}
