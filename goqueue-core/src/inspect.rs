@@ -1,6 +1,6 @@
 //! The administrative calls of a queue: those of its driver, and what they change in the state store.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 
@@ -50,6 +50,15 @@ impl Inner {
     }
 }
 
+/// Prepares the records of dead letters, and requeues them.
+async fn requeue(queue: &Queue, letters: &DeadLetters<'_>, which: Selection) -> Result<u64> {
+    if let Some(store) = queue.optional_store() {
+        note_letters(store, letters, &which).await?;
+        lift_cancellations(store, letters, &which).await?;
+    }
+    letters.inspect.requeue_dead(letters.name, which).await
+}
+
 #[async_trait]
 #[warn(
     clippy::missing_trait_methods,
@@ -63,12 +72,35 @@ impl Inspect for Inner {
             name: queue,
             can_look_up: handle.can_look_up(),
         };
-        let which = only_runnable(&handle, &letters, which).await?;
-        if let Some(store) = handle.optional_store() {
-            note_letters(store, &letters, &which).await?;
-            lift_cancellations(store, &letters, &which).await?;
+        // A backend without lookups lists only as many letters as fit into memory, so a large number takes several rounds.
+        let expected = match which {
+            Selection::All if !letters.can_look_up => inspect.stats(queue).await?.dead,
+            _ => 0,
+        };
+        let mut seen = BTreeSet::new();
+        let mut requeued = 0;
+        loop {
+            let (mut ids, refusal) = only_runnable(&handle, &letters, &which).await?;
+            match refusal {
+                None if seen.is_empty() && ids.len() as u64 >= expected => {
+                    return requeue(&handle, &letters, which).await;
+                }
+                None => {}
+                Some(error) if seen.is_empty() && ids.is_empty() => return Err(error),
+                Some(first) => {
+                    tracing::warn!(%queue, %first, "not retrying dead letters that would not run")
+                }
+            }
+            // A job that has died again in the meantime is not retried twice.
+            ids.retain(|id| seen.insert(*id));
+            if ids.is_empty() {
+                return Ok(requeued);
+            }
+            requeued += requeue(&handle, &letters, Selection::Ids(ids)).await?;
+            if requeued >= expected {
+                return Ok(requeued);
+            }
         }
-        inspect.requeue_dead(queue, which).await
     }
 
     async fn queues(&self) -> Result<Vec<QueueName>> {

@@ -42,13 +42,13 @@ pub(crate) async fn is_requeued(store: Store<'_>, id: JobId, cancelled_at: u64) 
     Ok(found.is_some_and(|found| found.after == cancelled_at))
 }
 
-/// Leaves out the jobs that a worker would not run: expired ones, and those of cancelled batches. It is an error if no other
-/// one is selected.
+/// Returns the selected dead letters, except those that a worker would not run: expired jobs, and those of cancelled batches.
+/// Also returns the error for the first one that is left out.
 pub(crate) async fn only_runnable(
     queue: &Queue,
     dead: &DeadLetters<'_>,
-    which: Selection,
-) -> Result<Selection> {
+    which: &Selection,
+) -> Result<(Vec<JobId>, Option<Error>)> {
     let mut letters = Vec::new();
     let note = |letter: DeadLetterInfo| {
         letters.push((
@@ -57,11 +57,11 @@ pub(crate) async fn only_runnable(
             member_in(&letter.body),
         ))
     };
-    dead.visit(&which, note).await?;
+    dead.visit(which, note).await?;
     let mut heads = BTreeMap::new();
     let mut allowed = Vec::new();
     let mut refusal = None;
-    for &(id, has_expired, member) in &letters {
+    for (id, has_expired, member) in letters {
         if has_expired {
             refusal.get_or_insert(Error::Expired(id));
             continue;
@@ -80,14 +80,7 @@ pub(crate) async fn only_runnable(
         }
         allowed.push(id);
     }
-    match refusal {
-        None => Ok(which),
-        Some(error) if allowed.is_empty() => Err(error),
-        Some(first) => {
-            tracing::warn!(queue = %dead.name, jobs = letters.len() - allowed.len(), %first, "not retrying dead letters that would not run");
-            Ok(Selection::Ids(allowed))
-        }
-    }
+    Ok((allowed, refusal))
 }
 
 /// Lifts the cancellations of dead letters, before they are requeued.

@@ -56,9 +56,14 @@ async fn continue_workflow(
     let (inspect, mut done) = (cx.queue().inspect()?, 0);
     for (queue, ids) in dead {
         for chunk in ids.chunks(CHUNK) {
-            let changed = inspect
+            let changed = match inspect
                 .requeue_dead(&queue, Selection::Ids(chunk.to_vec()))
-                .await?;
+                .await
+            {
+                // These stay, and other queues may have jobs that can run.
+                Err(goqueue_core::Error::Expired(_)) => 0,
+                requeued => requeued?,
+            };
             tracing::info!(by, action = "continue", %queue, changed, "dead letters changed in the dashboard");
             done += changed;
         }
