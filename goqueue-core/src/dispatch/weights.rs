@@ -105,8 +105,8 @@ impl Weights {
         let all = || self.queues.iter().enumerate();
         let earners = all().filter(|(at, queue)| earns(*at, queue));
         let total: f64 = earners.map(|(_, queue)| f64::from(queue.weight)).sum();
-        // What other queues have saved is missing from the credits of these. They bear that by weight, or a queue of low
-        // weight would profit from it.
+        // All credits add up to zero, so the savings of a full queue are debts of its rivals. The comparison spreads these debts
+        // by weight. Equal parts would give extra slots to a queue of low weight.
         let rivals = || all().filter(|(at, queue)| may_win(*at, queue));
         let credits: f64 = rivals().map(|(_, queue)| queue.credit).sum();
         let weights: f64 = rivals().map(|(_, queue)| f64::from(queue.weight)).sum();

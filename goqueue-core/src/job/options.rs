@@ -58,7 +58,8 @@ impl JobOptions {
 
     /// Overrides these options with those set in `over`.
     pub(crate) fn overridden_by(mut self, over: JobOptions) -> JobOptions {
-        // The attempts of a policy count like `max_attempts` of the same level, even if the policy itself is replaced.
+        // Attempts in the call's policy override those of the type. Otherwise the type's attempts stay, even if they are part of
+        // the policy that the call replaces.
         let max_attempts = match over.retry {
             Some(policy) if policy.attempts().is_some() => over.max_attempts,
             Some(_) => over.max_attempts.or(self.attempts()),

@@ -68,7 +68,8 @@ impl WorkerBuilder {
         for layer in self.layers.drain(..) {
             match layer.role {
                 LayerRole::Default if fixed.contains(&layer.type_name) => {}
-                // The program's layer is part of a `ServiceBuilder` or a tuple, where it may be optional.
+                // The program's layer is part of a `ServiceBuilder` or a tuple, where it may be switched off. So the default stays
+                // as a fallback, but further inside, where it cannot act first.
                 LayerRole::Default if fixed.iter().any(|name| name.contains(layer.type_name)) => {
                     innermost.push(layer)
                 }
