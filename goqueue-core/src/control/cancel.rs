@@ -242,8 +242,13 @@ impl Queue {
             // Jobs that were enqueued in this millisecond are meant as well. Each cancellation has a time of its own.
             let before = list.names.entry(name.into()).or_default();
             *before = now.max(*before) + 1;
-            Ok(())
+            Ok(*before)
         });
-        self.within_deadline("cancel", cancel).await
+        let before = self.within_deadline("cancel", cancel).await?;
+        // A job that is enqueued after this call must have a later time. A larger gap comes from the clock of another machine.
+        if let gap @ 1..=10 = before.saturating_sub(self.now_millis()) {
+            tokio::time::sleep(std::time::Duration::from_millis(gap)).await;
+        }
+        Ok(())
     }
 }

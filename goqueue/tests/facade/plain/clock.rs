@@ -157,7 +157,7 @@ async fn schedules_fire_at_each_of_their_times() {
     assert_eq!(runs.all().len(), 28 + 4);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cancellations_and_purges_reach_jobs_after_the_clock_was_moved() {
     let test = next_year();
     let queue = test.queue();
@@ -167,7 +167,6 @@ async fn cancellations_and_purges_reach_jobs_after_the_clock_was_moved() {
     assert_eq!(queue.inspect().unwrap().purge(&name).await.unwrap(), 1);
     queue.enqueue(Plain).await.unwrap();
     queue.cancel_named("default", "plain").await.unwrap();
-    test.advance(SECOND);
     queue.enqueue(Plain).await.unwrap();
     test.drain_with(worker(queue, &runs, note_time))
         .await
