@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use parking_lot::Mutex;
+use serde_json::{Value, value::RawValue};
 use sha2::{Digest, Sha256};
 
 use super::{Job, MAX_JOB_NAME, MAX_KEY};
@@ -22,15 +23,31 @@ pub fn key_of_type(name: &str, value: &str) -> String {
 #[doc(hidden)]
 #[must_use]
 pub fn key_of_payload(job: &impl Job) -> String {
-    let json = match serde_json::to_value(job) {
-        Ok(mut value) => {
-            value.sort_all_objects();
-            value.to_string()
-        }
-        // A `Value` cannot hold integers of 128 bits. With any other error, enqueueing fails anyway.
-        Err(_) => serde_json::to_string(job).unwrap_or_default(),
-    };
-    key_of_type(job.name_of_variant(), &hashed(&json))
+    // If the job cannot be serialized, enqueueing it fails anyway.
+    let json = serde_json::to_string(job).unwrap_or_default();
+    key_of_type(job.name_of_variant(), &hashed(&with_sorted_keys(&json)))
+}
+
+/// Sorts the keys of all objects in a JSON text. Unlike a `Value`, this keeps integers of 128 bits exact.
+fn with_sorted_keys(json: &str) -> String {
+    if json.starts_with('{')
+        && let Ok(object) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
+    {
+        let entry = |(key, value): (String, &RawValue)| {
+            format!("{}:{}", Value::from(key), with_sorted_keys(value.get()))
+        };
+        format!(
+            "{{{}}}",
+            Vec::from_iter(object.into_iter().map(entry)).join(",")
+        )
+    } else if json.starts_with('[')
+        && let Ok(list) = serde_json::from_str::<Vec<&RawValue>>(json)
+    {
+        let items = list.into_iter().map(|item| with_sorted_keys(item.get()));
+        format!("[{}]", Vec::from_iter(items).join(","))
+    } else {
+        json.into()
+    }
 }
 
 /// Replaces the end of a unique key that is too long for the backends with a hash of the whole key.

@@ -83,6 +83,8 @@ fn parse(text: &str, default: Option<&str>) -> Option<Map<String, Value>> {
         .and_then(|rest| rest.strip_suffix('}'));
     let mut queues = Map::new();
     for entry in in_braces.unwrap_or(text).trim().split_terminator(',') {
+        // In `mail,3`, which is how Sidekiq writes it, the number is not meant as a queue.
+        let default = default.filter(|_| entry.trim().parse::<u32>().is_err());
         let (name, number) = entry.split_once('=').or(Some(entry).zip(default))?;
         let name = QueueName::new(bare(name)).ok()?;
         if queues.insert(name.into(), bare(number).into()).is_some() {
@@ -140,7 +142,7 @@ mod tests {
                 name.starts_with("QUEUES")
             );
         }
-        for value in ["", "a b", "a,a", "a=0", "a=x", "a=1001", "a,,b"] {
+        for value in ["", "a b", "a,a", "a=0", "a=x", "a=1001", "a,,b", "a,3"] {
             let error = load("QUEUES", value).unwrap_err().to_string();
             assert!(error.contains("(GOQUEUE_WORKER__QUEUES)"), "{error}");
         }

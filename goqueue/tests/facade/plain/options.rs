@@ -86,7 +86,13 @@ async fn a_job_is_unique_by_its_whole_payload() {
     let whole =
         |entries: u8, value| Whole((0..entries).map(|key| (key.to_string(), value)).collect());
     let queue = TestQueue::new().queue().clone();
-    for (entries, value) in [(0, 0), (50, 1), (50, 2), (1, u128::MAX), (1, u128::MAX - 1)] {
+    for (entries, value) in [
+        (0, 0),
+        (50, 1),
+        (50, 2),
+        (50, u128::MAX),
+        (50, u128::MAX - 1),
+    ] {
         assert!(
             !queue
                 .enqueue(whole(entries, value))
