@@ -77,7 +77,7 @@ impl WorkerBuilder {
     /// for limits. For `TestQueue`, which moves the clock between the drains; not part of the public API.
     #[doc(hidden)]
     pub fn into_factory(mut self) -> Result<impl FnMut() -> Result<Worker>> {
-        self.settings.drain_waits = false;
+        self.settings.skips_time = true;
         let registry = Arc::new(self.validate()?);
         let service = self.service(&registry);
         Ok(move || self.wire(Arc::clone(&registry), service.clone()))

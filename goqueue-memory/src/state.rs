@@ -75,9 +75,10 @@ impl Store {
         Some(stored.record.clone())
     }
 
-    /// Returns the time of the first timer after this one.
-    pub(crate) fn next_timer(&self, after: Duration) -> Option<Duration> {
-        let timers = self.records.values().filter_map(|stored| stored.wakes_at);
+    /// Returns the time of the first timer after this one. With `or_expiry`, the expiry of a record counts as a timer.
+    pub(crate) fn next_timer(&self, after: Duration, or_expiry: bool) -> Option<Duration> {
+        let times = |stored: &Stored| [stored.wakes_at, stored.expires_at.filter(|_| or_expiry)];
+        let timers = self.records.values().flat_map(times).flatten();
         timers.filter(|at| *at > after).min()
     }
 

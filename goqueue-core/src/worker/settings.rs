@@ -27,8 +27,9 @@ pub(crate) struct Settings {
     pub(crate) dead_letter: DeadLetterMode,
     /// Whether a feature needs the timing of each run.
     pub(crate) times_runs: bool,
-    /// Whether a drain waits for due jobs that a feature withholds.
-    pub(crate) drain_waits: bool,
+    /// Whether this is one of many drains between which a test moves the clock. It then waits for no limit, and judges the waiting
+    /// time of a job by its age.
+    pub(crate) skips_time: bool,
 }
 
 impl Settings {

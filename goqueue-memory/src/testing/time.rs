@@ -32,7 +32,7 @@ impl TestQueue {
     /// Lets this much time pass, as if a worker were running. It [drains](Self::drain) the queue, moves the clock to the
     /// next job or schedule that becomes due, and so on. Returns the sum of the reports.
     ///
-    /// A job that a pause or a `Limit` holds back may start late, by a second or by 3 % of its wait.
+    /// A job that a `Limit` holds back may start late, by a second or by 3 % of its wait.
     ///
     /// # Errors
     /// See [`drain`](Self::drain).
@@ -87,9 +87,7 @@ impl Store {
     /// which may therefore have missed the timers after `drained_at`.
     fn outlook(&mut self, drained_at: Duration) -> (usize, Option<Duration>) {
         let mut due = 0;
-        let mut next = self
-            .next_timer(drained_at)
-            .map(|at| at.saturating_sub(self.now));
+        let mut next = None;
         for name in self.queues() {
             let queue = self.queue(&name);
             due += queue.waiting.range(..=queue.last_due()).count();
@@ -100,6 +98,9 @@ impl Store {
             let until_job = later.map(|((at, _), _)| queue.until(*at));
             next = next.into_iter().chain(until_job).min();
         }
-        (due, next)
+        // A pause ends when its record expires.
+        let timer = self.next_timer(drained_at, due > 0);
+        let until_timer = timer.map(|at| at.saturating_sub(self.now));
+        (due, next.into_iter().chain(until_timer).min())
     }
 }

@@ -75,7 +75,7 @@ impl WorkerBuilder {
             retry: config.retry,
             dead_letter: config.dead_letter.mode,
             times_runs: false,
-            drain_waits: true,
+            skips_time: false,
         };
         Self {
             queue,

@@ -200,7 +200,7 @@ async fn may_have_more(
 ) -> Result<bool> {
     let has_more = async {
         let withheld = async {
-            match rationing(shared).filter(|_| shared.settings.drain_waits) {
+            match rationing(shared).filter(|_| !shared.settings.skips_time) {
                 Some(rationing) => rationing.withholds_jobs(shared, was_idle).await,
                 None => Ok(false),
             }

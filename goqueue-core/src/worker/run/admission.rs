@@ -195,7 +195,7 @@ fn without_key(shared: &Shared, running: &RunningJob, label: &str) -> Refusal {
 /// Returns for how long to release a job that this worker has seen waiting for this long.
 fn pause_of(shared: &Shared, running: &RunningJob, waited: Duration) -> Duration {
     if !spends_attempt(shared) {
-        return pause(waited, false);
+        return pause(waited, shared.settings.skips_time);
     }
     // Workers forget and restart. The pauses have to double nevertheless, or the job uses up its deliveries.
     let waited = waited.max(doubled(running.attempt()).min(running.lease().id.age()));
@@ -223,14 +223,18 @@ async fn without_handler(shared: &Shared, running: &RunningJob, context: &JobCon
     } else {
         Duration::ZERO
     };
-    let seen = shared.run.unknown.see(name, context.id(), age, away);
+    let mut seen = shared.run.unknown.see(name, context.id(), age, away);
     let patience = shared.settings.unknown_job_timeout;
     // In a large fleet, each of these few deliveries may go to a worker that has never seen the name.
     let counted = doubled(running.attempt()).min(away);
     let has_sibling = siblings::with_handler(shared, context).is_some();
     let queue = &running.lease().queue;
     let is_handled = has_sibling || shared.run.others.have_handler(shared, name, queue).await;
-    let unhandled = seen.waited.min(shared.run.unknown.unhandled_for(name));
+    let mut unhandled = seen.waited.min(shared.run.unknown.unhandled_for(name));
+    if shared.settings.skips_time {
+        seen.waited = age.saturating_sub(delay);
+        unhandled = seen.waited;
+    }
     if !is_handled && (unhandled >= patience || counted >= patience.max(LEAST_COUNTED_WAIT)) {
         let known = shared.run.job_names.join("`, `");
         let error = format!(

@@ -130,14 +130,10 @@ impl Unknown {
 }
 
 /// Returns for how long to release a job that has waited this long: the same time again, within
-/// limits. There is no upper limit if releasing counts as an attempt, to keep the number of
-/// attempts small.
-pub(crate) fn pause(waited: Duration, spends_attempt: bool) -> Duration {
-    let longest = if spends_attempt {
-        Duration::MAX
-    } else {
-        LONGEST
-    };
+/// limits. There is no upper limit if each release is costly: if it counts as an attempt, or
+/// if a test has to stop its clock for it.
+pub(crate) fn pause(waited: Duration, is_costly: bool) -> Duration {
+    let longest = if is_costly { Duration::MAX } else { LONGEST };
     waited.clamp(SHORTEST, longest)
 }
 

@@ -173,3 +173,23 @@ async fn cancellations_and_purges_reach_jobs_after_the_clock_was_moved() {
         .unwrap();
     assert_eq!(runs.all().len(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_and_the_wait_for_a_handler_end_on_time() {
+    let test = TestQueue::new();
+    let runs = Notes::new();
+    let began = test.now();
+    test.queue()
+        .pause("default")
+        .resume_after(HOUR)
+        .await
+        .unwrap();
+    test.queue().enqueue(Plain).await.unwrap();
+    test.queue().enqueue_raw("unknown", "1").await.unwrap();
+    let report = test
+        .run_for_with(DAY + MINUTE, worker(test.queue(), &runs, note_time))
+        .await
+        .unwrap();
+    assert_eq!(runs.all(), [began + HOUR]);
+    assert_eq!((test.dead_letters().len(), report.released), (1, 5));
+}
