@@ -83,7 +83,7 @@ async fn a_replica_can_be_read_unless_it_would_accept_jobs() {
         .settle(vec![settled(lease, dead("no"))])
         .await
         .unwrap();
-    // It becomes due, and nobody moves it.
+    // It becomes due, and no worker moves it.
     let mut due = job("q", "due");
     due.delay = std::time::Duration::from_millis(1);
     primary.push(vec![due]).await.unwrap();
