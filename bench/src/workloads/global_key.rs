@@ -1,6 +1,8 @@
 //! Overlapping transactions that all enqueue one job with `unique_until_started`, compared with a plain job.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use goqueue::{prelude::*, transaction::StoreIn};
 use sqlx::{Database, MySql, Pool, Postgres, Transaction, pool::PoolOptions};

@@ -71,10 +71,10 @@ pub(crate) async fn weights_hold_beside_an_empty_queue(h: &dyn Harness) {
 pub(crate) async fn a_full_queue_leaves_the_slots_to_the_others(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let worker = b.worker(|w| {
-        w.queue("default", 9)
+        w.queue("work", 9)
             .queue("mail", 1)
             .concurrency(8)
-            .queue_concurrency("default", 2)
+            .queue_concurrency("work", 2)
     });
     for _ in 0..10 {
         b.enqueue(Probe::gated("video")).await;

@@ -108,7 +108,7 @@ fn an_unknown_key_names_itself_and_what_is_allowed() {
     let text = message("[worker]\nconcurency = 3");
     assert!(text.contains("`worker.concurency`"), "{text}");
     assert!(
-        text.contains("expected one of `concurrency`, `queues`, `strict`"),
+        text.contains("expected one of `concurrency`, `queues`, `queue_concurrency`, `strict`"),
         "{text}"
     );
     assert!(message("colour = 1").contains("unknown field `colour`"));

@@ -74,6 +74,10 @@ pub(super) async fn pass_on(shared: &Shared, context: &JobContext) -> Result<(),
     let take = async {
         // A dormant sibling does not know of recent pauses, limits and cancellations.
         sibling.catch_up().await;
+        // Nor does one that has only just started. After an error, the job stays with this worker.
+        if !sibling.has_read_watched() {
+            let _ = sibling.read_watched().await;
+        }
         sibling.take_slots_for(queue).await
     };
     let slots = tokio::select! {

@@ -268,7 +268,7 @@ async fn build_warns_of_options_without_effect() {
                 set(worker(&queue, &Notes::new(), note_time))
                     .build()
                     .unwrap(),
-            )
+            );
         };
         crate::support::logged(tracing::Level::WARN, build).await
     };
