@@ -88,7 +88,7 @@ impl Inspect for Inner {
                 None => {}
                 Some(error) if seen.is_empty() && ids.is_empty() => return Err(error),
                 Some(first) => {
-                    tracing::warn!(%queue, %first, "not retrying dead letters that would not run")
+                    tracing::warn!(%queue, %first, "not retrying dead letters that would not run");
                 }
             }
             // A job that has died again in the meantime is not retried twice.

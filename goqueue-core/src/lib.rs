@@ -39,6 +39,7 @@ pub mod registry;
 pub mod remote;
 pub mod retry;
 pub mod schedule;
+pub mod select;
 pub mod state;
 pub mod step;
 mod store;

@@ -72,6 +72,7 @@ mod groups;
 mod inspect;
 mod jobs;
 mod log;
+mod moving;
 mod queue;
 mod routing;
 mod state;

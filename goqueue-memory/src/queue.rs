@@ -295,6 +295,7 @@ impl Queue {
                 let rank = if delay.is_zero() {
                     job.claimed_at
                 } else {
+                    job.last_error = None;
                     self.rank(delay)
                 };
                 self.waiting.insert(rank, job);

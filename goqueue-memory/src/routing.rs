@@ -16,17 +16,33 @@ impl Queue {
     /// Gives a waiting job the priority of its duplicate, if that is higher.
     pub(crate) fn raise(&mut self, id: JobId, duplicate: &[u8]) {
         let priority = Route::of(duplicate).priority;
+        // The first lookup builds an index, which a program without priorities does not need.
+        if priority == Priority::High
+            || self.waiting.has_priorities()
+            || self.blocked.has_priorities()
+        {
+            self.change_body(id, |body| Route::raised(body, priority));
+        }
+    }
+
+    /// Replaces the body of a waiting job, which keeps its rank. Returns whether it has changed.
+    pub(crate) fn change_body(
+        &mut self,
+        id: JobId,
+        new: impl Fn(&[u8]) -> Option<Vec<u8>>,
+    ) -> bool {
+        let mut has_changed = false;
         for jobs in [&mut self.waiting, &mut self.blocked] {
-            // The first lookup builds an index, which a program without priorities does not need.
-            if (priority == Priority::High || jobs.has_priorities())
-                && let Some(rank) = jobs.rank_of(id)
-                && let Some(body) = Route::raised(&jobs[&rank].body, priority)
+            if let Some(rank) = jobs.rank_of(id)
+                && let Some(body) = new(&jobs[&rank].body)
                 && let Some(mut job) = jobs.remove(&rank)
             {
                 job.body = body.into();
                 jobs.insert(rank, job);
+                has_changed = true;
             }
         }
+        has_changed
     }
 
     /// Returns the first jobs of one priority that can be claimed.

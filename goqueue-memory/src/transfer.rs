@@ -4,10 +4,12 @@ use std::vec;
 
 use async_trait::async_trait;
 use goqueue_core::{
-    DeadLetters, JobId, QueueName, Result,
+    DeadLetters, JobId, Priority, QueueName, Result,
     driver::{
-        AttemptsById, Export, ExportedJob, NewJob, PushOutcome, Removal, Transfer, UniqueKey,
+        AttemptsById, Export, ExportedJob, MovedJob, NewJob, PushOutcome, Removal, Transfer,
+        UniqueKey,
     },
+    job::Route,
 };
 
 use crate::{
@@ -44,6 +46,23 @@ impl Transfer for MemoryDriver {
 
     fn sink(&self) -> Box<dyn DeadLetters> {
         Box::new(MemoryDeadLetters::from(self.clone()))
+    }
+
+    async fn move_jobs(&self, from: &QueueName, to: &QueueName, jobs: &[MovedJob]) -> Result<bool> {
+        Ok(self.change([from, to])?.move_jobs(from, to, jobs))
+    }
+
+    async fn set_priority(
+        &self,
+        queue: &QueueName,
+        ids: &[JobId],
+        priority: Priority,
+    ) -> Result<u64> {
+        let mut store = self.change([queue])?;
+        let queue = store.queue(queue);
+        let change =
+            |id: &&JobId| queue.change_body(**id, |body| Route::with_priority(body, priority));
+        Ok(ids.iter().filter(change).count() as u64)
     }
 }
 

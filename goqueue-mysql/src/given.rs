@@ -28,7 +28,7 @@ pub(crate) async fn prepare(connection: &mut MySqlConnection, prefix: &str) -> R
     match make_key_locks(connection, prefix).await {
         // A replica, or a user that may only read. Without the rows, each key counts as busy.
         Err(error) if error.is_answer() => {
-            tracing::debug!(%error, "failed to create the locks of unique keys")
+            tracing::debug!(%error, "failed to create the locks of unique keys");
         }
         made => made?,
     }

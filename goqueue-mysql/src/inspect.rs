@@ -4,6 +4,7 @@ mod blocking;
 mod estimate;
 mod jobs;
 mod letters;
+mod moving;
 mod run_now;
 mod transfer;
 

@@ -205,12 +205,26 @@ async fn store_all(
     jobs: &[&NewJob],
     attempts: &AttemptsById,
 ) -> Result<Vec<PushOutcome>, Fault> {
-    let mut message = Message::new();
-    message.add(BEGIN);
-    let holders = unique::take(&mut message, prefix, jobs);
-    let answers = send(connection, mem::take(&mut message)).await?;
-    let holders = match holders {
-        Some(place) => unique::holders(&answers[place].rows, prefix, &mut message)?,
+    let (outcomes, mut message) =
+        store_in(connection, prefix, jobs, attempts, Message::of(BEGIN)).await?;
+    message.add(COMMIT);
+    send(connection, message).await?;
+    Ok(outcomes)
+}
+
+/// Stores jobs in the transaction that is open after `message`. Also returns the statements that are left to send.
+pub(crate) async fn store_in(
+    connection: &mut MySqlConnection,
+    prefix: &str,
+    jobs: &[&NewJob],
+    attempts: &AttemptsById,
+    mut message: Message,
+) -> Result<(Vec<PushOutcome>, Message), Fault> {
+    let holders = match unique::take(&mut message, prefix, jobs) {
+        Some(place) => {
+            let answers = send(connection, mem::take(&mut message)).await?;
+            unique::holders(&answers[place].rows, prefix, &mut message)?
+        }
         None => Holders::new(),
     };
     let mut taken = HashSet::new();
@@ -243,9 +257,7 @@ async fn store_all(
             }
         }
     }
-    message.add(COMMIT);
-    send(connection, message).await?;
-    Ok(outcomes)
+    Ok((outcomes, message))
 }
 
 /// `taken` contains the keys of earlier jobs in the batch.

@@ -98,7 +98,7 @@ impl Shared {
         !Route::of(body).priority.is_normal() && self.priorities.noted.lock().insert(queue.clone())
     }
 
-    async fn note_queue(&self, queue: &QueueName) {
+    pub(crate) async fn note_queue(&self, queue: &QueueName) {
         let note = sql!(
             "note_priorities",
             self.settings.prefix,

@@ -105,7 +105,7 @@ async fn raise<'a>(
     let mut arrays = keys(&duplicates);
     arrays.push(Array::Bytes(vec![&to.as_str().as_bytes()[..1]]));
     arrays.push(Array::Seconds(vec![Some(offset(to))]));
-    let unseen = Box::pin(runner.values(sql!("raise"), &arrays)).await?;
+    let unseen = Box::pin(runner.values(sql::RAISE, &arrays)).await?;
     let job = |at: &String| duplicates.get(at.parse::<usize>().ok()?).copied();
     Ok(unseen.iter().filter_map(job).collect())
 }

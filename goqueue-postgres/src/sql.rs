@@ -55,6 +55,10 @@ pub(crate) const PUSH_BY_KEY: &str = sql!(
 );
 pub(crate) const MAY_NUMBER: &str = sql!("may_number", sequence = sql!("parts/sequence"));
 
+const NEW_PRIORITY: &str = sql!("parts/new_priority");
+pub(crate) const RAISE: &str = sql!("raise", new_priority = NEW_PRIORITY);
+pub(crate) const SET_PRIORITY: &str = sql!("set_priority", new_priority = NEW_PRIORITY);
+
 const HELD_LEASES: &str = sql!("parts/held_leases");
 pub(crate) const ACK: &str = sql!("ack", held_leases = HELD_LEASES);
 pub(crate) const ACK_ORDERED: &str = sql!("ack_ordered", held_leases = HELD_LEASES);

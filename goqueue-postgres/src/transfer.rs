@@ -1,11 +1,13 @@
 //! Reads and removes jobs that move to another backend.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use async_trait::async_trait;
 use goqueue_core::{
-    DeadLetters, QueueName, Result,
-    driver::{AttemptsById, Export, ExportedJob, NewJob, PushOutcome, Transfer, UniqueKey},
+    DeadLetters, JobId, Priority, QueueName, Result,
+    driver::{
+        AttemptsById, Export, ExportedJob, MovedJob, NewJob, PushOutcome, Transfer, UniqueKey,
+    },
 };
 use goqueue_sql::Snapshot;
 use sqlx::postgres::PgRow;
@@ -14,6 +16,7 @@ use crate::{
     PostgresDeadLetters, PostgresDriver,
     connections::{column, rare},
     push::{job_id, push_with},
+    routing::offset,
     runner::Runner,
 };
 
@@ -41,6 +44,58 @@ impl Transfer for PostgresDriver {
 
     fn sink(&self) -> Box<dyn DeadLetters> {
         Box::new(PostgresDeadLetters::from(self.clone()))
+    }
+
+    async fn move_jobs(&self, from: &QueueName, to: &QueueName, jobs: &[MovedJob]) -> Result<bool> {
+        if jobs.is_empty() {
+            return Ok(true);
+        }
+        self.remember([to]).await?;
+        let ids = Vec::from_iter(jobs.iter().map(|job| job.id.to_string()));
+        let place = |job: &MovedJob| i32::try_from(job.name_from_end).unwrap_or(i32::MAX);
+        let places = Vec::from_iter(jobs.iter().map(place));
+        let move_all = || {
+            rare(sql!("move_jobs"))
+                .bind(from.as_str())
+                .bind(to.as_str())
+                .bind(&ids)
+                .bind(&places)
+        };
+        let has_moved = !self
+            .connections()
+            .rows("move jobs", move_all)
+            .await?
+            .is_empty();
+        if has_moved {
+            // In the source, other jobs may have got the places of their groups.
+            self.scan_starts().reset([from]);
+            self.wake([from, to]).await;
+        }
+        Ok(has_moved)
+    }
+
+    async fn set_priority(
+        &self,
+        queue: &QueueName,
+        ids: &[JobId],
+        priority: Priority,
+    ) -> Result<u64> {
+        let ids = Vec::from_iter(ids.iter().map(JobId::to_string));
+        let change = || {
+            rare(crate::sql::SET_PRIORITY)
+                .bind(queue.as_str())
+                .bind(&ids)
+                .bind(vec![&priority.as_str().as_bytes()[..1]])
+                .bind(vec![offset(priority)])
+        };
+        let rows = self.connections().rows("move jobs", change).await?;
+        self.scan_starts().reset([queue]);
+        // A job may be stored twice.
+        Ok(rows
+            .iter()
+            .map(job_id)
+            .collect::<Result<BTreeSet<_>>>()?
+            .len() as u64)
     }
 }
 

@@ -27,7 +27,7 @@ const PAGE: usize = 500;
 /// How many jobs are made due at the same time.
 const AT_ONCE: usize = 100;
 /// The same without the index. Each search may keep the server busy, and more of them would time out behind each other.
-const SEARCHES: usize = 4;
+pub(crate) const SEARCHES: usize = 4;
 
 /// What `find.lua` does with a job that is not running.
 #[derive(Clone, Copy)]
@@ -37,6 +37,9 @@ pub(crate) enum Action {
     RunNow = 2,
     RaiseToNormal = 4,
     RaiseToHigh = 5,
+    SetHigh = 6,
+    SetNormal = 7,
+    SetLow = 8,
 }
 
 #[async_trait]
@@ -191,7 +194,12 @@ impl Inner {
     }
 
     /// Returns a live job as it was before the action.
-    async fn find(&self, queue: &QueueName, id: JobId, action: Action) -> Result<Option<JobInfo>> {
+    pub(crate) async fn find(
+        &self,
+        queue: &QueueName,
+        id: JobId,
+        action: Action,
+    ) -> Result<Option<JobInfo>> {
         Ok(self.locate(queue, id, action).await?.map(|(job, _)| job))
     }
 
@@ -270,7 +278,7 @@ impl Inner {
     }
 
     /// Builds the index of ids, if the queue can have one. Lookups work without it.
-    async fn build_index(&self, queue: &QueueName) {
+    pub(crate) async fn build_index(&self, queue: &QueueName) {
         let command = INDEX.command(&self.prefix, queue);
         while !self.connection.is_to_replica() {
             match self.connection.run("index jobs", &INDEX, &command).await {

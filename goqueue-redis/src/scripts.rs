@@ -138,7 +138,40 @@ scripts! {
     STATE_LIST: "_", "state_list";
 }
 
+macro_rules! keys_of_a_move {
+    () => {
+        "ready, scheduled, leases, waiting, ordering, blocked, blocked_due, unique, unique_held, old_ordering, old_unique, ids"
+    };
+}
+
+/// This script has two queues. So the shared parts, whose state belongs to one queue, are inside a function.
+pub(crate) static MOVE: Script = Script {
+    keys: keys_of_a_move!(),
+    source: concat!(
+        "local function side(keys)\nlocal ",
+        keys_of_a_move!(),
+        " = unpack(keys)\n",
+        include_str!("lua/common.lua"),
+        include_str!("lua/ids.lua"),
+        include_str!("lua/record.lua"),
+        include_str!("lua/route.lua"),
+        include_str!("lua/priority.lua"),
+        include_str!("lua/keys.lua"),
+        include_str!("lua/locate.lua"),
+        include_str!("lua/move_side.lua"),
+        "end\n",
+        include_str!("lua/move.lua"),
+    ),
+    hash: LazyLock::new(|| redis::Script::new(MOVE.source).get_hash().into()),
+};
+
 impl Script {
+    /// Returns the command that runs the script on the keys of two queues.
+    pub(crate) fn on_both(&self, prefix: &str, queues: [&QueueName; 2]) -> Cmd {
+        let keys = queues.map(|queue| keys_of(self.keys, prefix, queue));
+        self.on_keys(keys.into_iter().flatten().collect())
+    }
+
     /// Returns the command that runs the script on a queue. The arguments have to be added.
     pub(crate) fn command(&self, prefix: &str, queue: &QueueName) -> Cmd {
         self.on_keys(keys_of(self.keys, prefix, queue).collect())

@@ -4,16 +4,22 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use goqueue_core::{
-    DeadLetters, QueueName, Result,
-    driver::{AttemptsById, Export, ExportedJob, NewJob, PushOutcome, Transfer, UniqueKey},
+    DeadLetters, Error, JobId, Priority, QueueName, Result,
+    driver::{
+        AttemptsById, Export, ExportedJob, JobInfo, JobState, MovedJob, NewJob, PushOutcome,
+        Transfer, UniqueKey,
+    },
+    job::Route,
 };
 
 use crate::{
     RedisDeadLetters, RedisDriver,
-    driver::Inner,
+    driver::{Inner, NAME},
+    inspect::{Action, SEARCHES},
     record::Record,
-    scripts::{EXPORT, EXPORT_REMOVE},
+    scripts::{EXPORT, EXPORT_REMOVE, MOVE},
 };
 
 /// The place of a scheduled job; see `lua/export.lua`.
@@ -51,6 +57,62 @@ impl Transfer for RedisDriver {
 
     fn sink(&self) -> Box<dyn DeadLetters> {
         Box::new(RedisDeadLetters::from(self.clone()))
+    }
+
+    async fn move_jobs(&self, from: &QueueName, to: &QueueName, jobs: &[MovedJob]) -> Result<bool> {
+        if self.0.is_cluster {
+            return Err(Error::Unsupported {
+                driver: NAME,
+                capability: "moving jobs to another queue in a cluster",
+            });
+        }
+        if jobs.is_empty() {
+            return Ok(true);
+        }
+        let mut command = MOVE.on_both(&self.0.prefix, [from, to]);
+        command.arg(format!("\"{from}\"")).arg(format!("\"{to}\""));
+        for job in jobs {
+            command.arg(job.id.as_uuid()).arg(job.name_from_end);
+        }
+        let mut reply: i8 = self.0.run_push(to, &MOVE, &command).await?;
+        if reply < 0 {
+            self.0.build_index(from).await;
+            reply = self.0.run_push(to, &MOVE, &command).await?;
+        }
+        if reply < 0 {
+            return Err(Error::Backend {
+                driver: NAME,
+                operation: "move jobs",
+                transient: true,
+                source: "the queue has no index of ids, as after a purge or on a full server; try again in a minute".into(),
+            });
+        }
+        Ok(reply == 1)
+    }
+
+    async fn set_priority(
+        &self,
+        queue: &QueueName,
+        ids: &[JobId],
+        priority: Priority,
+    ) -> Result<u64> {
+        let action = match priority {
+            Priority::High => Action::SetHigh,
+            Priority::Low => Action::SetLow,
+            _ => Action::SetNormal,
+        };
+        let has_changed = |job: &JobInfo| {
+            job.state != JobState::Running && Route::with_priority(&job.body, priority).is_some()
+        };
+        let mut changed = 0;
+        for ids in ids.chunks(SEARCHES) {
+            let found = try_join_all(Vec::from_iter(
+                ids.iter().map(|id| self.0.find(queue, *id, action)),
+            ))
+            .await?;
+            changed += found.into_iter().flatten().filter(has_changed).count() as u64;
+        }
+        Ok(changed)
     }
 }
 

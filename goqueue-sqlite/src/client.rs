@@ -127,18 +127,19 @@ async fn raise(
     let priority = Route::of(&duplicate.body).priority;
     let offset = Number(routing::offset(priority));
     let find = concat!(
-        "SELECT hex(body) AS value FROM (",
+        "SELECT seq || ' ' || hex(body) AS value FROM (",
         sql!("lower_holder"),
         ")"
     );
-    let body = run(client, find, &[queue, key, offset]).await?.pop();
-    if let Some(body) = body.and_then(|body| Route::raised(&hex::decode(body).ok()?, priority)) {
-        run(
-            client,
-            sql!("raise"),
-            &[queue, key, offset, Blob(&body), Number(now)],
-        )
-        .await?;
+    let holder = run(client, find, &[queue, key, offset]).await?.pop();
+    let raised = holder.and_then(|holder| {
+        let (seq, body) = holder.split_once(' ')?;
+        let body = Route::raised(&hex::decode(body).ok()?, priority)?;
+        Some((seq.parse().ok()?, body))
+    });
+    if let Some((seq, body)) = raised {
+        let values = [Number(seq), offset, Blob(&body), Number(now)];
+        run(client, sql!("new_priority"), &values).await?;
     }
     Ok(())
 }

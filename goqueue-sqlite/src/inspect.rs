@@ -179,12 +179,15 @@ impl SqliteDriver {
     }
 
     /// Applies `change` to each id, a chunk per transaction, and returns how many it changed.
-    async fn change_each(
+    pub(crate) async fn change_each(
         &self,
         operation: &'static str,
         queue: &QueueName,
         ids: &[JobId],
-        change: fn(&mut Tx<'_>, &QueueName, JobId) -> rusqlite::Result<bool>,
+        change: impl Fn(&mut Tx<'_>, &QueueName, JobId) -> rusqlite::Result<bool>
+        + Copy
+        + Send
+        + 'static,
     ) -> Result<u64> {
         let mut changed = 0;
         for chunk in ids.chunks(CHUNK) {
@@ -270,7 +273,7 @@ fn run_now(tx: &mut Tx<'_>, queue: &QueueName, id: JobId) -> rusqlite::Result<bo
 }
 
 /// Deletes a job with its unique key, unless it is running.
-fn remove(tx: &mut Tx<'_>, queue: &QueueName, id: JobId) -> rusqlite::Result<Removal> {
+pub(crate) fn remove(tx: &mut Tx<'_>, queue: &QueueName, id: JobId) -> rusqlite::Result<Removal> {
     let Some(job) = find(tx.connection, tx.now, queue, id)? else {
         return Ok(Removal::Missing);
     };

@@ -39,6 +39,7 @@ mod growth;
 mod inspect;
 mod maintain;
 mod migrate;
+mod moving;
 mod peek;
 mod push;
 mod reader;

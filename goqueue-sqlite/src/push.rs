@@ -143,13 +143,15 @@ fn raise(connection: &Connection, now: i64, duplicate: &NewJob, key: &str) -> ru
     let priority = Route::of(&duplicate.body).priority;
     let offset = routing::offset(priority);
     let mut find = connection.prepare_cached(sql!("lower_holder"))?;
-    let body: Option<Vec<u8>> = find
-        .query_row(params![queue, key, offset], |row| row.get(0))
+    let holder: Option<(i64, Vec<u8>)> = find
+        .query_row(params![queue, key, offset], |row| row.try_into())
         .optional()?;
-    if let Some(body) = body.and_then(|body| Route::raised(&body, priority)) {
+    if let Some((seq, body)) = holder
+        && let Some(body) = Route::raised(&body, priority)
+    {
         connection
-            .prepare_cached(sql!("raise"))?
-            .execute(params![queue, key, offset, body, now])?;
+            .prepare_cached(sql!("new_priority"))?
+            .execute(params![seq, offset, body, now])?;
     }
     Ok(())
 }

@@ -2,14 +2,17 @@
 
 use async_trait::async_trait;
 use goqueue_core::{
-    DeadLetters, QueueName, Result,
-    driver::{AttemptsById, Export, ExportedJob, NewJob, PushOutcome, Transfer, UniqueKey},
+    DeadLetters, JobId, Priority, QueueName, Result,
+    driver::{
+        AttemptsById, Export, ExportedJob, MovedJob, NewJob, PushOutcome, Transfer, UniqueKey,
+    },
 };
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
 use crate::{
     SqliteDeadLetters, SqliteDriver,
     column::text,
+    moving,
     push::{job_id, push},
     time,
     writer::Tx,
@@ -38,27 +41,52 @@ impl Transfer for SqliteDriver {
 
     async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>> {
         let (jobs, attempts) = (jobs.to_vec(), attempts.clone());
-        let import = move |tx: &mut Tx<'_>| {
-            let mut outcomes = Vec::with_capacity(jobs.len());
-            for job in &jobs {
-                outcomes.extend(push(tx, std::slice::from_ref(job))?);
-                if let (Some(PushOutcome::Stored), Some(earlier)) =
-                    (outcomes.last(), attempts.get(&job.id))
-                {
-                    tx.execute(
-                        sql!("import"),
-                        params![earlier.count, earlier.lost, earlier.last_error],
-                    )?;
-                }
-            }
-            Ok(outcomes)
-        };
+        let import = move |tx: &mut Tx<'_>| import(tx, &jobs, &attempts);
         self.writer().run("push", import).await
     }
 
     fn sink(&self) -> Box<dyn DeadLetters> {
         Box::new(SqliteDeadLetters::from(self.clone()))
     }
+
+    async fn move_jobs(&self, from: &QueueName, to: &QueueName, jobs: &[MovedJob]) -> Result<bool> {
+        let queues = [from.clone(), to.clone()];
+        let jobs = jobs.to_vec();
+        let move_all = move |tx: &mut Tx<'_>| moving::move_jobs(tx, &queues[0], &queues[1], &jobs);
+        self.writer().run("move jobs", move_all).await
+    }
+
+    async fn set_priority(
+        &self,
+        queue: &QueueName,
+        ids: &[JobId],
+        priority: Priority,
+    ) -> Result<u64> {
+        let change = move |tx: &mut Tx<'_>, queue: &QueueName, id| {
+            moving::set_priority(tx, queue, id, priority)
+        };
+        self.change_each("move jobs", queue, ids, change).await
+    }
+}
+
+/// Stores jobs with their earlier deliveries.
+pub(crate) fn import(
+    tx: &mut Tx<'_>,
+    jobs: &[NewJob],
+    attempts: &AttemptsById,
+) -> rusqlite::Result<Vec<PushOutcome>> {
+    let mut outcomes = Vec::with_capacity(jobs.len());
+    for job in jobs {
+        outcomes.extend(push(tx, std::slice::from_ref(job))?);
+        if let (Some(PushOutcome::Stored), Some(earlier)) = (outcomes.last(), attempts.get(&job.id))
+        {
+            tx.execute(
+                sql!("import"),
+                params![earlier.count, earlier.lost, earlier.last_error],
+            )?;
+        }
+    }
+    Ok(outcomes)
 }
 
 struct Pass {
@@ -117,7 +145,11 @@ impl Export for Pass {
     }
 }
 
-fn exported(row: &Row<'_>, queue: &QueueName, now: i64) -> rusqlite::Result<ExportedJob> {
+pub(crate) fn exported(
+    row: &Row<'_>,
+    queue: &QueueName,
+    now: i64,
+) -> rusqlite::Result<ExportedJob> {
     let due: i64 = row.get("due")?;
     let job = NewJob {
         id: job_id(row.get("id")?),

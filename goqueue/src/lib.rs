@@ -72,6 +72,7 @@
 //! - [`limit`]: how many jobs may run or start, over all workers.
 //! - [`BulkHandler`]: many jobs in one call.
 //! - [`JobRef`]: the status, the progress and the result of one job, and how to cancel it.
+//! - [`select`]: listing, cancelling, retrying and moving many jobs.
 //! - [`finished`]: what has happened to a job, found by id, tag or name.
 //! - [`transaction`]: enqueueing in your own SQL transaction.
 //! - [`Mover`]: an outbox, and moving a backlog to another backend.
@@ -114,6 +115,8 @@ pub use goqueue_core::backlog;
 pub use goqueue_core::finished::JobLogs;
 pub use goqueue_core::history;
 pub use goqueue_core::mover::{self, Mover};
+#[doc(inline)]
+pub use goqueue_core::select;
 pub use goqueue_core::transaction;
 #[doc(inline)]
 pub use goqueue_core::{

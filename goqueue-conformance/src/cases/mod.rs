@@ -44,6 +44,7 @@ pub(crate) mod c24_priorities;
 pub(crate) mod c26_generated;
 pub(crate) mod c26_waits;
 pub(crate) mod c27_endings;
+pub(crate) mod c28_selections;
 pub(crate) mod finished_jobs;
 pub(crate) mod finished_store;
 pub(crate) mod state_changes;

@@ -370,6 +370,18 @@ macro_rules! for_each_case {
                 every_cause_reaches_every_listener_if_the_caller_is_lost_at_any_call,
                 erasing_leaves_no_data_of_jobs_however_they_ended,
             }
+            State c28_selections {
+                a_selection_has_exactly_its_jobs,
+                only_a_job_whose_last_run_has_failed_is_retrying,
+                a_cancellation_starts_and_fails_no_job,
+                a_purge_starts_and_fails_no_job,
+                only_the_selected_jobs_run_now,
+                only_the_selected_dead_letters_are_retried,
+                a_moved_job_keeps_its_attempts_and_keys,
+                a_moved_job_keeps_its_batch_and_its_waits,
+                jobs_that_move_beside_workers_run_once_and_in_order,
+                a_job_gets_another_priority_and_keeps_its_turn,
+            }
             State finished_jobs {
                 each_kind_of_end_is_found_by_id_tag_name_and_time,
                 a_job_that_has_ended_twice_is_listed_once,

@@ -46,6 +46,8 @@ pub(crate) struct RunningJob {
     /// The key among the running jobs of its worker.
     pub(crate) key: u64,
     reserved: Reserved,
+    /// When the worker got it.
+    pub(crate) started: Instant,
     /// Decoded by the first one who asks.
     envelope: Mutex<Option<Arc<Envelope>>>,
     pub(crate) attachments: Attachments,
@@ -89,6 +91,7 @@ impl RunningJob {
         Self {
             key,
             reserved,
+            started: Instant::now(),
             expires_at: Mutex::new(expires_at),
             stopped: Mutex::new(None),
             token: OnceLock::new(),

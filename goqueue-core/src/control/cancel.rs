@@ -224,8 +224,8 @@ impl Queue {
     /// producers: waiting jobs do not start, and running ones are stopped within two seconds. Takes one small
     /// write, however many they are. Dead letters that are requeued later run.
     ///
-    /// A waiting job keeps its keys until a worker removes it. Workers begin to look for such jobs within a few seconds.
-    /// Until then, a new job with the same unique key is a duplicate.
+    /// A waiting job stays in its queue until a worker removes it. Workers begin to look for such jobs within a few seconds.
+    /// A new job with the same unique key is stored at once, unless it is enqueued in a transaction.
     ///
     /// Each worker searches about the first 100 waiting jobs: after this call, a few seconds after its start, and every ten
     /// minutes. One worker searches all others, after this call and once a day. These searches also remove cancelled jobs

@@ -1,6 +1,7 @@
 //! Pausing queues, cancelling and replacing jobs, and requeueing dead letters. The public types are exported by [`state`](crate::state).
 
 mod cancel;
+mod keys;
 mod pause;
 pub(crate) mod replaced;
 mod requeue;
@@ -11,4 +12,6 @@ pub use cancel::MAX_CANCELLED;
 pub(crate) use cancel::{Cancellations, cancel_running, cancellations_key};
 use pause::pause_key;
 pub use pause::{Pause, PauseInfo};
-pub(crate) use requeue::{DeadLetters, is_requeued, lift_cancellations, only_runnable};
+pub(crate) use requeue::{
+    DeadLetters, exempt_from_names, is_requeued, lift_cancellations, only_runnable,
+};

@@ -55,7 +55,7 @@ pub(crate) async fn only_runnable(
             letter.id,
             queue.has_expired(&letter.body),
             member_in(&letter.body),
-        ))
+        ));
     };
     dead.visit(which, note).await?;
     let mut heads = BTreeMap::new();
@@ -99,13 +99,10 @@ pub(crate) async fn lift_cancellations(
         // No worker applies a damaged list.
         _ => return Ok(()),
     };
-    let (mut ids, mut writes) = (Vec::new(), Vec::new());
+    let (mut ids, mut named) = (Vec::new(), Vec::new());
     let lift = |letter: DeadLetterInfo| {
         ids.extend(list.has_job(letter.id).then_some(letter.id));
-        if let Some(after) = list.by_name_in(&letter.body) {
-            let write = Write::set(requeued_key(letter.id), &Requeued { after });
-            writes.push(write.expires_in(Duration::from_millis(FORGET_NAME)));
-        }
+        named.extend(list.by_name_in(&letter.body).map(|time| (letter.id, time)));
     };
     // Only dead letters count: a live job stays cancelled, even if it is selected.
     let mut which = which.clone();
@@ -113,16 +110,36 @@ pub(crate) async fn lift_cancellations(
         selected.retain(|id| list.has_names() || list.has_job(*id));
     }
     dead.visit(&which, lift).await?;
-    if ids.is_empty() && writes.is_empty() {
+    exempt_from_names(store, dead.name, &named).await?;
+    if ids.is_empty() {
         return Ok(());
     }
-    let has_requeued = !store.write(writes).await?.is_empty();
     let change = |list: &mut Cancellations| {
         list.remove_jobs(&ids);
-        list.has_requeued |= has_requeued;
         Ok(())
     };
     store.edit(key, change).await
+}
+
+/// Lets jobs run in a queue although their names are cancelled there. Each id comes with the time of that cancellation.
+pub(crate) async fn exempt_from_names(
+    store: Store<'_>,
+    queue: &QueueName,
+    jobs: &[(JobId, u64)],
+) -> Result<()> {
+    if jobs.is_empty() {
+        return Ok(());
+    }
+    let write = |&(id, after): &(JobId, u64)| {
+        Write::set(requeued_key(id), &Requeued { after })
+            .expires_in(Duration::from_millis(FORGET_NAME))
+    };
+    store.write(Vec::from_iter(jobs.iter().map(write))).await?;
+    let change = |list: &mut Cancellations| {
+        list.has_requeued = true;
+        Ok(())
+    };
+    store.edit(cancellations_key(queue), change).await
 }
 
 /// The dead letters of one queue.

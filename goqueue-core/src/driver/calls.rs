@@ -219,6 +219,7 @@ pub enum Verdict {
     /// The job did not fail and is due again after `delay`, at the front of its queue if that is
     /// zero. Its attempt is given back if the backend supports it
     /// ([`release_without_attempt`](super::Capabilities::release_without_attempt)).
+    /// With a delay, its last error is cleared, so that it no longer counts as retrying.
     Release {
         /// The delay until it is due, by the backend's clock.
         delay: Duration,

@@ -220,7 +220,7 @@ pub struct JobInfo {
     /// Time until the job is due or, if it is running, until its lease expires. Zero if that has
     /// passed.
     pub due_in: Duration,
-    /// The error of the last failed run.
+    /// The error of the last run, if that has failed. A [release](super::Verdict::Release) with a delay clears it.
     pub last_error: Option<String>,
     /// The stored bytes.
     pub body: Bytes,

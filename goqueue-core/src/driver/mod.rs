@@ -55,7 +55,7 @@ pub use state::{
     WriteCondition, WriteOutcome,
 };
 pub use token::random_token;
-pub use transfer::{Attempts, AttemptsById, Export, ExportedJob, Transfer};
+pub use transfer::{Attempts, AttemptsById, Export, ExportedJob, MovedJob, Transfer};
 pub(crate) use url::tables;
 pub use url::{ConnectFuture, DriverEntry, DriverUrl};
 

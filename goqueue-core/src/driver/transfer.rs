@@ -1,4 +1,4 @@
-//! The calls that move jobs from one backend to another.
+//! The calls that move jobs to another backend, queue or priority.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::{NewJob, PushOutcome};
 use crate::{
     dead_letter::DeadLetters,
     error::{Error, Result},
-    job::{JobId, QueueName},
+    job::{JobId, Priority, QueueName},
 };
 
 /// What a [`Mover`](crate::mover::Mover) needs besides [`push`](super::Driver::push) and
@@ -36,6 +36,71 @@ pub trait Transfer: Send + Sync {
 
     /// Returns a sink that stores dead letters in this backend.
     fn sink(&self) -> Box<dyn DeadLetters>;
+
+    /// Moves all of these jobs to the end of another queue in one atomic step, or none. Returns whether it has moved them.
+    ///
+    /// A job keeps its due time, its attempts, its last error and the keys that it holds, with the hold of its unique key. The jobs
+    /// of an ordering key keep their order. The body is [renamed](MovedJob::renamed). It returns false in each of these cases:
+    ///
+    /// - A job is missing, running or [pinned](super::Feature::Pins), or cannot be renamed.
+    /// - The unique key of a job is taken in the target.
+    /// - The source has a further job with one of their ordering keys.
+    ///
+    /// # Errors
+    /// If the backend cannot be reached. A driver that cannot move jobs returns [`Error::Unsupported`], also for an empty list. The
+    /// default does so.
+    async fn move_jobs(&self, from: &QueueName, to: &QueueName, jobs: &[MovedJob]) -> Result<bool> {
+        let _ = (from, to, jobs);
+        Err(Error::Unsupported {
+            driver: std::any::type_name::<Self>(),
+            capability: "moving jobs to another queue",
+        })
+    }
+
+    /// Gives those of these jobs that are waiting [another priority](crate::job::Route::with_priority), and returns how many have
+    /// changed. A job keeps its due time, and its place among the jobs of its ordering key or its group.
+    ///
+    /// # Errors
+    /// If the backend cannot be reached. The default returns [`Error::Unsupported`].
+    async fn set_priority(
+        &self,
+        queue: &QueueName,
+        ids: &[JobId],
+        priority: Priority,
+    ) -> Result<u64> {
+        let _ = (queue, ids, priority);
+        Err(Error::Unsupported {
+            driver: std::any::type_name::<Self>(),
+            capability: "changing the priority of jobs",
+        })
+    }
+}
+
+/// A job for [`Transfer::move_jobs`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MovedJob {
+    /// The id of the job.
+    pub id: JobId,
+    /// Where the name of its queue begins in its body, with the opening quote, in bytes before the end. It counts from the end
+    /// because a new priority may change the length of the beginning.
+    pub name_from_end: usize,
+}
+
+impl MovedJob {
+    /// Creates a job from its fields.
+    #[must_use]
+    pub fn new(id: JobId, name_from_end: usize) -> Self {
+        Self { id, name_from_end }
+    }
+
+    /// Returns the body with the name of the new queue, or `None` if it does not have the former name in quotes at that place.
+    #[must_use]
+    pub fn renamed(&self, body: &[u8], from: &QueueName, to: &QueueName) -> Option<Vec<u8>> {
+        let (before, rest) = body.split_at(body.len().checked_sub(self.name_from_end)?);
+        let after = rest.strip_prefix(format!("\"{from}\"").as_bytes())?;
+        Some([before, format!("\"{to}\"").as_bytes(), after].concat())
+    }
 }
 
 /// One pass over the jobs of a queue, including delayed and blocked ones.

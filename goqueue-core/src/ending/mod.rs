@@ -6,6 +6,7 @@
 
 mod dead_letters;
 mod intention;
+mod order;
 mod purge;
 pub(crate) mod repair;
 mod replace;
@@ -15,7 +16,12 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::{dead_letters::delete_dead, intention::Intention, purge::purge};
+pub(crate) use self::{
+    dead_letters::delete_dead,
+    intention::Intention,
+    order::{STAGES, Stage, stage_of},
+    purge::purge,
+};
 use crate::{
     driver::{Inspect, JobInfo, JobState, Removal},
     error::Result,
@@ -229,8 +235,13 @@ impl Queue {
         self.within_deadline(REMOVE, remove).await
     }
 
-    /// Returns whether a job is in a queue or among its dead letters.
+    /// Returns whether a job is live or a dead letter, in this queue or in one to which it has moved from there.
     pub(crate) async fn has_job(&self, name: &QueueName, job: JobId) -> Result<bool> {
+        Ok(self.has_job_in(name, job).await? || self.moved_to(name, job).await?.is_some())
+    }
+
+    /// Returns whether a job is in a queue or among its dead letters.
+    pub(crate) async fn has_job_in(&self, name: &QueueName, job: JobId) -> Result<bool> {
         let inspect = self.driver_inspect()?;
         // The job is looked up twice, since it may die or be requeued in between.
         Ok(inspect.job(name, job).await?.is_some()

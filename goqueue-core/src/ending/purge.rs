@@ -1,15 +1,16 @@
 //! Purges a queue page by page.
 //!
 //! The driver's own purge does not say which jobs it has removed, so no listener could be told. Only jobs that were read are removed.
+//! It goes through the queue again for each stage of `order.rs` in which it has seen a job.
 
 use std::time::Duration;
 
-use super::{Cause, Ends, Intention, Ties};
+use super::{Cause, Ends, Intention, Stage, Ties, stage_of};
 use crate::{
     driver::{
         ExportedJob, JobState, QueueShare, Removal, ReserveRequest, Settlement, Transfer, Verdict,
     },
-    error::Result,
+    error::{Error, Result},
     job::{QueueName, membership::Role},
     queue::Queue,
     store::Pages,
@@ -27,10 +28,48 @@ struct Purge<'a> {
     /// When the first page was removed.
     recorded: Option<u64>,
     purged: u64,
+    /// The last stage whose jobs are removed for now, and the first later one in which it has seen a job.
+    stage: Stage,
+    next_stage: Option<Stage>,
+}
+
+/// Removes the waiting jobs of a queue, and returns their number.
+pub(crate) async fn purge(
+    queue: &Queue,
+    name: &QueueName,
+    has_batches: impl Future<Output = Result<bool>>,
+) -> Result<u64> {
+    if queue.can_look_up() {
+        return remove_all(queue, name, has_batches).await;
+    }
+    // Such a backend cannot tell an empty queue from one whose jobs are out of reach. Its counts can, although they lag.
+    let inspect = queue.driver_inspect()?;
+    let before = inspect.stats(name).await?;
+    let purged = remove_all(queue, name, has_batches).await?;
+    let after = inspect.stats(name).await?;
+    let blocked = match queue.capabilities().ordering && before.running > 0 {
+        true => after.ready.min(before.ready.saturating_sub(purged)),
+        false => 0,
+    };
+    let reason = match (after.scheduled, blocked) {
+        (0, 0) => return Ok(purged),
+        (0, _) => {
+            "they wait behind running jobs with their ordering keys; pause the queue, and purge it again when those have ended"
+        }
+        _ => {
+            "delayed jobs cannot be received; pause the queue, and purge it again when they are due"
+        }
+    };
+    Err(Error::NotPurged {
+        queue: name.to_string(),
+        purged,
+        left: after.scheduled + blocked,
+        reason,
+    })
 }
 
 /// A batch would wait for members that are purged unseen. So the driver's own purge is only a way out without `has_batches`.
-pub(crate) async fn purge(
+async fn remove_all(
     queue: &Queue,
     name: &QueueName,
     has_batches: impl Future<Output = Result<bool>>,
@@ -47,6 +86,8 @@ pub(crate) async fn purge(
         started,
         recorded: None,
         purged: 0,
+        stage: Stage::Free,
+        next_stage: None,
     };
     if queue.can_look_up() {
         return match purge.by_reading().await {
@@ -81,13 +122,27 @@ impl Purge<'_> {
         is_dependent && self.recorded.is_some_and(|at| job.enqueued_at >= at)
     }
 
-    async fn by_reading(&mut self) -> Result<()> {
-        if let Some(transfer) = self.queue.driver().transfer() {
-            while self.pass(transfer).await? {}
+    /// Returns whether a job is left to a later stage, and notes that.
+    fn postpones(&mut self, job: &Ties, is_ready: bool) -> bool {
+        let stage = stage_of(job.job.as_deref(), is_ready);
+        if stage > self.stage {
+            self.next_stage = Some(self.next_stage.map_or(stage, |next| next.min(stage)));
         }
-        // A pass may end early when a worker takes one of its jobs.
-        while self.one_by_one().await? {}
-        Ok(())
+        stage > self.stage
+    }
+
+    async fn by_reading(&mut self) -> Result<()> {
+        loop {
+            if let Some(transfer) = self.queue.driver().transfer() {
+                while self.pass(transfer).await? {}
+            }
+            // A pass may end early when a worker takes one of its jobs.
+            while self.one_by_one().await? {}
+            match self.next_stage.take() {
+                Some(stage) => self.stage = stage,
+                None => return Ok(()),
+            }
+        }
     }
 
     /// Removes the jobs that one pass finds. Returns whether it may have missed some. Ends although producers continue.
@@ -110,7 +165,8 @@ impl Purge<'_> {
             ) in page.iter().enumerate().filter(|(_, one)| !one.must_stay)
             {
                 match Ties::of_stored(job.id, &job.body, *has_attempts, job.delay) {
-                    ties if self.is_released(&ties) => {}
+                    ties if self.is_released(&ties)
+                        || self.postpones(&ties, job.delay.is_zero()) => {}
                     // `Export::remove` would end the hold of its key.
                     ties if ties
                         .job
@@ -158,6 +214,7 @@ impl Purge<'_> {
                 if state == JobState::Ready && jobs.is_empty() {
                     break;
                 }
+                jobs.retain(|job| !self.postpones(job, state == JobState::Ready));
                 self.remove(jobs).await?;
             }
         }

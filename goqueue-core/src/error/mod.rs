@@ -155,6 +155,19 @@ pub enum Error {
         capacity: usize,
     },
 
+    /// A purge could not reach all waiting jobs.
+    #[error("queue `{queue}` still has about {left} jobs after {purged} were purged: {reason}")]
+    NotPurged {
+        /// The queue.
+        queue: String,
+        /// The number of jobs that were removed.
+        purged: u64,
+        /// The number of jobs that are left, as the backend estimates it.
+        left: u64,
+        /// Why they are out of reach, and what to do.
+        reason: &'static str,
+    },
+
     /// Two job types have the same name.
     #[error(
         "job name `{name}` is registered twice: by `{first}` and by `{second}`; give one of them \

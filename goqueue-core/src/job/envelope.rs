@@ -40,7 +40,7 @@ pub struct Envelope {
     pub id: JobId,
     /// The name of the job type.
     pub name: String,
-    /// The queue it was enqueued to.
+    /// The queue it was enqueued or moved to.
     pub queue: QueueName,
     /// The payload, as serialized by the producer. If it [is encoded](Self::is_encoded), a string with the encoded form.
     pub payload: Box<RawValue>,
@@ -148,13 +148,6 @@ const UNDERSTOOD: [&str; 7] = [
 ];
 
 impl Envelope {
-    /// Returns whether another job waits for this one as its child.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_child(&self) -> bool {
-        self.parent.is_some()
-    }
-
     /// Returns the first requirement that this version does not understand.
     pub(crate) fn not_understood(&self) -> Option<&str> {
         not_understood(&self.requires)
@@ -278,7 +271,7 @@ impl Envelope {
         if !(1..=ENVELOPE_VERSION).contains(&envelope.v) {
             return Err(EnvelopeError::Version(envelope.v));
         }
-        // An urgent duplicate changes only the route.
+        // A new priority changes only the route.
         envelope.priority = Route::priority_in(bytes).unwrap_or(envelope.priority);
         Ok(envelope)
     }

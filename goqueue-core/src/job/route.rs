@@ -82,7 +82,13 @@ impl Route {
     /// the priority is not higher, or the body is no JSON object.
     #[must_use]
     pub fn raised(body: &[u8], to: Priority) -> Option<Vec<u8>> {
-        if !to.is_above(Self::of(body).priority) || !body.starts_with(b"{\"") {
+        Self::with_priority(body, to).filter(|_| to.is_above(Self::of(body).priority))
+    }
+
+    /// Returns the body with another priority in its route. Returns `None` if it has that priority already, or is no JSON object.
+    #[must_use]
+    pub fn with_priority(body: &[u8], to: Priority) -> Option<Vec<u8>> {
+        if to == Self::of(body).priority || !body.starts_with(b"{\"") {
             return None;
         }
         let route = Self::encode(to, None).into_bytes();

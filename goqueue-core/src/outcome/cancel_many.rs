@@ -1,13 +1,13 @@
 //! Cancels many jobs by their ids.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::Cancelled;
 use crate::{
     driver::{JobState, Removal},
-    ending::{Cause, Ties},
+    ending::{Cause, Ties, stage_of},
     error::Result,
     job::{JobId, QueueName},
     queue::Queue,
@@ -18,40 +18,58 @@ const AT_ONCE: usize = 16;
 impl Queue {
     /// Cancels each of some hundred jobs like [`JobRef::cancel`](super::JobRef::cancel), with fewer calls. The results are in no order.
     ///
-    /// Of several jobs with one ordering key, the oldest is removed last, since that lets the next one start.
-    #[doc(hidden)]
-    pub async fn cancel_each(&self, name: &QueueName, ids: &[JobId]) -> Result<Vec<Cancelled>> {
-        let (mut results, mut others) = (Vec::new(), Vec::from_iter(ids.iter().copied()));
+    /// It follows the stages of `ending/order.rs`. Within a stage, the oldest job of each ordering key is removed last, since that
+    /// lets the next one start.
+    pub(crate) async fn cancel_each(
+        &self,
+        name: &QueueName,
+        ids: &[JobId],
+    ) -> Result<Vec<(JobId, Cancelled)>> {
+        let mut left = BTreeSet::from_iter(ids.iter().copied());
+        let mut rounds = BTreeMap::<_, (Vec<JobId>, Vec<Ties>)>::new();
         if self.can_look_up() {
-            others.sort_unstable();
-            let lookups = Vec::from_iter(others.iter().map(|id| self.look_up(name, *id)));
+            let lookups = Vec::from_iter(left.iter().map(|id| self.look_up(name, *id)));
             let found: Vec<_> = stream::iter(lookups)
                 .buffered(AT_ONCE)
                 .try_collect()
                 .await?;
-            let (mut oldest, mut later) = (BTreeMap::new(), Vec::new());
-            let waiting = found.into_iter().flatten();
-            for info in waiting.filter(|info| info.state != JobState::Running) {
+            let mut keys = BTreeSet::new();
+            for info in found.into_iter().flatten() {
                 let ties = Ties::of_listed(&info);
-                match ties.job.as_ref().and_then(|job| job.ordering_key.clone()) {
-                    Some(key) if !oldest.contains_key(&key) => drop(oldest.insert(key, ties)),
-                    _ => later.push(ties),
-                }
-            }
-            for jobs in [later, oldest.into_values().collect()] {
-                let ids = Vec::from_iter(jobs.iter().map(|job| job.id));
-                let removals = self.end_jobs(name, jobs, Cause::Cancelled).await?;
-                for (id, removal) in ids.into_iter().zip(removals) {
-                    if matches!(removal, Removal::Removed(_)) {
-                        others.retain(|other| *other != id);
-                        results.push(Cancelled::Cancelled);
-                    }
+                let stage = stage_of(ties.job.as_deref(), info.state == JobState::Ready);
+                let key = ties.job.as_ref().and_then(|job| job.ordering_key.clone());
+                let is_oldest = key.is_some_and(|key| keys.insert((stage, key)));
+                let (running, waiting) = rounds.entry((stage, is_oldest)).or_default();
+                left.remove(&info.id);
+                match info.state {
+                    JobState::Running => running.push(info.id),
+                    JobState::Ready | JobState::Scheduled => waiting.push(ties),
                 }
             }
         }
-        let cancel = async |id| self.job(name.as_str(), id).cancel().await;
-        let rest = stream::iter(Vec::from_iter(others.into_iter().map(cancel)));
-        results.append(&mut rest.buffered(AT_ONCE).try_collect().await?);
+        let mut results = Vec::new();
+        for (mut others, waiting) in rounds.into_values() {
+            let ids = Vec::from_iter(waiting.iter().map(|job| job.id));
+            let removals = self.end_jobs(name, waiting, Cause::Cancelled).await?;
+            for (id, removal) in ids.into_iter().zip(removals) {
+                match removal {
+                    Removal::Removed(_) => results.push((id, Cancelled::Cancelled)),
+                    Removal::Running | Removal::Missing => others.push(id),
+                }
+            }
+            results.append(&mut self.cancel_singly(name, others).await?);
+        }
+        results.append(&mut self.cancel_singly(name, Vec::from_iter(left)).await?);
         Ok(results)
+    }
+
+    async fn cancel_singly(
+        &self,
+        name: &QueueName,
+        ids: Vec<JobId>,
+    ) -> Result<Vec<(JobId, Cancelled)>> {
+        let cancel = async |id| Ok((id, self.job(name.as_str(), id).cancel().await?));
+        let all = stream::iter(Vec::from_iter(ids.into_iter().map(cancel)));
+        all.buffered(AT_ONCE).try_collect().await
     }
 }

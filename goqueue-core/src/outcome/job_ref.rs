@@ -87,7 +87,18 @@ impl JobRef {
         if !self.queue.can_look_up() {
             return Err(self.queue.unsupported("looking up a job"));
         }
-        self.queue.look_up(&name, self.id).await
+        let mut job = self.queue.look_up(&name, self.id).await?;
+        if let Err(error) = self.queue.drop_outdated_errors(job.as_mut_slice()).await {
+            tracing::debug!(%error, job = %self.id, "failed to check whether a job is in a wait");
+        }
+        Ok(job)
+    }
+
+    /// Returns a reference to the job in the queue to which it has moved, if it has.
+    async fn moved(&self, name: &QueueName) -> Result<Option<Self>> {
+        let target = self.queue.moved_to(name, self.id);
+        let target = self.queue.within_deadline("look up a job", target).await?;
+        Ok(target.map(|target| self.queue.job(target.as_str(), self.id)))
     }
 
     /// Cancels the job, also if it still waits for other jobs of its workflow.
@@ -123,6 +134,9 @@ impl JobRef {
         match removal {
             Removal::Removed(body) => return self.removed(&body).await,
             Removal::Missing if can_remove => {
+                if let Some(moved) = self.moved(&name).await? {
+                    return Box::pin(moved.cancel()).await;
+                }
                 finish_earlier(&self.queue, self.id).await?;
                 let status = self.status_outside(&name, in_workflow.is_some());
                 return Ok(match status.await? {
@@ -161,11 +175,11 @@ impl JobRef {
     /// # Errors
     /// An invalid queue name, or the error of the backend.
     pub async fn status(&self) -> Result<JobStatus> {
-        self.status_with(|_| {}).await
+        self.status_with(&|_| {}).await
     }
 
     /// Also passes the job to `see`, if it is in its queue.
-    pub(super) async fn status_with(&self, see: impl FnOnce(&JobInfo)) -> Result<JobStatus> {
+    pub(super) async fn status_with(&self, see: &(dyn Fn(&JobInfo) + Sync)) -> Result<JobStatus> {
         let name = QueueName::new(&self.name)?;
         let in_workflow = WorkflowJob::find(&self.queue, &name, self.id, false).await?;
         if in_workflow.as_ref().is_some_and(|job| job.is_waiting) {
@@ -181,7 +195,7 @@ impl JobRef {
         {
             return Ok(ended);
         }
-        if let Some(job) = self.info().await? {
+        if let Some(job) = self.queue.look_up(&name, self.id).await? {
             see(&job);
             return Ok(match job.state {
                 JobState::Running if at_endpoint.is_none() => {
@@ -190,6 +204,9 @@ impl JobRef {
                 _ if self.is_in_cancelled_batch(&job).await? => JobStatus::Cancelled,
                 _ => at_endpoint.unwrap_or(JobStatus::Waiting),
             });
+        }
+        if let Some(moved) = self.moved(&name).await? {
+            return Box::pin(moved.status_with(see)).await;
         }
         self.status_outside(&name, in_workflow.is_some()).await
     }

@@ -64,7 +64,7 @@ impl Watched for Followed {
             Envelope::decode(&info.body).is_ok_and(|job| job.tracked_for.is_some())
         };
         let see = |info: &JobInfo| _ = self.is_tracked.get_or_init(|| is_tracked(info));
-        match self.job.status_with(see).await? {
+        match self.job.status_with(&see).await? {
             JobStatus::Gone if self.is_tracked.get() == Some(&true) => {
                 let (began, (longest, pause)) = (Instant::now(), OUTCOME_FOLLOWS);
                 while began.elapsed() < longest {

@@ -87,7 +87,7 @@ impl EnqueueAll {
                 next = line.chunk();
                 continue;
             }
-            let push = queue.driver().push(jobs);
+            let push = queue.push_past_cancelled(jobs);
             let push = queue.within_deadline("enqueue", push);
             // The next chunk is prepared while the backend stores this one.
             let (pushed, following) = join(push, async { line.chunk() }).await;

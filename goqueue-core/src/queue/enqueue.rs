@@ -348,7 +348,10 @@ pub(crate) fn push(
 /// Not an `async fn`, whose future would have room for the job.
 fn store(queue: &Queue, job: NewJob) -> impl Future<Output = Result<Enqueued>> {
     let id = job.id;
-    let push = queue.driver().push_one(job);
+    let push = match job.unique {
+        Some(_) => Box::pin(queue.push_one_past_cancelled(job)),
+        None => queue.driver().push_one(job),
+    };
     async move { answer(id, queue.within_deadline("enqueue", push).await?) }
 }
 

@@ -132,7 +132,7 @@ impl Queue {
                 .drain(..count)
                 .map(|one| ((one.job.id, one.noted), one.job))
                 .unzip();
-            let pushed = self.within_deadline("enqueue", self.driver().push(chunk));
+            let pushed = self.within_deadline("enqueue", self.push_past_cancelled(chunk));
             let mut outcomes = match pushed.await {
                 Ok(outcomes) => outcomes.into_iter(),
                 Err(error) => {

@@ -10,6 +10,7 @@ pub(crate) mod handle;
 mod health;
 mod hook;
 mod members;
+mod moves;
 mod payload;
 mod request;
 mod routing;

@@ -142,7 +142,10 @@ impl Ticket {
     async fn standing(&self, queue: &Queue) -> Result<Standing> {
         // The job first: if it ends with its result in between, that is found.
         let found = match queue.can_look_up() {
-            true => queue.look_up(&self.queue, self.job).await?.map(Some),
+            true => queue
+                .follow(&self.queue, self.job)
+                .await?
+                .map(|(_, job)| Some(job)),
             false => Some(None),
         };
         let job = (found.as_ref()).and_then(|info| Envelope::decode(&info.as_ref()?.body).ok());
@@ -248,8 +251,10 @@ impl Ticket {
         }
         if has_beat {
             // Its wait may have timed out, and then the signal has not woken it.
-            if queue.can_look_up() {
-                run_now(queue, &self.queue, &[self.job]).await?;
+            if queue.can_look_up()
+                && let Some((name, _)) = queue.follow(&self.queue, self.job).await?
+            {
+                run_now(queue, &name, &[self.job]).await?;
             }
             store.forget(&[heartbeat_key(self.job)]).await?;
         }

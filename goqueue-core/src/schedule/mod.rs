@@ -15,6 +15,7 @@ mod clock_tests;
 mod declarations;
 mod expression;
 mod fire;
+mod held_up;
 mod hold;
 mod list;
 mod record;
@@ -31,6 +32,8 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use self::held_up::HeldUp;
 use crate::{
     error::{Error, Result},
     job::Job,

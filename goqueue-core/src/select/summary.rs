@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use serde::{Deserialize, Serialize};
 
-use super::Listed;
+use super::SelectedJob;
 
 /// When there are more names or tags than this, the rarer half is forgotten.
 const MAX_COUNTED: usize = 10_000;
@@ -14,9 +14,13 @@ const MAX_COUNTED: usize = 10_000;
 #[serde(default)]
 #[non_exhaustive]
 pub struct Summary {
+    /// All of them.
     pub matched: u64,
+    /// Their numbers by queue.
     pub queues: BTreeMap<String, u64>,
+    /// Their numbers by name.
     pub names: BTreeMap<String, u64>,
+    /// Their numbers by tag.
     pub tags: BTreeMap<String, u64>,
     /// Whether rare queues, names or tags are left out.
     pub more: bool,
@@ -25,12 +29,12 @@ pub struct Summary {
 }
 
 impl Summary {
-    pub(super) fn add(&mut self, job: &Listed) {
+    pub(super) fn add(&mut self, job: &SelectedJob) {
         fn count(counts: &mut BTreeMap<String, u64>, text: &str) {
             *counts.entry(text.into()).or_default() += 1;
         }
         self.matched += 1;
-        count(&mut self.queues, job.queue.as_str());
+        count(&mut self.queues, job.queue().as_str());
         count(&mut self.names, job.name().unwrap_or("(unreadable)"));
         job.tags().iter().for_each(|tag| count(&mut self.tags, tag));
         if self.names.len().max(self.tags.len()) > MAX_COUNTED {
@@ -48,6 +52,7 @@ impl Summary {
     }
 
     /// Returns `queue`, `name` and `tag`, each with its values and their counts, the most frequent first.
+    #[must_use]
     pub fn lines(&self) -> [(&'static str, Vec<(&str, u64)>); 3] {
         let all = [
             ("queue", &self.queues),

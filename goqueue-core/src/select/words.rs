@@ -12,20 +12,36 @@ fn rest_of_word(beyond: impl Iterator<Item = char>) -> String {
     rest.trim_end_matches(|c: char| !c.is_alphanumeric()).into()
 }
 
-/// Returns for each place where a text has `words` what it cuts off before, in reverse, and after.
+/// Returns whether these characters continue a number with a separator, as `,000` and `.5` continue `100`.
+fn continues_number(mut beyond: impl Iterator<Item = char>) -> bool {
+    let is_separator = |c| ".,'’\u{a0}\u{2009}\u{202f}".contains(c);
+    beyond.next().is_some_and(is_separator) && beyond.next().is_some_and(|c| c.is_ascii_digit())
+}
+
+/// Returns for each place where a text has `words` what it cuts off before, in reverse, and after. Leaves out the places that are
+/// inside a number with separators.
 fn cuts<'a>(text: &'a str, words: &'a str) -> impl Iterator<Item = [String; 2]> + 'a {
-    text.match_indices(words).map(move |(at, _)| {
+    text.match_indices(words).filter_map(move |(at, _)| {
         let before = text[..at].chars().rev();
         let after = text[at + words.len()..].chars();
-        [
+        let is_digit = |c: char| c.is_ascii_digit();
+        if (words.starts_with(is_digit) && continues_number(before.clone()))
+            || (words.ends_with(is_digit) && continues_number(after.clone()))
+            || (words.chars().rev().nth(1).is_some_and(is_digit)
+                && continues_number(words.chars().next_back().into_iter().chain(after.clone())))
+        {
+            return None;
+        }
+        Some([
             rest_of_word(before.take_while(|_| words.starts_with(is_in_word))),
             rest_of_word(after.take_while(|_| words.ends_with(is_in_word))),
-        ]
+        ])
     })
 }
 
 /// Returns whether a text has these words, ignoring case, and not only inside longer ones such as `customer:7-b`.
-pub(crate) fn has_words(text: &str, words: &str) -> bool {
+#[must_use]
+pub fn has_words(text: &str, words: &str) -> bool {
     cuts(&text.to_lowercase(), &words.to_lowercase()).any(|cut| cut.iter().all(String::is_empty))
 }
 
@@ -82,6 +98,14 @@ mod tests {
             ("child 0190a8f1-7c3e is dead", "0190a8f1", false),
             ("quota of tenant:acmecorp", "of tenant:acme", false),
             ("acme-eu is locked", "acme", false),
+            ("over the limit of 100, try later", "limit of 100", true),
+            ("over the limit of 100.", "limit of 100", true),
+            ("over the limit of 100,000", "limit of 100", false),
+            ("over the limit of 100.5", "limit of 100", false),
+            ("over the limit of 100'000", "limit of 100", false),
+            ("over the limit of 100,000", "limit of 100,", false),
+            ("has 1,100 items", "100 items", false),
+            ("has 0.5 left", "5 left", false),
         ] {
             assert_eq!(mentions(error, words, &labels), expected, "{error}");
         }

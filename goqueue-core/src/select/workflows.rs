@@ -1,17 +1,18 @@
 //! Cancels the batches and workflows that have a tag.
 
-use goqueue_core::{
-    Queue, Result,
+use crate::{
     backlog::few_at_a_time,
     batch::{BatchFilter, BatchState, BatchStatus},
     driver::PageRequest,
+    error::Result,
+    queue::Queue,
 };
 
 /// How many are cancelled before the search goes on.
 const PAGE: usize = 200;
 
 /// Cancels those that were created up to the time `before` and have not ended, and returns their number.
-pub(crate) async fn cancel(queue: &Queue, tag: &str, before: u64, is_dry: bool) -> Result<u64> {
+pub(super) async fn cancel(queue: &Queue, tag: &str, before: u64, is_dry: bool) -> Result<u64> {
     if queue.state_store().is_none() {
         return Ok(0);
     }

@@ -83,6 +83,10 @@ pub mod metric {
     pub const ESTIMATED: &str = "goqueue_queue_estimated";
     /// Gauge: how long the oldest ready job has been due, by queue.
     pub const OLDEST_AGE: &str = "goqueue_queue_oldest_age_seconds";
+    /// Gauge: the number of jobs that wait for a retry, by queue.
+    pub const RETRYING: &str = "goqueue_queue_retrying";
+    /// Gauge: how long ago the oldest job that waits for a retry was enqueued, by queue.
+    pub const RETRYING_AGE: &str = "goqueue_queue_retrying_age_seconds";
     /// Gauge: whether a queue is paused, 0 or 1, by queue.
     pub const PAUSED: &str = "goqueue_queue_paused";
     /// Gauge: how long a schedule has been due, by schedule. It grows if no worker runs it.

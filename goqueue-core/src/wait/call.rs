@@ -202,9 +202,15 @@ pub(crate) async fn take_up(
         step::key(caller.job, &second_chance_name(&caller.step)),
     );
     if is_dead {
+        let moved = queue
+            .within_deadline(LOOK_UP, queue.moved_to(&child.queue, child.id))
+            .await?;
         let requeued = match queue
             .inspect()?
-            .requeue_dead(&child.queue, Selection::Ids(vec![child.id]))
+            .requeue_dead(
+                moved.as_ref().unwrap_or(&child.queue),
+                Selection::Ids(vec![child.id]),
+            )
             .await
         {
             Err(Error::Unsupported { .. } | Error::Expired(_)) => return Ok(()),

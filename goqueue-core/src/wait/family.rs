@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::{StreamExt, future::BoxFuture, stream};
+use parking_lot::Mutex;
 
 use super::{
     child::end_calls,
@@ -16,10 +17,10 @@ use super::{
     },
 };
 use crate::{
-    driver::{Record, RecordKey},
-    ending::{Cause, Ends, OnEnd, Ties},
+    driver::{JobState, Record, RecordKey},
+    ending::{Cause, Ends, OnEnd, Ties, stage_of},
     error::Result,
-    job::{JobId, parent::Parent},
+    job::{Envelope, JobId, parent::Parent},
     queue::Queue,
     step::{self, index},
     store::{Pages, Versioned, Write},
@@ -100,12 +101,8 @@ pub(crate) async fn leave(
     parents: BTreeSet<JobId>,
     indexed: &[JobId],
 ) -> Result<()> {
-    let cancel = |parent| {
-        for_callers(queue, parent, |caller| async move {
-            abandon(queue, &caller).await
-        })
-    };
-    for_each(Vec::from_iter(parents.into_iter().map(cancel))).await?;
+    let abandon = |caller: Waiter| async move { abandon(queue, &caller).await };
+    for_callers(queue, parents, abandon).await?;
     for_each(Vec::from_iter(
         indexed.iter().map(|job| delete_records(queue, *job)),
     ))
@@ -142,7 +139,7 @@ pub(crate) async fn delete_records(queue: &Queue, job: JobId) -> Result<()> {
 pub(crate) fn cancel_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let abandon = |caller: Waiter| async move { abandon(queue, &caller).await };
-        log(for_callers(queue, parent, abandon).await);
+        log(for_callers(queue, [parent].into(), abandon).await);
     })
 }
 
@@ -151,22 +148,48 @@ pub(crate) fn cancel_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()>
 pub(crate) fn stop_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let cancel = |caller: Waiter| async move { cancel_child(queue, &caller).await };
-        log(for_callers(queue, parent, cancel).await);
+        log(for_callers(queue, [parent].into(), cancel).await);
     })
 }
 
+/// Visits the calls of these jobs. A child that may block others comes last, since those would start if it was cancelled first.
 async fn for_callers<F: Future<Output = Result<()>>>(
     queue: &Queue,
-    parent: JobId,
+    parents: BTreeSet<JobId>,
     visit: impl Fn(Waiter) -> F,
 ) -> Result<()> {
-    let (mut callers, mut result) = (<Waiters>::new(CALLER, format!("{parent}/")), Ok(()));
-    while let Some(store) = queue.optional_store()
-        && let Some(page) = callers.next(store).await?
-    {
-        result = result.and(for_each(Vec::from_iter(page.into_iter().map(&visit))).await);
-    }
-    result
+    let blocking = Mutex::new(Vec::new());
+    let visit_or_keep = async |caller: Waiter| match may_block(queue, &caller).await? {
+        true => {
+            blocking.lock().push(caller);
+            Ok(())
+        }
+        false => visit(caller).await,
+    };
+    let of_parent = async |parent: JobId| {
+        let (mut callers, mut result) = (<Waiters>::new(CALLER, format!("{parent}/")), Ok(()));
+        while let Some(store) = queue.optional_store()
+            && let Some(page) = callers.next(store).await?
+        {
+            result =
+                result.and(for_each(Vec::from_iter(page.into_iter().map(&visit_or_keep))).await);
+        }
+        result
+    };
+    let result = for_each(Vec::from_iter(parents.into_iter().map(of_parent))).await;
+    let blocking = std::mem::take(&mut *blocking.lock());
+    result.and(for_each(Vec::from_iter(blocking.into_iter().map(&visit))).await)
+}
+
+async fn may_block(queue: &Queue, caller: &Waiter) -> Result<bool> {
+    let Some(child) = caller.child.as_ref().filter(|_| queue.can_look_up()) else {
+        return Ok(false);
+    };
+    let found = queue.look_up(&child.queue, child.id).await?;
+    Ok(found.is_some_and(|info| {
+        let job = Envelope::decode(&info.body).ok();
+        stage_of(job.as_ref(), info.state == JobState::Ready).blocks_others()
+    }))
 }
 
 /// Deletes the waiter of a job that no longer waits, and cancels its child unless that has ended.
@@ -242,17 +265,15 @@ async fn failure_of(queue: &Queue, child: &Child) -> Result<Option<Failure>> {
     if inspect.job(&child.queue, child.id).await?.is_some() {
         return Ok(None);
     }
-    Ok(match inspect.dead_letter(&child.queue, child.id).await? {
+    let moved = queue.moved_to(&child.queue, child.id).await?;
+    let name = moved.as_ref().unwrap_or(&child.queue);
+    Ok(match inspect.dead_letter(name, child.id).await? {
         Some(dead) => Some(Failure::Dead {
             reason: dead.reason,
             error: dead.error,
         }),
-        // It may have been requeued in between.
-        None => inspect
-            .job(&child.queue, child.id)
-            .await?
-            .is_none()
-            .then_some(Failure::Cancelled),
+        // It may have been requeued or moved in between.
+        None => (!queue.has_job(name, child.id).await?).then_some(Failure::Cancelled),
     })
 }
 

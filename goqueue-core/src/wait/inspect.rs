@@ -5,6 +5,7 @@ use std::{
     time::SystemTime,
 };
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::value::RawValue;
 
 use super::{
@@ -16,7 +17,7 @@ use super::{
 };
 use crate::{
     codec::DecodeError,
-    driver::{RecordKey, Selection},
+    driver::{JobInfo, JobState, RecordKey, Selection},
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::Queue,
@@ -129,6 +130,48 @@ impl Queue {
     pub async fn steps(&self, job: JobId) -> Result<Vec<StepInfo>> {
         let steps = self.step_summaries(job).await?.into_iter();
         Ok(steps.map(|step| step.into_info(self.codecs())).collect())
+    }
+
+    /// Drops the error of each scheduled job that has run again since, and is in a wait now. Drivers clear that error, but those of
+    /// 0.1.4 and earlier kept it, so that the job would count as retrying.
+    pub(crate) async fn drop_outdated_errors(&self, jobs: &mut [JobInfo]) -> Result<()> {
+        let may_be_outdated =
+            |job: &JobInfo| job.state == JobState::Scheduled && job.last_error.is_some();
+        let ids = Vec::from_iter(
+            jobs.iter()
+                .filter(|job| may_be_outdated(job))
+                .map(|job| job.id),
+        );
+        let Some(store) = self.optional_store().filter(|_| !ids.is_empty()) else {
+            return Ok(());
+        };
+        let if_in_wait = async |job: JobId| {
+            let is_waiting = |step: &StepInfo| matches!(step.state, StepState::Waiting);
+            if !self.steps(job).await?.iter().any(is_waiting) {
+                return Ok(None);
+            }
+            // A step may have failed beside the wait.
+            let history = store.get::<History>(&history::key(job)).await?;
+            Result::<_>::Ok(
+                history
+                    .is_none_or(|history| history.not_before.is_none())
+                    .then_some(job),
+            )
+        };
+        let checks = Vec::from_iter(
+            index::indexed(store, &ids)
+                .await?
+                .into_iter()
+                .map(if_in_wait),
+        );
+        let outdated: Vec<_> = stream::iter(checks).buffered(16).try_collect().await?;
+        for job in jobs
+            .iter_mut()
+            .filter(|job| outdated.contains(&Some(job.id)))
+        {
+            job.last_error = None;
+        }
+        Ok(())
     }
 
     pub(crate) async fn step_summaries(&self, job: JobId) -> Result<Vec<StepSummary>> {

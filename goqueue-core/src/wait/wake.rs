@@ -232,13 +232,16 @@ async fn wake_one(queue: &Queue, waiter: &Waiter) -> Result<Option<JobState>> {
     if !queue.can_look_up() {
         return Ok(Some(JobState::Ready));
     }
-    let job = queue.inspect()?.job(&waiter.queue, waiter.job);
-    let state = queue.within_deadline(WAKE, job).await?.map(|job| job.state);
-    if state == Some(JobState::Scheduled) {
-        match run_now(queue, &waiter.queue, &[waiter.job]).await {
+    let Some((name, job)) = queue.follow(&waiter.queue, waiter.job).await? else {
+        return Ok(None);
+    };
+    if job.state == JobState::Scheduled {
+        match run_now(queue, &name, &[waiter.job]).await {
+            // It has started or moved since the lookup, so the timer has to look again.
+            Ok(0) => return Ok(Some(JobState::Running)),
             Ok(_) | Err(Error::Unsupported { .. }) => {}
             Err(error) => return Err(error),
         }
     }
-    Ok(state)
+    Ok(Some(job.state))
 }

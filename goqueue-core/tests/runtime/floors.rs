@@ -47,6 +47,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "outcome",
             "inspect",
             "backlog",
+            "select",
             "schedule",
             "once",
             "unique",

@@ -289,6 +289,19 @@ impl Shared {
         queue: &QueueName,
         rows: impl IntoIterator<Item = &MySqlRow>,
     ) -> Result<Deleted, Fault> {
+        let (deleted, mut message) = self.delete(&mut session, queue, rows).await?;
+        message.add(COMMIT);
+        session.finish(message).await?;
+        Ok(deleted)
+    }
+
+    /// Does the same without the commit. Also returns the statements that are left to send.
+    pub(super) async fn delete(
+        &self,
+        session: &mut Session<'_>,
+        queue: &QueueName,
+        rows: impl IntoIterator<Item = &MySqlRow>,
+    ) -> Result<(Deleted, Message), Fault> {
         let (mut seqs, mut keys, mut ordered) = (Vec::new(), Vec::new(), Vec::new());
         for row in rows {
             let seq: u64 = row::get(row, "seq")?;
@@ -322,22 +335,16 @@ impl Shared {
                 ordered.iter().map(|(job, _)| job.key.clone()).collect();
             // Another transaction that has locked an ordering key may wait for one of our rows: do
             // not wait for it.
-            let locked =
-                ordering::lock_or_open(&mut session, &self.settings.prefix, &keys_of).await?;
+            let locked = ordering::lock_or_open(session, &self.settings.prefix, &keys_of).await?;
             let is_ours = |(job, _): &&(OrderedJob, _)| locked.contains_key(&job.key);
             let ours: Vec<_> = ordered.iter().filter(is_ours).cloned().collect();
             seqs.extend(ours.iter().map(|(job, _)| job.seq));
             keys.extend(ours.iter().filter_map(|(_, key)| key.clone()));
             let ours: Vec<OrderedJob> = ours.into_iter().map(|(job, _)| job).collect();
             if !ours.is_empty() {
-                unblocked = ordering::leave(
-                    &mut session,
-                    &self.settings.prefix,
-                    &ours,
-                    &locked,
-                    &mut message,
-                )
-                .await?;
+                unblocked =
+                    ordering::leave(session, &self.settings.prefix, &ours, &locked, &mut message)
+                        .await?;
             }
         }
         if !keys.is_empty() {
@@ -349,10 +356,7 @@ impl Shared {
         }
         if !seqs.is_empty() {
             let seqs = list(seqs.iter().copied());
-            if self
-                .leave_any_groups(&mut session, &seqs, &mut message)
-                .await?
-            {
+            if self.leave_any_groups(session, &seqs, &mut message).await? {
                 unblocked.insert(queue.clone());
             }
             message.add(sql!(
@@ -367,12 +371,8 @@ impl Shared {
             self.settings.prefix,
             queue = Name(queue)
         ));
-        message.add(COMMIT);
-        session.finish(message).await?;
-        Ok(Deleted {
-            count: seqs.len() as u64,
-            unblocked,
-        })
+        let count = seqs.len() as u64;
+        Ok((Deleted { count, unblocked }, message))
     }
 }
 

@@ -4,8 +4,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use goqueue_core::{
-    DeadLetters, QueueName, Result,
-    driver::{AttemptsById, Export, ExportedJob, NewJob, PushOutcome, Transfer, UniqueKey},
+    DeadLetters, JobId, Priority, QueueName, Result,
+    driver::{
+        AttemptsById, Export, ExportedJob, MovedJob, NewJob, PushOutcome, Transfer, UniqueKey,
+    },
 };
 use goqueue_sql::Snapshot;
 use sqlx::mysql::MySqlRow;
@@ -40,6 +42,25 @@ impl Transfer for MysqlDriver {
 
     fn sink(&self) -> Box<dyn DeadLetters> {
         Box::new(MysqlDeadLetters::from(self.clone()))
+    }
+
+    async fn move_jobs(&self, from: &QueueName, to: &QueueName, jobs: &[MovedJob]) -> Result<bool> {
+        let shared = self.shared();
+        shared
+            .call("move jobs", shared.move_jobs(from, to, jobs))
+            .await
+    }
+
+    async fn set_priority(
+        &self,
+        queue: &QueueName,
+        ids: &[JobId],
+        priority: Priority,
+    ) -> Result<u64> {
+        let shared = self.shared();
+        shared
+            .call("move jobs", shared.set_priority(queue, ids, priority))
+            .await
     }
 }
 
@@ -145,7 +166,7 @@ fn by_seq<T>(
         .collect()
 }
 
-fn exported(row: &MySqlRow, queue: &QueueName) -> Result<ExportedJob, Fault> {
+pub(super) fn exported(row: &MySqlRow, queue: &QueueName) -> Result<ExportedJob, Fault> {
     let key = |column| -> Result<_, Fault> {
         let key: Option<&[u8]> = row::get(row, column)?;
         Ok(key.map(|key| String::from_utf8_lossy(key).into_owned()))

@@ -6,5 +6,6 @@ SET job.visible_after = IF(verdict.delay = 0,
         -{now} - {offset},
         {now} + verdict.delay),
     job.leased = 0,
+    job.last_error = IF(verdict.delay = 0, job.last_error, NULL),
     job.attempt = GREATEST(job.attempt, 1) - 1
 WHERE job.leased = 1 AND job.token = verdict.token AND job.id = verdict.id;

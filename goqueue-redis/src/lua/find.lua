@@ -11,8 +11,10 @@
 -- With 3 in place of 2, further ids follow the other arguments. As long as the index knows them, these jobs are made
 -- due. Then it returns how many of the ids it has dealt with, and how many jobs were not due before.
 --
--- With 4 or 5 in place of 2, a waiting job gets normal or high priority, if that is higher than its own.
-local raises_to = ({ ['4'] = 'n', ['5'] = 'h' })[ARGV[2]]
+-- With 4 or 5 in place of 2, a waiting job gets normal or high priority, if that is higher than its own. With 6, 7 or 8,
+-- it gets high, normal or low priority in any case.
+local new_priority = ({ ['4'] = 'n', ['5'] = 'h', ['6'] = 'h', ['7'] = 'n', ['8'] = 'l' })[ARGV[2]]
+local may_lower = tonumber(ARGV[2]) > 5
 local id, deletes, part, cursor = ARGV[1], ARGV[2] == '1', tonumber(ARGV[3]), ARGV[4]
 local makes_due, has_found = ARGV[2] == '2' or ARGV[2] == '3', ARGV[5] == '1'
 local now = clock()
@@ -103,13 +105,14 @@ local function take_out(key, member, position)
   end
 end
 
--- Changes the route as `Route::raised` does. A ready job joins the end of its new priority, and any other keeps its place.
-local function raise(job, key, member, position)
-  if not is_above(raises_to, priority_of(job.body, 1)) or string.sub(job.body, 1, 2) ~= '{"' then
+-- Changes the route as `Route::with_priority` does. A ready job joins the end of its new priority, and any other keeps its place.
+local function set_priority(job, key, member, position)
+  local own = priority_of(job.body, 1) or 'n'
+  if own == new_priority or not (may_lower or is_above(new_priority, own)) or string.sub(job.body, 1, 2) ~= '{"' then
     return
   end
   local has_route = string.sub(job.body, 1, 10) == '{"route":"'
-  job.body = '{"route":"' .. raises_to .. (has_route and string.sub(job.body, 12) or '",' .. string.sub(job.body, 2))
+  job.body = '{"route":"' .. new_priority .. (has_route and string.sub(job.body, 12) or '",' .. string.sub(job.body, 2))
   local score = key ~= ready and redis.call('ZSCORE', key, member)
   take_out(key, member, position)
   if key == blocked then
@@ -147,8 +150,8 @@ local function act(key, member, position)
     return refuse_newer()
   end
   local is_old = key == old_blocked or key == old_scheduled or key == old_ready or key == old_leases
-  if raises_to and not (expiry or is_old) and is_readable(record) then
-    raise(decode(record), key, member, position)
+  if new_priority and not (expiry or is_old) and is_readable(record) then
+    set_priority(decode(record), key, member, position)
   end
   record = (is_old and converted or valid)(record, now)
   run_now = run_now and struct.unpack('>I6', record, 2) > now

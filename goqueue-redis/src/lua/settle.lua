@@ -18,7 +18,7 @@ local verdicts = {
   end,
   release = function(job, due)
     if due > now then
-      job.due = due
+      job.due, job.error = due, ''
       if not select(3, group_of(job)) then
         leave_group(job, now)
       end
@@ -30,13 +30,13 @@ local verdicts = {
   end,
   -- A release with a delay that gives up the place in a group with a rate as well.
   snooze = function(job, due)
-    job.due = due
+    job.due, job.error = due, ''
     leave_group(job, now)
     store(job, now)
   end,
   -- One that keeps the place in a group without a rate as well.
   wait = function(job, due)
-    job.due = due
+    job.due, job.error = due, ''
     store(job, now)
   end,
   dead = function(job, _, error)

@@ -2,7 +2,10 @@
 //!
 //! Only the members of an earlier release, and those beyond the first four million, have random ids. For them the queues are read.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
@@ -118,7 +121,7 @@ impl Ledger {
     /// Returns the waiting or running job with this id, if the backend can tell.
     pub(crate) async fn look_up(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
         match self.queue.can_look_up() {
-            true => self.queue.look_up(queue, id).await,
+            true => Ok(self.queue.follow(queue, id).await?.map(|(_, job)| job)),
             false => Ok(None),
         }
     }
@@ -223,7 +226,7 @@ impl Ledger {
         let mut found = Vec::new();
         for (id, queues) in self.places(head, roles).await? {
             for queue in queues {
-                let exists = self.queue.has_job(&queue, id);
+                let exists = self.queue.has_job_in(&queue, id);
                 if self.queue.within_deadline("look up a job", exists).await? {
                     found.push((queue, id));
                     break;
@@ -236,6 +239,7 @@ impl Ledger {
     /// Returns the id of the job with each role, and the queues that it may be in.
     async fn places(&self, head: &Head, roles: Vec<Role>) -> Result<Vec<(JobId, Vec<QueueName>)>> {
         let (mut places, mut queues) = (Vec::new(), None);
+        let mut targets = BTreeMap::new();
         for role in roles {
             let node = match (role, head.parent) {
                 (Role::Member(0), Some((workflow, at))) => Some((workflow, at)),
@@ -258,6 +262,15 @@ impl Ledger {
                     .map(|node| vec![node.queue.clone()]),
                 None => None,
             };
+            let own = match own {
+                Some(own) => {
+                    if !targets.contains_key(&own) {
+                        targets.insert(own.clone(), self.queue.move_targets(&own).await?);
+                    }
+                    Some([&own[..], &targets[&own]].concat())
+                }
+                None => None,
+            };
             places.extend(id.map(|id| (id, own.unwrap_or_else(|| all.to_vec()))));
         }
         Ok(places)
@@ -267,7 +280,7 @@ impl Ledger {
         let places = self.places(head, roles).await?;
         let find = async |(id, queues): (JobId, Vec<QueueName>)| {
             for queue in queues {
-                if let Some(info) = self.look_up(&queue, id).await? {
+                if let Some(info) = self.queue.look_up(&queue, id).await? {
                     return Ok(Found::new(&queue, info));
                 }
             }
@@ -286,7 +299,7 @@ impl Ledger {
         };
         if self.id.is_packed(kind) && self.queue.can_look_up() {
             for queue in self.queues(None).await? {
-                if let Some(info) = self.look_up(&queue, self.id.start()).await? {
+                if let Some(info) = self.queue.look_up(&queue, self.id.start()).await? {
                     return Ok(Found::new(&queue, info).filter(is_start));
                 }
             }
@@ -303,10 +316,14 @@ impl Ledger {
         Ok(None)
     }
 
-    /// Returns the queues that `head` names, or else all.
+    /// Returns the queues that `head` names and those to which their jobs may have moved, or else all.
     async fn queues(&self, head: Option<&Head>) -> Result<Vec<QueueName>> {
         match head.and_then(|head| head.queues.as_ref()) {
-            Some(queues) => Ok(Vec::from_iter(queues.iter().cloned())),
+            Some(queues) => {
+                let own = Vec::from_iter(queues.iter().cloned());
+                let targets = self.queue.move_targets(&own).await?;
+                Ok([own, targets].concat())
+            }
             None => {
                 self.queue
                     .within_deadline("list queues", self.queue.inspect()?.queues())

@@ -71,7 +71,7 @@ impl WorkerBuilder {
                 // The program's layer is part of a `ServiceBuilder` or a tuple, where it may be switched off. So the default stays
                 // as a fallback, but further inside, where it cannot act first.
                 LayerRole::Default if fixed.iter().any(|name| name.contains(layer.type_name)) => {
-                    innermost.push(layer)
+                    innermost.push(layer);
                 }
                 LayerRole::Innermost => innermost.push(layer),
                 LayerRole::Default | LayerRole::Fixed => stack.push(layer),

@@ -3,6 +3,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Mutex, time::Instant};
 
+use super::runs::ReportedRun;
 use crate::{
     error::Result,
     job::QueueName,
@@ -54,6 +55,9 @@ pub struct WorkerInfo {
     /// The job names and patterns that it has handlers for. Only other workers read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) handles: Vec<String>,
+    /// The jobs that it had run longest. Selections read them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) jobs: Vec<ReportedRun>,
 }
 
 impl WorkerInfo {
@@ -72,12 +76,16 @@ impl Queue {
     /// [`Error::Unsupported`](crate::Error::Unsupported) if the backend has no state store and `state.url` is not set,
     /// or the error of the backend.
     pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
-        let mut workers = self.worker_reports().await?;
-        workers.iter_mut().for_each(|worker| worker.handles.clear());
+        let (mut workers, _) = self.worker_reports().await?;
+        for worker in &mut workers {
+            worker.handles.clear();
+            worker.jobs.clear();
+        }
         Ok(workers)
     }
 
-    async fn worker_reports(&self) -> Result<Vec<WorkerInfo>> {
+    /// Also returns the time of the store.
+    pub(super) async fn worker_reports(&self) -> Result<(Vec<WorkerInfo>, u64)> {
         let store = self.store("listing workers")?;
         let (reports, now) = (
             store.list_all::<WorkerInfo>(WORKER).await?,
@@ -89,7 +97,7 @@ impl Queue {
             .collect();
         workers.retain(|worker| !worker.is_lost(now));
         workers.sort_by(|a, b| (&a.host, a.started_at).cmp(&(&b.host, b.started_at)));
-        Ok(workers)
+        Ok((workers, now))
     }
 }
 
@@ -117,7 +125,7 @@ impl OtherWorkers {
                 .await;
             *last = Some((
                 Instant::now(),
-                reports.and_then(Result::ok).unwrap_or_default(),
+                reports.and_then(Result::ok).unwrap_or_default().0,
             ));
         }
         last.iter().flat_map(|(_, workers)| workers).any(|worker| {

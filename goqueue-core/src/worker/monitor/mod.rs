@@ -6,4 +6,5 @@ pub(super) mod latency;
 mod load;
 pub(super) mod presence;
 pub(super) mod report;
+pub(crate) mod runs;
 pub(super) mod stats;

@@ -3,7 +3,10 @@ use std::{collections::BTreeSet, time::Duration};
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::info::{REPORT_INTERVAL, WORKER, WorkerInfo};
+use super::{
+    info::{REPORT_INTERVAL, WORKER, WorkerInfo},
+    runs,
+};
 use crate::{
     driver::{RecordKey, WriteCondition},
     error::Result,
@@ -103,6 +106,7 @@ async fn report(
         reported_at: now,
         endpoints: shared.endpoints(),
         handles: reported_names(shared),
+        jobs: runs::longest(shared),
         rests_for: is_dormant.then(|| millis(shared.longest_rest())),
     };
     if let Some(Place { number, version }) = places.held.clone()

@@ -1,5 +1,5 @@
 -- Ends the leases in `lease`. `reason` is set for jobs to dead-letter, `delay` for jobs that run again. Released jobs
--- have no error, and get their attempt back; without a delay also their place.
+-- have no error, and get their attempt back; without a delay they also keep their place and their last error.
 delayed AS MATERIALIZED (
     -- Tells where a job is in the parameters. A join would be quadratic if the planner expects one lease.
     SELECT ARRAY(
@@ -12,7 +12,7 @@ delayed AS MATERIALIZED (
             SELECT CASE
                 WHEN error IS NULL AND delay = 0 THEN due_at
                 ELSE statement_timestamp() + make_interval(secs => delay)
-            END, attempt - (error IS NULL)::integer, coalesce(error, last_error),
+            END, attempt - (error IS NULL)::integer, CASE WHEN error IS NULL AND delay = 0 THEN last_error ELSE error END,
                 -- Marks a job as postponed until its next claim, for `pin_holder.sql`.
                 CASE WHEN error IS NULL AND delay > 0 AND unique_key IS NOT NULL THEN '-infinity'::timestamptz END
             FROM array_position((TABLE delayed), seq # token) AS place,

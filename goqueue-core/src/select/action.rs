@@ -1,0 +1,154 @@
+//! What a change does with its jobs, and in which order.
+
+use std::collections::BTreeSet;
+
+use super::{
+    JobSelection, SelectedJob, State,
+    chosen::Entry,
+    condition::Condition,
+    state::{self, States},
+};
+use crate::{
+    driver::{Feature, JobState, Transfer},
+    ending::{Stage, stage_of},
+    error::Result,
+    job::{Priority, QueueName},
+    queue::Queue,
+    system::hash,
+};
+
+/// How many jobs one step changes: few enough to react to an interrupt.
+const CHUNK: usize = 200;
+
+/// A change of jobs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Cancels live jobs.
+    Cancel,
+    /// Makes scheduled jobs due.
+    RunNow,
+    /// Requeues dead letters.
+    Retry,
+    /// Deletes dead letters.
+    Delete,
+    /// Moves waiting jobs to this queue.
+    MoveToQueue(String),
+    /// Gives waiting jobs this priority.
+    MoveToPriority(Priority),
+}
+
+impl Action {
+    /// Returns the states of the jobs that it can change.
+    #[must_use]
+    pub fn states(&self) -> &'static [State] {
+        match self {
+            Self::Cancel => &State::LIVE,
+            Self::RunNow => &[State::Scheduled],
+            Self::Retry | Self::Delete => &[State::Dead],
+            Self::MoveToQueue(_) | Self::MoveToPriority(_) => &[State::Ready, State::Scheduled],
+        }
+    }
+
+    /// Returns whether the lists are read again, for the jobs that have moved within them. A job that was run now and has failed
+    /// again would be found too, and use up its attempts.
+    pub(super) fn reads_again(&self) -> bool {
+        matches!(
+            self,
+            Self::Cancel | Self::MoveToQueue(_) | Self::MoveToPriority(_)
+        )
+    }
+
+    /// Narrows a selection to the jobs that it can change. Refuses what the backend cannot do.
+    pub(super) async fn narrow(&self, selection: &JobSelection) -> Result<JobSelection> {
+        let backend = &selection.backend;
+        let narrowed = selection.clone().states(self.states().iter().copied());
+        if narrowed.states.lists().is_empty() && !selection.states.lists().is_empty() {
+            let given = Vec::from_iter(selection.states.lists().into_iter().map(State::as_str));
+            return Err(state::invalid(
+                &given.join(", "),
+                "one that this action can change",
+            ));
+        }
+        Ok(match self {
+            Self::RunNow => backend.run_now("default", &[]).await.map(|_| narrowed)?,
+            Self::MoveToQueue(queue) => {
+                let queue = QueueName::new(queue)?;
+                let transfer = transfer(backend, "moving jobs to another queue")?;
+                transfer.move_jobs(&queue, &queue, &[]).await?;
+                narrowed.with(Condition::NotInQueue(queue))
+            }
+            Self::MoveToPriority(priority) => {
+                if backend.driver().routing_for(Feature::Priorities).is_none() {
+                    return Err(backend.unsupported("priority (use queues with weights)"));
+                }
+                narrowed.with(Condition::NotWithPriority(*priority))
+            }
+            Self::Cancel | Self::Retry | Self::Delete => narrowed,
+        })
+    }
+
+    /// Returns the stage in which it changes a job, and the job's entry.
+    pub(super) fn place(&self, job: &SelectedJob) -> (u8, Entry) {
+        let is_due = job.live().is_none_or(|job| job.state == JobState::Ready);
+        let stage = stage_of(job.envelope(), is_due);
+        let key = job.envelope().and_then(|job| job.ordering_key.as_ref());
+        let (stage, key) = match (self, key) {
+            (Self::Cancel, _) => (stage as u8, 0),
+            (Self::MoveToQueue(_), Some(key)) => (2, hash(key.bytes().map(u64::from)).max(1)),
+            (Self::MoveToQueue(_), None) => (stage.blocks_others().into(), 0),
+            _ => (0, 0),
+        };
+        (stage, (key, job.id()))
+    }
+
+    /// Returns the jobs of the next step.
+    pub(super) fn next_chunk(
+        &self,
+        backend: &Queue,
+        stage: u8,
+        jobs: &BTreeSet<Entry>,
+    ) -> Vec<Entry> {
+        let all = jobs.iter().copied();
+        match self {
+            // Each call there goes through all dead letters.
+            Self::Retry | Self::Delete if !backend.can_look_up() => all.collect(),
+            // The newest first, since the oldest job of an ordering key blocks the others. A child is newer than its parent.
+            Self::Cancel if stage != Stage::WaitingChild as u8 => all.rev().take(CHUNK).collect(),
+            _ => {
+                let last_key = all.clone().nth(CHUNK - 1).map_or(0, |(key, _)| key);
+                let is_taken = |(at, (key, _)): &(usize, Entry)| {
+                    *at < CHUNK || (*key != 0 && *key == last_key)
+                };
+                all.enumerate()
+                    .take_while(is_taken)
+                    .map(|(_, entry)| entry)
+                    .collect()
+            }
+        }
+    }
+}
+
+impl JobSelection {
+    /// Returns the tag if the selection has all live jobs with it, whatever their queue and state.
+    pub(super) fn whole_tag(&self) -> Option<&str> {
+        let live = States::of(State::LIVE);
+        match &self.conditions[..] {
+            [Condition::Tag(tag)] if self.queues.is_empty() && self.states.and(live) == live => {
+                Some(tag)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Returns the calls of the driver that change waiting jobs.
+pub(super) fn transfer<'a>(
+    backend: &'a Queue,
+    capability: &'static str,
+) -> Result<&'a dyn Transfer> {
+    let transfer = backend
+        .driver()
+        .transfer()
+        .filter(|_| backend.can_look_up());
+    transfer.ok_or_else(|| backend.unsupported(capability))
+}

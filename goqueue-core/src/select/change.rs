@@ -1,0 +1,456 @@
+//! Changes the jobs of a selection in steps.
+//!
+//! A change first chooses its jobs, and then changes them in stages (see `ending/order.rs`). So it affects what a person has
+//! confirmed, and no selected job starts because another one was changed first.
+//!
+//! If the jobs do not fit into memory or into one request, it changes some before it has read all lists. Such a pass leaves out the
+//! jobs of later stages. It is repeated until it changes nothing, and only then the next stage begins.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+
+use super::{
+    Action, JobSelection, Reader, SelectedJob, Summary,
+    action::transfer,
+    chosen::{Chosen, Entry},
+    list::MOST_IDS,
+    moving,
+    position::{Pass, Phase, Position},
+    reader::{Also, not_a_position},
+    workflows,
+};
+use crate::{
+    driver::Selection,
+    error::{Error, Result},
+    job::{JobId, QueueName},
+    outcome::Cancelled,
+};
+
+/// A job from further in the future than this has a wrong time, in milliseconds.
+const WRONG_TIME: u64 = 24 * 3_600_000;
+
+/// What a [`Change`] has done.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Changed {
+    /// The jobs that were changed.
+    pub done: u64,
+    /// The running jobs that were told to stop.
+    pub stopping: u64,
+    /// The jobs that could not be changed, for example because they had started or ended meanwhile. A child that is cancelled
+    /// through its parent counts here too.
+    pub unchanged: u64,
+    /// The batches and workflows that were cancelled as a whole.
+    pub workflows: u64,
+}
+
+/// A change of the jobs of a [`JobSelection`]. Await it, or call [`step`](Self::step) to follow its progress.
+///
+/// It leaves the jobs alone that are enqueued after it was created, by the clocks of their producers. It is not atomic: after an
+/// error, some jobs may have changed. Repeat it for the rest.
+///
+/// ```
+/// # async fn example(queue: goqueue_core::Queue) -> goqueue_core::Result<()> {
+/// let mut change = queue.jobs().tag("backfill").cancel();
+/// while change.step().await? {
+///     println!("read {} jobs, cancelled {}", change.checked(), change.changed().done);
+/// }
+/// # Ok(()) }
+/// ```
+///
+/// # Errors
+/// An invalid condition, a state that the change does not apply to, [`Error::Unsupported`] if the backend cannot do it, or the error
+/// of the backend.
+#[derive(Debug)]
+#[must_use = "nothing is changed until this is awaited"]
+pub struct Change {
+    selection: JobSelection,
+    action: Action,
+    at: Position,
+    source: Source,
+    /// The running jobs that were told to stop. A later pass finds them again.
+    stopping: BTreeSet<JobId>,
+    /// The settings and counts of a command, or of the requests of the dashboard.
+    #[doc(hidden)]
+    pub details: Details,
+}
+
+#[derive(Debug)]
+enum Source {
+    /// The lists are not opened yet. Has the cursor to begin at.
+    Closed(Option<String>),
+    Open(Box<Reader>),
+    Done,
+}
+
+/// What the command, the dashboard and the HTTP API set and read.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Details {
+    /// It changes its jobs when it has chosen this many.
+    pub most: usize,
+    /// Whether it only counts.
+    pub is_dry: bool,
+    /// Whether a dead letter is left alone that has died after the change began, although its place in the list is stable.
+    pub is_of_page: bool,
+    /// Whether the caller has further conditions, so that the batches and workflows of a tag are not meant.
+    pub is_narrowed: bool,
+    /// The number of jobs that were read.
+    pub checked: u64,
+    /// What it has done.
+    pub changed: Changed,
+    /// What it has chosen.
+    pub summary: Summary,
+}
+
+impl Change {
+    pub(super) fn new(selection: JobSelection, action: Action) -> Self {
+        let pass = Pass {
+            repeats: action.reads_again() && !selection.has_index(),
+            // There, a list has as many dead letters as fit into memory, and no cursor.
+            is_whole: selection.backend.can_look_up(),
+            ..Pass::default()
+        };
+        Self {
+            at: Position {
+                began: selection.backend.now_millis(),
+                pass,
+                chosen: Chosen::default(),
+            },
+            selection,
+            action,
+            source: Source::Closed(None),
+            stopping: BTreeSet::new(),
+            details: Details {
+                most: MOST_IDS,
+                ..Details::default()
+            },
+        }
+    }
+
+    /// Continues at the [position](Self::position) of an earlier change with the same selection. The counts begin at 0.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the text is not a position.
+    pub fn after(mut self, position: &str) -> Result<Self> {
+        let (at, cursor) = Position::decode(position).ok_or_else(|| not_a_position(position))?;
+        self.at = at;
+        self.source = Source::Closed(cursor.map(String::from));
+        Ok(self)
+    }
+
+    /// Returns where the change would go on, or `None` if it has ended. The text has the ids of the jobs that are [left](Self::left).
+    #[must_use]
+    pub fn position(&self) -> Option<String> {
+        let cursor = match &self.source {
+            Source::Closed(cursor) => cursor.clone(),
+            Source::Open(reader) => reader.position(),
+            Source::Done => return None,
+        };
+        Some(self.at.encode(&cursor.unwrap_or_default()))
+    }
+
+    /// Returns what it has done so far.
+    #[must_use]
+    pub fn changed(&self) -> Changed {
+        self.details.changed
+    }
+
+    /// Returns the number of jobs that it has read so far. Most changes read each job twice.
+    #[must_use]
+    pub fn checked(&self) -> u64 {
+        self.details.checked
+    }
+
+    /// Returns the number of jobs that it has found, and not changed yet.
+    #[must_use]
+    pub fn left(&self) -> u64 {
+        self.at.chosen.len() as u64
+    }
+
+    /// Reads one page of jobs, or changes some hundred. Returns false when the change has ended. After an error, call it again to go on.
+    ///
+    /// # Errors
+    /// As for [`Change`].
+    pub async fn step(&mut self) -> Result<bool> {
+        self.step_with(&mut |_| true).await
+    }
+
+    /// Like [`step`](Self::step), but only chooses the jobs that also meet a condition of the caller.
+    #[doc(hidden)]
+    pub async fn step_with(&mut self, also: Also<'_>) -> Result<bool> {
+        if self.is_choosing() {
+            self.choose(also).await?;
+        } else if !self.is_done() {
+            self.stop_choosing();
+            self.change_chunk().await?;
+            if self.left() == 0 {
+                self.end_phase().await?;
+            }
+        }
+        Ok(!self.is_done())
+    }
+
+    async fn choose(&mut self, also: Also<'_>) -> Result<()> {
+        if let Source::Closed(cursor) = &self.source {
+            let selection = self.action.narrow(&self.selection).await?;
+            let mut reader = selection.reader(cursor.as_deref()).await?;
+            reader.now = self.at.began;
+            self.source = Source::Open(Box::new(reader));
+        }
+        let Source::Open(reader) = &mut self.source else {
+            return Ok(());
+        };
+        let Position {
+            began,
+            pass,
+            chosen,
+        } = &mut self.at;
+        let backend = &self.selection.backend;
+        let later = began.saturating_add(1)..backend.now_millis().saturating_add(WRONG_TIME);
+        // A job that dies again keeps its place in the list, and the clock of the backend may be ahead.
+        let takes_later_deaths = !self.details.is_of_page && backend.can_look_up();
+        let mut is_meant = |job: &SelectedJob| {
+            let is_later = job.since().is_some_and(|since| later.contains(&since));
+            (!is_later || (takes_later_deaths && job.dead().is_some())) && also(job)
+        };
+        for job in reader.next(usize::MAX, &mut is_meant).await? {
+            let (stage, entry) = self.action.place(&job);
+            if !pass.is_whole && stage > pass.stage && !self.details.is_dry {
+                pass.postpone(stage);
+            } else if chosen.insert(stage, job.queue(), entry) {
+                self.details.summary.add(&job);
+            }
+        }
+        pass.repeats &= !self.details.is_dry;
+        self.details.checked += std::mem::take(&mut reader.checked);
+        let unreadable = std::mem::take(&mut reader.unreadable);
+        self.details.summary.unreadable += if pass.repeats { 0 } else { unreadable };
+        if reader.is_done() {
+            match pass.is_whole && pass.repeats {
+                true => pass.repeats = false,
+                false => pass.phase = Phase::Ending,
+            }
+            self.source = Source::Closed(None);
+        }
+        Ok(())
+    }
+
+    /// Changes the jobs that it has chosen so far, before it reads on.
+    #[doc(hidden)]
+    pub fn stop_choosing(&mut self) {
+        let Position { pass, chosen, .. } = &mut self.at;
+        if pass.phase != Phase::Reading {
+            return;
+        }
+        pass.phase = Phase::Changing;
+        pass.is_whole = false;
+        let before = chosen.len();
+        if !self.details.is_dry
+            && let Some(stage) = chosen.keep_until(pass.stage)
+        {
+            pass.postpone(stage);
+            let matched = &mut self.details.summary.matched;
+            *matched = matched.saturating_sub((before - chosen.len()) as u64);
+        }
+    }
+
+    async fn change_chunk(&mut self) -> Result<()> {
+        if self.details.is_dry {
+            self.at.chosen = Chosen::default();
+        }
+        let Some((part, jobs)) = self.at.chosen.first() else {
+            return Ok(());
+        };
+        let part = part.clone();
+        let jobs = self
+            .action
+            .next_chunk(&self.selection.backend, part.0, jobs);
+        let (done, others) = self.apply(&part.1, &jobs).await?;
+        self.at.chosen.take_out(&part, &jobs);
+        let changed = &mut self.details.changed;
+        changed.done += done;
+        changed.unchanged += (jobs.len() as u64).saturating_sub(done + others);
+        let reads_again = self.action.reads_again() || !self.selection.backend.can_look_up();
+        self.at.pass.repeats |= done > 0 && reads_again && !self.at.pass.is_whole;
+        Ok(())
+    }
+
+    /// Returns how many jobs have changed, and how many were told to stop.
+    async fn apply(&mut self, queue: &QueueName, jobs: &[Entry]) -> Result<(u64, u64)> {
+        let backend = &self.selection.backend;
+        let mut ids = Vec::from_iter(jobs.iter().map(|(_, id)| *id));
+        let done = match &self.action {
+            Action::Cancel => {
+                ids.retain(|id| !self.stopping.contains(id));
+                let mut done = 0;
+                let mut stopping = (jobs.len() - ids.len()) as u64;
+                for (id, result) in backend.cancel_each(queue, &ids).await? {
+                    done += u64::from(result == Cancelled::Cancelled);
+                    if result == Cancelled::Stopping && self.stopping.insert(id) {
+                        stopping += 1;
+                        self.details.changed.stopping += 1;
+                    }
+                }
+                return Ok((done, stopping));
+            }
+            Action::RunNow => backend.run_now(queue.as_str(), &ids).await?,
+            Action::Retry => match backend
+                .inspect()?
+                .requeue_dead(queue, Selection::Ids(ids))
+                .await
+            {
+                // Only a caller that has named one dead letter needs the reason why it stays.
+                Err(Error::CancelledBatch(_) | Error::Expired(_)) if !self.is_of_one_job() => 0,
+                requeued => requeued?,
+            },
+            Action::Delete => {
+                backend
+                    .inspect()?
+                    .delete_dead(queue, Selection::Ids(ids))
+                    .await?
+            }
+            Action::MoveToQueue(to) => {
+                moving::move_jobs(backend, queue, &QueueName::new(to)?, jobs).await?
+            }
+            Action::MoveToPriority(to) => {
+                let transfer = transfer(backend, "changing the priority of jobs")?;
+                transfer.set_priority(queue, &ids, *to).await?
+            }
+        };
+        Ok((done, 0))
+    }
+
+    fn is_of_one_job(&self) -> bool {
+        self.details.checked == 0 && self.details.summary.matched == 1
+    }
+
+    /// Goes on after the chosen jobs are changed.
+    async fn end_phase(&mut self) -> Result<()> {
+        let pass = self.at.pass;
+        if pass.phase == Phase::Changing {
+            self.at.pass.phase = Phase::Reading;
+            return Ok(());
+        }
+        let stage = match (pass.repeats, pass.next_stage) {
+            (true, _) => pass.stage,
+            (false, Some(stage)) => stage,
+            (false, None) => return self.end().await,
+        };
+        self.at.pass = Pass {
+            is_whole: self.selection.backend.can_look_up(),
+            stage,
+            ..Pass::default()
+        };
+        // The next pass finds the jobs again that have stayed.
+        let unchanged = std::mem::take(&mut self.details.changed.unchanged);
+        self.details.summary.matched = self.details.summary.matched.saturating_sub(unchanged);
+        Ok(())
+    }
+
+    /// Cancels the batches and workflows of a tag. Their next jobs are in no list, and would start once those that were found have ended.
+    async fn end(&mut self) -> Result<()> {
+        if let Some(tag) = self.workflows_tag() {
+            let cancel = workflows::cancel(
+                &self.selection.backend,
+                tag,
+                self.at.began,
+                self.details.is_dry,
+            );
+            self.details.changed.workflows = cancel.await?;
+        }
+        self.source = Source::Done;
+        Ok(())
+    }
+}
+
+/// The calls of the command, the dashboard and the HTTP API.
+#[doc(hidden)]
+impl Change {
+    /// Changes exactly these jobs, without reading any list.
+    pub fn of_ids(mut self, jobs: impl IntoIterator<Item = (QueueName, JobId)>) -> Self {
+        for (queue, id) in jobs {
+            self.details.summary.matched += u64::from(self.at.chosen.insert(0, &queue, (0, id)));
+        }
+        self.details.is_narrowed = true;
+        self.end_search();
+        self
+    }
+
+    /// Reads no further, and ends with the jobs that it has chosen.
+    pub fn end_search(&mut self) {
+        self.at.pass = Pass {
+            is_whole: true,
+            phase: Phase::Ending,
+            ..Pass::default()
+        };
+    }
+
+    /// Leaves the jobs alone that are newer than this time.
+    pub fn began_at(mut self, time: u64) -> Self {
+        self.at.began = time;
+        self
+    }
+
+    /// Returns whether the next step only reads.
+    #[must_use]
+    pub fn is_choosing(&self) -> bool {
+        self.at.pass.phase == Phase::Reading && self.at.chosen.len() < self.details.most
+    }
+
+    /// Returns whether it may find more jobs than those that are left.
+    #[must_use]
+    pub fn is_searching(&self) -> bool {
+        let pass = self.at.pass;
+        !self.is_done()
+            && (pass.phase != Phase::Ending || pass.repeats || pass.next_stage.is_some())
+    }
+
+    /// Returns whether the page that is read next is read again later.
+    #[must_use]
+    pub fn reads_page_again(&self) -> bool {
+        self.at.pass.repeats
+    }
+
+    /// Returns whether it has ended.
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        matches!(self.source, Source::Done)
+    }
+
+    /// Returns the jobs that are left.
+    #[must_use]
+    pub fn chosen(&self) -> BTreeMap<QueueName, BTreeSet<JobId>> {
+        self.at.chosen.by_queue()
+    }
+
+    /// Returns the queue whose jobs are changed next.
+    #[must_use]
+    pub fn next_queue(&self) -> Option<&QueueName> {
+        self.at.chosen.first().map(|((_, queue), _)| queue)
+    }
+
+    /// Returns the tag whose batches and workflows are cancelled at the end.
+    #[must_use]
+    pub fn workflows_tag(&self) -> Option<&str> {
+        let cancels_all = self.action == Action::Cancel && !self.details.is_narrowed;
+        self.selection.whole_tag().filter(|_| cancels_all)
+    }
+}
+
+impl IntoFuture for Change {
+    type Output = Result<Changed>;
+    type IntoFuture = BoxFuture<'static, Result<Changed>>;
+
+    fn into_future(mut self) -> Self::IntoFuture {
+        Box::pin(async move {
+            while self.step().await? {
+                // A backend in memory never waits, and would starve the other tasks.
+                tokio::task::yield_now().await;
+            }
+            Ok(self.changed())
+        })
+    }
+}

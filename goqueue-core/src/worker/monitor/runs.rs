@@ -1,0 +1,100 @@
+//! Which worker runs a job, and since when. Workers put this into the reports that they write anyway, so a job pays no call for it.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::{
+    driver::{JobInfo, JobState},
+    error::Result,
+    job::JobId,
+    queue::Queue,
+    store::millis,
+    worker::Shared,
+};
+
+/// The most jobs in one report. They fit into its record beside the job names.
+const MOST: usize = 250;
+
+/// The current run of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct JobRun {
+    /// The id of its worker.
+    pub worker: String,
+    /// The name of that worker's machine.
+    pub host: String,
+    /// The id of that worker's process.
+    pub process: u32,
+    /// When the run started, in milliseconds since the Unix epoch, by the backend's clock.
+    pub started_at: u64,
+    /// How long it had lasted when it was read, in milliseconds.
+    pub running_for_ms: u64,
+}
+
+impl JobRun {
+    /// Returns how long it had lasted when it was read.
+    #[must_use]
+    pub fn running_for(&self) -> Duration {
+        Duration::from_millis(self.running_for_ms)
+    }
+}
+
+/// A job in the report of a worker: its id, its attempt, and for how many milliseconds it had run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ReportedRun(JobId, u32, u64);
+
+/// Returns the jobs of a worker that have run longest.
+pub(super) fn longest(shared: &Shared) -> Vec<ReportedRun> {
+    let (mut jobs, now) = (shared.running.matching(|_| true), Instant::now());
+    jobs.sort_by_key(|job| job.started);
+    let reported = jobs.iter().take(MOST).map(|job| {
+        let lasted = millis(now.saturating_duration_since(job.started));
+        ReportedRun(job.lease().id, job.attempt(), lasted)
+    });
+    reported.collect()
+}
+
+/// The runs in the last reports of all workers.
+#[derive(Debug, Default)]
+pub(crate) struct Runs(BTreeMap<(JobId, u32), JobRun>);
+
+impl Runs {
+    pub(crate) fn of(&self, job: &JobInfo) -> Option<JobRun> {
+        let run = self.0.get(&(job.id, job.attempts));
+        run.filter(|_| job.state == JobState::Running).cloned()
+    }
+}
+
+impl Queue {
+    pub(crate) async fn runs(&self) -> Result<Runs> {
+        let (mut workers, now) = self.worker_reports().await?;
+        // A job that was released keeps its attempt, so the newest report counts.
+        workers.sort_by_key(|worker| worker.reported_at);
+        let mut runs = Runs::default();
+        for worker in workers {
+            for ReportedRun(id, attempt, lasted) in worker.jobs {
+                let started_at = worker.reported_at.saturating_sub(lasted);
+                let run = JobRun {
+                    worker: worker.id.clone(),
+                    host: worker.host.clone(),
+                    process: worker.process,
+                    started_at,
+                    running_for_ms: now.saturating_sub(started_at),
+                };
+                runs.0.insert((id, attempt), run);
+            }
+        }
+        Ok(runs)
+    }
+
+    /// Returns the run of a job, if its worker has reported it and the state store answers.
+    #[doc(hidden)]
+    pub async fn run_of(&self, job: &JobInfo) -> Option<JobRun> {
+        match job.state {
+            JobState::Running => self.runs().await.ok()?.of(job),
+            _ => None,
+        }
+    }
+}
