@@ -10,7 +10,8 @@ use std::{
 
 use goqueue_core::{
     Queue, QueueName, Result,
-    driver::{DeadLetterInfo, JobState, PageRequest},
+    driver::DeadLetterInfo,
+    select::{Reader, SelectedJob, State},
 };
 use http::StatusCode;
 use serde::Serialize;
@@ -19,7 +20,6 @@ use tokio::time::Instant;
 use crate::{
     report::{can_page, human::plain, job::content},
     secrets::hide_text,
-    select::PageSize,
 };
 
 /// The number of dead letters that are read of each queue, newest first.
@@ -32,6 +32,8 @@ const RETRIES: usize = 2_000;
 const READ_TIME: Duration = Duration::from_secs(3);
 /// The length of a cause in characters.
 const MAX_CAUSE: usize = 160;
+/// The same for an error with JSON, whose code may come after a long message.
+const MAX_WITH_FIELDS: usize = 800;
 
 /// The causes of dead letters, and of jobs that wait for a retry.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -116,25 +118,69 @@ impl CauseKey {
 
 /// Returns what the errors of one cause have in common: the first line without words that have digits, and
 /// without addresses. Status codes remain, as in `status 503` and `mail server: 550`.
+///
+/// In JSON and the like, each field counts as a word, and the error goes on after a line that opens an object.
 pub(crate) fn constant_part(error: &str) -> String {
-    let line = error.lines().find(|line| !line.trim().is_empty());
-    let line = plain(&hide_text(line.unwrap_or_default()));
+    let error = error.trim_start();
+    let first = error.lines().next().unwrap_or_default();
+    let opens_object = first.trim_end().ends_with(['{', '[']);
+    let most = if first.contains(['{', '[']) {
+        MAX_WITH_FIELDS
+    } else {
+        MAX_CAUSE
+    };
+    let line = hide_text(if opens_object { error } else { first });
+    let line = plain(&line.replace(['\n', '\r'], " "));
     let (mut text, mut before) = (String::new(), ":");
-    let mut words = line.split_whitespace().take(MAX_CAUSE).peekable();
+    let mut words = line.split_whitespace().take(most).peekable();
     while let Some(word) = words.next() {
         let after = words.peek().copied().unwrap_or_default();
         let is_constant = is_constant(word) || is_status(before, word, after);
         before = word;
-        let word = if is_constant { word } else { "…" };
+        let word = if is_constant {
+            word.into()
+        } else {
+            constant_fields(word)
+        };
         if word == "…" && text.ends_with('…') {
             continue;
         }
         if !text.is_empty() {
             text.push(' ');
         }
-        text.push_str(word);
+        text.push_str(&word);
     }
-    text.chars().take(MAX_CAUSE).collect()
+    text.chars().take(most).collect()
+}
+
+/// Replaces the varying fields of a word such as `{"code":"stolen_card","request":"req_47"}`, or else the whole word.
+fn constant_fields(word: &str) -> String {
+    const SEPARATORS: [char; 10] = ['"', '{', '}', '[', ']', ',', ';', '=', '&', '|'];
+    let mut text = String::new();
+    let mut name = "";
+    for piece in word.split_inclusive(SEPARATORS) {
+        let field = piece.trim_end_matches(SEPARATORS);
+        let is_kept = is_constant(field) || (!name.is_empty() && is_status(name, field, ""));
+        if is_kept {
+            text.push_str(piece);
+        } else if text.ends_with("…,") {
+            // A list is one value, whatever its length.
+            text.pop();
+            text.push_str(&piece[field.len()..]);
+        } else {
+            text.push('…');
+            text.push_str(&piece[field.len()..]);
+        }
+        if field.contains(char::is_alphabetic) {
+            name = field;
+        }
+    }
+    // The query of an address varies as a whole.
+    let is_address = !word.contains('"') && (word.contains("://") || word.starts_with('/'));
+    match text.contains(char::is_alphabetic) && !is_address {
+        true => text,
+        false => "…".into(),
+    }
 }
 
 fn is_constant(word: &str) -> bool {
@@ -166,60 +212,51 @@ fn is_status(before: &str, word: &str, after: &str) -> bool {
 /// A queue whose dead letters or scheduled jobs are being read.
 struct Unread<'a> {
     name: &'a QueueName,
-    after: Option<String>,
-    read: usize,
-    size: PageSize,
+    reader: Reader,
 }
 
 impl<'a> Unread<'a> {
-    fn new(name: &'a QueueName) -> Self {
-        Self {
-            name,
-            after: None,
-            read: 0,
-            size: PageSize::new(),
-        }
+    async fn new(queue: &Queue, name: &'a QueueName, state: State) -> Result<Self> {
+        let jobs = queue.jobs().queue(name.as_str()).state(state);
+        let mut reader = jobs.reader(None).await?;
+        reader.is_newest_first = true;
+        Ok(Self { name, reader })
+    }
+
+    /// Returns how many more jobs are read, if `most` are read in all.
+    fn room(&self, most: usize) -> usize {
+        most.saturating_sub(self.reader.checked as usize)
     }
 }
 
 /// Reads the newest dead letters of these queues, each with the number that it has. Takes a page of each in turn,
 /// so that few are left out when time is up.
 pub(crate) async fn read(queue: &Queue, names: &[(QueueName, u64)], now: u64) -> Result<Causes> {
-    let (inspect, started) = (queue.inspect()?, Instant::now());
-    let can_page = can_page(queue);
+    let started = Instant::now();
+    let page = if can_page(queue) { PAGE } else { MAX_READ };
     let mut found: HashMap<CauseKey, Cause> = HashMap::new();
     let mut causes = Causes::default();
-    let with_dead = names.iter().filter(|(_, dead)| *dead > 0);
-    let unread = with_dead.map(|(name, _)| Unread::new(name));
-    let mut unread: Vec<_> = unread.collect();
-    while !unread.is_empty() && started.elapsed() < READ_TIME {
-        for one in &mut unread {
-            if started.elapsed() > READ_TIME {
-                break;
-            }
-            let limit = if can_page {
-                one.size.within(PAGE.min(MAX_READ - one.read))
-            } else {
-                MAX_READ
-            };
-            let after = one.after.take();
-            let page = PageRequest { limit, after };
-            let page = inspect.newest_dead_letters(one.name, page).await;
-            let Some(page) = causes.unless_refused(one.name, page)? else {
-                continue;
-            };
-            one.size.adapt(page.items.iter().map(|one| one.body.len()));
-            one.read += page.items.len();
-            causes.read += page.items.len() as u64;
-            for letter in &page.items {
-                let cause = cause(&mut found, CauseKey::of(letter));
-                cause.all.add(letter.died_at, now);
-                let queue = cause.queues.entry(letter.queue.to_string()).or_default();
-                queue.add(letter.died_at, now);
-            }
-            one.after = page.next;
+    let mut unread = VecDeque::new();
+    for (name, _) in names.iter().filter(|(_, dead)| *dead > 0) {
+        unread.push_back(Unread::new(queue, name, State::Dead).await?);
+    }
+    while started.elapsed() < READ_TIME
+        && let Some(mut one) = unread.pop_front()
+    {
+        let letters = one.reader.next_page(page.min(one.room(MAX_READ))).await;
+        let Some(letters) = causes.unless_refused(one.name, letters)? else {
+            continue;
+        };
+        causes.read += letters.len() as u64;
+        for letter in letters.iter().filter_map(SelectedJob::dead) {
+            let cause = cause(&mut found, CauseKey::of(letter));
+            cause.all.add(letter.died_at, now);
+            let queue = cause.queues.entry(letter.queue.to_string()).or_default();
+            queue.add(letter.died_at, now);
         }
-        unread.retain(|one| one.after.is_some() && one.read < MAX_READ);
+        if !one.reader.is_done() && one.room(MAX_READ) > 0 {
+            unread.push_back(one);
+        }
     }
     read_retries(queue, names, &mut found, &mut causes).await?;
     let all: u64 = names.iter().map(|(_, dead)| dead).sum();
@@ -240,38 +277,33 @@ async fn read_retries(
     found: &mut HashMap<CauseKey, Cause>,
     causes: &mut Causes,
 ) -> Result<()> {
-    let (inspect, started) = (queue.inspect()?, Instant::now());
-    let mut unread: VecDeque<_> = names.iter().map(|(name, _)| Unread::new(name)).collect();
+    let started = Instant::now();
+    let mut unread = VecDeque::new();
+    for (name, _) in names {
+        unread.push_back(Unread::new(queue, name, State::Retrying).await?);
+    }
     while let Some(mut one) = unread.pop_front() {
-        if !can_page(queue) || one.read >= RETRIES || started.elapsed() > READ_TIME {
+        if !can_page(queue) || one.room(RETRIES) == 0 || started.elapsed() > READ_TIME {
             causes.partly_checked.push(one.name.to_string());
             continue;
         }
-        let (limit, after) = (
-            one.size.within(PAGE.min(RETRIES - one.read)),
-            one.after.take(),
-        );
-        let page = inspect
-            .peek(one.name, JobState::Scheduled, PageRequest { limit, after })
-            .await;
-        let Some(page) = causes.unless_refused(one.name, page)? else {
+        let jobs = one.reader.next_page(PAGE.min(one.room(RETRIES))).await;
+        let Some(jobs) = causes.unless_refused(one.name, jobs)? else {
             continue;
         };
-        for job in &page.items {
-            if let Some(error) = &job.last_error {
-                let cause = cause(found, CauseKey::new(&job.body, error));
-                cause.all.retrying += 1;
-                cause
-                    .queues
-                    .entry(one.name.to_string())
-                    .or_default()
-                    .retrying += 1;
-            }
+        for job in jobs.iter().filter(|job| job.state() == State::Retrying) {
+            let cause = cause(
+                found,
+                CauseKey::new(job.body(), job.error().unwrap_or_default()),
+            );
+            cause.all.retrying += 1;
+            cause
+                .queues
+                .entry(one.name.to_string())
+                .or_default()
+                .retrying += 1;
         }
-        one.size.adapt(page.items.iter().map(|job| job.body.len()));
-        one.read += page.items.len();
-        one.after = page.next;
-        if one.after.is_some() {
+        if !one.reader.is_done() {
             unread.push_back(one);
         }
     }
@@ -361,13 +393,31 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_large_jobs_are_small() {
-        let mut size = PageSize::new();
-        size.adapt([100; 8].into_iter());
-        assert_eq!((size.within(200), size.within(10)), (32, 10));
-        size.adapt([1_000_000; 32].into_iter());
-        assert_eq!(size.within(200), 2);
-        size.adapt([8_000_000; 2].into_iter());
-        assert_eq!(size.within(200), 1);
+    fn the_fields_of_an_error_tell_causes_apart() {
+        for form in [
+            r#"the bank said {"error":{"code":"CODE","request":"req_NUMBER"}}"#,
+            "the bank said {\n  \"request\": \"req_NUMBER\",\n  \"code\": \"CODE\"\n}",
+            r#"Refused{ids:[NUMBER,NUMBER],code:"CODE"}"#,
+            "refused: request=NUMBER&code=CODE",
+            &format!(
+                r#"{{"message":"{}","id":NUMBER,"code":"CODE"}}"#,
+                "no ".repeat(100)
+            ),
+        ] {
+            let cause =
+                |code, number| constant_part(&form.replace("CODE", code).replace("NUMBER", number));
+            assert_eq!(
+                cause("stolen_card", "4703"),
+                cause("stolen_card", "12"),
+                "{form}"
+            );
+            assert_ne!(
+                cause("stolen_card", "4703"),
+                cause("expired", "4703"),
+                "{form}"
+            );
+        }
+        let with_status = |status| constant_part(&format!(r#"got {{"status":{status},"id":7}}"#));
+        assert_ne!(with_status(402), with_status(503));
     }
 }

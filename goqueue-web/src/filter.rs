@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use goqueue_core::{Result, config::parse_duration};
+use goqueue_core::{
+    QueueName, Result,
+    config::{duration_warning, parse_duration},
+    select::{JobSelection, PayloadValue, Redaction, SelectedJob, has_words},
+};
 use maud::{Markup, html};
 
 use crate::{
@@ -10,12 +14,12 @@ use crate::{
     dashboard::{RequestContext, invalid},
     link::Params,
     report::json::Content,
-    secrets::{redacted_dead_letter, redacted_job},
-    select::{Listed, PayloadValue, Secrets, Selector, has_words},
+    secrets::{hide_json, hide_text, redacted_dead_letter, redacted_job},
+    select::Selector,
 };
 
 /// The parameters of the exact conditions, each with its label and an example. `error` is that of a cause.
-const CONDITIONS: [(&str, &str, &str); 7] = [
+const CONDITIONS: [(&str, &str, &str); 8] = [
     ("name", "Job name", "mail.welcome"),
     ("tag", "Tag", "customer:7"),
     ("group", "Group", "acme"),
@@ -23,12 +27,15 @@ const CONDITIONS: [(&str, &str, &str); 7] = [
     ("payload", "Payload value", "user.id=42"),
     ("older_than", "Older than", "2h"),
     ("newer_than", "Newer than", "30m"),
+    ("running_for", "Running for", "10m"),
 ];
 
 /// What a job has to meet to be listed.
 pub(crate) struct Filter<'a> {
     cx: &'a RequestContext<'a>,
     pub(crate) exact: Selector,
+    /// The jobs of all queues that meet `exact`.
+    jobs: JobSelection,
     pub(crate) search: Option<&'a str>,
     pub(crate) cause: Option<CauseKey>,
 }
@@ -38,6 +45,12 @@ pub(crate) fn age(params: &Params, name: &'static str) -> Result<Option<Duration
     let expected = "a time with its unit, such as `30m` or `2h`";
     let parse = |text| parse_duration(text).ok_or_else(|| invalid(name, Some(text), expected));
     params.typed(name).map(parse).transpose()
+}
+
+/// Returns a warning for each age in the parameters that is easily misread, such as `30M`.
+pub(crate) fn warnings(params: &Params) -> impl Iterator<Item = String> {
+    let ages = ["older_than", "newer_than", "running_for"].into_iter();
+    ages.filter_map(|name| duration_warning(params.typed(name)?))
 }
 
 impl<'a> Filter<'a> {
@@ -60,15 +73,20 @@ impl<'a> Filter<'a> {
             payload: params.typed("payload").map(str::parse).transpose()?,
             older_than: age(params, "older_than")?,
             newer_than: age(params, "newer_than")?,
+            running_for: age(params, "running_for")?,
             reason: None,
-            secrets: match cx.hides_payloads() {
-                true => Secrets::HiddenWithPayloads,
-                false => Secrets::Hidden,
+        };
+        let redaction = Redaction {
+            error: hide_text,
+            payload: match cx.hides_payloads() {
+                true => |_| None,
+                false => |json| Some(hide_json(json)),
             },
         };
         let search = params.typed("search");
         Ok(Self {
             cx,
+            jobs: exact.select(cx.queue(), None).redacted(redaction),
             exact,
             search,
             cause,
@@ -90,38 +108,37 @@ impl<'a> Filter<'a> {
         (self.search.is_none() && self.cause.is_none()).then(|| self.exact.arguments())
     }
 
+    /// Returns the jobs of one queue or of all that meet the exact conditions.
+    pub(crate) fn selection(&self, queue: Option<&QueueName>) -> JobSelection {
+        let all = self.jobs.clone();
+        queue
+            .map(QueueName::as_str)
+            .into_iter()
+            .fold(all, JobSelection::queue)
+    }
+
     /// Returns whether a job is listed.
-    pub(crate) fn finds(&self, job: &Listed) -> bool {
-        self.meets(job, self.cx.now) == Some(true)
-            && self
-                .search
-                .is_none_or(|text| self.has_text(job, text, false))
+    pub(crate) fn finds(&self, job: &SelectedJob) -> bool {
+        self.jobs.matches(job, self.cx.now) == Some(true) && self.meets(job, false)
     }
 
-    /// Returns whether a job is meant by a change of all matches. A part of a name, a tag, a key or an id is not enough, also where
-    /// an error or a payload quotes one: `customer:7` must leave `customer:71` alone.
-    pub(crate) fn selects(&self, job: &Listed, now: u64) -> Option<bool> {
-        Some(
-            self.meets(job, now)?
-                && self
-                    .search
-                    .is_none_or(|text| self.has_text(job, text, true)),
-        )
+    /// Returns whether a job of the [selection](Self::selection) is meant by a change of all matches. A part of a name, a tag, a key or
+    /// an id is not enough, also where an error or a payload quotes one: `customer:7` must leave `customer:71` alone.
+    pub(crate) fn selects(&self, job: &SelectedJob) -> bool {
+        self.meets(job, true)
     }
 
-    fn meets(&self, job: &Listed, now: u64) -> Option<bool> {
-        match self
-            .cause
+    fn meets(&self, job: &SelectedJob, is_whole: bool) -> bool {
+        self.cause
             .as_ref()
             .is_none_or(|cause| has_cause(job, cause))
-        {
-            true => self.exact.matches(self.cx.queue(), job, now),
-            false => Some(false),
-        }
+            && self
+                .search
+                .is_none_or(|text| self.has_text(job, text, is_whole))
     }
 
     /// Searches what is shown and not what is stored, which would confirm guesses of hidden values.
-    fn has_text(&self, job: &Listed, text: &str, is_whole: bool) -> bool {
+    fn has_text(&self, job: &SelectedJob, text: &str, is_whole: bool) -> bool {
         let (error, content): (_, Content) = match (job.live(), job.dead()) {
             (Some(job), _) => {
                 let shown = redacted_job(self.cx, job);
@@ -140,7 +157,7 @@ impl<'a> Filter<'a> {
         {
             return value.is_in(payload);
         }
-        let (id, lower) = (job.id.to_string(), text.to_lowercase());
+        let (id, lower) = (job.id().to_string(), text.to_lowercase());
         let mut labels = job.labels().into_iter().chain(job.name());
         match is_whole {
             true => {
@@ -155,7 +172,7 @@ impl<'a> Filter<'a> {
     }
 }
 
-pub(crate) fn has_cause(job: &Listed, cause: &CauseKey) -> bool {
+pub(crate) fn has_cause(job: &SelectedJob, cause: &CauseKey) -> bool {
     job.name().unwrap_or_default() == cause.name
         && constant_part(job.error().unwrap_or_default()) == cause.error
 }

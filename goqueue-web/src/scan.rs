@@ -6,7 +6,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use goqueue_core::{
     Error, QueueName, Result,
-    driver::{Page, PageRequest},
+    select::{Reader, SelectedJob, State},
 };
 use serde::Serialize;
 use tokio::time::Instant;
@@ -19,7 +19,6 @@ use crate::{
         json::{DeadLetter, Row},
     },
     secrets::{redacted_dead_letter, redacted_job},
-    select::{Listed, PageSize, State},
 };
 
 /// No call starts after this time.
@@ -74,7 +73,7 @@ impl Source {
             State::Dead => line.dead,
             State::Running => line.running,
             State::Ready => line.ready,
-            State::Scheduled | State::Retrying => line.scheduled,
+            _ => line.scheduled,
         })
     }
 }
@@ -121,38 +120,23 @@ impl Found {
         cx: &RequestContext<'_>,
         filter: &Filter<'_>,
         source: &mut Source,
+        reader: &mut Reader,
         limit: usize,
     ) -> Result<Vec<usize>> {
-        let (inspect, queue) = (cx.queue().inspect()?, &source.queue);
-        let after = source.next.clone();
-        let request = PageRequest { limit, after };
-        let (listed, next): (Vec<_>, _) = match source.state.stored() {
-            None => {
-                let Page { items, next } = inspect.newest_dead_letters(queue, request).await?;
-                let letters = items.into_iter().map(|one| Listed::of_dead(queue, one));
-                (letters.collect(), next)
-            }
-            Some(state) => {
-                let Page { items, next } = inspect.quick_peek(queue, state, request).await?;
-                let jobs = items.into_iter().map(|one| Listed::of_live(queue, one));
-                (jobs.collect(), next)
-            }
-        };
+        let listed = reader.next_page(limit).await?;
         let has_state =
-            |job: &Listed| source.state != State::Retrying || job.state() == State::Retrying;
+            |job: &SelectedJob| source.state != State::Retrying || job.state() == State::Retrying;
         for job in listed
             .iter()
             .filter(|job| has_state(job) && filter.finds(job))
         {
             self.dead_letters
                 .extend(job.dead().map(|one| redacted_dead_letter(cx, one)));
-            self.jobs.extend(
-                job.live()
-                    .map(|info| Row::new(queue, info, redacted_job(cx, info))),
-            );
+            self.jobs
+                .extend(Row::of(job, |info| redacted_job(cx, info)));
         }
-        source.next = next;
-        Ok(listed.iter().map(Listed::size).collect())
+        source.next = reader.position();
+        Ok(listed.iter().map(SelectedJob::size).collect())
     }
 }
 
@@ -165,29 +149,36 @@ pub(crate) async fn scan(
     let (started, can_page) = (Instant::now(), can_page(cx.queue()));
     let filter = Filter::new(cx)?;
     let (mut found, mut calls, mut bytes) = (Found::default(), 0, 0);
-    let mut unread: VecDeque<_> = lists
-        .iter_mut()
-        .map(|list| (list, PageSize::new()))
-        .collect();
+    let mut unread = VecDeque::new();
+    for list in &mut lists {
+        let jobs = cx
+            .queue()
+            .jobs()
+            .queue(list.queue.as_str())
+            .state(list.state);
+        let mut reader = jobs.reader(list.next.as_deref()).await?;
+        reader.is_newest_first = true;
+        unread.push_back((list, reader));
+    }
     while found.matches() < limits.enough
         && found.checked < limits.checked
         && calls < limits.calls
         && bytes < limits.bytes
         && (calls == 0 || started.elapsed() < READ_TIME)
-        && let Some((source, mut size)) = unread.pop_front()
+        && let Some((source, mut reader)) = unread.pop_front()
     {
         let (room, left) = (
             limits.matches - found.matches(),
             limits.checked - found.checked,
         );
         let limit = match can_page {
-            true => size.within(room.min(left)),
+            true => reader.page_size(room.min(left)),
             false if !Filter::is_in(&cx.params) => room,
             // Each call reads all dead letters.
             false => left,
         };
         calls += 1;
-        let sizes = match found.read(cx, &filter, source, limit).await {
+        let sizes = match found.read(cx, &filter, source, &mut reader, limit).await {
             Err(error) if !error.is_transient() => {
                 source.error = Some(error.to_string());
                 source.refusal = Some(error);
@@ -202,8 +193,7 @@ pub(crate) async fn scan(
         // For a short page of running jobs, the backend has passed thousands of scheduled ones.
         let is_sparse = source.state == State::Running && sizes.len() < limit;
         if !source.complete && !is_sparse {
-            size.adapt(sizes.into_iter());
-            unread.push_back((source, size));
+            unread.push_back((source, reader));
         }
     }
     found.complete = lists.iter().all(|list| list.complete);

@@ -1,11 +1,14 @@
 //! Changes many jobs. Each request does one step, and returns a page with the form of the next one.
 //!
-//! The form has the ids that are left and the position of the search. So an action can be stopped and continued, and survives a
+//! The form has the position of the change, with the ids that are left. So an action can be stopped and continued, and survives a
 //! restart of the server.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use goqueue_core::{Error, QueueName, Result};
+use goqueue_core::{
+    Error, JobId, QueueName, Result,
+    select::{Action, Change, SelectedJob, State},
+};
 use maud::{Markup, html};
 use serde_json::json;
 use tokio::time::Instant;
@@ -17,7 +20,7 @@ use crate::{
     link::Params,
     pages::{batches::change::is_member, changes},
     report::human::plain,
-    select::{Action, Change, Jobs, Listed, State},
+    select::noun,
 };
 
 /// How many jobs one request changes and reads, and for how long it starts calls.
@@ -50,6 +53,8 @@ pub(crate) struct Run<'a> {
     filter: Filter<'a>,
     queue: Option<QueueName>,
     is_confirmed: bool,
+    /// The job, if the action is for one.
+    single: Option<(QueueName, JobId)>,
     pub(crate) action: Action,
     pub(crate) change: Change,
     /// The jobs that the free text finds only as a part of a word.
@@ -78,13 +83,13 @@ pub(crate) async fn run(
     }
     let change = &run.change;
     if cx.wants_json {
-        let mut counts = json!(change.counts);
+        let mut counts = json!(change.changed());
         counts["partial"] = (run.is_partial || change.is_searching()).into();
-        let jobs = [fields_of(&change.jobs), fields_of(&change.children)].concat();
+        let jobs = Vec::from_iter(change.chosen().iter().map(field_of));
         return Ok(Reply::json(&json!({ "counts": counts, "jobs": jobs })));
     }
-    let (command, is_over) = (run.command(), change.left() == 0 && !change.is_searching());
-    if is_over {
+    let command = run.command();
+    if change.is_done() || (run.must_ask() && change.left() == 0) {
         let (title, content) = changes::end(&run);
         return Ok(page(cx, title, &command, &content));
     }
@@ -109,45 +114,37 @@ pub(crate) async fn run(
 }
 
 /// Reads the chosen jobs. Each field is a queue and ids, separated by spaces.
-fn chosen(form: &Params) -> Result<Jobs> {
+fn chosen(form: &Params) -> Result<Vec<(QueueName, JobId)>> {
     // The button of a row ignores the checkboxes.
-    jobs_in(
-        form,
-        if form.has("run-now") {
-            "run-now"
-        } else {
-            "jobs"
-        },
-    )
-}
-
-fn jobs_in(form: &Params, name: &'static str) -> Result<Jobs> {
-    let mut jobs = Jobs::new();
+    let name = if form.has("run-now") {
+        "run-now"
+    } else {
+        "jobs"
+    };
+    let mut jobs = Vec::new();
     for field in form.all(name) {
         let parts = field.split_once(' ');
         let (queue, ids) =
             parts.ok_or_else(|| invalid("jobs", Some(field), "a queue and job ids"))?;
-        let of_queue = jobs.entry(QueueName::new(queue)?).or_default();
+        let queue = QueueName::new(queue)?;
         for id in ids.split(' ') {
-            of_queue.insert(id.parse()?);
+            jobs.push((queue.clone(), id.parse()?));
         }
     }
     Ok(jobs)
 }
 
-fn fields_of(jobs: &Jobs) -> Vec<String> {
-    let field = |(queue, ids): (&QueueName, &std::collections::BTreeSet<_>)| {
-        let ids = ids.iter().map(goqueue_core::JobId::to_string);
-        ids.fold(queue.to_string(), |text, id| text + " " + &id)
-    };
-    jobs.iter().map(field).collect()
+fn field_of((queue, ids): (&QueueName, &BTreeSet<JobId>)) -> String {
+    let ids = ids.iter().map(JobId::to_string);
+    ids.fold(queue.to_string(), |text, id| text + " " + &id)
 }
 
 impl<'a> Run<'a> {
     async fn resume(cx: &'a RequestContext<'a>, form: &'a Params, button: &'a str) -> Result<Self> {
         let known = BUTTONS.iter().find(|(known, ..)| *known == button);
-        let &(_, action, is_all) =
-            known.ok_or_else(|| invalid("action", Some(button), "one of the buttons"))?;
+        let (_, action, is_all) = known
+            .cloned()
+            .ok_or_else(|| invalid("action", Some(button), "one of the buttons"))?;
         let queue = form
             .get("queue")
             .or(cx.params.get("queue"))
@@ -167,42 +164,50 @@ impl<'a> Run<'a> {
             ));
         }
         let has_begun = form.has("checked");
+        let state = form
+            .get("state")
+            .filter(|_| is_all && !is_of_dead)
+            .map(str::parse::<State>);
+        let jobs = filter.selection(queue.as_ref());
+        let change = state
+            .transpose()?
+            .into_iter()
+            .fold(jobs, |jobs, state| jobs.state(state))
+            .change(action.clone());
         let mut change = match form.get("at") {
-            None if !is_all || has_begun => Change::of_ids(cx.queue(), action, chosen(form)?),
-            at => {
-                let state = form
-                    .get("state")
-                    .filter(|_| !is_of_dead)
-                    .map(str::parse::<State>);
-                let states = state
-                    .transpose()?
-                    .map_or_else(|| action.states().into(), |state| vec![state]);
-                Change::new(cx.queue(), action, queue.as_ref(), &states, at).await?
+            Some(position) => change.after(position)?,
+            None if !is_all || has_begun => change.of_ids(chosen(form)?),
+            None if is_of_dead => {
+                // The time at which the page with the button was made.
+                let before = form.get("before").and_then(|before| before.parse().ok());
+                change.began_at(
+                    before.ok_or_else(|| invalid("before", form.get("before"), "a time"))?,
+                )
             }
+            None => change,
         };
-        if form.get("at").is_some() {
-            change.jobs = chosen(form)?;
-        } else if is_of_dead && !has_begun {
-            // The time at which the page with the button was made.
-            let before = form.get("before").and_then(|before| before.parse().ok());
-            change.before =
-                before.ok_or_else(|| invalid("before", form.get("before"), "a time"))?;
-        }
-        (change.is_of_page, change.children) = (true, jobs_in(form, "children")?);
-        if let Some(before) = form.get("began").and_then(|time| time.parse().ok()) {
-            change.before = before;
-        }
+        let single = change.chosen().pop_first().filter(|_| change.left() == 1);
+        let single = single.and_then(|(queue, ids)| Some((queue, *ids.first()?)));
         let number = |name| {
             form.get(name)
                 .and_then(|text| text.parse::<u32>().ok())
                 .map_or(0, u64::from)
         };
-        change.checked = number("checked");
-        change.counts.done = number("done");
-        change.counts.stopping = number("stopping");
-        change.counts.unchanged = number("unchanged");
-        change.summary =
-            serde_json::from_str(form.get("summary").unwrap_or("{}")).unwrap_or_default();
+        let details = &mut change.details;
+        details.most = MAX_CHOSEN as usize;
+        details.is_of_page = true;
+        details.is_narrowed |= !is_all
+            || filter.search.is_some()
+            || filter.cause.is_some()
+            || form.has("error")
+            || form.has("member_of");
+        details.checked = number("checked");
+        details.changed.done = number("done");
+        details.changed.stopping = number("stopping");
+        details.changed.unchanged = number("unchanged");
+        if let Some(summary) = form.get("summary") {
+            details.summary = serde_json::from_str(summary).unwrap_or_default();
+        }
         let is_confirmed = match action {
             Action::RunNow if !is_all => true,
             // A retry destroys nothing, so it only asks what a filter has selected.
@@ -215,6 +220,7 @@ impl<'a> Run<'a> {
             filter,
             queue,
             is_confirmed,
+            single,
             action,
             change,
             left_out: number("left_out"),
@@ -222,45 +228,30 @@ impl<'a> Run<'a> {
         })
     }
 
-    /// Returns the tag if the action cancels all that has it.
-    pub(crate) fn whole_tag(&self) -> Option<&str> {
-        let is_narrowed = self.filter.search.is_some()
-            || ["state", "error", "member_of"]
-                .iter()
-                .any(|name| self.form.has(name));
-        let tag = self.action.whole_tag(
-            &self.filter.exact,
-            self.queue.as_ref(),
-            self.action.states(),
-        );
-        tag.filter(|_| self.button.ends_with("-all") && !is_narrowed)
-    }
-
     fn must_ask(&self) -> bool {
-        !self.is_confirmed && (self.change.left() >= MAX_CHOSEN || !self.change.is_searching())
+        !self.is_confirmed && !self.change.is_choosing()
     }
 
     async fn step(&mut self, by: Option<&str>) -> Result<()> {
-        let (started, checked, mut changed) = (Instant::now(), self.change.checked, 0);
+        let started = Instant::now();
+        let checked = self.change.checked();
+        let mut changed = 0;
         while changed < STEP
-            && self.change.checked - checked < STEP_CHECKED
+            && self.change.checked() - checked < STEP_CHECKED
             && started.elapsed() < STEP_TIME
+            && !self.must_ask()
+            && !self.change.is_done()
         {
             let left = self.change.left();
-            if self.is_confirmed && left > 0 {
-                if let Some((queue, changed @ 1..)) = self.change.apply().await? {
-                    tracing::info!(by, action = self.button, %queue, changed, "{}s changed in the dashboard", self.action.noun());
-                }
-                changed += left - self.change.left();
-            } else if self.change.is_searching() && !self.must_ask() {
-                self.choose().await?;
-            } else {
-                break;
+            let before = self.change.changed();
+            let queue = self.change.next_queue().cloned();
+            self.one_step().await?;
+            changed += left.saturating_sub(self.change.left());
+            let after = self.change.changed();
+            let jobs = after.done + after.stopping - before.done - before.stopping;
+            if let Some(queue) = queue.filter(|_| jobs > 0) {
+                tracing::info!(by, action = self.button, %queue, changed = jobs, "{}s changed in the dashboard", noun(&self.action));
             }
-        }
-        if self.is_confirmed && self.change.left() == 0 && !self.change.is_searching() {
-            let tag = self.whole_tag().map(String::from);
-            self.change.cancel_workflows(tag.as_deref(), false).await?;
         }
         // A later search would find the jobs that have failed again, and use up their attempts.
         if self.action == Action::RunNow && self.must_ask() && self.change.is_searching() {
@@ -270,34 +261,34 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    async fn choose(&mut self) -> Result<()> {
-        let (cause, batches) = (self.form.cause(), self.form.get("member_of"));
+    async fn one_step(&mut self) -> Result<()> {
+        let cause = self.form.cause();
+        let batches = self.form.get("member_of");
         // A cancellation reads each list twice.
-        let counts = !self.change.repeats();
+        let counts = !self.change.reads_page_again();
         let (filter, left_out) = (&self.filter, &mut self.left_out);
-        let is_meant = |job: &Listed, now| {
+        let mut is_meant = |job: &SelectedJob| {
             let is_meant = cause.as_ref().is_none_or(|cause| has_cause(job, cause))
                 && batches.is_none_or(|ids| is_member(job.body(), ids))
-                && filter.selects(job, now)?;
+                && filter.selects(job);
             *left_out +=
                 u64::from(counts && !is_meant && filter.search.is_some() && filter.finds(job));
-            Some(is_meant)
+            is_meant
         };
-        self.change.choose(is_meant).await
+        self.change.step_with(&mut is_meant).await.map(drop)
     }
 
     /// The fields of the form of the next step.
     fn fields(&self, is_confirmed: bool) -> Markup {
-        let (change, counts) = (&self.change, self.change.counts);
-        let mut summary = change.summary.clone();
+        let (change, counts) = (&self.change, self.change.changed());
+        let mut summary = change.details.summary.clone();
         summary.keep(if is_confirmed { 0 } else { 200 });
         let numbers = [
             ("done", counts.done),
             ("stopping", counts.stopping),
             ("unchanged", counts.unchanged),
-            ("checked", change.checked),
+            ("checked", change.checked()),
             ("left_out", self.left_out),
-            ("began", change.before),
         ];
         html! {
             input type="hidden" name="action" value=(self.button);
@@ -306,8 +297,6 @@ impl<'a> Run<'a> {
                 input type="hidden" name=(name) value=(self.form.get(name).unwrap_or_default());
             } }
             @if let Some(at) = change.position() { input type="hidden" name="at" value=(at); }
-            @for field in fields_of(&change.jobs) { input type="hidden" name="jobs" value=(field); }
-            @for field in fields_of(&change.children) { input type="hidden" name="children" value=(field); }
             @for (name, value) in numbers { input type="hidden" name=(name) value=(value); }
             input type="hidden" name="summary" value=(json!(summary).to_string());
             @if self.is_partial { input type="hidden" name="partial" value="yes"; }
@@ -321,20 +310,20 @@ impl<'a> Run<'a> {
             Action::RunNow => "run-now",
             Action::Retry => "dead retry",
             Action::Delete => "dead delete",
+            Action::MoveToQueue(_) | Action::MoveToPriority(_) => "reassign",
         };
         if !self.button.ends_with("-all") {
-            let one = chosen(self.form)
-                .ok()
-                .filter(|jobs| jobs.values().flatten().count() == 1);
-            let one = one.and_then(|mut jobs| jobs.pop_first());
-            let one = one.and_then(|(queue, ids)| Some(format!("{queue} {}", ids.first()?)));
+            let one = self
+                .single
+                .as_ref()
+                .map(|(queue, id)| format!("{queue} {id}"));
             return format!("goqueue {name} {}", one.as_deref().unwrap_or("QUEUE ID…"));
         }
         let can_select = !self.form.has("error") && !self.form.has("member_of");
         let Some(conditions) = self.filter.arguments().filter(|_| can_select) else {
             return String::new();
         };
-        let which = match (self.action, self.form.get("state")) {
+        let which = match (&self.action, self.form.get("state")) {
             (Action::Cancel, Some(state)) => format!(" --state {}", plain(state)),
             (Action::RunNow, Some("retrying")) => " --retries".into(),
             (Action::Cancel, None) if conditions.is_empty() => " --state live".into(),

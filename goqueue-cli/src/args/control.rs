@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
-use goqueue::{JobId, QueueName};
+use goqueue::{JobId, Priority, QueueName};
 
 use super::{
     Confirm, Output,
     select::{CONDITIONS, Conditions, Queues, States, states},
-    values::{duration, job_id, queue_name, some_text},
+    values::{duration, expected, job_id, queue_name, some_text},
 };
 use crate::failure::{Failure, Result};
 
@@ -127,6 +127,38 @@ impl Cancel {
             false => Ok(()),
         }
     }
+}
+
+/// Move waiting jobs to another queue or priority
+///
+/// A job keeps its id, its attempts, its due time, its keys and its place in a batch. Without a condition, all waiting jobs of the
+/// queue move. To move jobs to another backend, use `goqueue move`.
+#[derive(Debug, Args)]
+#[command(group(clap::ArgGroup::new("to").required(true).args(["to_queue", "to_priority"])))]
+#[command(after_help = "Examples:
+  goqueue reassign imports --tag backfill --to-priority high
+  goqueue reassign default --name video.encode --to-queue video --dry-run")]
+pub(crate) struct Reassign {
+    #[command(flatten)]
+    pub(crate) queues: Queues,
+    /// The queue to move the jobs to
+    #[arg(long, value_name = "QUEUE", value_parser = queue_name)]
+    pub(crate) to_queue: Option<QueueName>,
+    /// The priority to give them: high, normal or low
+    #[arg(long, value_name = "PRIORITY", value_parser = |text: &str| text.parse::<Priority>().map_err(expected))]
+    pub(crate) to_priority: Option<Priority>,
+    /// Only jobs in this state: ready, scheduled or retrying
+    #[arg(long, value_parser = states)]
+    pub(crate) state: Option<States>,
+    #[command(flatten)]
+    pub(crate) conditions: Conditions,
+    /// Show what is selected, without changing anything
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) confirm: Confirm,
+    #[command(flatten)]
+    pub(crate) output: Output,
 }
 
 /// Show one job: its status, payload, output and timeline

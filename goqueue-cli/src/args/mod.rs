@@ -102,6 +102,7 @@ pub(crate) enum Command {
     Resume(control::Resume),
     RunNow(control::RunNow),
     Cancel(control::Cancel),
+    Reassign(control::Reassign),
     Signal(signal::Signal),
     Send(signal::Send),
     /// List, set, run and pause schedules

@@ -5,7 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use goqueue::{
     QueueName,
-    web::select::{PayloadValue, Selector, State},
+    select::{PayloadValue, State},
+    web::select::Selector,
 };
 
 use super::values::{duration, expected, queue_name, some_text};
@@ -74,6 +75,9 @@ pub(crate) struct Conditions {
     /// Only jobs that were enqueued, or have died, at most this long ago
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     newer_than: Option<Duration>,
+    /// Only jobs that have been running for at least this long
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    running_for: Option<Duration>,
 }
 
 impl Conditions {
@@ -82,6 +86,7 @@ impl Conditions {
         (all.name, all.tag, all.group) = (own.name, own.tag, own.group);
         (all.error, all.payload) = (own.error, own.payload);
         (all.older_than, all.newer_than) = (own.older_than, own.newer_than);
+        all.running_for = own.running_for;
         all
     }
 }

@@ -217,7 +217,12 @@ async fn show_batch(queue: &Queue, args: &One) -> Result {
     let mut table = Table::new(&["ID", "STATE", "QUEUE", "NAME"]);
     for job in &jobs {
         let name = job.name.as_deref().unwrap_or("-");
-        table.plain_row(&[&job.id.to_string(), job.state, job.queue.as_str(), name]);
+        table.plain_row(&[
+            &job.id.to_string(),
+            &job.why.state_or(&job.state),
+            job.queue.as_str(),
+            name,
+        ]);
         table.note(&job.why.why);
     }
     table.print()?;
@@ -247,7 +252,7 @@ async fn show_workflow(queue: &Queue, args: &One) -> Result {
         let after = Vec::from_iter(job.after.iter().cloned().chain(ends)).join(", ");
         table.plain_row(&[
             &job.name,
-            &job.state.to_string(),
+            &why.state_or(&job.state),
             job.queue.as_str(),
             &job.id.to_string(),
             &after,

@@ -1,9 +1,13 @@
 //! `goqueue pause`, `resume` and `cancel`.
 
+use std::time::Duration;
+
 use goqueue::{
+    QueueName,
+    select::{Action, State},
     state::Cancelled,
-    web::select::{Action, State},
 };
+use tokio::time::timeout;
 
 use super::select::Run;
 use crate::{
@@ -16,6 +20,9 @@ use crate::{
         human::{age, plain},
     },
 };
+
+/// How long a cancellation by name looks for a first match.
+const SEARCH_TIME: Duration = Duration::from_secs(2);
 
 pub(super) async fn pause(backend: &Backend, args: Pause) -> Result {
     let queue = args.queue.as_str();
@@ -56,7 +63,17 @@ pub(super) async fn cancel(backend: &Backend, args: &Cancel) -> Result {
         (Some(queue), Some(name)) => {
             let what = format!("all jobs named `{name}` of queue `{queue}`");
             confirm(&format!("this cancels {what}"), args.confirm.yes)?;
+            let may_match = may_have_job(backend, queue, &name).await?;
+            // Also without a match, since jobs may be on their way, as in an outbox.
             backend.queue().cancel_named(queue.as_str(), &name).await?;
+            if !may_match || !backend.can_page() {
+                backend.note_unknown(queue, Guess::Nothing).await?;
+            }
+            if !may_match {
+                return output::text(&format!(
+                    "nothing matched: queue `{queue}` has no job named `{name}`\n"
+                ));
+            }
             output::text(&format!("cancelled {what}\n"))
         }
         _ => {
@@ -76,9 +93,20 @@ pub(super) async fn cancel(backend: &Backend, args: &Cancel) -> Result {
             let advice = "a queue with only `--name`, or IDs, needs no list of jobs";
             run.all(states)
                 .await
+                .map(drop)
                 .map_err(|failure| failure.instead(advice))
         }
     }
+}
+
+/// Returns false if a short search shows that a queue has no live job with this name.
+async fn may_have_job(backend: &Backend, queue: &QueueName, name: &str) -> Result<bool> {
+    if !backend.can_page() {
+        return Ok(true);
+    }
+    let jobs = backend.queue().jobs().queue(queue.as_str()).name(name);
+    let mut list = jobs.states(State::LIVE).list();
+    Ok(!matches!(timeout(SEARCH_TIME, list.next()).await, Ok(None)))
 }
 
 async fn cancel_ids(backend: &Backend, queue: &str, args: &Cancel) -> Result {

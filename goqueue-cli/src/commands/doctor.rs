@@ -22,9 +22,17 @@ pub(super) async fn run(global: &Global, output: Output) -> Result {
         findings.extend(super::limit::diagnose(&config).await);
         findings.extend(super::fleet::diagnose(&config).await);
         findings.extend(super::stalled::diagnose(&config).await);
+        findings.extend(super::held_up::diagnose(&config).await);
         findings.extend(super::keys::diagnose(&config).await);
     }
     let driver = config.driver.to_string();
+    if driver.starts_with("memory:") {
+        findings.push(Finding::warning(
+            "backend",
+            "jobs are kept in the memory of each process: no other process sees them, and they are lost when it ends",
+            "set a server as `driver` in goqueue.toml, or as GOQUEUE_DRIVER",
+        ));
+    }
     let printed = if output.json {
         let lines = findings.iter().map(json::FindingLine::new).collect();
         output::json(&json::Doctor {

@@ -11,6 +11,7 @@ mod erase;
 mod finished;
 mod fleet;
 mod group;
+mod held_up;
 mod history;
 mod keys;
 mod limit;
@@ -19,6 +20,7 @@ mod moving;
 mod peek;
 mod purge;
 mod queues;
+mod reassign;
 mod run_now;
 mod schedule;
 mod select;
@@ -102,6 +104,7 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
         Command::Resume(args) => control::resume(backend, &args).await,
         Command::RunNow(args) => run_now::run(backend, &args).await,
         Command::Cancel(args) => control::cancel(backend, &args).await,
+        Command::Reassign(args) => reassign::run(backend, &args).await,
         Command::Signal(args) => waits::signal(backend, &args).await,
         Command::Send(args) => waits::send(backend, &args).await,
         Command::Schedule(command) => schedule::run(backend, command).await,

@@ -1,6 +1,7 @@
 use goqueue::{
     driver::PageRequest,
-    web::select::{State, quoted},
+    select::State,
+    web::{report::human::run_text, select::quoted},
 };
 
 use super::select;
@@ -34,10 +35,8 @@ pub(super) async fn run(backend: &Backend, args: &Peek) -> Result {
              letters"
         ))
     })?;
-    let jobs = Vec::from_iter(found.iter().filter_map(|job| {
-        let info = job.live()?;
-        Some(Row::new(&job.queue, info, job_in(backend.queue(), info)))
-    }));
+    let row = |job| Row::of(job, |info| job_in(backend.queue(), info));
+    let jobs = Vec::from_iter(found.iter().filter_map(row));
     if args.output.json {
         let queue = queue.map_or("*", |queue| queue.as_str());
         return output::json(&Rows {
@@ -77,7 +76,11 @@ fn table(jobs: &[Row], has_queues: bool, states: &[State]) -> Table {
     let names = ["ID", "QUEUE", "STATE", "NAME", ">ATTEMPTS", due, "PAYLOAD"];
     let mut table = Table::new(&shown(names, columns));
     for Row {
-        queue, state, job, ..
+        queue,
+        state,
+        run,
+        job,
+        ..
     } in jobs
     {
         let content = &job.content;
@@ -104,6 +107,9 @@ fn table(jobs: &[Row], has_queues: bool, states: &[State]) -> Table {
                 .map_or(absent, |payload| payload.get()),
         ];
         table.plain_row(&shown(cells, columns));
+        if let Some(run) = run {
+            table.note(&format!("running {}", run_text(run)));
+        }
         if let Some(error) = &job.last_error {
             table.note(&format!("failed: {error}"));
         }

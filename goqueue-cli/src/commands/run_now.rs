@@ -2,7 +2,7 @@
 
 use goqueue::{
     JobStatus,
-    web::select::{Action, Change, State},
+    select::{Action, State},
 };
 
 use super::{select::Run, waits};
@@ -59,8 +59,9 @@ pub(super) async fn run(backend: &Backend, args: &RunNow) -> Result {
         };
         say!("note: job `{id}` {why}");
     }
-    let mut change = Change::of_ids(backend.queue(), Action::RunNow, [].into());
-    (change.summary.matched, change.counts.done) = (matched as u64, done);
+    let mut change = run.change(&[]);
+    change.details.summary.matched = matched as u64;
+    change.details.changed.done = done;
     run.report(&change, false)?;
     if missing > 0 {
         return Err(Failure::new(format!(

@@ -1,8 +1,9 @@
 //! Lists and changes the jobs that conditions select, step by step, so that an interrupt loses nothing.
 
-use std::collections::BTreeSet;
-
-use goqueue::web::select::{Action, Change, Listed, Search, Selector, State, Summary};
+use goqueue::{
+    select::{Action, Change, SelectedJob, State, Summary},
+    web::select::{Outcome, Selector, noun},
+};
 
 use crate::{
     args::{Output, PageArgs, select::Queues},
@@ -11,7 +12,7 @@ use crate::{
     failure::{Failure, Result},
     output::{
         self,
-        human::{count, counted, now},
+        human::{count, counted},
     },
     progress::{Interrupt, Progress},
 };
@@ -25,38 +26,26 @@ pub(super) async fn list(
     (queues, states): (&Queues, &[State]),
     selector: &Selector,
     page: &PageArgs,
-) -> goqueue::Result<(Vec<Listed>, Option<String>)> {
-    let (queue, after) = (backend.queue(), page.after.as_deref());
-    let mut search = Search::new(queue, queues.queue.as_ref(), states, after).await?;
-    let (mut found, mut progress) = (Vec::new(), Progress::new("searching"));
-    let (now, mut unreadable) = (now(), 0);
-    let mut is_meant = |job: &Listed| {
-        let is_meant = selector.matches(queue, job, now);
-        unreadable += u64::from(is_meant.is_none());
-        is_meant == Some(true)
-    };
-    let (limit, mut seen) = (page.limit as usize, BTreeSet::new());
-    while found.len() < limit && !search.is_done() {
-        let is_meant = (!selector.is_empty()).then_some(&mut is_meant as _);
-        let jobs = search
-            .next(limit - found.len(), is_meant)
-            .await?
-            .into_iter();
-        found.extend(jobs.filter(|job| states.len() == 1 || seen.insert(job.id)));
-        progress.at(search.checked, None);
+) -> goqueue::Result<(Vec<SelectedJob>, Option<String>)> {
+    let jobs = selector
+        .select(backend.queue(), queues.queue.as_ref())
+        .states(states.iter().copied());
+    let mut listing = jobs.listing(page.after.as_deref()).await?;
+    let mut progress = Progress::new("searching");
+    let mut found = Vec::new();
+    let mut unreadable = 0;
+    let limit = page.limit as usize;
+    while found.len() < limit
+        && let Some(jobs) = listing.next(limit - found.len()).await?
+    {
+        found.extend(jobs);
+        progress.at(listing.reader.checked, None);
+        // A second pass counts them again, from 0.
+        unreadable = listing.reader.unreadable.max(unreadable);
     }
+    drop(progress);
     note_unreadable(unreadable);
-    // A job that has moved to an earlier list meanwhile is found the second time.
-    if search.is_done() && after.is_none() && states.len() > 1 {
-        let mut again = Search::new(queue, queues.queue.as_ref(), states, None).await?;
-        let mut is_new =
-            |job: &Listed| selector.matches(queue, job, now) == Some(true) && seen.insert(job.id);
-        while found.len() < limit && !again.is_done() {
-            found.extend(again.next(limit - found.len(), Some(&mut is_new)).await?);
-            progress.at(search.checked + again.checked, None);
-        }
-    }
-    Ok((found, search.position()))
+    Ok((found, listing.position()))
 }
 
 fn note_unreadable(jobs: u64) {
@@ -97,9 +86,9 @@ pub(super) struct Run<'a> {
 impl Run<'_> {
     /// Returns the forms of the verb: "would …", the past, "this …", and the label of the progress.
     pub(super) fn words(&self, jobs: u64) -> [String; 4] {
-        let (jobs, of) = (counted(jobs, self.action.noun()), self.queues.label());
+        let (jobs, of) = (counted(jobs, noun(&self.action)), self.queues.label());
         let (of_queue, from_queue) = (format!("{jobs} of {of}"), format!("{jobs} from {of}"));
-        let (verbs, what, doing) = match self.action {
+        let (verbs, what, doing) = match &self.action {
             Action::RunNow => {
                 return [
                     format!("run {of_queue} early"),
@@ -109,6 +98,16 @@ impl Run<'_> {
                 ];
             }
             Action::Cancel => (["cancel", "cancelled", "cancels"], of_queue, "cancelling"),
+            Action::MoveToQueue(to) => (
+                ["move", "moved", "moves"],
+                format!("{of_queue} to queue `{to}`"),
+                "moving",
+            ),
+            Action::MoveToPriority(to) => (
+                ["move", "moved", "moves"],
+                format!("{of_queue} to priority {to}"),
+                "moving",
+            ),
             Action::Retry => (["retry", "retried", "retries"], from_queue, "retrying"),
             Action::Delete => (
                 ["delete", "deleted", "permanently deletes"],
@@ -120,24 +119,34 @@ impl Run<'_> {
         [would, past, present, doing.into()]
     }
 
-    /// Finds all jobs in these states that are selected, and changes none.
+    /// Begins the change of the selected jobs in these states.
+    pub(super) fn change(&self, states: &[State]) -> Change {
+        let jobs = self
+            .selector
+            .select(self.backend.queue(), self.queues.queue.as_ref());
+        let mut change = jobs
+            .states(states.iter().copied())
+            .change(self.action.clone());
+        change.details.is_dry = self.is_dry;
+        change
+    }
+
+    /// Finds as many selected jobs in these states as fit into memory, and changes none. A dry run counts all.
     pub(super) async fn find(&self, states: &[State]) -> Result<Change> {
-        let (queue, only) = (self.backend.queue(), self.queues.queue.as_ref());
-        let mut change = Change::new(queue, self.action, only, states, None).await?;
+        let mut change = self.change(states);
         let mut progress = Progress::new("searching");
-        while change.is_searching() {
-            let is_meant = |job: &Listed, now| self.selector.matches(queue, job, now);
-            change.choose(is_meant).await?;
-            progress.at(change.checked, None);
+        while (self.is_dry || change.is_choosing()) && change.step().await? {
+            progress.at(change.checked(), None);
         }
         drop(progress);
-        note_unreadable(change.summary.unreadable);
+        note_unreadable(change.details.summary.unreadable);
         Ok(change)
     }
 
-    /// Says what is selected, and asks. `is_whole` adds the workflows of a tag. Returns whether the change is to be made.
-    pub(super) async fn ask(&self, change: &Change, is_whole: bool) -> Result<bool> {
-        let matched = change.summary.matched;
+    /// Says what is selected, and asks. Returns whether the change is to be made.
+    pub(super) async fn ask(&self, change: &Change) -> Result<bool> {
+        let matched = change.details.summary.matched;
+        let is_whole = change.workflows_tag().is_some();
         if let Some(queue) = self.queues.queue.as_ref().filter(|_| matched == 0) {
             let guess = match self.action {
                 Action::Retry => Guess::Nearest,
@@ -146,7 +155,7 @@ impl Run<'_> {
             self.backend.note_unknown(queue, guess).await?;
         }
         if (self.is_dry && !self.output.json) || !(self.is_dry || self.is_confirmed) {
-            describe(&change.summary, self.queues);
+            describe(&change.details.summary, self.queues);
         }
         if !self.is_dry && (matched > 0 || is_whole) {
             let [_, _, present, _] = self.words(matched);
@@ -155,49 +164,51 @@ impl Run<'_> {
             } else {
                 ""
             };
-            confirm(&format!("this {present}{more}"), self.is_confirmed)?;
+            let rest = if change.is_searching() {
+                ", and all further ones that match"
+            } else {
+                ""
+            };
+            confirm(&format!("this {present}{rest}{more}"), self.is_confirmed)?;
         }
         Ok(!self.is_dry)
     }
 
     /// Changes the chosen jobs. Returns whether it was interrupted.
     pub(super) async fn apply(&self, change: &mut Change) -> Result<bool> {
-        let (all, interrupt) = (change.left(), Interrupt::listen());
+        let interrupt = Interrupt::listen();
         let [.., doing] = self.words(0);
         let mut progress = Progress::new(doing);
-        while change.left() > 0 && !interrupt.is_on() {
-            if let Err(error) = change.apply().await {
-                let [_, past, ..] = self.words(change.counts.done);
+        while !change.is_done() && !interrupt.is_on() {
+            let stepped = change.step().await;
+            let counts = change.changed();
+            if let Err(error) = stepped {
+                let [_, past, ..] = self.words(counts.done);
                 let advice = format!("{past} before the error; run the command again for the rest");
-                return Err(match change.counts.done {
+                return Err(match counts.done {
                     0 => error.into(),
                     _ => Failure::from(error).help(advice),
                 });
             }
-            progress.at(all - change.left(), Some(all));
+            let over = counts.done + counts.stopping + counts.unchanged;
+            progress.at(over, (!change.is_searching()).then(|| over + change.left()));
         }
-        Ok(change.left() > 0)
+        Ok(!change.is_done())
     }
 
-    /// Selects, asks, changes and reports.
-    pub(super) async fn all(&self, states: &[State]) -> Result {
+    /// Selects, asks, changes and reports. Returns how many jobs were selected and have stayed as they were.
+    pub(super) async fn all(&self, states: &[State]) -> Result<u64> {
         let mut change = self.find(states).await?;
-        let tag = self
-            .action
-            .whole_tag(&self.selector, self.queues.queue.as_ref(), states);
-        let is_interrupted =
-            self.ask(&change, tag.is_some()).await? && self.apply(&mut change).await?;
-        change
-            .cancel_workflows(tag.filter(|_| !is_interrupted), self.is_dry)
-            .await?;
-        self.report(&change, is_interrupted)
+        let is_interrupted = self.ask(&change).await? && self.apply(&mut change).await?;
+        self.report(&change, is_interrupted)?;
+        Ok(change.changed().unchanged)
     }
 
     pub(super) fn report(&self, change: &Change, is_interrupted: bool) -> Result {
-        let (matched, counts) = (change.summary.matched, change.counts);
+        let (matched, counts) = (change.details.summary.matched, change.changed());
         if self.output.json {
             let queue = self.queues.queue.as_ref();
-            output::json(&change.json(queue, self.is_dry, is_interrupted))?;
+            output::json(&Outcome::new(&change.details, queue, is_interrupted))?;
         } else if self.is_dry {
             output::text(&format!("would {}\n", self.words(matched)[0]))?;
         } else {

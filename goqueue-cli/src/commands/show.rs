@@ -2,6 +2,7 @@ use goqueue::{
     JobStatus,
     web::report::{
         finished::Finished,
+        human::run_text,
         timeline::{Timeline, attempts},
     },
 };
@@ -59,11 +60,18 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
     }
     let mut text = format!(
         "id            {id}\nqueue         {queue}\nstatus        {}\n",
-        plain(&status.to_string())
+        match all.state.filter(|_| !status.has_ended()) {
+            Some(state) => state.to_string(),
+            None => plain(&status.to_string()),
+        }
     );
     for (at, reason) in all.reasons.iter().enumerate() {
         let label = if at == 0 { "why" } else { "" };
         text += &format!("{label:<14}{}\n", plain(&reason.to_string()));
+    }
+    if let Some(run) = &all.run {
+        text += &format!("running       {}\n", run_text(run));
+        text += &format!("started       {}\n", time(run.started_at));
     }
     if let Some(group) = &all.group {
         text += &format!("group         {}\n", plain(group));

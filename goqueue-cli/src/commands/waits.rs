@@ -4,10 +4,7 @@ use goqueue::{
     JobId,
     job::reserved,
     wait::{DEFAULT_KEEP, WaitingJob},
-    web::{
-        report::steps::Step,
-        select::{Action, Change},
-    },
+    web::{report::steps::Step, select::Outcome},
 };
 use serde::Serialize;
 use serde_json::{json, value::RawValue};
@@ -171,9 +168,11 @@ pub(super) async fn retry_from(backend: &Backend, args: &Retry, step: &str) -> R
         return Err(missing());
     }
     if args.output.json {
-        let mut change = Change::of_ids(backend.queue(), Action::Retry, [].into());
-        (change.summary.matched, change.counts.done) = (1, (!dry_run).into());
-        return output::json(&change.json(Some(queue), dry_run, false));
+        let mut change = goqueue::select::Details::default();
+        change.is_dry = dry_run;
+        change.summary.matched = 1;
+        change.changed.done = (!dry_run).into();
+        return output::json(&Outcome::new(&change, Some(queue), false));
     }
     let verb = if dry_run { "would retry" } else { "retried" };
     output::text(&format!(

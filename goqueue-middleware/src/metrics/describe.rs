@@ -39,6 +39,12 @@ pub fn describe() {
         Unit::Seconds,
         "How long the oldest ready job has been due"
     );
+    describe_gauge!(metric::RETRYING, "Jobs that wait for a retry");
+    describe_gauge!(
+        metric::RETRYING_AGE,
+        Unit::Seconds,
+        "How long ago the oldest job that waits for a retry was enqueued"
+    );
     describe_gauge!(metric::PAUSED, "Whether a queue is paused, 0 or 1");
     describe_gauge!(
         metric::OVERDUE,

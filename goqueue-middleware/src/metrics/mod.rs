@@ -20,6 +20,8 @@
 //! | `goqueue_queue_depth` | gauge | `queue`, `state` | [`Sampler`] |
 //! | `goqueue_queue_estimated` | gauge | `queue`, `state` | [`Sampler`] |
 //! | `goqueue_queue_oldest_age_seconds` | gauge | `queue` | [`Sampler`] |
+//! | `goqueue_queue_retrying` | gauge | `queue` | [`Sampler`] |
+//! | `goqueue_queue_retrying_age_seconds` | gauge | `queue` | [`Sampler`] |
 //! | `goqueue_queue_paused` | gauge | `queue` | [`Sampler`] |
 //! | `goqueue_schedule_overdue_seconds` | gauge | `schedule` | [`Sampler`] |
 //! | `goqueue_schedule_skipped_total` | counter | `schedule` | [`Sampler`] |

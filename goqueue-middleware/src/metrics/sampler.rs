@@ -4,9 +4,11 @@ use goqueue_core::{
     Queue, QueueName, Result, WorkerHandle,
     backlog::few_at_a_time,
     driver::{JobState, QuickStats},
+    select::{Retries, State},
     telemetry::metric::{
-        DEPTH, ESTIMATED, OLDEST_AGE, OVERDUE, PAUSED, QUEUE_LABEL, RESERVE_LATENCY, SAMPLE_ERRORS,
-        SATURATION, SCHEDULE_LABEL, SETTLE_LATENCY, SKIPPED, STATE_LABEL,
+        DEPTH, ESTIMATED, OLDEST_AGE, OVERDUE, PAUSED, QUEUE_LABEL, RESERVE_LATENCY, RETRYING,
+        RETRYING_AGE, SAMPLE_ERRORS, SATURATION, SCHEDULE_LABEL, SETTLE_LATENCY, SKIPPED,
+        STATE_LABEL,
     },
 };
 use metrics::{counter, gauge};
@@ -68,7 +70,8 @@ impl Sampler {
         self
     }
 
-    /// Counts every job. By default, large backlogs on SQL databases are estimated.
+    /// Counts every job. By default, large backlogs on SQL databases are estimated, and the retrying jobs are counted among the
+    /// first 1,000 scheduled jobs of each queue.
     pub fn exact(mut self) -> Self {
         self.is_exact = true;
         self
@@ -110,6 +113,14 @@ impl Sampler {
                 false => inspect.quick_stats(name).await?,
             };
             Self::set_counts(name, &counts);
+            let most = if self.is_exact {
+                u64::MAX
+            } else {
+                Retries::SAMPLE
+            };
+            if let Some(retries) = self.queue.retries(name, &counts.stats, most).await? {
+                Self::set_retries(name, retries);
+            }
             Ok(())
         };
         few_at_a_time(Vec::from_iter(names.iter().map(count))).await?;
@@ -120,6 +131,17 @@ impl Sampler {
     #[doc(hidden)]
     pub fn set_counts(queue: &QueueName, counts: &QuickStats) {
         tell(queue, counts);
+    }
+
+    /// Sets the gauges for the retrying jobs of a queue.
+    #[doc(hidden)]
+    pub fn set_retries(queue: &QueueName, retries: Retries) {
+        let label = (QUEUE_LABEL, queue.to_string());
+        let labels = [label.clone(), (STATE_LABEL, State::Retrying.to_string())];
+        gauge!(ESTIMATED, &labels).set(u8::from(retries.is_partial));
+        let labels = [label];
+        gauge!(RETRYING, &labels).set(retries.jobs as f64);
+        gauge!(RETRYING_AGE, &labels).set(Duration::from_millis(retries.oldest_ms));
     }
 
     /// Sets the gauges of the worker, which need no call.

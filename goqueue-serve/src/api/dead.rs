@@ -1,10 +1,11 @@
 //! Dead letters.
 
-use goqueue_core::{JobId, driver::Selection};
-use goqueue_web::{
-    report::{job, json},
-    select::{Listed, State},
+use goqueue_core::{
+    JobId,
+    driver::Selection,
+    select::{SelectedJob, State},
 };
+use goqueue_web::report::{job, json};
 use http::StatusCode;
 
 use super::{
@@ -36,7 +37,7 @@ fn changed(call: &Call, matched: u64, done: u64) -> Reply {
 pub(super) async fn list_dead_letters(call: Call) -> Reply {
     let (queue, backend) = (call.queue()?, call.backend());
     let selector = call.query::<Conditions>()?.selector()?;
-    let letter = |found: Listed| Some(job::dead_letter_in(backend, found.dead()?));
+    let letter = |found: SelectedJob| Some(job::dead_letter_in(backend, found.dead()?));
     let page = call.read_page(|page| async {
         Ok(pages::filter_map(
             call.matching(&[State::Dead], page, &selector).await?,

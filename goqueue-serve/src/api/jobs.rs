@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
+use goqueue_core::select::{SelectedJob, State};
 use goqueue_core::{
     Enqueued, JobStatus, QueueName, driver::UniqueCapability, job::reserved::IDEMPOTENT,
     queue::Enqueue, state::Cancelled,
 };
-use goqueue_web::{
-    report::{job, json},
-    select::{Listed, State},
-};
+use goqueue_web::report::{job, json};
 use serde::Deserialize;
 use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
@@ -110,14 +108,7 @@ pub(super) async fn list_jobs(call: Call) -> Reply {
         call.query::<Conditions>()?.selector()?,
     );
     let states = State::parse_live(state)?;
-    let row = |found: Listed| {
-        let info = found.live()?;
-        Some(json::Row::new(
-            &found.queue,
-            info,
-            job::job_in(backend, info),
-        ))
-    };
+    let row = |found: SelectedJob| json::Row::of(&found, |info| job::job_in(backend, info));
     let page = call.read_page(|page| async {
         Ok(pages::filter_map(
             call.matching(&states, page, &selector).await?,

@@ -5,12 +5,11 @@ use std::time::Duration;
 use goqueue_core::{
     QueueName, Result,
     driver::{Page, PageRequest},
+    select::{Action, SelectedJob, State},
 };
-use goqueue_web::{
-    report::human::now,
-    select::{Action, Change, Listed, Search, Selector, State},
-};
+use goqueue_web::select::{Outcome, Selector};
 use serde::Deserialize;
+use serde_json::json;
 use tokio::time::Instant;
 use utoipa::{IntoParams, ToSchema};
 
@@ -27,7 +26,7 @@ const SEARCH_TIME: Duration = Duration::from_secs(15);
 /// After this time a change stops, so that its reply comes before the timeout.
 const CHANGE_TIME: Duration = Duration::from_secs(45);
 /// The search of a request ends when it has about so many jobs to cancel or to retry.
-const MOST_CHOSEN: u64 = 10_000;
+const MOST_CHOSEN: usize = 10_000;
 
 /// Declares a query or a body with the conditions. `#[serde(flatten)]` would accept unknown fields.
 macro_rules! with_conditions {
@@ -48,6 +47,8 @@ macro_rules! with_conditions {
             older_than_ms: Option<Millis>,
             /// Only jobs that were enqueued, or have died, at most this long ago.
             newer_than_ms: Option<Millis>,
+            /// Only jobs that have been running for at least this long.
+            running_for_ms: Option<Millis>,
             $($more)*
         }
 
@@ -63,6 +64,7 @@ macro_rules! with_conditions {
                 all.payload = self.payload.as_deref().map(str::parse).transpose()?;
                 all.older_than = self.older_than_ms.map(Into::into);
                 all.newer_than = self.newer_than_ms.map(Into::into);
+                all.running_for = self.running_for_ms.map(Into::into);
                 Ok(all)
             }
         }
@@ -100,16 +102,20 @@ impl Call {
         states: &[State],
         page: PageRequest,
         selector: &Selector,
-    ) -> Result<Page<Listed>> {
-        let (backend, queue, began, now) = (self.backend(), self.queue()?, Instant::now(), now());
-        let mut search = Search::new(backend, Some(&queue), states, page.after.as_deref()).await?;
-        let mut is_meant = |job: &Listed| selector.matches(backend, job, now) == Some(true);
+    ) -> Result<Page<SelectedJob>> {
+        let began = Instant::now();
+        let jobs = selector
+            .select(self.backend(), Some(&self.queue()?))
+            .states(states.iter().copied());
+        let mut listing = jobs.listing(page.after.as_deref()).await?.in_one_pass();
         let mut items = Vec::new();
-        while items.len() < page.limit && !search.is_done() && began.elapsed() < LIST_TIME {
-            let is_meant = (!selector.is_empty()).then_some(&mut is_meant as _);
-            items.extend(search.next(page.limit - items.len(), is_meant).await?);
+        while items.len() < page.limit
+            && began.elapsed() < LIST_TIME
+            && let Some(jobs) = listing.next(page.limit - items.len()).await?
+        {
+            items.extend(jobs);
         }
-        let next = search.position();
+        let next = listing.position();
         Ok(Page { items, next })
     }
 }
@@ -134,29 +140,40 @@ async fn change(call: &Call, action: Action) -> Reply {
             "invalid `after`: expected the `next` of a reply",
         ));
     }
-    let mut change = Change::new(backend, action, queue.as_ref(), states, after).await?;
-    let start = change.position();
-    if is_dry {
-        change.search_once();
+    let jobs = selector
+        .select(backend, queue.as_ref())
+        .states(states.iter().copied());
+    let mut change = jobs.change(action.clone());
+    if let Some(after) = after {
+        change = change.after(after)?;
     }
+    change.details.is_dry = is_dry;
     // A later request would find the jobs that were run now and have failed again.
-    let has_room =
-        |change: &Change| is_dry || action == Action::RunNow || change.left() < MOST_CHOSEN;
-    while change.is_searching() && has_room(&change) && began.elapsed() < SEARCH_TIME {
-        change
-            .choose(|job, now| selector.matches(backend, job, now))
-            .await?;
+    if !is_dry && action != Action::RunNow {
+        change.details.most = MOST_CHOSEN;
     }
-    while !is_dry && change.left() > 0 && began.elapsed() < CHANGE_TIME {
-        change.apply().await?;
+    // The cursor of the reply has no ids: it is the last position at which no chosen job was left.
+    let mut next = change.position();
+    while began.elapsed() < CHANGE_TIME && change.step().await? {
+        let changed = change.changed();
+        let is_enough =
+            (changed.done + changed.stopping + changed.unchanged) as usize >= change.details.most;
+        if change.left() == 0 {
+            next = change.position();
+        }
+        if is_enough || began.elapsed() >= SEARCH_TIME {
+            if change.left() == 0 {
+                break;
+            }
+            change.stop_choosing();
+        }
     }
-    let is_cut = !is_dry && change.left() > 0;
-    if !is_cut && !change.is_searching() {
-        let tag = action.whole_tag(&selector, queue.as_ref(), states);
-        change.cancel_workflows(tag, is_dry).await?;
-    }
-    let mut reply = change.json(queue.as_ref(), is_dry, is_cut);
-    reply["next"] = if is_cut { start } else { change.position() }.into();
+    let mut reply = json!(Outcome::new(
+        &change.details,
+        queue.as_ref(),
+        change.left() > 0
+    ));
+    reply["next"] = next.filter(|_| !change.is_done()).into();
     ok(reply)
 }
 

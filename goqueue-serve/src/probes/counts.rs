@@ -7,8 +7,9 @@ use std::{iter, time::Duration};
 
 use goqueue_core::{
     Error, Queue, QueueName, Result,
-    backlog::{Backlog, GroupInfo},
+    backlog::{Backlog, GroupInfo, few_at_a_time},
     driver::{MAX_RECORD, QueueStats, QuickStats, Record, RecordKey, RecordWrite, WriteCondition},
+    select::Retries,
     telemetry::metric::QUEUE_LABEL,
 };
 use goqueue_middleware::Sampler;
@@ -37,6 +38,8 @@ struct Counts {
     startable: u64,
     waiting: Vec<(String, u64)>,
     groups: Vec<Group>,
+    #[serde(default)]
+    retries: Option<Retries>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -58,6 +61,7 @@ impl Counts {
             startable: backlog.startable,
             waiting: waiting.map(|(reason, jobs)| (reason.into(), jobs)).into(),
             groups: Vec::new(),
+            retries: None,
         }
     }
 
@@ -76,6 +80,9 @@ impl Counts {
             .flat_map(|state| state.parse())
             .collect();
         Sampler::set_counts(queue, &counts);
+        if let Some(retries) = self.retries {
+            Sampler::set_retries(queue, retries);
+        }
         let label = (QUEUE_LABEL, queue.to_string());
         for (reason, jobs) in &self.waiting {
             gauge!(WAITING, &[label.clone(), ("reason", reason.clone())]).set(*jobs as f64);
@@ -116,16 +123,24 @@ pub(super) async fn sample(queue: &Queue, names: &[QueueName]) -> Result<()> {
             }
         }
     }
-    let mut all = Vec::with_capacity(missing.len());
+    let (mut all, mut stats) = (Vec::with_capacity(missing.len()), Vec::new());
     for names in missing.chunks(CHUNK) {
         for backlog in queue.backlogs(names).await? {
             let counts = Counts::of(&backlog);
             counts.set_gauges(&backlog.queue);
+            stats.push(backlog.counts.stats);
             all.push(counts);
         }
     }
-    // Last, since groups take longest to count.
-    for (names, all) in iter::zip(missing.chunks(CHUNK), all.chunks_mut(CHUNK)) {
+    // Last, since retries and groups take longest to count.
+    for ((names, all), stats) in
+        iter::zip(missing.chunks(CHUNK), all.chunks_mut(CHUNK)).zip(stats.chunks(CHUNK))
+    {
+        let reads = iter::zip(names, stats)
+            .map(|(name, stats)| queue.retries(name, stats, Retries::SAMPLE));
+        for (counts, retries) in iter::zip(&mut *all, few_at_a_time(Vec::from_iter(reads)).await?) {
+            counts.retries = retries;
+        }
         let groups = match queue.groups_of(names, GROUPS).await {
             Err(Error::Unsupported { .. }) => Vec::new(),
             groups => groups?,

@@ -1,12 +1,13 @@
 //! The pages of an action on many jobs: its question, its progress and its end.
 
+use goqueue_core::select::{Action, Summary};
 use maud::{Markup, html};
 
 use super::parts::{cell, count, meter};
 use crate::{
     dashboard::RequestContext,
     report::human::counted,
-    select::{Action, Summary},
+    select::noun,
     selection::{MAX_CHOSEN, Run},
 };
 
@@ -19,13 +20,13 @@ pub(crate) fn question(
     run: &Run<'_>,
     fields: &Markup,
 ) -> (String, Markup) {
-    let (change, action) = (&run.change, run.action);
+    let (change, action) = (&run.change, &run.action);
     let least = if change.is_searching() {
         "at least "
     } else {
         ""
     };
-    let jobs = format!("{least}{}", counted(change.left(), action.noun()));
+    let jobs = format!("{least}{}", counted(change.left(), noun(action)));
     let (label, effect) = match action {
         Action::RunNow => (
             format!("Run {jobs} now"),
@@ -40,22 +41,23 @@ pub(crate) fn question(
             "Each job goes back to its queue with all its attempts.",
         ),
         Action::Delete => (format!("Delete {jobs}"), "This cannot be undone."),
+        Action::MoveToQueue(_) | Action::MoveToPriority(_) => (format!("Move {jobs}"), ""),
     };
     let destroys = matches!(action, Action::Cancel | Action::Delete);
-    let mut summary = change.summary.clone();
+    let mut summary = change.details.summary.clone();
     summary.queues.clear();
-    for (name, ids) in change.jobs.iter().chain(&change.children) {
+    for (name, ids) in change.chosen() {
         *summary.queues.entry(name.to_string()).or_default() += ids.len() as u64;
     }
     let content = html! {
         p.lead { (effect) }
         (selected(&summary))
-        @if run.whole_tag().is_some() { p { "Batches and workflows with this tag are cancelled too." } }
+        @if change.workflows_tag().is_some() { p { "Batches and workflows with this tag are cancelled too." } }
         @if change.is_searching() { p.notice {
             "These are the first matches. The action goes on with all others that were there when you pressed the button."
         } }
         (notes(run))
-        @if action == Action::Delete {
+        @if *action == Action::Delete {
             p { "To save the dead letters first, run:" }
             pre { "goqueue dead list --all-queues --limit 1000000 --json > dead-letters.json" }
         }
@@ -78,7 +80,7 @@ fn selected(summary: &Summary) -> Markup {
 
 /// Says which jobs that were found are not selected.
 fn notes(run: &Run<'_>) -> Markup {
-    let unreadable = run.change.summary.unreadable;
+    let unreadable = run.change.details.summary.unreadable;
     html! {
         @if run.left_out > 0 { p.notice {
             (counted(run.left_out, "job")) " left out: the search text is only a part of a name, a tag, a key, an id or a word there."
@@ -91,7 +93,7 @@ fn notes(run: &Run<'_>) -> Markup {
 }
 
 pub(crate) fn progress(run: &Run<'_>, is_confirmed: bool) -> Markup {
-    let (change, counts) = (&run.change, run.change.counts);
+    let (change, counts) = (&run.change, run.change.changed());
     let over = counts.done + counts.stopping + counts.unchanged;
     html! {
         (report(run))
@@ -100,7 +102,7 @@ pub(crate) fn progress(run: &Run<'_>, is_confirmed: bool) -> Markup {
             p { (counted(change.left(), "job")) " left." }
         } @else {
             div.progress { progress {} span {
-                "Checked " (counted(change.checked, run.action.noun())) ", selected " (count(over + change.left())) "."
+                "Checked " (counted(change.checked(), noun(&run.action))) ", selected " (count(over + change.left())) "."
             } }
             @if !is_confirmed { p.faint { "Nothing is changed before you confirm it." } }
         }
@@ -109,7 +111,7 @@ pub(crate) fn progress(run: &Run<'_>, is_confirmed: bool) -> Markup {
 
 /// Returns the title and the content of the last page.
 pub(crate) fn end(run: &Run<'_>) -> (&'static str, Markup) {
-    let counts = run.change.counts;
+    let counts = run.change.changed();
     let title = match counts.done + counts.stopping + counts.unchanged {
         0 => "Nothing is selected",
         _ => "Done",
@@ -118,7 +120,7 @@ pub(crate) fn end(run: &Run<'_>) -> (&'static str, Markup) {
 }
 
 fn report(run: &Run<'_>) -> Markup {
-    let counts = run.change.counts;
+    let counts = run.change.changed();
     let [done, stopping, unchanged] = [counts.done, counts.stopping, counts.unchanged]
         .map(|jobs| (jobs > 0).then(|| counted(jobs, "job")));
     let (did, stayed) = match run.action {
@@ -129,6 +131,7 @@ fn report(run: &Run<'_>) -> Markup {
             "unchanged: a dead letter stays while another job has its unique key, or if its batch is cancelled",
         ),
         Action::Delete => ("deleted", "already gone"),
+        Action::MoveToQueue(_) | Action::MoveToPriority(_) => ("moved", "unchanged"),
     };
     html! {
         @if let Some(jobs) = done {

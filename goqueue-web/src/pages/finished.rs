@@ -194,7 +194,22 @@ pub(crate) async fn run_again(
         )
     };
     let job = queue.finished_job(id.parse()?).await?.ok_or_else(refused)?;
-    let new = queue.enqueue_again(&job).ok_or_else(refused)?.await?.id();
+    let again = queue.enqueue_again(&job).ok_or_else(refused)?;
+    if let Some(batch) = job.batch.filter(|_| !form.has("confirmed")) {
+        let batch = link(&[("view", "batches"), ("id", &batch.to_string())]);
+        let content = html! {
+            p {
+                "This job was part of " a href=(batch) { "a batch or workflow" } ", and the new job will not be. "
+                "Its outcome changes no count there, and starts no callback or later step."
+            }
+            div.actions {
+                (button("Run it alone", "run-again", &[("id", id), ("confirmed", "yes")]))
+                a href=(cx.params.with(&[])) { "Go back" }
+            }
+        };
+        return Ok(cx.page("Run this job outside its batch?", "", &content));
+    }
+    let new = again.await?.id();
     tracing::info!(by, job = id, %new, "finished job run again in the dashboard");
     cx.shared.sampler.expire();
     Ok(Reply::Goto(link(&[

@@ -1,5 +1,6 @@
 //! One job: its state, errors, payload and output.
 
+use goqueue_core::select::State;
 use goqueue_core::{
     BatchId, JobId, JobRef, JobStatus, QueueName, Result,
     driver::DeadLetterInfo,
@@ -9,6 +10,7 @@ use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::rows::can_run_now;
 use super::{
     finished,
     parts::{age, button, count, meter, state, tags, time},
@@ -20,14 +22,13 @@ use crate::{
     report::{
         can_page,
         finished::Attempt,
-        human::{counted, plain, plain_lines},
+        human::{counted, plain, plain_lines, run_text},
         job::pretty,
         json::{Content, DeadLetter, Detailed, Shown},
         steps::Step,
         timeline::{Timeline, attempts},
     },
     secrets::{hide_text, redacted_dead_letter, redacted_job},
-    select::State,
 };
 
 /// The longest payload or error that is shown, in bytes.
@@ -79,7 +80,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
     let jobs = format!("{name} {id}");
     let can_cancel = now.is_some_and(|now| now != State::Running) || queue.state_store().is_some();
     let buttons = html! {
-        @if now.is_some_and(State::can_run_now) { (button("Run now", "run-now", &[("jobs", &jobs)])) }
+        @if now.is_some_and(can_run_now) { (button("Run now", "run-now", &[("jobs", &jobs)])) }
         @if !status.has_ended() && can_cancel { (button("Cancel", "cancel-jobs", &[("jobs", &jobs)])) }
     };
     let story = Timeline {
@@ -227,11 +228,12 @@ fn summary(
             (JobStatus::Done, _) => { (state("succeeded")) }
             (JobStatus::Cancelled, _) => { (state("cancelled")) }
             (JobStatus::Waiting, Some((State::Scheduled, _))) if all.steps.iter().any(Step::is_waiting) => {
-                (state("waiting")) " in a step"
+                (state("scheduled")) ", in a wait"
             }
             (JobStatus::Waiting | JobStatus::Running(_), Some((now, job))) => {
                 (state(now.as_str())) ", attempt " (u64::from(job.attempts) + u64::from(now != State::Running))
-                @if now.can_run_now() { " is due in " (age(job.due_in_ms)) }
+                @if can_run_now(now) { " is due in " (age(job.due_in_ms)) }
+                @if let Some(run) = &all.run { ", " (run_text(run)) }
             }
             _ => { (all.shown.status) }
         } }

@@ -1,5 +1,6 @@
 //! The lists of jobs on the page of a queue, with their search.
 
+use goqueue_core::select::State;
 use goqueue_core::{QueueName, Result};
 use maud::{Markup, html};
 
@@ -16,7 +17,6 @@ use crate::{
         json::{DeadLetters, Rows},
     },
     scan::{Found, Limits, Source, scan},
-    select::State,
 };
 
 /// A list of jobs, ready to be shown.
@@ -149,7 +149,10 @@ pub(super) async fn live(cx: &RequestContext<'_>, name: &QueueName, state: State
             ..List::default()
         });
     }
-    let listed = state.listed().as_str();
+    let listed = match state {
+        State::Retrying => State::Scheduled,
+        other => other,
+    };
     let rows = html! {
         (summary(&format!("{listed} job"), is_filtered(cx, state), &found))
         @if !found.jobs.is_empty() { (rows::table(cx, &found.jobs, Some(state))) }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use goqueue_core::Result;
+use goqueue_core::{Result, schedule::HeldUp};
 use maud::{Markup, html};
 
 use super::parts::{age, cell, count, line, state};
@@ -36,6 +36,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     let problems: Vec<Markup> = deaths(&causes)
         .into_iter()
         .chain(waiting(cx).await)
+        .chain(cx.sample.held_up.iter().map(held_up))
         .collect();
     let is_quiet = problems.is_empty() && stats.error.is_none() && causes.error.is_none();
     let last_hour = super::history::last_hour(cx, None).await;
@@ -140,6 +141,19 @@ fn deaths(causes: &Causes) -> Option<Markup> {
         a href="?view=failures" { (least) (counted(causes.last_hour(), "job")) " died in the last hour" }
         ". Most frequent error: " (cause.error) " (" (queues.join(", ")) ")"
     })
+}
+
+/// Describes a schedule whose last job waits for a retry.
+fn held_up(held: &HeldUp) -> Markup {
+    let job = link(&[
+        ("queue", held.queue.as_str()),
+        ("job", &held.job.to_string()),
+    ]);
+    html! {
+        "Schedule " a href="?view=schedules" { (held.schedule) } " skips its times: " a href=(job) { "its last job" }
+        " has failed after " (counted(held.attempts.into(), "attempt")) ", and is retried in "
+        (age(u64::try_from(held.retry_in.as_millis()).unwrap_or(u64::MAX))) "."
+    }
 }
 
 /// Describes queues whose jobs have been ready for a while although none of them runs.

@@ -1,6 +1,7 @@
 //! The jobs of all queues that have failed and will run again.
 
 use goqueue_core::Result;
+use goqueue_core::select::State;
 use maud::html;
 
 use super::rows::{all, coverage, table};
@@ -9,7 +10,6 @@ use crate::{
     filter::{self, Filter},
     report::{can_page, human::counted},
     scan::{Limits, Source, scan},
-    select::State,
 };
 
 pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use goqueue_core::select::State;
 use maud::{Markup, html};
 
 use super::parts::{age, button, cell, count, state};
@@ -11,15 +12,18 @@ use crate::{
     link::link,
     report::{
         can_page,
-        human::{counted, plain},
+        human::{counted, plain, run_text},
         json::{Content, Row},
     },
     scan::Found,
-    select::State,
 };
 
 /// The number of unfinished lists that are named.
 const MAX_LISTS: usize = 200;
+
+pub(super) fn can_run_now(state: State) -> bool {
+    matches!(state, State::Scheduled | State::Retrying)
+}
 
 /// Lists jobs. `all` is the state that the page lists, if it has only one.
 pub(super) fn table(cx: &RequestContext<'_>, rows: &[Row], all: Option<State>) -> Markup {
@@ -33,7 +37,7 @@ pub(super) fn table(cx: &RequestContext<'_>, rows: &[Row], all: Option<State>) -
                     th {} th { "Job" } @if has_queues { th { "Queue" } } @if all.is_none() { th { "State" } }
                     th { "Due" } th.number { "Attempts" } th { "Last error" } th { "Payload" } th {}
                 }
-                @for Row { queue, state: now, job } in rows {
+                @for Row { queue, state: now, run, job } in rows {
                     @let value = format!("{queue} {}", job.id);
                     @let error = cell(job.last_error.as_deref().unwrap_or_default());
                     tr data-row {
@@ -45,18 +49,21 @@ pub(super) fn table(cx: &RequestContext<'_>, rows: &[Row], all: Option<State>) -
                         @if all.is_none() { td { (state(now.as_str())) } }
                         td { @match now {
                             State::Ready => { "now" }
-                            State::Running => { "lease expires in " (age(job.due_in_ms)) }
+                            State::Running => @match run {
+                                Some(run) => { "running " (run_text(run)) }
+                                None => { "lease expires in " (age(job.due_in_ms)) }
+                            },
                             _ => { "in " (age(job.due_in_ms)) }
                         } }
                         td.number data-label="Attempts" { (job.attempts) }
                         td.text title=(error) { (error) }
                         (payload(&job.content))
-                        td { @if cx.can_change && now.can_run_now() { button name="run-now" value=(value) { "Run now" } } }
+                        td { @if cx.can_change && can_run_now(*now) { button name="run-now" value=(value) { "Run now" } } }
                     }
                 }
             } }
             @if cx.can_change { div.actions {
-                @if rows.iter().any(|row| row.state.can_run_now()) {
+                @if rows.iter().any(|row| can_run_now(row.state)) {
                     button name="action" value="run-now" { "Run selected now" }
                 }
                 button.bad name="action" value="cancel-jobs" { "Cancel selected" }
@@ -78,7 +85,7 @@ pub(super) fn all(cx: &RequestContext<'_>, state: Option<State>, with_dead: bool
     );
     html! { @if cx.can_change { div.actions {
         @if can_page(cx.queue()) && state != Some(State::Dead) {
-            @if state.is_none_or(State::can_run_now) { (button(&format!("Run {which} now"), "run-now-all", &fields)) }
+            @if state.is_none_or(can_run_now) { (button(&format!("Run {which} now"), "run-now-all", &fields)) }
             (button(&format!("Cancel {which}"), "cancel-all", &fields))
         }
         @if with_dead { (button("Run all dead matches again", "retry-all", &[("before", &before)])) }
@@ -122,7 +129,7 @@ pub(super) fn coverage(cx: &RequestContext<'_>, found: &Found, what: &str) -> Ma
                 @for list in rest.iter().take(MAX_LISTS) {
                     tr {
                         td { (list.queue) }
-                        td { (state(list.state.listed().as_str())) }
+                        td { (state(if list.state == State::Retrying { "scheduled" } else { list.state.as_str() })) }
                         td data-label="Checked" {
                             (count(list.checked as u64))
                             @if let Some(size) = list.size(cx) { " of about " (count(size.max(list.checked as u64))) }

@@ -1,5 +1,6 @@
 //! The search in all queues, and in what has [ended](super::ended).
 
+use goqueue_core::select::State;
 use goqueue_core::{JobId, Result, wait::WaitingJob};
 use maud::{Markup, html};
 use serde::Serialize;
@@ -21,7 +22,7 @@ use crate::{
     },
     scan::{Found, Limits, READ_TIME, Source, scan},
     secrets::{redacted_dead_letter, redacted_job},
-    select::{State, quoted},
+    select::quoted,
 };
 
 const MAX_WAITERS: usize = 50;
@@ -187,16 +188,23 @@ async fn by_id(cx: &RequestContext<'_>, id: JobId) -> Result<Search> {
     };
     for queue in queues {
         search.looked_up += 1;
-        if let Some(info) = inspect.job(&queue, id).await? {
-            let row = Row::new(&queue, &info, redacted_job(cx, &info));
-            search.found.jobs.push(row);
-            return Ok(search);
-        }
-        if let Some(letter) = inspect.dead_letter(&queue, id).await? {
-            search
-                .found
+        if let Some(job) = cx
+            .queue()
+            .jobs()
+            .queue(queue.as_str())
+            .ids([id])
+            .list()
+            .next()
+            .await
+            .transpose()?
+        {
+            let found = &mut search.found;
+            found
+                .jobs
+                .extend(Row::of(&job, |info| redacted_job(cx, info)));
+            found
                 .dead_letters
-                .push(redacted_dead_letter(cx, &letter));
+                .extend(job.dead().map(|letter| redacted_dead_letter(cx, letter)));
             return Ok(search);
         }
         if started.elapsed() > READ_TIME {

@@ -114,6 +114,10 @@ impl Detailed {
     /// Adds the group of a job, and the reasons why it is not running.
     pub async fn explain(&mut self, queue: &Queue, info: Option<&JobInfo>) -> Result<()> {
         self.group = info.and_then(|info| group_of(&info.body));
+        self.state = info.map(goqueue_core::select::State::of).or(self.state);
+        if let Some(info) = info {
+            self.run = queue.run_of(info).await;
+        }
         if self.shown.status == "waiting" && can_page(queue) {
             let reasons = queue.why_waiting(&self.shown.queue, self.shown.id.parse()?);
             self.reasons = reasons.await?.unwrap_or_default();

@@ -83,6 +83,12 @@ pub fn is_direction(c: char) -> bool {
     matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
+/// Describes a run, as in `for 17m on web-1 (process 4711)`.
+pub fn run_text(run: &goqueue_core::select::JobRun) -> String {
+    let (lasted, host) = (age(run.running_for()), plain(&run.host));
+    format!("for {lasted} on {host} (process {})", run.process)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use goqueue_core::select::{JobRun, SelectedJob, State};
 use goqueue_core::{
     QueueName,
     driver::{Finding, JobInfo, QueueStats},
@@ -11,8 +12,6 @@ use goqueue_core::{
 };
 use serde::Serialize;
 use serde_json::value::RawValue;
-
-use crate::select::State;
 
 #[derive(Debug, Serialize)]
 pub struct Queues {
@@ -156,14 +155,21 @@ pub struct Row {
     pub queue: QueueName,
     /// `ready`, `scheduled`, `retrying` or `running`.
     pub state: State,
+    /// The worker of a running job, and its start. Null until that worker has reported it, which takes up to 15 seconds.
+    pub run: Option<JobRun>,
     #[serde(flatten)]
     pub job: Job,
 }
 
 impl Row {
-    pub fn new(queue: &QueueName, info: &JobInfo, job: Job) -> Self {
-        let (queue, state) = (queue.clone(), State::of(info));
-        Self { queue, state, job }
+    /// Returns `None` for a dead letter.
+    pub fn of(found: &SelectedJob, shown: impl FnOnce(&JobInfo) -> Job) -> Option<Self> {
+        Some(Self {
+            queue: found.queue().clone(),
+            state: found.state(),
+            run: found.run().cloned(),
+            job: shown(found.live()?),
+        })
     }
 }
 
@@ -201,6 +207,10 @@ pub struct Shown {
 pub struct Detailed {
     #[serde(flatten)]
     pub shown: Shown,
+    /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is in no queue and no dead letter, and for a live job on SQS.
+    pub state: Option<State>,
+    /// The worker of a running job, and its start. Null until that worker has reported it, which takes up to 15 seconds.
+    pub run: Option<JobRun>,
     /// The name of the job's type. A tracked job has it also after its end.
     pub name: Option<String>,
     /// What a running tracked job has last reported.
@@ -225,6 +235,8 @@ impl Detailed {
         let name = shown.job.as_ref().and_then(|job| job.content.name.clone());
         Self {
             shown,
+            state: matches!(status, JobStatus::Dead { .. }).then_some(State::Dead),
+            run: None,
             name: name.or(details.name),
             progress: match status {
                 JobStatus::Running(progress) => progress.clone(),

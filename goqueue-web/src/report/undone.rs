@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use goqueue_core::select::State;
 use goqueue_core::{
     Batch, BatchId, JobId, Queue, QueueName, Result,
     backlog::Reason,
@@ -26,6 +27,17 @@ pub struct Why {
     pub why: String,
     /// Why it is not running, if it is in its queue.
     pub reasons: Vec<Reason>,
+    /// Its state, if it was found in its queue or among the dead letters.
+    #[serde(skip)]
+    pub state: Option<State>,
+}
+
+impl Why {
+    /// Returns the state of the job, or else how far it has come in its batch or workflow.
+    pub fn state_or(&self, progress: &impl ToString) -> String {
+        self.state
+            .map_or_else(|| progress.to_string(), |state| state.to_string())
+    }
 }
 
 /// A job of a batch that is dead or pending.
@@ -47,7 +59,7 @@ pub struct Undone {
 /// Returns the first dead jobs of a batch, and the first pending ones.
 pub async fn of_batch(queue: &Queue, batch: &Batch) -> Result<Vec<Undone>> {
     let jobs = batch.undone_jobs(OF_BATCH).await?;
-    Ok(look_up(queue, jobs, true).await?.into_values().collect())
+    Ok(look_up(queue, jobs).await?.into_values().collect())
 }
 
 /// Says for each job of a workflow why it is not done.
@@ -61,7 +73,7 @@ pub async fn of_workflow(queue: &Queue, jobs: &[NodeStatus]) -> Result<Vec<Why>>
             .map(|job| (job.queue.clone(), job.id)),
     );
     let asked = Vec::from_iter(stored.iter().map(|(_, id)| *id));
-    let mut found = look_up(queue, stored, false).await?;
+    let mut found = look_up(queue, stored).await?;
     let mut fans = BTreeMap::new();
     for id in Vec::from_iter(open().filter_map(|job| job.batch).take(OF_BATCH)) {
         fans.insert(id, of_fan(queue, id).await?);
@@ -85,7 +97,7 @@ pub async fn of_workflow(queue: &Queue, jobs: &[NodeStatus]) -> Result<Vec<Why>>
         };
         Why {
             why,
-            reasons: Vec::new(),
+            ..Why::default()
         }
     };
     Ok(jobs.iter().map(why).collect())
@@ -139,45 +151,36 @@ fn by_graph(job: &NodeStatus, states: &BTreeMap<&str, NodeState>) -> String {
 }
 
 /// Leaves out the jobs that are neither in their queue nor dead letters.
-async fn look_up(
-    queue: &Queue,
-    jobs: Vec<(QueueName, JobId)>,
-    needs_names: bool,
-) -> Result<BTreeMap<JobId, Undone>> {
+async fn look_up(queue: &Queue, jobs: Vec<(QueueName, JobId)>) -> Result<BTreeMap<JobId, Undone>> {
     let (all, mut found) = (queue.why_each_waits(&jobs).await?, BTreeMap::new());
     for ((name, id), reasons) in jobs.into_iter().zip(all) {
-        let inspect = queue.inspect()?;
-        let is_retry = |reason: &Reason| matches!(reason, Reason::Retry { .. });
-        let (state, body, error) = match &reasons {
-            None => match inspect.dead_letter(&name, id).await? {
-                Some(letter) => ("dead", letter.body, Some(letter.error)),
-                None => continue,
-            },
-            Some(reasons) => {
-                let has_failed = reasons.iter().any(is_retry);
-                let info = match needs_names || has_failed {
-                    true => inspect.job(&name, id).await?,
-                    false => None,
-                };
-                let (body, error) = info
-                    .map(|info| (info.body, info.last_error))
-                    .unwrap_or_default();
-                let state = if reasons.is_empty() {
-                    "running"
-                } else {
-                    "waiting"
-                };
-                (state, body, error.filter(|_| has_failed))
-            }
+        let mut one = queue.jobs().queue(name.as_str()).ids([id]).list();
+        let Some(job) = one.next().await.transpose()? else {
+            continue;
         };
         let reasons = reasons.unwrap_or_default();
         let sentences = reasons.iter().map(Reason::to_string);
-        let error = error.map(|error| format!("It failed: {error}"));
+        let has_failed = matches!(job.state(), State::Retrying | State::Dead);
+        let error = job
+            .error()
+            .filter(|_| has_failed)
+            .map(|error| format!("It failed: {error}"));
+        let state = match job.state() {
+            State::Dead => "dead",
+            _ if reasons.is_empty() => "running",
+            _ => "waiting",
+        };
         let why = match state {
             "running" => "It is running.".into(),
             _ => hide_text(&Vec::from_iter(sentences.chain(error)).join(" ")).into(),
         };
-        let (queue, name, why) = (name, content(&body).name, Why { why, reasons });
+        let why = Why {
+            why,
+            reasons,
+            state: Some(job.state()),
+        };
+        let queue = name;
+        let name = content(job.body()).name;
         found.insert(
             id,
             Undone {

@@ -1,19 +1,9 @@
-//! The one way in which the dashboard, the command and the HTTP API choose jobs, and change them.
-//!
-//! A [`Selector`] says which jobs are meant, a [`Search`] reads the lists that may have them, and a [`Change`] collects their ids
-//! before it touches any.
+//! What the dashboard, the command and the HTTP API add to the selection of the core: its conditions as arguments, and its JSON.
 
-mod change;
-mod search;
+mod outcome;
 mod selector;
-mod summary;
-mod words;
-mod workflows;
 
-pub(crate) use self::{change::Jobs, search::PageSize, selector::Secrets, words::has_words};
 pub use self::{
-    change::{Action, Change, Counts},
-    search::{Listed, Search, State},
-    selector::{PayloadValue, Selector, quoted},
-    summary::Summary,
+    outcome::{Outcome, noun},
+    selector::{Selector, quoted},
 };

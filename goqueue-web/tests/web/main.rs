@@ -1,6 +1,5 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
-mod children;
 mod dashboard;
 mod orders;
 mod render;

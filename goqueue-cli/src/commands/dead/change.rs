@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use goqueue::{
     JobId, QueueName,
-    driver::{PageRequest, Selection},
-    web::select::{Action, Change, State},
+    driver::Selection,
+    select::{Action, Change, State},
 };
 
 use super::ADVICE;
@@ -61,22 +61,16 @@ pub(in crate::commands) async fn purge(backend: &Backend, args: Purge) -> Result
 
 async fn change(run: &Run<'_>, ids: &[JobId]) -> Result {
     let (backend, queue) = (run.backend, run.queues.queue.as_ref());
-    let of_ids = |jobs| Change::of_ids(backend.queue(), run.action, jobs);
     let is_whole = ids.is_empty() && run.selector.is_empty() && !backend.can_page();
     let mut change = match queue {
         Some(queue) if !ids.is_empty() => {
             let there = there(backend, queue, ids).await?;
-            let mut change = of_ids(
-                Vec::from_iter((!there.is_empty()).then(|| (queue.clone(), there)))
-                    .into_iter()
-                    .collect(),
-            );
-            change.summary.matched = change.left();
-            change
+            run.change(&[])
+                .of_ids(there.into_iter().map(|id| (queue.clone(), id)))
         }
         Some(queue) if is_whole => {
-            let mut change = of_ids([].into());
-            change.summary.matched = backend.inspect()?.stats(queue).await?.dead;
+            let mut change = run.change(&[]).of_ids([]);
+            change.details.summary.matched = backend.inspect()?.stats(queue).await?.dead;
             change
         }
         _ => run
@@ -85,17 +79,17 @@ async fn change(run: &Run<'_>, ids: &[JobId]) -> Result {
             .map_err(|failure| failure.instead(ADVICE))?,
     };
     let mut is_interrupted = false;
-    if run.ask(&change, false).await? {
+    if run.ask(&change).await? {
         is_interrupted = match queue.filter(|_| !backend.can_page()) {
             Some(queue) if is_whole => in_one_go(run, queue, Selection::All, &mut change).await?,
             Some(queue) if change.left() > 0 => {
-                let which = Selection::Ids(change.ids(queue));
+                let which = Selection::Ids(Vec::from_iter(change.chosen().into_values().flatten()));
                 in_one_go(run, queue, which, &mut change).await?
             }
             _ => run.apply(&mut change).await?,
         };
         if run.action == Action::Retry
-            && change.counts.done < change.summary.matched
+            && change.details.changed.done < change.details.summary.matched
             && !is_interrupted
         {
             say!(
@@ -105,7 +99,7 @@ async fn change(run: &Run<'_>, ids: &[JobId]) -> Result {
         }
     }
     if !run.is_dry && !ids.is_empty() {
-        change.summary.matched = BTreeSet::from_iter(ids).len() as u64;
+        change.details.summary.matched = BTreeSet::from_iter(ids).len() as u64;
     }
     run.report(&change, is_interrupted)
 }
@@ -119,7 +113,10 @@ async fn in_one_go(
     change: &mut Change,
 ) -> Result<bool> {
     let (inspect, interrupt) = (run.backend.inspect()?, Interrupt::listen());
-    let (before, matched) = (inspect.stats(queue).await?.dead, change.summary.matched);
+    let (before, matched) = (
+        inspect.stats(queue).await?.dead,
+        change.details.summary.matched,
+    );
     let still = async || {
         let gone = before.saturating_sub(inspect.stats(queue).await.ok()?.dead);
         Some(matched.saturating_sub(gone))
@@ -131,15 +128,15 @@ async fn in_one_go(
     };
     tokio::select! {
         done = follow(doing, Some(matched), work, &still) => {
-            change.counts.done = done.map_err(|error| crate::failure::Failure::from(error).instead(ADVICE))?;
+            change.details.changed.done = done.map_err(|error| crate::failure::Failure::from(error).instead(ADVICE))?;
             if is_all {
                 // The count before was approximate.
-                change.summary.matched = change.counts.done;
+                change.details.summary.matched = change.details.changed.done;
             }
             Ok(false)
         }
         () = interrupt.pressed() => {
-            change.counts.done = matched.saturating_sub(still().await.unwrap_or(matched));
+            change.details.changed.done = matched.saturating_sub(still().await.unwrap_or(matched));
             Ok(true)
         }
     }
@@ -147,25 +144,18 @@ async fn in_one_go(
 
 /// Returns the IDs that are dead letters of the queue, and names the others.
 async fn there(backend: &Backend, queue: &QueueName, ids: &[JobId]) -> Result<BTreeSet<JobId>> {
-    let (inspect, mut found) = (backend.inspect()?, BTreeSet::new());
-    // Each lookup there would go through all of them.
-    let all = match backend.can_page() {
-        true => None,
-        false => Some(
-            inspect
-                .dead_letters(queue, PageRequest::first(10_000))
-                .await?,
-        ),
-    };
-    for id in BTreeSet::from_iter(ids.iter().copied()) {
-        let is_there = match &all {
-            Some(all) => all.items.iter().any(|letter| letter.id == id),
-            None => inspect.dead_letter(queue, id).await?.is_some(),
-        };
-        match is_there {
-            true => drop(found.insert(id)),
-            false => say!("note: queue `{queue}` has no dead letter `{id}`"),
-        }
+    let letters = backend
+        .queue()
+        .jobs()
+        .queue(queue.as_str())
+        .state(State::Dead);
+    let mut letters = letters.ids(ids.iter().copied()).list();
+    let mut found = BTreeSet::new();
+    while let Some(letter) = letters.next().await {
+        found.insert(letter?.id());
+    }
+    for id in BTreeSet::from_iter(ids.iter().copied()).difference(&found) {
+        say!("note: queue `{queue}` has no dead letter `{id}`");
     }
     Ok(found)
 }

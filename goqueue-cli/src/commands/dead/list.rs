@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use goqueue::{
     QueueName,
-    web::select::{Listed, State},
+    select::{SelectedJob, State},
 };
 
 use super::ADVICE;
@@ -30,7 +30,7 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &List) -> Result {
     )
     .await;
     let (found, next) = found.map_err(|error| Failure::from(error).instead(ADVICE))?;
-    let letters = found.iter().filter_map(Listed::dead);
+    let letters = found.iter().filter_map(SelectedJob::dead);
     let dead_letters =
         Vec::from_iter(letters.map(|letter| dead_letter_in(backend.queue(), letter)));
     if args.output.json {

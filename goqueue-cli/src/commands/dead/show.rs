@@ -1,10 +1,18 @@
 use std::{fmt::Write, time::Duration};
 
-use goqueue::{Envelope, driver::DeadLetterInfo};
+use goqueue::{
+    Envelope,
+    driver::DeadLetterInfo,
+    web::report::{
+        steps::Step,
+        timeline::{Timeline, attempts},
+    },
+};
 
 use crate::{
     args::dead::Show,
     backend::Backend,
+    commands::timeline::section,
     failure::{Failure, Result},
     output::{
         self,
@@ -30,7 +38,29 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &Show) -> Result {
     if args.output.json {
         return output::json(&dead_letter_in(backend.queue(), &letter));
     }
-    output::verbatim(&page(backend, &letter, now()))
+    let story = timeline(backend, &letter).await.unwrap_or_else(|error| {
+        say!("note: earlier attempts cannot be read: {error}");
+        String::new()
+    });
+    output::verbatim(&(page(backend, &letter, now()) + &story))
+}
+
+/// Formats the steps and the earlier attempts, as `goqueue show` does.
+async fn timeline(backend: &Backend, letter: &DeadLetterInfo) -> goqueue::Result<String> {
+    let (queue, id) = (backend.queue(), letter.id);
+    let details = queue.job(letter.queue.as_str(), id).details().await?;
+    let (steps, attempts) = (queue.steps(id).await?, attempts(queue, id).await?);
+    let steps = Vec::from_iter(steps.into_iter().map(Step::from));
+    let mut story = Timeline::default();
+    story.enqueued_at = content_in(queue, &letter.body).enqueued_at;
+    (story.steps, story.attempts, story.errors) = (&steps, &attempts, &details.errors);
+    story.end = Some(("dead", letter.died_at, None));
+    let has_news = !(steps.is_empty() && attempts.is_empty() && details.errors.is_empty());
+    Ok(if has_news {
+        section(&story)
+    } else {
+        String::new()
+    })
 }
 
 /// Formats the dead letter as text; `now` is in milliseconds since the Unix epoch.

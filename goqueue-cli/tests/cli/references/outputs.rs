@@ -6,7 +6,7 @@ const BATCH: &str = "goqueue-web/src/report/batch.rs";
 const FINISHED: &str = "goqueue-web/src/report/finished.rs";
 const LIMITS: &str = "goqueue-web/src/report/limits.rs";
 const RUNS: &str = "goqueue-web/src/report/runs.rs";
-const CHANGE: &str = "goqueue-web/src/select/change.rs";
+const CHANGE: &str = "goqueue-web/src/select/outcome.rs";
 const BATCHES: &str = "goqueue-cli/src/commands/batch.rs";
 const LINES: &str = "goqueue-cli/src/commands/enqueue/lines.rs";
 const LOG: &str = "goqueue-cli/src/commands/log/json.rs";
@@ -24,6 +24,7 @@ pub(super) const COMMANDS: &[(&str, &str, &str)] = &[
     ("signal", WAITS, "Signalled"),
     ("send", WAITS, "Sent"),
     ("run-now", CHANGE, "Outcome"),
+    ("reassign", CHANGE, "Outcome"),
     ("history", RUNS, "Report"),
     ("workers", JSON, "Workers"),
     ("group list", BACKLOG, "GroupLines"),

@@ -123,6 +123,9 @@ pub(crate) struct Job {
     status: String,
     /// The stored job. Null if it has ended, and on SQS.
     job: Option<LiveJob>,
+    /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is in no queue and no dead letter, and for a live job on SQS.
+    #[schema(required = false)]
+    state: Option<String>,
     /// The name of the job's type. A tracked job has it also after its end.
     name: Option<String>,
     /// What a running tracked job last reported.

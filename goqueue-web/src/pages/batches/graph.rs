@@ -6,6 +6,7 @@ use goqueue_core::workflow::{NodeState, NodeStatus};
 use maud::{Markup, html};
 
 use crate::pages::parts::{cell, mark};
+use crate::report::undone::Why;
 
 /// Larger graphs cannot be read.
 pub(super) const MAX_JOBS: usize = 100;
@@ -91,6 +92,7 @@ impl Layers {
 /// Draws from left to right, and for narrow screens from top to bottom. Returns `None` if the workflow is too large.
 pub(super) fn draw(
     jobs: &[NodeStatus],
+    whys: &[Why],
     link: &dyn Fn(&NodeStatus) -> Option<String>,
 ) -> Option<Markup> {
     let edges: usize = jobs
@@ -110,8 +112,8 @@ pub(super) fn draw(
     }
     let layers = Layers::new(needs);
     Some(html! {
-        div.scroll.wide { (drawing(jobs, &layers, link, true)) }
-        div.scroll.narrow { (drawing(jobs, &layers, link, false)) }
+        div.scroll.wide { (drawing(jobs, whys, &layers, link, true)) }
+        div.scroll.narrow { (drawing(jobs, whys, &layers, link, false)) }
         @if jobs.iter().any(|job| !job.after_end.is_empty()) {
             p.faint { "A job after a dashed line runs even if the earlier one fails." }
         }
@@ -120,6 +122,7 @@ pub(super) fn draw(
 
 fn drawing(
     jobs: &[NodeStatus],
+    whys: &[Why],
     layers: &Layers,
     link: &dyn Fn(&NodeStatus) -> Option<String>,
     is_wide: bool,
@@ -159,7 +162,7 @@ fn drawing(
             @for (at, job) in jobs.iter().enumerate() {
                 @let (along, across) = (start(layers.layer[at]), centres[layers.layer[at]][&at]);
                 @let (x, y) = turn(along, across - job_breadth / 2);
-                @let state = job.state.to_string();
+                @let state = whys[at].state_or(&job.state);
                 @if layers.layer[at] > 0 {
                     path.arrow d={ "M" (point(along, across)) "L" (point(along - 7, across - 4)) " " (point(along - 7, across + 4)) } {}
                 }

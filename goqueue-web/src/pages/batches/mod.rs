@@ -202,6 +202,7 @@ async fn one(cx: &RequestContext<'_>, id: BatchId) -> Result<Reply> {
             div.figures { @for (label, number) in counts(&status) {
                 @if number > 0 { p { b { (count(number)) } (state(label)) } }
             } }
+            @if status.cancelled > 0 { p.faint { "Jobs that were purged, or discarded by their handlers, count as cancelled." } }
         }
         div #errors data-live[is_live] {
             (errors)
@@ -231,7 +232,7 @@ fn member_table(status: &BatchStatus, jobs: &[Undone]) -> Markup {
                 td.text.name { a href=(link(&[("queue", job.queue.as_str()), ("job", &job.id.to_string())])) {
                     (cell(job.name.as_deref().unwrap_or("(unreadable)")))
                 } }
-                td { (state(job.state)) }
+                td { (state(&job.why.state_or(&job.state))) }
                 td data-label="Queue" { (job.queue) }
                 td.wrap.reason { (workflow::reason(job.queue.as_str(), &job.why)) }
             } }

@@ -80,7 +80,7 @@ pub(super) async fn jobs(cx: &RequestContext<'_>, jobs: &[NodeStatus], whys: &[W
     let link_of = |job: &NodeStatus| job_link(job).or_else(|| end_of(job).map(finished::job_link));
     html! { @if !jobs.is_empty() {
         h2 { "Jobs" }
-        @if let Some(graph) = graph::draw(jobs, &link_of) { (graph) } @else {
+        @if let Some(graph) = graph::draw(jobs, whys, &link_of) { (graph) } @else {
             p.faint { "Workflows with more than " (graph::MAX_JOBS) " jobs or " (graph::MAX_EDGES) " dependencies are not drawn." }
         }
         @if let Err(error) = &found { (finished::unreadable(error)) }
@@ -96,7 +96,7 @@ pub(super) async fn jobs(cx: &RequestContext<'_>, jobs: &[NodeStatus], whys: &[W
                 @let result = end.filter(|end| job.batch.is_none() && !end.result().is_empty()).map(|end| cell(end.result()));
                 tr {
                     td.text.name { a href=[link_of(job)] { (cell(&job.name)) } }
-                    td { (state(&job.state.to_string())) @if job.is_duplicate { " as a duplicate" } }
+                    td { (state(&why.state_or(&job.state))) @if job.is_duplicate { " as a duplicate" } }
                     td data-label="Queue" { a href=(link(&[("queue", job.queue.as_str())])) { (job.queue) } }
                     @if !ends.is_empty() {
                         @let first = end.and_then(|end| end.attempts.first());

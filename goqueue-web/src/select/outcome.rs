@@ -1,0 +1,64 @@
+//! The result of a change, as the command and the HTTP API report it.
+
+use std::collections::BTreeMap;
+
+use goqueue_core::{
+    QueueName,
+    select::{Action, Details},
+};
+use serde::Serialize;
+
+/// Returns what one job is called that an action changes.
+pub fn noun(action: &Action) -> &'static str {
+    match action {
+        Action::Retry | Action::Delete => "dead letter",
+        _ => "job",
+    }
+}
+
+/// What a change has selected and done.
+#[derive(Debug, Serialize)]
+pub struct Outcome<'a> {
+    /// The queue, or `*` with `--all-queues`.
+    queue: &'a str,
+    /// The number of jobs that were selected.
+    matched: u64,
+    /// How many of them were changed. On SQS, after an interruption, it comes from the counts of the service.
+    done: u64,
+    /// How many others were running, and were told to stop.
+    stopping: u64,
+    /// How many batches and workflows were cancelled because they have the tag, or would be.
+    workflows: u64,
+    /// Whether this was a dry run.
+    dry_run: bool,
+    /// Whether the command was interrupted. The rest is then unchanged.
+    interrupted: bool,
+    /// How many jobs the conditions have selected, for each of the 100 most frequent queues.
+    queues: BTreeMap<String, u64>,
+    /// The same for the names of the jobs.
+    names: BTreeMap<String, u64>,
+    /// The same for their tags.
+    tags: BTreeMap<String, u64>,
+    /// The jobs that `--payload` has left out, since their payload cannot be decoded.
+    unreadable: u64,
+}
+
+impl<'a> Outcome<'a> {
+    pub fn new(change: &Details, queue: Option<&'a QueueName>, interrupted: bool) -> Self {
+        let mut summary = change.summary.clone();
+        summary.keep(100);
+        Self {
+            queue: queue.map_or("*", QueueName::as_str),
+            matched: summary.matched,
+            done: change.changed.done,
+            stopping: change.changed.stopping,
+            workflows: change.changed.workflows,
+            dry_run: change.is_dry,
+            interrupted,
+            queues: summary.queues,
+            names: summary.names,
+            tags: summary.tags,
+            unreadable: summary.unreadable,
+        }
+    }
+}
