@@ -107,6 +107,9 @@ mod guides {
     #[doc = include_str!("src/dashboard.md")]
     mod dashboard {}
 
+    #[doc = include_str!("src/managing-jobs.md")]
+    mod managing_jobs {}
+
     #[doc = include_str!("src/fixing-failing-jobs.md")]
     mod fixing_failing_jobs {}
 

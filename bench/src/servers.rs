@@ -85,23 +85,33 @@ pub(crate) async fn redis() -> Result<(String, u32), Failure> {
 /// Returns the URL of an empty database. Its server flushes the log at every commit, which is the default,
 /// and its tables fit into memory.
 pub(crate) async fn mysql(kind: ServerKind) -> Result<String, Failure> {
+    mysql_named(kind, "bench").await
+}
+
+/// Does the same for a database with this name.
+pub(crate) async fn mysql_named(kind: ServerKind, name: &str) -> Result<String, Failure> {
     let server = env::var(kind.variable())?;
     let server = server.trim_end_matches("/test");
     let mut connection = MySqlConnection::connect(server).await?;
     for statement in [
         "SET GLOBAL innodb_flush_log_at_trx_commit = 1",
         "SET GLOBAL innodb_buffer_pool_size = 1073741824",
-        "DROP DATABASE IF EXISTS bench",
-        "CREATE DATABASE bench",
+        &format!("DROP DATABASE IF EXISTS {name}"),
+        &format!("CREATE DATABASE {name}"),
     ] {
-        connection.execute(statement).await?;
+        connection.execute(sqlx::AssertSqlSafe(statement)).await?;
     }
-    Ok(format!("{server}/bench"))
+    Ok(format!("{server}/{name}"))
 }
 
 /// Returns the URL of an empty PostgreSQL database. Each commit is on the disk when it returns, which is the
 /// default.
 pub(crate) async fn postgres() -> Result<String, Failure> {
+    postgres_named("bench").await
+}
+
+/// Does the same for a database with this name.
+pub(crate) async fn postgres_named(name: &str) -> Result<String, Failure> {
     let url = env::var(POSTGRES_URL)?;
     let mut connection = PgConnection::connect(&url).await?;
     for statement in [
@@ -109,13 +119,13 @@ pub(crate) async fn postgres() -> Result<String, Failure> {
         "ALTER SYSTEM SET synchronous_commit = on",
         "ALTER SYSTEM SET full_page_writes = on",
         "SELECT pg_reload_conf()",
-        "DROP DATABASE IF EXISTS bench",
-        "CREATE DATABASE bench",
+        &format!("DROP DATABASE IF EXISTS {name}"),
+        &format!("CREATE DATABASE {name}"),
     ] {
-        connection.execute(statement).await?;
+        connection.execute(sqlx::AssertSqlSafe(statement)).await?;
     }
     let server = url.trim_end_matches("/test");
-    Ok(format!("{server}/bench"))
+    Ok(format!("{server}/{name}"))
 }
 
 /// Returns the target directory that contains this program.

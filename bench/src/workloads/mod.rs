@@ -5,6 +5,7 @@ mod dashboard;
 mod drains;
 mod global_key;
 mod schedules;
+mod selections;
 mod transactions;
 mod until_started;
 
@@ -43,6 +44,8 @@ pub(crate) enum Workload {
     Function(Setup),
     /// Measure `status` and `cancel` beside a backlog and beside a tenth of it, and then its counts
     Lookups(Setup),
+    /// Measure selections by id, unique key and tag beside a backlog and beside a tenth of it, and a change of all jobs (PostgreSQL, MySQL)
+    Selections(Setup),
     /// Measure quick and exact counts of a backlog
     Counts(Setup),
     /// Measure what the history costs plain jobs, and every page of the dashboard beside a backlog
@@ -101,6 +104,7 @@ impl Workload {
         | Self::UntilStarted(setup)
         | Self::GlobalKey(setup)
         | Self::Lookups(setup)
+        | Self::Selections(setup)
         | Self::Counts(setup)
         | Self::Dashboard { setup, .. }
         | Self::Transactions(setup)
@@ -137,6 +141,7 @@ impl Workload {
             Self::UntilStarted(setup) => until_started::run(setup).await,
             Self::GlobalKey(setup) => global_key::run(setup).await,
             Self::Lookups(setup) => backlog::lookups(setup).await,
+            Self::Selections(setup) => selections::run(setup).await,
             Self::Counts(setup) => backlog::counts(setup).await,
             Self::Dashboard {
                 setup,

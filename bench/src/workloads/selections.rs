@@ -1,0 +1,113 @@
+//! Selections of jobs beside a backlog.
+
+use std::time::Duration;
+
+use goqueue::{Priority, prelude::*, select::JobSelection};
+use tokio::time::Instant;
+
+use super::{Kind, PAYLOAD, Setup};
+use crate::{
+    measures, process,
+    report::{Figure, Target, print},
+    sample::{Failure, percentile},
+    servers::{self, ServerKind},
+    work::Noop,
+};
+
+/// The number of jobs that a selection has.
+const SELECTED: u64 = 10;
+const ROUND: Duration = Duration::from_secs(2);
+
+/// Selections of the same few jobs, which are spread over a backlog.
+struct Selections {
+    queue: Queue,
+    by_id: JobSelection,
+    by_key: JobSelection,
+}
+
+impl Selections {
+    async fn beside(setup: &Setup, database: &str, backlog: usize) -> Result<Self, Failure> {
+        let url = match setup.backend {
+            Kind::Postgres => servers::postgres_named(database).await?,
+            Kind::Mariadb => servers::mysql_named(ServerKind::Mariadb, database).await?,
+            Kind::Mysql => servers::mysql_named(ServerKind::Mysql, database).await?,
+            _ => return Err("expected `--backend postgres`, `mariadb` or `mysql`".into()),
+        };
+        let queue = Queue::connect_url(&url).await?;
+        let keys = Vec::from_iter((0..SELECTED).map(|n| format!("order {n}")));
+        let mut ids = Vec::new();
+        for key in &keys {
+            measures::bulk(&queue, backlog / keys.len(), PAYLOAD).await?;
+            let job = queue
+                .enqueue(Noop::of(PAYLOAD))
+                .unique_key(key)
+                .tag("order");
+            ids.push(job.await?.id());
+        }
+        Ok(Self {
+            by_id: queue.jobs().ids(ids),
+            by_key: queue.jobs().unique_keys(keys),
+            queue,
+        })
+    }
+}
+
+/// Counts a selection again and again for one round, and returns the milliseconds per count.
+async fn millis(jobs: &JobSelection) -> Result<f64, Failure> {
+    let began = Instant::now();
+    let mut counts = 0.0;
+    while began.elapsed() < ROUND {
+        let found = jobs.count().await?;
+        if found != SELECTED {
+            return Err(format!("expected {SELECTED} jobs, got {found}").into());
+        }
+        counts += 1.0;
+    }
+    Ok(began.elapsed().as_secs_f64() * 1e3 / counts)
+}
+
+pub(super) async fn run(setup: &Setup) -> Result<Vec<Figure>, Failure> {
+    let small = Selections::beside(setup, "bench_small", setup.jobs / 10).await?;
+    let large = Selections::beside(setup, "bench", setup.jobs).await?;
+    let mut figures = Vec::new();
+    for (name, [short, long]) in [
+        ("10 jobs by id", [&small.by_id, &large.by_id]),
+        ("10 jobs by unique key", [&small.by_key, &large.by_key]),
+    ] {
+        let mut times = Vec::new();
+        let mut ratios = Vec::new();
+        for _ in 0..setup.rounds {
+            let short = millis(short).await?;
+            let long = millis(long).await?;
+            times.push(long);
+            ratios.push(long / short);
+        }
+        print(&Figure::plain(name, "ms", percentile(&times, 0.5)));
+        let ratio = percentile(&ratios, 0.5);
+        figures.push(Figure::with_target(
+            name,
+            "x that at a tenth",
+            ratio,
+            Target::AtMost(2.0),
+        ));
+    }
+    let by_tag = millis(&large.queue.jobs().tag("order")).await?;
+    print(&Figure::plain("10 jobs by tag", "ms", by_tag));
+    let began = Instant::now();
+    let changed = large
+        .queue
+        .jobs()
+        .move_to_priority(Priority::High)
+        .await?
+        .done;
+    print(&Figure::plain(
+        "a new priority for all",
+        "jobs/s",
+        changed as f64 / began.elapsed().as_secs_f64(),
+    ));
+    let memory = process::peak_resident_mb();
+    figures.extend(
+        memory.map(|peak| Figure::with_target("peak memory", "MB", peak, Target::AtMost(50.0))),
+    );
+    Ok(figures)
+}
