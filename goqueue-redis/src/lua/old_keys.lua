@@ -23,7 +23,7 @@ local function add_behind_old(job, now)
   if job.unique_key ~= '' then
     flags, keys = 3, keys .. struct.pack('>I2c0', #job.unique_key, job.unique_key)
     -- The key goes along, since a worker of layout 1 may finish the job.
-    local held_until = string.sub(redis.call('HGET', unique, job.unique_key), 17)
+    local held_until = string.sub(redis.call('HGET', unique, job.unique_key), 17, 22)
     redis.call('HSET', old_unique, job.unique_key, job.id .. '\1' .. held_until)
     redis.call('ZREM', old_unique_held, job.unique_key)
     redis.call('HDEL', unique, job.unique_key)

@@ -221,6 +221,15 @@ async fn a_key_keeps_its_order_with_both_producers_and_a_crash_after_each_step()
 }
 
 #[tokio::test]
+async fn a_job_with_a_priority_keeps_its_unique_key_behind_an_old_job() {
+    let (_server, mut old, driver) = start().await;
+    old.push(&ordered("old")).await;
+    let new = unique(ordered(r#"{"route":"h"}"#), "key", Duration::ZERO);
+    driver.push(vec![new.clone()]).await.unwrap();
+    assert_holds_its_key(&driver, &new).await;
+}
+
+#[tokio::test]
 async fn a_running_job_stays_with_its_worker_until_its_lease_expires() {
     let (server, mut old, driver) = start().await;
     let (q, running) = (queue("q"), unique(ordered("running"), "a", Duration::ZERO));
