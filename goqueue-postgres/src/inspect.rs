@@ -209,7 +209,7 @@ impl Inspect for PostgresDriver {
 
 impl PostgresDriver {
     /// Returns whether a statement has skipped a locked job, and is to be repeated. Fails once `answer_timeout` has passed.
-    async fn pause_if_locked(
+    pub(crate) async fn pause_if_locked(
         &self,
         operation: &'static str,
         rows: &[PgRow],

@@ -9,6 +9,7 @@ use goqueue_core::{
 };
 use goqueue_sql::Snapshot;
 use sqlx::postgres::PgRow;
+use tokio::time::Instant;
 
 use crate::{
     PostgresDeadLetters, PostgresDriver,
@@ -18,6 +19,7 @@ use crate::{
 };
 
 const EXPORT: &str = "export jobs";
+const REMOVE: &str = "remove moved jobs";
 
 #[async_trait]
 impl Transfer for PostgresDriver {
@@ -95,12 +97,14 @@ impl Export for Pass {
         self.snapshot.note_removal();
         let seqs: Vec<_> = positions.iter().map(|at| self.page[*at]).collect();
         let remove = || rare(crate::sql::EXPORT_REMOVE).bind(seqs.clone());
-        let removed = self
-            .driver
-            .connections()
-            .rows("remove moved jobs", remove)
-            .await?;
-        Ok(removed.len())
+        let (began, mut removed) = (Instant::now(), 0);
+        loop {
+            let rows = self.driver.connections().rows(REMOVE, remove).await?;
+            removed += column::<i64>(&rows[0], "removed")?.unsigned_abs() as usize;
+            if !self.driver.pause_if_locked(REMOVE, &rows, began).await? {
+                return Ok(removed);
+            }
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reads and removes jobs that move to another backend.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use goqueue_core::{
@@ -9,6 +9,7 @@ use goqueue_core::{
 };
 use goqueue_sql::Snapshot;
 use sqlx::mysql::MySqlRow;
+use tokio::time::{Instant, sleep};
 
 use super::body;
 use crate::{
@@ -21,6 +22,8 @@ use crate::{
 };
 
 const EXPORT: &str = "export jobs";
+/// The longest pause between two tries to remove a pinned job.
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 #[async_trait]
 impl Transfer for MysqlDriver {
@@ -72,7 +75,20 @@ impl Export for Pass {
 
     async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
         self.snapshot.note_removal();
-        let delete = self.shared.transact(|| self.delete(positions));
+        let delete = async {
+            let (began, mut removed) = (Instant::now(), 0);
+            loop {
+                let (count, has_pinned) = self.shared.transact(|| self.delete(positions)).await?;
+                removed += count;
+                if !has_pinned {
+                    return Ok(removed);
+                }
+                if began.elapsed() >= self.shared.settings.answer_timeout {
+                    return Err(Fault::PartlyPurged(removed as u64));
+                }
+                sleep((began.elapsed() / 2).min(LONGEST_PAUSE)).await;
+            }
+        };
         self.shared.call("remove moved jobs", delete).await
     }
 }
@@ -120,7 +136,8 @@ impl Pass {
         Ok((page, seqs.last().copied()))
     }
 
-    async fn delete(&self, positions: &[usize]) -> Result<usize, Fault> {
+    /// Returns the number removed, and whether a job stays because a transaction has pinned it.
+    async fn delete(&self, positions: &[usize]) -> Result<(usize, bool), Fault> {
         let seqs = list(positions.iter().map(|at| self.page[*at]));
         let mut message = Message::new();
         message.add(BEGIN);
@@ -131,8 +148,10 @@ impl Pass {
         ));
         let mut session = self.shared.pool.session().await?;
         let rows = &session.open(message).await?[found].rows;
-        let deleted = self.shared.delete_and_commit(session, &self.queue, rows);
-        Ok(deleted.await?.count as usize)
+        let free = self.shared.unpinned(&mut session, rows).await?;
+        let has_pinned = free.len() < rows.len();
+        let deleted = self.shared.delete_and_commit(session, &self.queue, free);
+        Ok((deleted.await?.count as usize, has_pinned))
     }
 }
 
