@@ -1,7 +1,8 @@
 //! Merges the *extra jobs* that overlapping transactions store for one key with `unique_until_started`.
 //!
 //! They have no unique key in the backend, and wait behind each other because of their ordering key. When one starts, its worker removes
-//! all that wait except the newest. The starting job cannot stand in for that one: it may be a retry, whose steps do not run again.
+//! those with the same name and unique key, except the newest. The starting job does their work before any job that waits behind them. It
+//! cannot replace the newest too: it may be a retry, whose steps do not run again.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -19,10 +20,14 @@ const PAGE: usize = 256;
 pub(super) async fn merge(
     routing: &dyn Routing,
     queue: &QueueName,
-    ordering_key: &str,
+    starting: &Envelope,
 ) -> Result<()> {
+    let Some(ordering_key) = &starting.ordering_key else {
+        return Ok(());
+    };
     loop {
-        let ids = redundant(&routing.blocked_jobs(queue, ordering_key, PAGE).await?);
+        let blocked = routing.blocked_jobs(queue, ordering_key, PAGE).await?;
+        let ids = redundant(&blocked, starting);
         if ids.is_empty() || routing.remove_blocked(queue, &ids).await? < PAGE / 2 {
             return Ok(());
         }
@@ -30,20 +35,14 @@ pub(super) async fn merge(
 }
 
 /// Returns the extra jobs whose work a newer one does. A tracked job stays, since its caller may wait for its result.
-fn redundant(bodies: &[Bytes]) -> Vec<JobId> {
+fn redundant(bodies: &[Bytes], starting: &Envelope) -> Vec<JobId> {
     let extras = bodies.iter().filter(|body| is_extra(body));
     let mut jobs = Vec::from_iter(extras.filter_map(|body| Envelope::decode(body).ok()));
+    jobs.retain(|job| job.unique_key == starting.unique_key && job.name == starting.name);
     jobs.retain(|job| job.tracked_for.is_none() && job.not_understood().is_none());
     jobs.sort_by_key(|job| Reverse(job.id));
     jobs.dedup_by_key(|job| job.id);
     let mut kinds = BTreeSet::new();
-    let older = jobs.iter().filter(|job| {
-        !kinds.insert((
-            &job.unique_key,
-            &job.name,
-            job.priority.steps(),
-            job.delayed_for,
-        ))
-    });
-    older.map(|job| job.id).collect()
+    jobs.retain(|job| !kinds.insert((job.priority.steps(), job.delayed_for)));
+    jobs.iter().map(|job| job.id).collect()
 }

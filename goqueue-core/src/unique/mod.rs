@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use crate::{
-    context::{Attachment, JobContext, RunningJob},
+    context::{Attachment, Interruption, JobContext, RunningJob},
     driver::{Feature, KeyHolder, is_extra},
     error::Result,
     job::membership::Role,
@@ -47,7 +47,7 @@ pub(crate) struct KeyStarts {
     has_pins: bool,
 }
 
-/// Marks a job that runs with its key, so that recorders see its end.
+/// Marks a job that keeps its key while it runs. Without an attachment, a first attempt that succeeds skips all recorders.
 #[derive(Debug, Default)]
 struct KeepsKey;
 
@@ -74,7 +74,8 @@ impl KeyStarts {
         };
         let queue = queue.clone();
         let job = [job.clone()];
-        // The task outlasts the job's slot. On MySQL, only a call that waits can free the key between two transactions.
+        // The task goes on after the job has been postponed. On MySQL, overlapping transactions pass the lock on the key from
+        // one to the next, so only a call that queues for that lock ever gets to free the key.
         let wait = tokio::spawn(async move {
             let _place = place;
             let began = Instant::now();
@@ -139,10 +140,9 @@ impl BeforeRun for KeyStarts {
                     return Err(Refusal::InTurn(PATIENCE));
                 }
             }
-            if let Some(key) = &job.ordering_key
-                && is_extra(context.running().body())
+            if is_extra(context.running().body())
                 && let Err(error) = queue
-                    .within_deadline("check a job", extras::merge(routing, &holder.queue, key))
+                    .within_deadline("check a job", extras::merge(routing, &holder.queue, job))
                     .await
             {
                 tracing::debug!(%error, job = %job.id, "failed to remove extra jobs; the next one tries again");
@@ -155,7 +155,11 @@ impl BeforeRun for KeyStarts {
 #[async_trait]
 impl Recorder for KeyStarts {
     fn wants(&self, job: &RunningJob, decision: &Decision) -> bool {
-        self.has_pins && decision.outcome.is_final() && holder(job).is_some()
+        self.has_pins
+            && decision.outcome.is_final()
+            // After a lost lease, a job that a recorder wants runs again although it has succeeded.
+            && job.interruption() != Some(Interruption::LeaseLost)
+            && holder(job).is_some()
     }
 
     async fn record(&self, shared: &Shared, mut runs: mpsc::Receiver<Run>, onward: Onward<'_>) {
