@@ -53,6 +53,8 @@ async fn make_key_locks(connection: &mut MySqlConnection, prefix: &str) -> Resul
 }
 
 /// Returns the lock of a job with `unique_until_started`. All releases have to choose the same one.
+///
+/// The last row is never chosen. Skipping a locked row locks the gap after it, and the locks of groups go into the gap after the last.
 fn lock_of(job: &NewJob) -> Option<u8> {
     let key = &job
         .unique
@@ -60,7 +62,8 @@ fn lock_of(job: &NewJob) -> Option<u8> {
         .filter(|_| job.is_unique_until_started())?
         .key;
     let bytes = job.queue.as_str().bytes().chain(key.bytes());
-    Some(bytes.fold(0, |hash: u8, byte| hash.wrapping_mul(37).wrapping_add(byte)))
+    let hash = bytes.fold(0, |hash: u8, byte| hash.wrapping_mul(37).wrapping_add(byte));
+    Some(hash % u8::MAX)
 }
 
 /// Returns a message whose third result is that of a query which also sees the uncommitted rows of the caller's transaction.
@@ -75,7 +78,7 @@ pub(crate) fn uncommitted(query: &str) -> Message {
 impl Shared {
     /// Returns for each job whether it has `unique_until_started`, and taking its key might wait for another transaction.
     ///
-    /// No statement can skip an uncommitted key without locking the gap around it. So transactions tell each other with one of 256 rows
+    /// No statement can skip an uncommitted key without locking the gap around it. So transactions tell each other with one of 255 rows
     /// that always exist.
     pub(crate) async fn busy_keys(
         &self,
