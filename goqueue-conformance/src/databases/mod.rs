@@ -74,9 +74,11 @@ macro_rules! database_tests {
             open_transactions::a_worker_does_not_fail_a_transaction_that_has_read
             open_transactions::an_urgent_duplicate_in_a_transaction_raises_the_priority
             open_transactions::calls_with_the_same_keys_in_opposite_order_do_not_deadlock
+            open_transactions::the_work_of_an_extra_job_precedes_later_jobs_of_its_ordering_key
             open_transactions::transactions_with_other_keys_do_not_meet
             open_transactions::unique_until_started_waits_for_no_transaction
             pins::a_running_job_ends_beside_a_transaction_with_its_key
+            pins::a_unique_job_that_succeeds_after_its_lease_was_lost_does_not_run_again
             pins::a_waiting_job_starts_after_the_transaction_that_has_dropped_its_duplicate
             pins::an_old_snapshot_drops_no_job_for_one_that_has_started
             pins::an_outbox_keeps_a_job_until_the_transaction_that_relies_on_it_ends

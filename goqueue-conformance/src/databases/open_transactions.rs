@@ -276,6 +276,30 @@ pub async fn unique_until_started_waits_for_no_transaction<D: Database>() {
     .await;
 }
 
+pub async fn the_work_of_an_extra_job_precedes_later_jobs_of_its_ordering_key<D: Database>() {
+    at_each_level::<D>(async |app| {
+        let queue = &app.queue;
+        let job = |key| keyed(queue, key, true).ordering_key("o");
+        let mut long = app.begin().await;
+        long.store(job("a")).await;
+        long.store(job("b")).await;
+        let mut tx = app.begin().await;
+        let needs_b = queue.enqueue(Refresh).ordering_key("o");
+        let mut ids = Vec::new();
+        for job in [job("a"), job("b"), needs_b, job("b")] {
+            ids.push(tx.store(job).await.id());
+        }
+        tx.commit().await;
+        long.roll_back().await;
+        let mut runs = Runs::start(queue);
+        for id in ids {
+            assert_eq!(runs.next().await.0, id);
+        }
+        runs.stop(queue).await;
+    })
+    .await;
+}
+
 pub async fn a_job_starts_although_transactions_with_its_key_keep_overlapping<D: Database>() {
     at_each_level::<D>(async |app| {
         let queue = &app.queue;
@@ -339,19 +363,22 @@ pub async fn a_purge_waits_only_with_the_job_that_is_pinned<D: Database>() {
     at_each_level::<D>(async |app| {
         let queue = &app.queue;
         let name = shorthands::queue("q");
-        queue.enqueue_all([1, 2, 3].map(Row)).await.unwrap();
-        let mut tx = app.begin().await;
-        assert!(tx.store(queue.enqueue(Row(2))).await.is_duplicate());
-        let inspect = queue.driver().inspect().unwrap();
-        let others_go = async {
-            until("one job is left", async || {
-                inspect.stats(&name).await.unwrap().ready == 1
-            })
-            .await;
-            assert!(!tx.store(queue.enqueue(Row(1))).await.is_duplicate());
-            tx.roll_back().await;
-        };
-        assert_eq!(tokio::join!(inspect.purge(&name), others_go).0.unwrap(), 3);
+        // A queue purges with `Export::remove`, and a driver with its own statement.
+        for inspect in [queue.inspect().unwrap(), queue.driver().inspect().unwrap()] {
+            queue.enqueue_all([1, 2, 3].map(Row)).await.unwrap();
+            let mut tx = app.begin().await;
+            assert!(tx.store(queue.enqueue(Row(2))).await.is_duplicate());
+            let others_go = async {
+                until("one job is left", async || {
+                    inspect.stats(&name).await.unwrap().ready == 1
+                })
+                .await;
+                assert!(!tx.store(queue.enqueue(Row(1))).await.is_duplicate());
+                tx.roll_back().await;
+            };
+            let purge = async { inspect.purge(&name).await.unwrap() };
+            assert_eq!(tokio::join!(purge, others_go).0, 3);
+        }
     })
     .await;
 }

@@ -1,6 +1,6 @@
 //! A transaction that drops a duplicate keeps the holder of the key from starting, and holds up nothing else.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use goqueue_core::{
     Enqueued, Job, JobContext, JobId, JobResult, Queue, Worker, WorkerHandle, mover::Mover,
@@ -15,6 +15,7 @@ use tokio::{
 };
 
 use super::{Database, copies, shorthands::*};
+use crate::wrap::{FaultyDriver, Op};
 
 pub const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
 
@@ -164,6 +165,34 @@ pub async fn a_running_job_ends_beside_a_transaction_with_its_key<D: Database>()
         }
     }
     runs.stop(&queue).await;
+    database.remove().await;
+}
+
+pub async fn a_unique_job_that_succeeds_after_its_lease_was_lost_does_not_run_again<D: Database>() {
+    let database = D::create().await;
+    let line = FaultyDriver::new(Arc::new(D::driver(&database.config()).await));
+    let faults = line.faults();
+    faults.slow(Op::Extend, Duration::MAX);
+    let queue = Queue::new(line).with_config(database.config());
+    keyed(&queue, "k", false).await.unwrap();
+    let (started, mut runs) = mpsc::unbounded_channel();
+    let run = move |_: Refresh, cx: JobContext| async move {
+        started.send(()).unwrap();
+        cx.cancelled().await;
+        JobResult::Ok(())
+    };
+    let worker = Worker::builder(&queue).only_registered().handle(run);
+    let worker = worker.concurrency(1).lease(Duration::from_secs(4));
+    let worker = worker.build().unwrap();
+    let handle = worker.handle();
+    let test = async {
+        runs.recv().await;
+        tokio::select! {
+            _ = runs.recv() => panic!("the job runs again"),
+            () = until("the job ends", async || handle.stats().succeeded == 1) => {}
+        }
+    };
+    worker.run_until(test).await.unwrap();
     database.remove().await;
 }
 
