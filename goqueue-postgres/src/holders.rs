@@ -68,7 +68,7 @@ pub(crate) async fn read_and_raise(
                 urgent.push(*job);
             }
         }
-        // What is left for the caller's transaction are the jobs that it has stored itself.
+        // No other connection sees the holders that the caller's transaction has stored, so that transaction raises them.
         let left = raise_outside(runner.outside(), urgent, to).await;
         raise(runner, left, to).await?;
     }

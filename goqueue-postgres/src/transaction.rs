@@ -114,7 +114,8 @@ async fn raise_for_extras(outside: Option<Runner<'_>>, mut jobs: Vec<&NewJob>) {
 /// Stores jobs in order.
 ///
 /// Above READ COMMITTED, the server fails a statement that meets a job which a worker has changed since the snapshot. So the jobs
-/// are stored under a savepoint, and split until that duplicate is alone. The errors of other clients cannot be told apart.
+/// are stored under a savepoint, and split until that duplicate is alone. This happens after any error, because a `SqlClient` does
+/// not report error codes.
 async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
     if jobs.is_empty() {
         return Ok(Vec::new());

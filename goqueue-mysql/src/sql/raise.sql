@@ -1,6 +1,6 @@
 -- Gives a waiting job a higher priority, as `Route::raised` does. If it is due, it joins the end of that priority. Uses the primary key.
--- The bytes are the start of a route, the same with `h`, the end of a route, and the start of a JSON object.
--- Other clients get a number after a plus sign as a value.
+-- In hexadecimal, 7b22726f757465223a22 is the start of a route (68 adds h), 222c is its end, and 7b22 starts a JSON object.
+-- `0 +` makes `with_placeholders` bind the number, so that other clients prepare this statement only once.
 UPDATE {prefix}_jobs SET
     `body` = CONCAT(x'7b22726f757465223a22', {letter},
         IF(LEFT(`body`, 10) = x'7b22726f757465223a22', SUBSTRING(`body`, 12), CONCAT(x'222c', SUBSTRING(`body`, 2)))),
