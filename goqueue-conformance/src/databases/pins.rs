@@ -185,14 +185,14 @@ pub async fn a_unique_job_that_succeeds_after_its_lease_was_lost_does_not_run_ag
     let worker = worker.concurrency(1).lease(Duration::from_secs(4));
     let worker = worker.build().unwrap();
     let handle = worker.handle();
-    let test = async {
-        runs.recv().await;
-        tokio::select! {
-            _ = runs.recv() => panic!("the job runs again"),
-            () = until("the job ends", async || handle.stats().succeeded == 1) => {}
-        }
-    };
-    worker.run_until(test).await.unwrap();
+    let worker = tokio::spawn(worker.run());
+    runs.recv().await;
+    tokio::select! {
+        _ = runs.recv() => panic!("the job runs again"),
+        () = until("the job ends", async || handle.stats().succeeded == 1) => {}
+    }
+    handle.shutdown();
+    worker.await.unwrap().unwrap();
     database.remove().await;
 }
 
