@@ -16,7 +16,7 @@ use goqueue_core::{
     },
     retry::TransientBackoff,
 };
-use goqueue_sql::ScanStarts;
+use goqueue_sql::{KeyPermits, KeysHeld, RowKey, ScanStarts};
 use parking_lot::Mutex;
 use sqlx::MySqlPool;
 use tokio::time::{sleep, timeout};
@@ -28,7 +28,6 @@ use crate::{
     dial::Target,
     error::Fault,
     given, id_index,
-    key_permits::{KeyPermits, KeysHeld, RowKey},
     migrate::{self, Server},
     pool::Pool,
     routing::Priorities,

@@ -30,7 +30,6 @@ mod groups;
 mod holders;
 mod id_index;
 mod inspect;
-mod key_permits;
 pub mod log;
 mod log_index;
 mod maintain;

@@ -20,6 +20,7 @@ use goqueue_core::{
     driver::{AttemptsById, Lease, NewJob, PushOutcome, Reserved, UniqueKey},
     job::MAX_KEY,
 };
+use goqueue_sql::{KeysHeld, RowKey};
 use sqlx::{AssertSqlSafe, MySqlConnection};
 
 use crate::{
@@ -28,7 +29,6 @@ use crate::{
     driver::{NAME, Shared},
     error::Fault,
     holders::Urgent,
-    key_permits::{KeysHeld, RowKey},
     ordering, routing,
     session::send,
     settle::shortened,

@@ -13,14 +13,13 @@ use std::{
 
 use futures_util::TryStreamExt;
 use goqueue_core::Error;
-use goqueue_sql::Pooled;
+use goqueue_sql::{KeysHeld, Pooled};
 use sqlx::{AssertSqlSafe, Either, MySqlConnection, mysql::MySqlRow};
 use tokio::runtime::Handle;
 
 use crate::{
     driver::NAME,
     error::{Fault, number_of},
-    key_permits::KeysHeld,
     pool::{Dialer, Pool},
     sql::Message,
 };

@@ -3,6 +3,7 @@
 
 mod credentials;
 mod enqueue_in;
+mod key_permits;
 mod pool;
 mod scan_start;
 mod snapshot;
@@ -10,6 +11,7 @@ pub mod tls;
 mod url;
 
 pub use credentials::Credentials;
+pub use key_permits::{KeyPermits, KeysHeld, RowKey};
 pub use pool::{Connector, Pool, PoolLimits, Pooled};
 pub use scan_start::{Scan, ScanStarts};
 pub use snapshot::Snapshot;

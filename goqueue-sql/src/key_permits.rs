@@ -3,9 +3,6 @@
 //! The program's own transaction may lock a unique key or a partition for any length of time. Calls
 //! that need the row wait on the server, and occupy a connection. Only a few per key may do so; the
 //! others wait here without a connection, so that the pool stays free for other calls.
-//!
-//! The connection of a dropped call counts as in use until the server has finished with it. A statement waits at most
-//! two seconds for a lock, and the call then repeats it.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -19,16 +16,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const CALLS_PER_KEY: usize = 2;
 
 /// A table, a queue or topic, and a key in it.
-pub(crate) type RowKey = (&'static str, String, Vec<u8>);
+pub type RowKey = (&'static str, String, Vec<u8>);
 
 /// The keys that calls work on.
 #[derive(Debug, Default)]
-pub(crate) struct KeyPermits(Mutex<HashMap<RowKey, Arc<Semaphore>>>);
+pub struct KeyPermits(Mutex<HashMap<RowKey, Arc<Semaphore>>>);
 
 impl KeyPermits {
     /// Waits until a call may work on all of these keys. All calls acquire keys in the same order,
     /// and before a connection, to avoid deadlocks.
-    pub(crate) async fn acquire(self: &Arc<Self>, keys: BTreeSet<RowKey>) -> Arc<KeysHeld> {
+    pub async fn acquire(self: &Arc<Self>, keys: BTreeSet<RowKey>) -> Arc<KeysHeld> {
         let mut held = KeysHeld {
             of: Arc::clone(self),
             permits: Vec::with_capacity(keys.len()),
@@ -52,7 +49,7 @@ impl KeyPermits {
 
 /// Permits for a set of keys, released on drop.
 #[derive(Debug)]
-pub(crate) struct KeysHeld {
+pub struct KeysHeld {
     of: Arc<KeyPermits>,
     /// `None` while a permit is being waited for.
     permits: Vec<(RowKey, Option<OwnedSemaphorePermit>)>,
