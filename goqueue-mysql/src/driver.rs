@@ -97,21 +97,21 @@ impl MysqlDriver {
             let mut connection = target.dial(settings.acquire_timeout).await?;
             let preparing = async {
                 let server = migrate::prepare(&mut connection, &settings).await?;
-                let has_snapshots = given::prepare(&mut connection, &settings.prefix).await?;
+                let set_statement = given::prepare(&mut connection, &settings.prefix).await?;
                 if settings.auto_migrate {
                     id_index::start(connection, &settings.prefix).await;
                 }
-                Ok((server, has_snapshots))
+                Ok((server, set_statement))
             };
             timeout(limit, preparing)
                 .await
                 .unwrap_or(Err(Fault::Silent(limit)))
         };
-        let (server, has_snapshots) = preparing.await.map_err(|fault| fault.during("connect"))?;
+        let (server, set_statement) = preparing.await.map_err(|fault| fault.during("connect"))?;
         Ok(Self(Arc::new(Shared {
             capabilities: capabilities(server.max_packet),
             server,
-            has_snapshots,
+            set_statement,
             retention: config.dead_letter.retention,
             pool: Pool::new(target, &settings),
             settings,
@@ -269,8 +269,8 @@ impl fmt::Debug for MysqlDriver {
 pub(crate) struct Shared {
     pub(crate) capabilities: Capabilities,
     pub(crate) server: Server,
-    /// Whether the server has the setting `innodb_snapshot_isolation`.
-    pub(crate) has_snapshots: bool,
+    /// What precedes a statement in the caller's transaction. Empty on MySQL.
+    pub(crate) set_statement: String,
     pub(crate) settings: MysqlConfig,
     /// How long dead letters are kept.
     pub(crate) retention: Duration,

@@ -15,16 +15,33 @@ use crate::{
     transaction::values,
 };
 
-/// With snapshot isolation, MariaDB rolls a transaction back if it locks a row that has changed since its first read. Workers change
-/// keys and partitions all the time, and the driver wants their latest state. The caller's own statements keep the setting.
-const LATEST: &str = "SET STATEMENT innodb_snapshot_isolation = OFF FOR ";
+/// The settings of MariaDB for the driver's statements. The caller's own statements keep theirs.
+const SETTINGS: [(&str, &str); 3] = [
+    // With snapshot isolation, the server rolls a transaction back if it locks a row that has changed since its first read. Workers
+    // change keys and partitions all the time, and the driver wants their latest state.
+    ("innodb_snapshot_isolation", "OFF"),
+    // As in `session.sql`, these keep a long list of keys from becoming a scan. That would lock other keys and the gaps between them.
+    ("in_predicate_conversion_threshold", "0"),
+    ("optimizer_scan_setup_cost", "100000000"),
+];
 /// How long the caller's transaction waits for a statement on a connection of the driver.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Creates the rows that [`Shared::busy_keys`] locks, and returns whether the server has snapshot isolation.
-pub(crate) async fn prepare(connection: &mut MySqlConnection, prefix: &str) -> Result<bool, Fault> {
-    let setting = Message::of("SHOW VARIABLES LIKE 'innodb_snapshot_isolation'");
-    let has_snapshots = !send(connection, setting).await?[0].rows.is_empty();
+/// Creates the rows that [`Shared::busy_keys`] locks, and returns the start of a statement with those [`SETTINGS`] that the server has.
+pub(crate) async fn prepare(
+    connection: &mut MySqlConnection,
+    prefix: &str,
+) -> Result<String, Fault> {
+    let mut show = Message::new();
+    for (name, _) in SETTINGS {
+        show.add(format!("SHOW VARIABLES LIKE '{name}';\n"));
+    }
+    let mut settings = Vec::new();
+    for (answer, (name, value)) in send(connection, show).await?.iter().zip(SETTINGS) {
+        if !answer.rows.is_empty() {
+            settings.push(format!("{name} = {value}"));
+        }
+    }
     match make_key_locks(connection, prefix).await {
         // A replica, or a user that may only read. Without the rows, each key counts as busy.
         Err(error) if error.is_answer() => {
@@ -32,7 +49,10 @@ pub(crate) async fn prepare(connection: &mut MySqlConnection, prefix: &str) -> R
         }
         made => made?,
     }
-    Ok(has_snapshots)
+    if settings.is_empty() {
+        return Ok(String::new());
+    }
+    Ok(format!("SET STATEMENT {} FOR ", settings.join(", ")))
 }
 
 async fn make_key_locks(connection: &mut MySqlConnection, prefix: &str) -> Result<(), Fault> {
@@ -90,7 +110,15 @@ impl Shared {
         for bucket in BTreeSet::from_iter(locks.iter().flatten()) {
             message.add(sql!("try_key_lock", self.settings.prefix, bucket = bucket));
         }
-        let taken = self.run_in(connection, message).await?;
+        let taken = match self.run_in(connection, message).await {
+            // The caller's user may lack access to this table, which earlier releases did not use in its transaction. Each key then
+            // counts as busy. A `SqlClient` reports no error codes.
+            Err(error) if error.is_denial() || error.to_string().contains("command denied") => {
+                tracing::debug!(%error, "failed to take the locks of unique keys");
+                Vec::new()
+            }
+            taken => taken?,
+        };
         let is_busy =
             |lock: Option<u8>| lock.is_some_and(|lock| !taken.contains(&lock.to_string()));
         Ok(locks.into_iter().map(is_busy).collect())
@@ -125,7 +153,7 @@ impl Shared {
         connection: &mut MySqlConnection,
         mut message: Message,
     ) -> Result<Vec<Answer>, sqlx::Error> {
-        if self.has_snapshots {
+        if !self.set_statement.is_empty() {
             for packet in std::mem::take(&mut message).into_packets() {
                 for text in packet.split_inclusive(";\n") {
                     message.add([self.before(text), text].concat());
@@ -135,15 +163,11 @@ impl Shared {
         send_in_given(connection, message).await
     }
 
-    fn before(&self, statement: &str) -> &'static str {
+    fn before(&self, statement: &str) -> &str {
         let locks = ["INSERT", "SELECT", "UPDATE"]
             .iter()
             .any(|verb| statement.starts_with(verb));
-        if self.has_snapshots && locks {
-            LATEST
-        } else {
-            ""
-        }
+        if locks { &self.set_statement } else { "" }
     }
 
     /// Runs statements on a connection of the driver if one is free, and never fails the caller.

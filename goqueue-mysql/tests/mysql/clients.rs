@@ -114,3 +114,34 @@ async fn an_effect_is_due_until_its_receipt_is_committed() -> Result {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_caller_needs_no_access_to_the_locks_of_groups() -> Result {
+    let (database, queue, _) = connect().await;
+    let name = &database.name;
+    let user = format!("u{}", &name[8..28]);
+    // An anonymous user of `localhost` would take precedence over a named user of any host.
+    let users = format!("{user}@localhost, {user}@'%'");
+    database.run(&format!("CREATE USER {users}")).await;
+    for table in ["jobs", "unique_keys", "lanes", "lane_jobs"] {
+        let grant =
+            format!("GRANT SELECT, INSERT, UPDATE, DELETE ON {name}.goqueue_{table} TO {users}");
+        database.run(&grant).await;
+    }
+    let mut connection = MySqlConnection::connect_with(&database.options().username(&user)).await?;
+    let job = |key: &str| {
+        queue
+            .enqueue_raw("note", "1")
+            .queue("q")
+            .unique_key(key)
+            .unique_until_started()
+    };
+    let mut tx = connection.begin().await?;
+    job("native").store_in(&mut tx).await?;
+    job("client").store_in(&mut Client(&mut tx)).await?;
+    tx.commit().await?;
+    assert_eq!(counts(&database.driver().await).await.0, 2);
+    database.run(&format!("DROP USER {users}")).await;
+    database.drop().await;
+    Ok(())
+}
