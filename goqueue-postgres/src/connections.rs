@@ -1,9 +1,9 @@
 //! The driver's own connections, and how statements run on them.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use goqueue_core::{Error, Result, driver::Gate};
-use goqueue_sql::{Connector, Pool, Pooled};
+use goqueue_sql::{Connector, KeyPermits, KeysHeld, Pool, Pooled, RowKey};
 use sqlx::{
     AssertSqlSafe, Connection, PgConnection, Postgres,
     postgres::{PgArguments, PgRow},
@@ -60,6 +60,7 @@ impl Connector for Dialer {
 #[derive(Debug)]
 pub(crate) struct Connections {
     pool: Pool<Dialer>,
+    key_permits: Arc<KeyPermits>,
     servers: Servers,
     settings: PostgresConfig,
     gate: Gate,
@@ -79,12 +80,13 @@ impl Connections {
                 },
                 settings.pool_limits(),
             ),
+            key_permits: Arc::default(),
             servers: servers.clone(),
             gate: Gate::new(NAME),
             settings,
         };
         let mut first = this
-            .acquire()
+            .acquire(wait)
             .await
             .map_err(|fault| fault.during("connect"))?;
         migrate::prepare(first.connection(), &this.settings).await?;
@@ -104,7 +106,7 @@ impl Connections {
         let _pass = self.gate.enter()?;
         let (mut conflicts, mut was_denied) = (0, false);
         loop {
-            match self.run(query()).await {
+            match self.run(query(), self.settings.acquire_timeout).await {
                 Err(fault) if fault.is_conflict() && conflicts < MAX_CONFLICTS => conflicts += 1,
                 Err(fault) if self.servers.needs_new_login(&fault) && !was_denied => {
                     was_denied = true;
@@ -112,6 +114,23 @@ impl Connections {
                 done => return done.map_err(|fault| fault.during(operation)),
             }
         }
+    }
+
+    /// Runs a query if a connection is free. Returns `None` otherwise, and after an error.
+    pub(crate) async fn spare_rows(&self, query: Query) -> Option<Vec<PgRow>> {
+        let _pass = self.gate.enter().ok()?;
+        let rows = self.run(query, Duration::ZERO).await;
+        rows.inspect_err(
+            |error| tracing::debug!(%error, "failed to run a statement beside a transaction"),
+        )
+        .ok()
+    }
+
+    /// Waits until a call may store jobs with these unique keys, for as long as a statement would wait for their locks.
+    pub(crate) async fn acquire_keys(&self, keys: BTreeSet<RowKey>) -> Result<Arc<KeysHeld>> {
+        let limit = Duration::from_millis(self.settings.lock_timeout() as u64);
+        let held = timeout(limit, self.key_permits.acquire(keys)).await;
+        held.map_err(|_| Fault::KeyBusy(limit).during("push"))
     }
 
     pub(crate) fn schema(&self) -> Option<&str> {
@@ -126,8 +145,8 @@ impl Connections {
         Ok(())
     }
 
-    async fn run(&self, query: Query) -> Result<Vec<PgRow>, Fault> {
-        let mut pooled = self.acquire().await?;
+    async fn run(&self, query: Query, wait: Duration) -> Result<Vec<PgRow>, Fault> {
+        let mut pooled = self.acquire(wait).await?;
         let connection = pooled.connection();
         let answer = timeout(self.settings.answer_timeout, async {
             if !self.servers.is_pooled() {
@@ -162,8 +181,8 @@ impl Connections {
         answer
     }
 
-    async fn acquire(&self) -> Result<Pooled<Dialer>, Fault> {
-        let (max, wait) = (self.settings.max_connections, self.settings.acquire_timeout);
+    async fn acquire(&self, wait: Duration) -> Result<Pooled<Dialer>, Fault> {
+        let max = self.settings.max_connections;
         let pooled = self.pool.acquire(wait).await?;
         pooled.ok_or(Fault::PoolExhausted { max, wait })
     }

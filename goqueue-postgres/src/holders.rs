@@ -13,7 +13,7 @@ use crate::{
     sql,
 };
 
-/// How long the caller's transaction waits for a priority to be raised.
+/// How long the caller's transaction waits for a statement on a connection of the driver.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Returns the queues and the unique keys as parameters.
@@ -40,6 +40,20 @@ pub(crate) async fn find(runner: &mut Runner<'_>, jobs: &[&NewJob]) -> Result<Ve
     };
     let rows = runner.values(statement, &arrays).await?;
     read_and_raise(runner, jobs, &rows).await
+}
+
+/// Returns whether a worker has claimed the holder of one of these keys, which the caller's snapshot may not show. Without a free
+/// connection, that is unknown and counts as no.
+pub(crate) async fn is_any_running(outside: Option<Runner<'_>>, jobs: &[&NewJob]) -> bool {
+    let Some(Runner::Own(own)) = outside.filter(|_| !jobs.is_empty()) else {
+        return false;
+    };
+    let query = sqlx::query(sql!("running_holders"));
+    let query = keys(jobs)
+        .iter()
+        .fold(query, |query, array| array.bind(query));
+    let rows = timeout(PATIENCE, Box::pin(own.spare_rows(query))).await;
+    matches!(rows, Ok(Some(rows)) if !rows.is_empty())
 }
 
 /// Returns the id in a value of `parts/holder.sql`.

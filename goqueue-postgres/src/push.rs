@@ -3,12 +3,17 @@
 //! A unique key may stay taken for a time after its job has ended. Such holds are checked after the new job is stored,
 //! and in a function, because a statement cannot see a hold that began after its snapshot.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use goqueue_core::{
     Error, JobId, Result,
     driver::{AttemptsById, Lease, NewJob, PushOutcome, Reserved, random_token},
 };
+use goqueue_sql::RowKey;
 use sqlx::postgres::PgRow;
 
 use crate::{
@@ -50,6 +55,14 @@ pub(crate) async fn push_with(
         runner.values(sql!("push"), &arrays(&jobs)).await?;
         return Ok(jobs.iter().map(|_| PushOutcome::Stored).collect());
     }
+    let _permits = match runner {
+        Runner::Own(own) => {
+            let keys = BTreeSet::from_iter(jobs.iter().filter_map(row_key));
+            Some(own.acquire_keys(keys).await?)
+        }
+        // These wait on the caller's connection, and may be what the other calls wait for.
+        Runner::Given(..) | Runner::Client(..) => None,
+    };
     let mut outcomes: Vec<Option<PushOutcome>> = jobs.iter().map(|_| None).collect();
     loop {
         let missing = |at: &usize| outcomes[*at].is_none();
@@ -149,6 +162,10 @@ async fn push_unique(
 
 pub(crate) fn unique_key(job: &NewJob) -> Option<&str> {
     Some(&job.unique.as_ref()?.key)
+}
+
+fn row_key(job: &NewJob) -> Option<RowKey> {
+    Some(("jobs", job.queue.as_str().into(), unique_key(job)?.into()))
 }
 
 /// Returns the parameters of `push.sql`.

@@ -80,7 +80,7 @@ pub(crate) enum Array<'a> {
 }
 
 impl Array<'_> {
-    fn bind(&self, query: Query) -> Query {
+    pub(crate) fn bind(&self, query: Query) -> Query {
         match self {
             Self::Ids(all) => query.bind(all),
             Self::Texts(all) => query.bind(all),

@@ -1,5 +1,7 @@
 //! Stores jobs and records in the caller's own transaction.
 
+use std::slice;
+
 use goqueue_core::{
     JobId, Priority, Result,
     driver::{Lifetime, NewJob, PushOutcome, Record, RecordKey},
@@ -116,6 +118,9 @@ async fn raise_for_extras(outside: Option<Runner<'_>>, mut jobs: Vec<&NewJob>) {
 /// Above READ COMMITTED, the server fails a statement that meets a job which a worker has changed since the snapshot. So the jobs
 /// are stored under a savepoint, and split until that duplicate is alone. This happens after any error, because a `SqlClient` does
 /// not report error codes.
+///
+/// The snapshot may also show a job as waiting that is running by now. Its pin would block the call that acknowledges it, with all other
+/// jobs of that call, so it is rolled back too. The check follows the pin: a worker that claims the job later notices the pin.
 async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
     if jobs.is_empty() {
         return Ok(Vec::new());
@@ -135,17 +140,22 @@ async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutco
     let mut parts = vec![jobs];
     while let Some(part) = parts.pop() {
         let pushed = push::push(runner, part).await;
-        match pushed.and_then(|all| all.into_iter().map(checked).collect::<Result<Vec<_>>>()) {
-            Ok(stored) => outcomes.extend(stored),
-            Err(error) => match (runner.values(ROLL_BACK, &[]).await, part) {
-                (Err(_), _) => return Err(error),
-                (_, [job]) if job.is_unique_until_started() => {
+        let pushed =
+            pushed.and_then(|all| all.into_iter().map(checked).collect::<Result<Vec<_>>>());
+        let duplicates = plain_duplicates(part, pushed.as_deref().unwrap_or_default());
+        let pins_running = holders::is_any_running(runner.outside(), &duplicates).await;
+        match pushed {
+            Ok(stored) if !pins_running => outcomes.extend(stored),
+            pushed => match (runner.values(ROLL_BACK, &[]).await, pushed, part) {
+                (Err(_), Err(error), _) | (Err(error), Ok(_), _) => return Err(error),
+                (_, Ok(duplicate), [_]) => outcomes.extend(duplicate),
+                (_, _, [job]) if job.is_unique_until_started() => {
                     raise_for_extras(runner.outside(), vec![job]).await;
                     outcomes.extend(push::push(runner, &[job.to_extra()]).await?);
                 }
-                (_, [job]) => {
-                    let holder = live_holder(runner, job).await?.ok_or(error)?;
-                    outcomes.push(PushOutcome::Duplicate(holder));
+                (_, Err(error), [job]) => {
+                    let outcome = store_after_conflict(runner, job).await?;
+                    outcomes.push(checked(outcome.ok_or(error)?)?);
                 }
                 _ => parts.extend(part.chunks(part.len().div_ceil(2)).rev()),
             },
@@ -156,6 +166,40 @@ async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutco
         }
     }
     Ok(outcomes)
+}
+
+/// Returns the duplicates whose holders keep their keys while they run. A pin of any other holder fails once it has started.
+fn plain_duplicates<'a>(jobs: &'a [NewJob], outcomes: &[PushOutcome]) -> Vec<&'a NewJob> {
+    let mut duplicates = Vec::new();
+    for (job, outcome) in jobs.iter().zip(outcomes) {
+        if matches!(outcome, PushOutcome::Duplicate(_)) && !job.is_unique_until_started() {
+            duplicates.push(job);
+        }
+    }
+    duplicates
+}
+
+/// Handles a job whose key has a holder that has changed since the snapshot. Returns `None` if the snapshot lacks that holder.
+async fn store_after_conflict(
+    runner: &mut Runner<'_>,
+    job: &NewJob,
+) -> Result<Option<PushOutcome>> {
+    if let Ok(holder) = live_holder(runner, job).await {
+        if holders::is_any_running(runner.outside(), &[job]).await {
+            runner.values(ROLL_BACK, &[]).await?;
+        }
+        return Ok(holder.map(PushOutcome::Duplicate));
+    }
+    // The holder has ended, so the key is free unless it is held. A push would try to pin the holder of a held key, and fail again.
+    runner.values(ROLL_BACK, &[]).await?;
+    let held = runner
+        .values(sql!("lock_hold"), &holders::keys(&[job]))
+        .await?;
+    runner.values(ROLL_BACK, &[]).await?;
+    match held.first() {
+        Some(holder) => Ok(Some(PushOutcome::Duplicate(holder.parse()?))),
+        None => Ok(push::push(runner, slice::from_ref(job)).await?.pop()),
+    }
 }
 
 /// Returns the job that has the key in the snapshot. Fails if that job has ended since.

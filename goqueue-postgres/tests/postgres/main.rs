@@ -16,6 +16,7 @@ mod growth;
 mod id_index;
 mod migrations;
 mod notifications;
+mod open_transactions;
 mod plans;
 mod schemas;
 mod set_ups;
