@@ -13,7 +13,7 @@ use crate::{
     sql,
 };
 
-/// How long the caller's transaction waits for a priority to be raised.
+/// How long the caller's transaction waits for a statement on a connection of the driver.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Returns the queues and the unique keys as parameters.
@@ -42,6 +42,20 @@ pub(crate) async fn find(runner: &mut Runner<'_>, jobs: &[&NewJob]) -> Result<Ve
     read_and_raise(runner, jobs, &rows).await
 }
 
+/// Returns whether a worker has claimed the holder of one of these keys, which the caller's snapshot may not show. Without a free
+/// connection, that is unknown and counts as no.
+pub(crate) async fn is_any_running(outside: Option<Runner<'_>>, jobs: &[&NewJob]) -> bool {
+    let Some(Runner::Own(own)) = outside.filter(|_| !jobs.is_empty()) else {
+        return false;
+    };
+    let query = sqlx::query(sql!("running_holders"));
+    let query = keys(jobs)
+        .iter()
+        .fold(query, |query, array| array.bind(query));
+    let rows = timeout(PATIENCE, Box::pin(own.spare_rows(query))).await;
+    matches!(rows, Ok(Some(rows)) if !rows.is_empty())
+}
+
 /// Returns the id in a value of `parts/holder.sql`.
 pub(crate) fn id_in(row: &str) -> Option<JobId> {
     row.split(' ').next()?.parse().ok()
@@ -68,7 +82,7 @@ pub(crate) async fn read_and_raise(
                 urgent.push(*job);
             }
         }
-        // What is left for the caller's transaction are the jobs that it has stored itself.
+        // No other connection sees the holders that the caller's transaction has stored, so that transaction raises them.
         let left = raise_outside(runner.outside(), urgent, to).await;
         raise(runner, left, to).await?;
     }
