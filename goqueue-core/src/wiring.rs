@@ -1,6 +1,6 @@
 //! Connects the features to the worker, and to the ends of jobs outside it. This is the only file that names all of them.
 //!
-//! To add a feature, implement the [hooks](crate::worker::hooks) that it needs in its folder, and list it here.
+//! To add a feature, implement the [hooks](crate::worker::hooks) that it needs in its folder, and list it here with its kinds of records.
 
 use std::sync::Arc;
 
@@ -35,6 +35,7 @@ use crate::{
     remote::Endpoints,
     schedule::scheduler::Scheduler,
     step::StepKeeper,
+    store::RecordKind,
     unique::KeyStarts,
     wait::{
         Children, StoredEndings, Waits,
@@ -42,6 +43,65 @@ use crate::{
     },
     worker::{Presence, Worker, WorkerBuilder, hooks::Hooks},
 };
+
+impl RecordKind {
+    /// All kinds of records. A move, `erase` and `key_usage` treat any other as one of a newer release.
+    pub(crate) const ALL: &[Self] = &[
+        crate::attempts::KIND,
+        crate::batch::records::kinds::COPY,
+        crate::batch::records::kinds::DOCUMENT,
+        crate::batch::records::kinds::EARLY_CANCEL,
+        crate::batch::records::kinds::HEAD,
+        crate::batch::records::kinds::JOINED,
+        crate::batch::records::kinds::KEY,
+        crate::batch::records::kinds::LISTED_BATCH,
+        crate::batch::records::kinds::LISTED_WORKFLOW,
+        crate::batch::records::kinds::OUTPUT,
+        crate::batch::records::kinds::PAGE,
+        crate::batch::records::kinds::SCHEDULE_TURN,
+        crate::batch::records::kinds::TIMER,
+        crate::control::CANCELLATIONS,
+        crate::control::PAUSE,
+        crate::control::REQUEUED,
+        crate::ending::KIND,
+        crate::group_hold::GROUP_HOLDS,
+        crate::group_rate::KIND,
+        crate::history::KIND,
+        crate::limit::CATALOG,
+        crate::limit::USAGE,
+        crate::mover::LOCK,
+        crate::mover::MOVED,
+        crate::mover::PROBE,
+        crate::once::RECEIPT,
+        crate::outcome::KIND,
+        crate::remote::kinds::CALLBACK_KEY,
+        crate::remote::kinds::HEARD,
+        crate::remote::kinds::HEARTBEAT,
+        crate::remote::kinds::NEW_NOTES,
+        crate::remote::kinds::NOTE,
+        crate::remote::kinds::PLACE,
+        crate::remote::kinds::REFUSAL,
+        crate::schedule::DECLARED,
+        crate::schedule::DISPUTE,
+        crate::schedule::run_time::SCHEDULE,
+        crate::schedule::run_time::TIMER,
+        crate::step::STEP,
+        crate::step::index::KIND,
+        crate::store::DIAGNOSIS,
+        crate::store::SQS_NOTE,
+        crate::store::TURN,
+        crate::store::WORKER,
+        crate::wait::inbox::ENTRY,
+        crate::wait::inbox::MESSAGE,
+        crate::wait::purges::PURGED,
+        crate::wait::purges::PURGING,
+        crate::wait::record::CALLER,
+        crate::wait::record::WAITER,
+        crate::wait::signal::SIGNAL,
+        crate::wait::wake::TIMER,
+        crate::worker::SUSPECT,
+    ];
+}
 
 impl Queue {
     /// Returns those who are told when a job ends outside a worker. A job has its outcome before its batch or its parent goes on.
@@ -160,5 +220,61 @@ impl WorkerBuilder {
         }
         FinishedJobs::add_to(&mut hooks, &self.queue)?;
         Ok(self.assemble(registry, service, hooks))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, path::Path};
+
+    use super::*;
+
+    /// Returns the code of each file below a folder, without comments and white space.
+    fn sources(path: &Path) -> Vec<(String, String)> {
+        if path.is_dir() {
+            let entries = fs::read_dir(path).unwrap();
+            return Vec::from_iter(entries.flat_map(|entry| sources(&entry.unwrap().path())));
+        }
+        let text = fs::read_to_string(path).unwrap();
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let lines = code
+            .lines()
+            .filter(|line| !line.trim_start().starts_with("//"));
+        let name = path.to_str().unwrap().replace('\\', "/");
+        vec![(name, lines.flat_map(str::split_whitespace).collect())]
+    }
+
+    fn core() -> Vec<(String, String)> {
+        sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"))
+    }
+
+    #[test]
+    fn each_kind_of_record_is_declared_once_and_listed() {
+        let mut declared = Vec::new();
+        for (_, code) in core() {
+            let declarations = code.split("=RecordKind{name:\"").skip(1);
+            declared.extend(declarations.map(|rest| rest.split('"').next().unwrap().to_owned()));
+        }
+        declared.sort();
+        let mut listed = Vec::from_iter(RecordKind::ALL.iter().map(|kind| kind.name));
+        listed.sort_unstable();
+        listed.dedup();
+        assert_eq!(declared, listed);
+    }
+
+    /// `RecordKey` is public for drivers, so the compiler cannot check this.
+    #[test]
+    fn only_a_kind_creates_keys() {
+        for (file, code) in core() {
+            let creates_keys = [
+                "RecordKey::new",
+                "RecordKey::stored",
+                "RecordKey{kind:",
+                "RecordKey{kind,",
+            ]
+            .iter()
+            .any(|call| code.contains(call));
+            assert_eq!(creates_keys, file.ends_with("/store/kind.rs"), "{file}");
+        }
     }
 }

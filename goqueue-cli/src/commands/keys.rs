@@ -86,8 +86,9 @@ fn findings(names: &[String], write: &str, usage: &KeyUsage) -> Vec<Finding> {
         findings.push(Finding::warning(CHECK, found, fix));
     }
     if !usage.is_complete {
-        let why =
-            format!("not everything was read: the backend cannot list it, or not within {TIME:?}");
+        let why = format!(
+            "not everything was read: the backend cannot list it, or not within {TIME:?}, or a record is from a newer release"
+        );
         let fix =
             "keep a former key for as long as jobs, dead letters and their values may be kept";
         findings.push(Finding::unknown(CHECK, why, fix));

@@ -16,7 +16,7 @@ use crate::{
     error::Result,
     job::JobId,
     queue::Queue,
-    store::{Versioned, Write},
+    store::{Labels, OnMove, Owner, RecordKind, Versioned, Write},
     system::now_millis,
 };
 
@@ -113,8 +113,15 @@ impl OnEnd for EarlierErrors {
     }
 }
 
+pub(crate) const KIND: RecordKind = RecordKind {
+    name: "attempts",
+    owner: Owner::Job,
+    on_move: OnMove::Copied,
+    labels: Labels::Nowhere,
+};
+
 pub(crate) fn key(id: JobId) -> RecordKey {
-    RecordKey::new("attempts", id.to_string())
+    KIND.key(id.to_string())
 }
 
 pub(crate) async fn failed_attempts(queue: &Queue, id: JobId) -> Result<Vec<FailedAttempt>> {

@@ -112,7 +112,7 @@ impl Queue {
         pages: &mut Pages,
     ) -> Result<Vec<(Ledger, Head)>> {
         let store = self.store("batches and workflows")?;
-        let listed = pages.next(|page| store.list(kind.as_str(), page)).await?;
+        let listed = pages.next(|page| store.list(kind.listed(), page)).await?;
         let id = |(key, record): &(RecordKey, Record)| {
             Some(Versioned::<Listed>::decode_or_warn(key, record)?.value.id)
         };

@@ -9,6 +9,7 @@ use super::{
     list::{CHUNK, statuses},
     records::{
         head::{Head, Kind},
+        kinds,
         ledger::Ledger,
         marks::Mark,
     },
@@ -98,7 +99,7 @@ impl Queue {
             return Ok(Some(head.kind));
         }
         let (jobs, outputs): (Vec<_>, Vec<_>) =
-            keys.into_iter().partition(|key| key.kind == "batchjob");
+            keys.into_iter().partition(|key| kinds::DOCUMENT.has(key));
         ledger.delete_documents(&jobs).await?;
         ledger.store()?.forget(&outputs).await.map(|()| None)
     }

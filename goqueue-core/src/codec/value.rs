@@ -83,6 +83,11 @@ impl StoredValue {
         Ok(Self { value, encoded })
     }
 
+    /// Returns the labels, separated by commas. Empty for a plain value.
+    pub(crate) fn labels(&self) -> &str {
+        self.encoded.as_ref().map_or("", Encoded::labels)
+    }
+
     /// Returns zero for a plain value.
     pub(crate) fn encoded_size(&self) -> usize {
         self.encoded.as_ref().map_or(0, |text| text.as_str().len())

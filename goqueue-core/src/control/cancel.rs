@@ -14,7 +14,7 @@ use crate::{
     error::{Error, Result},
     job::{Envelope, JobId, QueueName, check_job_name},
     queue::Queue,
-    store::Entry,
+    store::{Entry, Labels, OnMove, Owner, RecordKind, Setting},
     system::now_millis,
     wait::family,
 };
@@ -35,8 +35,15 @@ pub(super) const FRESH: u64 = 10_000;
 /// The number of earlier entries that each cancellation checks. More than one, so that the list shrinks.
 const CHECKED: usize = 3;
 
+pub(crate) const CANCELLATIONS: RecordKind = RecordKind {
+    name: "cancelled",
+    owner: Owner::Nobody,
+    on_move: OnMove::Setting(Setting::Cancellations),
+    labels: Labels::Nowhere,
+};
+
 pub(crate) fn cancellations_key(queue: &QueueName) -> RecordKey {
-    RecordKey::new("cancelled", queue.as_str())
+    CANCELLATIONS.key(queue.as_str())
 }
 
 /// The cancelled jobs of a queue that cannot be removed from it, because they are running or the backend cannot

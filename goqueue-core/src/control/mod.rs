@@ -8,7 +8,8 @@ mod review;
 pub(crate) mod watch;
 
 pub use cancel::MAX_CANCELLED;
-pub(crate) use cancel::{Cancellations, cancel_running, cancellations_key};
+pub(crate) use cancel::{CANCELLATIONS, Cancellations, cancel_running, cancellations_key};
+pub(crate) use pause::PAUSE;
 use pause::pause_key;
 pub use pause::{Pause, PauseInfo};
-pub(crate) use requeue::{DeadLetters, is_requeued, lift_cancellations, only_runnable};
+pub(crate) use requeue::{DeadLetters, REQUEUED, is_requeued, lift_cancellations, only_runnable};

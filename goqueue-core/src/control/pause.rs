@@ -8,11 +8,18 @@ use crate::{
     error::{Error, Result},
     job::QueueName,
     queue::Queue,
-    store::{Write, decode},
+    store::{Labels, OnMove, Owner, RecordKind, Setting, Write, decode},
+};
+
+pub(crate) const PAUSE: RecordKind = RecordKind {
+    name: "pause",
+    owner: Owner::Nobody,
+    on_move: OnMove::Setting(Setting::Pause),
+    labels: Labels::Nowhere,
 };
 
 pub(crate) fn pause_key(queue: &QueueName) -> RecordKey {
-    RecordKey::new("pause", queue.as_str())
+    PAUSE.key(queue.as_str())
 }
 
 /// The pause of a queue.

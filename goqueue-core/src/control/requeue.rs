@@ -18,7 +18,7 @@ use crate::{
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::Queue,
-    store::{Pages, Store, Versioned, Write, newer_format},
+    store::{Labels, OnMove, Owner, Pages, RecordKind, Store, Versioned, Write, newer_format},
 };
 
 /// The maximum number of dead letters per call.
@@ -32,8 +32,15 @@ struct Requeued {
     after: u64,
 }
 
+pub(crate) const REQUEUED: RecordKind = RecordKind {
+    name: "requeued",
+    owner: Owner::Job,
+    on_move: OnMove::Copied,
+    labels: Labels::Nowhere,
+};
+
 fn requeued_key(id: JobId) -> RecordKey {
-    RecordKey::new("requeued", id.to_string())
+    REQUEUED.key(id.to_string())
 }
 
 /// Returns whether a job was requeued after the cancellation of its name at this time.

@@ -10,11 +10,18 @@ use crate::{
     error::Result,
     job::JobId,
     queue::Queue,
-    store::Write,
+    store::{Labels, OnMove, Owner, RecordKind, Write},
     system::random_number,
 };
 
-pub(super) const KIND: &str = "ending";
+/// An intention. A worker of the source completes it.
+pub(crate) const KIND: RecordKind = RecordKind {
+    name: "ending",
+    owner: Owner::Nobody,
+    on_move: OnMove::Stays,
+    labels: Labels::Nowhere,
+};
+
 /// When a worker takes over from the caller.
 pub(super) const TAKE_OVER: Duration = Duration::from_secs(20);
 /// The number of jobs that are removed or looked up at the same time.
@@ -22,7 +29,7 @@ const AT_ONCE: usize = 16;
 
 /// The id of a record begins with that of its first job, so that a repeated call finds it.
 pub(super) fn key(first: JobId, rest: impl std::fmt::Display) -> RecordKey {
-    RecordKey::new(KIND, format!("{first}/{rest}"))
+    KIND.key(format!("{first}/{rest}"))
 }
 
 pub(super) fn write(key: RecordKey, ends: &Ends, pause: Duration) -> Write {

@@ -15,7 +15,11 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::{dead_letters::delete_dead, intention::Intention, purge::purge};
+pub(crate) use self::{
+    dead_letters::delete_dead,
+    intention::{Intention, KIND},
+    purge::purge,
+};
 use crate::{
     driver::{Inspect, JobInfo, JobState, Removal},
     error::Result,

@@ -10,7 +10,7 @@ use crate::{
     job::{JobId, QueueName},
     queue::Queue,
     step::index::{Index, index_key},
-    store::{Pages, Store, Write, has_tag},
+    store::{Owner, Pages, RecordKind, Store, Write, has_tag},
 };
 
 /// The keys of the records with the tag.
@@ -18,6 +18,11 @@ use crate::{
 struct Tagged {
     jobs: BTreeMap<JobId, Vec<RecordKey>>,
     batches: BTreeMap<BatchId, Vec<RecordKey>>,
+}
+
+/// Only the release that knows a kind can tell whether its records are still needed.
+fn owner_of(key: &RecordKey) -> Owner {
+    RecordKind::named(key.kind).map_or(Owner::Nobody, |kind| kind.owner)
 }
 
 async fn find(store: Store<'_>, tag: &str) -> Result<Tagged> {
@@ -29,12 +34,19 @@ async fn find(store: Store<'_>, tag: &str) -> Result<Tagged> {
                 .is_some_and(|record| has_tag(record, tag))
         };
         for key in records.into_iter().filter(is_tagged).map(|one| one.key) {
-            // The id of each begins with that of its job or batch.
             let owner = key.id.split('/').next().unwrap_or_default();
-            match (key.kind.starts_with("batch"), owner.parse(), owner.parse()) {
-                (true, Ok(batch), _) => tagged.batches.entry(batch).or_default().push(key),
-                (false, _, Ok(job)) => tagged.jobs.entry(job).or_default().push(key),
-                _ => {}
+            match owner_of(&key) {
+                Owner::Nobody => {}
+                Owner::Job | Owner::ResumableJob => {
+                    if let Ok(job) = owner.parse() {
+                        tagged.jobs.entry(job).or_default().push(key);
+                    }
+                }
+                Owner::Batch => {
+                    if let Ok(batch) = owner.parse() {
+                        tagged.batches.entry(batch).or_default().push(key);
+                    }
+                }
             }
         }
     }
@@ -58,7 +70,7 @@ impl Queue {
         let (queues, mut ended) = (self.inspect()?.queues().await?, Vec::new());
         for (job, keys) in jobs {
             // A listing may miss a job, and a parent without the tag may have the output of a child.
-            if keys.iter().any(|key| key.kind == "step")
+            if keys.iter().any(|key| owner_of(key) == Owner::ResumableJob)
                 && let Some(queue) = self.queue_of(store, job, &queues).await?
             {
                 erased.live_jobs.push((queue, job));

@@ -19,11 +19,18 @@ use crate::{
     error::{Error, Result},
     job::{GroupId, QueueName, check_key},
     queue::Queue,
-    store::{Entry, Store, Write, decode, encode, millis},
+    store::{
+        Entry, Labels, OnMove, Owner, RecordKind, Setting, Store, Write, decode, encode, millis,
+    },
 };
 
-/// The kind of the records.
-pub(crate) const GROUP_HOLDS: &str = "grouphold";
+pub(crate) const GROUP_HOLDS: RecordKind = RecordKind {
+    name: "grouphold",
+    owner: Owner::Nobody,
+    on_move: OnMove::Setting(Setting::GroupHolds),
+    labels: Labels::Nowhere,
+};
+
 /// A parked job is delivered again after at most this time.
 const LONGEST_PARKING: Duration = Duration::from_secs(60);
 
@@ -56,7 +63,7 @@ impl Holds {
 }
 
 fn holds_key(queue: &QueueName) -> RecordKey {
-    RecordKey::new(GROUP_HOLDS, queue.as_str())
+    GROUP_HOLDS.key(queue.as_str())
 }
 
 /// Returns the write that keeps a record for as long as its holds last.

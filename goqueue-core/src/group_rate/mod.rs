@@ -20,7 +20,7 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, MAX_GROUP_CONCURRENCY, hash_key},
     queue::Queue,
-    store::{Attempt, Store, until_written},
+    store::{Attempt, Labels, OnMove, Owner, RecordKind, Store, until_written},
     system::random_number,
 };
 
@@ -31,6 +31,13 @@ const SLICES: u64 = 64;
 const LONGEST_TURN: u64 = 600_000_000;
 /// The number of writes with refunds that a record remembers.
 const REFUNDS: usize = 16;
+
+pub(crate) const KIND: RecordKind = RecordKind {
+    name: "grouprate",
+    owner: Owner::Nobody,
+    on_move: OnMove::WITH_QUEUE_IN_ID,
+    labels: Labels::Nowhere,
+};
 
 /// The rate of one group.
 #[derive(Debug)]
@@ -69,7 +76,7 @@ impl GroupRate {
         let (hash, period) = (hash_key(group), time.as_micros());
         Self {
             queue: queue.clone(),
-            key: RecordKey::new("grouprate", format!("{} {hash:032x} {period}", job.queue)),
+            key: KIND.key(format!("{} {hash:032x} {period}", job.queue)),
             most,
             time,
         }

@@ -15,5 +15,6 @@ mod record;
 pub(crate) mod reporter;
 
 pub use histogram::Percentiles;
+pub(crate) use period::KIND;
 pub use period::Period;
 pub use query::{History, HistoryQuery, JobRuns, Point, Runs};

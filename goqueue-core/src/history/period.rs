@@ -1,8 +1,20 @@
 use std::{fmt, str::FromStr, time::Duration};
 
-use crate::{driver::RecordKey, error::Error};
+use crate::{
+    driver::RecordKey,
+    error::Error,
+    store::{Labels, OnMove, Owner, RecordKind},
+};
 
 const MINUTE: u64 = 60_000;
+
+/// The counts of one span of time, for all queues.
+pub(crate) const KIND: RecordKind = RecordKind {
+    name: "history",
+    owner: Owner::Nobody,
+    on_move: OnMove::WithAllQueues { warning: None },
+    labels: Labels::Nowhere,
+};
 
 /// How far back a [`History`](super::History) reaches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,7 +67,7 @@ impl Period {
 
     /// Returns the key of the step that contains this time.
     pub(super) fn key(self, at: u64) -> RecordKey {
-        RecordKey::new("history", format!("{self}:{}", at - at % self.steps().1))
+        KIND.key(format!("{self}:{}", at - at % self.steps().1))
     }
 
     /// Returns how long the step that contains `now` stays in the period.

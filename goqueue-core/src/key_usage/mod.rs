@@ -2,17 +2,15 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::{
     batch::records::labels::{labels_of_packed, labels_of_waiting},
-    codec::Encoded,
-    driver::{JobState, RecordWrite},
+    driver::{JobState, RecordKey, RecordWrite},
     error::{Error, Result},
     job::{Envelope, QueueName},
     queue::Queue,
-    store::Pages,
+    store::{Labels, Pages, RecordKind, newer_format},
 };
 
 const PAGE: usize = 200;
@@ -26,7 +24,7 @@ pub struct KeyUsage {
     pub labels: BTreeMap<String, Uses>,
     /// The number of jobs and dead letters without a label.
     pub plain: u64,
-    /// Whether everything was read. If not, the time was up, or the backend cannot list it.
+    /// Whether everything was read. If not, the time was up, the backend cannot list it, or this release does not know a record.
     pub is_complete: bool,
 }
 
@@ -42,19 +40,6 @@ pub struct Uses {
     pub values: u64,
     /// Whether this handle can decode them.
     pub is_known: bool,
-}
-
-/// The fields in which records of any kind have labels.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Fields {
-    encoded: Option<Encoded>,
-    encoded_output: Option<Encoded>,
-    encoded_text: Option<Encoded>,
-    signal: Option<Box<Fields>>,
-    template: Option<Envelope>,
-    hashed_with: String,
-    is_sealed: bool,
 }
 
 impl KeyUsage {
@@ -74,22 +59,21 @@ impl KeyUsage {
         }
     }
 
-    fn count_record(&mut self, write: &RecordWrite) {
-        let value = write.record.as_ref().map(|record| &record.value);
-        let fields = value.and_then(|value| serde_json::from_slice(value).ok());
-        let fields: Fields = fields.unwrap_or_default();
-        let signal = fields.signal.and_then(|signal| signal.encoded);
-        let values = [
-            fields.encoded,
-            fields.encoded_output,
-            fields.encoded_text,
-            signal,
-        ];
-        let labels = values.iter().flatten().map(Encoded::labels);
-        let labels = labels
-            .chain(fields.template.as_ref().map(Envelope::labels))
-            .chain((!fields.is_sealed).then_some(&*fields.hashed_with));
-        labels.for_each(|labels| self.count(labels, |uses| &mut uses.values));
+    /// Counts the values of a record. Adds its key to `waiting` if it may be a part of a job.
+    fn count_record(&mut self, write: RecordWrite, waiting: &mut Vec<RecordKey>) {
+        let Some(record) = write.record else { return };
+        match RecordKind::named(write.key.kind).map(|kind| kind.labels) {
+            Some(Labels::Nowhere) => {}
+            Some(Labels::InWaitingJob) => waiting.push(write.key),
+            Some(Labels::In(labels_in)) if newer_format(&record).is_none() => {
+                match labels_in(&record.value) {
+                    Ok(labels) => self.count(&labels, |uses| &mut uses.values),
+                    Err(_) => self.is_complete = false,
+                }
+            }
+            // A record of a newer release may need any key.
+            Some(Labels::In(_)) | None => self.is_complete = false,
+        }
     }
 }
 
@@ -192,8 +176,11 @@ impl Census<'_> {
                 .next(|page| store.scan(page))
                 .await?
                 .unwrap_or_default();
-            records.iter().for_each(|one| self.usage.count_record(one));
-            for labels in labels_of_waiting(self.queue, &records).await? {
+            let mut waiting = Vec::new();
+            for record in records {
+                self.usage.count_record(record, &mut waiting);
+            }
+            for labels in labels_of_waiting(self.queue, &waiting).await? {
                 self.usage.count(&labels, |uses| &mut uses.jobs);
             }
         }

@@ -9,7 +9,7 @@ use crate::{
     driver::{MAX_RECORD, RecordKey},
     error::{Error, Result},
     queue::Queue,
-    store::{encode, millis},
+    store::{Labels, OnMove, Owner, RecordKind, encode, millis},
 };
 
 /// How often workers renew the limits of their configuration.
@@ -17,8 +17,16 @@ pub(super) const RENEWAL: Duration = Duration::from_secs(30);
 /// How long such a limit outlives its last renewal.
 const DECLARED_FOR: Duration = Duration::from_secs(120);
 
+/// A move sets the limits in the target one by one.
+pub(crate) const CATALOG: RecordKind = RecordKind {
+    name: "limits",
+    owner: Owner::Nobody,
+    on_move: OnMove::Stays,
+    labels: Labels::Nowhere,
+};
+
 pub(crate) fn catalog_key() -> RecordKey {
-    RecordKey::new("limits", "all")
+    CATALOG.key("all")
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

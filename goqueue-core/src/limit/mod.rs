@@ -58,7 +58,9 @@ pub use crate::config::{limit::Limit, rate::Rate};
 pub use admin::{LimitHolder, LimitInfo};
 
 use crate::config::{limit::check_all, rate};
+pub(crate) use catalog::CATALOG;
 use permit::Permit;
+pub(crate) use usage::USAGE;
 pub(crate) use worker::Limits;
 
 /// The name of this feature in errors.

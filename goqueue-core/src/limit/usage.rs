@@ -14,7 +14,7 @@ use super::{Limit, share::Share};
 use crate::{
     driver::RecordKey,
     job::QueueName,
-    store::{Entry, Write, millis},
+    store::{Entry, Labels, OnMove, Owner, RecordKind, Setting, Write, millis},
 };
 
 /// Starts within the same of this many parts of the window share an entry, with the time of the last one.
@@ -29,8 +29,15 @@ pub(super) const WAITS_FOR: u64 = 5_000;
 /// How long the record outlives its content, in milliseconds.
 const KEPT: u64 = 60_000;
 
+pub(crate) const USAGE: RecordKind = RecordKind {
+    name: "permits",
+    owner: Owner::Nobody,
+    on_move: OnMove::Setting(Setting::LimitUsage),
+    labels: Labels::Nowhere,
+};
+
 pub(super) fn usage_key(name: &str) -> RecordKey {
-    RecordKey::new("permits", name)
+    USAGE.key(name)
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -16,6 +16,7 @@ use super::{
     records::{PAGE, Scope},
 };
 use crate::{
+    batch::records::kinds::HEAD,
     driver::{Export, RecordKey, RecordWrite, WriteCondition},
     error::Result,
     store::{Store, Write},
@@ -167,10 +168,7 @@ impl Mover {
         let mut members = BTreeMap::<_, Vec<_>>::new();
         for (at, body) in bodies.into_iter().enumerate() {
             if let Some(id) = Needs::of(body).batch() {
-                members
-                    .entry(RecordKey::new("batchhead", id))
-                    .or_default()
-                    .push(at);
+                members.entry(HEAD.key(id)).or_default().push(at);
             }
         }
 

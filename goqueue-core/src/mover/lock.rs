@@ -13,7 +13,23 @@ use crate::{
     driver::{Record, RecordKey, WriteCondition},
     error::{Error, Result},
     job::JobId,
-    store::{Store, Write},
+    store::{Labels, OnMove, Owner, RecordKind, Store, Write},
+};
+
+/// The lock of a mover on one queue.
+pub(crate) const LOCK: RecordKind = RecordKind {
+    name: "mover",
+    owner: Owner::Nobody,
+    on_move: OnMove::Stays,
+    labels: Labels::Nowhere,
+};
+
+/// Shows whether two stores are the same.
+pub(crate) const PROBE: RecordKind = RecordKind {
+    name: "moveprobe",
+    owner: Owner::Nobody,
+    on_move: OnMove::Stays,
+    labels: Labels::Nowhere,
 };
 
 /// A record that this process owns until it expires.
@@ -90,7 +106,7 @@ async fn has(store: Option<Store<'_>>, key: &RecordKey) -> Result<bool> {
 
 /// Returns whether a record that is written to one store appears in the other.
 async fn is_same(store: Store<'_>, other: Store<'_>) -> Result<bool> {
-    let key = RecordKey::new("moveprobe", JobId::new().to_string());
+    let key = PROBE.key(JobId::new().to_string());
     let mut probe = Lock::new(store, key, Duration::from_secs(86_400));
     probe.take().await?;
     let is_same = has(Some(other), &probe.key).await;
@@ -140,7 +156,7 @@ impl Mover {
         queue: &str,
         work: impl Fn() -> F,
     ) -> Result<()> {
-        let key = RecordKey::new("mover", queue);
+        let key = LOCK.key(queue);
         // Two movers in opposite directions could each delete the job that the other has found.
         let unless_opposed = || async {
             if has(self.target.backend_store(), &key).await? {

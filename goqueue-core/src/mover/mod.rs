@@ -42,8 +42,9 @@
 //! | pauses, limits that were set at run time, holds of limits and groups | copied for the queues that move. The jobs follow two seconds later, when the workers of the target have seen them |
 //! | the starts that count towards a rate | copied, unless the target counts for that limit already |
 //! | cancelled job names | copied if the queue is empty in the target. Otherwise they would cancel its own jobs |
-//! | steps, waits, signals, receipts of `once_in`, earlier errors, results | copied with the time that they have left |
-//! | unread messages, the history | copied only if all queues move |
+//! | steps, waits, signals, receipts of `once_in`, earlier errors, results, heartbeats of endpoints | copied with the time that they have left |
+//! | the key that signs the URLs of callbacks | copied, unless the target has its own |
+//! | unread messages, the history, records that this release does not know | copied only if all queues move. Otherwise the report names them, except for the history |
 //! | schedules that were set at run time | moved with the queue of their job. One stays if the target has another with its name |
 //! | declared schedules | copied with their last run and their pause. If the schedule has already run in the target, only its pause is copied |
 //! | batches and workflows | moved: they continue in the target, and the source no longer has them |
@@ -96,9 +97,11 @@ use crate::{
     worker::StopSignal,
 };
 
+pub(crate) use lock::{LOCK, PROBE};
 use records::{Calls, Scope};
 use report::Reasons;
 pub use report::{Left, MoveReport};
+pub(crate) use settings::MOVED;
 
 /// The name of the lock for the records of the state store. No queue has it.
 const ALL_STATE: &str = "*";

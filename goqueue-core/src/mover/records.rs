@@ -11,11 +11,9 @@ use super::{Mover, batches::Batches};
 use crate::{
     driver::{RecordKey, RecordWrite, WriteCondition},
     error::{Error, Result},
-    group_hold::GROUP_HOLDS,
     job::{Envelope, JobId, QueueName},
-    once::RECEIPT,
-    schedule::run_time,
-    store::{Pages, Store, Write},
+    outcome::outcome_key,
+    store::{OnMove, Pages, RecordKind, Store, Write},
 };
 
 /// The number of records per call.
@@ -48,16 +46,6 @@ pub(super) struct Calls {
     pub(super) parents: BTreeSet<JobId>,
 }
 
-/// What a move does with a record.
-enum Class {
-    Stays,
-    Copied,
-    OfBatch,
-    Setting,
-    /// A schedule that was set at run time.
-    Schedule,
-}
-
 /// Returns the value of a record, or null if it is not JSON.
 pub(super) fn json(write: &RecordWrite) -> Value {
     let value = write.record.as_ref().map(|record| &record.value);
@@ -66,35 +54,12 @@ pub(super) fn json(write: &RecordWrite) -> Value {
         .unwrap_or_default()
 }
 
-fn classify(write: &RecordWrite, scope: &Scope) -> Class {
-    let RecordKey { kind, id } = &write.key;
-    let is_copied = match *kind {
-        "pause" | "cancelled" | "permits" | "schedule" | GROUP_HOLDS => return Class::Setting,
-        run_time::SCHEDULE => return Class::Schedule,
-        // The schedule gets a new one.
-        run_time::TIMER => false,
-        _ if kind.starts_with("batch") || kind.starts_with("workflow") => return Class::OfBatch,
-        // These describe the processes of the source. Limits are copied one by one.
-        "worker" | "ending" | "dispute" | "suspect" | "mover" | "moveprobe" | "moved"
-        | "limits" | "sqsnote" => false,
-        // These do not name their queue, and expire.
-        "step" | "attempts" | "requeued" | "signal" | RECEIPT => true,
-        "steps" | "waiter" => json(write)["queue"]
-            .as_str()
-            .is_none_or(|queue| scope.has(queue)),
-        "job" => {
-            // Without an outcome it has only progress, and would keep a repeated move from copying the outcome.
-            let job = json(write);
-            !job["outcome"].is_null() && job["queue"].as_str().is_none_or(|queue| scope.has(queue))
-        }
-        "grouprate" => id.split(' ').next().is_some_and(|queue| scope.has(queue)),
-        _ => scope.is_whole,
+/// Returns what a move does with a record.
+fn rule_for(key: &RecordKey) -> OnMove {
+    let unknown = OnMove::WithAllQueues {
+        warning: Some("records of a newer release, or of your own program"),
     };
-    if is_copied {
-        Class::Copied
-    } else {
-        Class::Stays
-    }
+    RecordKind::named(key.kind).map_or(unknown, |kind| kind.on_move)
 }
 
 impl Mover {
@@ -124,22 +89,40 @@ impl Mover {
             };
             let (mut copied, mut of_batches, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
             let mut schedules = Vec::new();
-            for mut write in records {
-                if write.key.kind == "caller" && !scope.is_whole {
-                    let parent = serde_json::from_value::<JobId>(json(&write)["job"].take());
-                    self.calls.lock().parents.extend(parent);
-                }
-                match classify(&write, scope) {
+            for write in records {
+                match rule_for(&write.key) {
                     _ if !seen.insert(write.key.clone()) => {}
-                    Class::Stays => {}
-                    Class::Copied => {
-                        write.wakes_in = write.wakes_in.map(|time| time.max(JOBS_ARRIVE));
+                    OnMove::Stays => {}
+                    OnMove::Copied => copied.push(write),
+                    OnMove::CopiedIf(moves) => {
+                        if moves(&write.key.id, &json(&write), &|queue| scope.has(queue)) {
+                            copied.push(write);
+                        }
+                    }
+                    OnMove::WithAllQueues { .. } | OnMove::Call if scope.is_whole => {
                         copied.push(write);
                     }
-                    Class::Schedule => schedules.push(write),
-                    Class::OfBatch => of_batches.push(write),
-                    Class::Setting => self.carry_setting(write, scope, &limits).await?,
+                    OnMove::WithAllQueues { warning: None } => {}
+                    OnMove::WithAllQueues {
+                        warning: Some(what),
+                    } => {
+                        self.not_carried(format!(
+                            "{what}: they only move together with all queues"
+                        ));
+                    }
+                    OnMove::Call => {
+                        let parent = serde_json::from_value::<JobId>(json(&write)["job"].take());
+                        self.calls.lock().parents.extend(parent);
+                    }
+                    OnMove::WithBatches => of_batches.push(write),
+                    OnMove::Schedule => schedules.push(write),
+                    OnMove::Setting(setting) => {
+                        self.carry_setting(setting, write, scope, &limits).await?;
+                    }
                 }
+            }
+            for write in &mut copied {
+                write.wakes_in = write.wakes_in.map(|time| time.max(JOBS_ARRIVE));
             }
             self.copy(copied).await?;
             self.move_schedules(schedules, scope).await?;
@@ -182,7 +165,7 @@ impl Mover {
         if let Some(source) = self.source.optional_store()
             && !self.shares_state.load(Relaxed)
             && let Ok(job) = Envelope::decode(body)
-            && let key = RecordKey::new("job", job.id.to_string())
+            && let key = outcome_key(job.id)
             && job.tracked_for.is_some()
             && let record @ Some(_) = source.read_one(&key).await?
         {

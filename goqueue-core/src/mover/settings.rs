@@ -12,15 +12,23 @@ use super::{
     records::{Scope, json},
 };
 use crate::{
-    driver::{Record, RecordKey, RecordWrite, WriteCondition},
+    driver::{Record, RecordWrite, WriteCondition},
     error::{Error, Result},
     job::{QueueName, hash_key},
     limit::LimitInfo,
-    store::Write,
+    store::{Labels, OnMove, Owner, RecordKind, Setting, Write},
 };
 
 /// How long the target knows that it has got a setting.
 const NOTED_FOR: Duration = Duration::from_secs(30 * 86_400);
+
+/// The note of a target that it has got a setting.
+pub(crate) const MOVED: RecordKind = RecordKind {
+    name: "moved",
+    owner: Owner::Nobody,
+    on_move: OnMove::Stays,
+    labels: Labels::Nowhere,
+};
 
 /// What has become of a setting.
 enum Carried {
@@ -55,10 +63,7 @@ impl Mover {
         let Some(target) = self.target_store(&what) else {
             return Ok(());
         };
-        let key = RecordKey::new(
-            "moved",
-            format!("{:032x}", hash_key(&format!("{what} {version}"))),
-        );
+        let key = MOVED.key(format!("{:032x}", hash_key(&format!("{what} {version}"))));
         if target.read_one(&key).await?.is_some() {
             return Ok(());
         }
@@ -119,6 +124,7 @@ impl Mover {
     /// `limits` has the names of the limits of the queues that move.
     pub(super) async fn carry_setting(
         &self,
+        setting: Setting,
         write: RecordWrite,
         scope: &Scope,
         limits: &BTreeSet<String>,
@@ -129,8 +135,8 @@ impl Mover {
             .as_ref()
             .map_or(0, |record| record.version)
             .to_string();
-        match write.key.kind {
-            "pause" if scope.has(&name) => {
+        match setting {
+            Setting::Pause if scope.has(&name) => {
                 let pause = async {
                     Ok(match self.copy(vec![write]).await? {
                         true => Carried::Yes,
@@ -140,7 +146,7 @@ impl Mover {
                 self.once(format!("the pause of queue `{name}`"), &version, pause)
                     .await
             }
-            crate::group_hold::GROUP_HOLDS if scope.has(&name) => {
+            Setting::GroupHolds if scope.has(&name) => {
                 let holds = async {
                     let can_hold = self.target.with_groups("holding a group").is_ok();
                     Ok(match can_hold && self.copy(vec![write]).await? {
@@ -154,7 +160,7 @@ impl Mover {
                 self.once(what, &version, holds).await
             }
             // The mover drops the jobs that are cancelled by their id.
-            "cancelled"
+            Setting::Cancellations
                 if scope.has(&name)
                     && value["names"]
                         .as_object()
@@ -168,10 +174,10 @@ impl Mover {
                 )
                 .await
             }
-            "permits" if scope.is_whole || limits.contains(&name) => {
+            Setting::LimitUsage if scope.is_whole || limits.contains(&name) => {
                 self.carry_usage(write, &value).await
             }
-            "schedule" => {
+            Setting::DeclaredSchedule => {
                 let what = format!("the state of schedule `{name}`");
                 match value["job"]["queue"].as_str() {
                     Some(queue) if !scope.has(queue) => Ok(()),
@@ -187,7 +193,10 @@ impl Mover {
                     }
                 }
             }
-            _ => Ok(()),
+            // The setting of a queue that stays.
+            Setting::Pause | Setting::GroupHolds | Setting::Cancellations | Setting::LimitUsage => {
+                Ok(())
+            }
         }
     }
 

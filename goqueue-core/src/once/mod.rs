@@ -16,13 +16,19 @@ use crate::{
     driver::{Lifetime, Record, RecordKey},
     error::{Error, Result},
     queue::Queue,
-    store::Store,
+    store::{Labels, OnMove, Owner, RecordKind, Store},
     telemetry::JobOutcome,
     transaction::{Connection, Transaction},
     worker::{Run, Shared, hooks::AtEnd},
 };
 
-pub(crate) const RECEIPT: &str = "receipt";
+pub(crate) const RECEIPT: RecordKind = RecordKind {
+    name: "receipt",
+    owner: Owner::ResumableJob,
+    on_move: OnMove::Copied,
+    labels: Labels::Nowhere,
+};
+
 /// The maximum length of a name, in bytes.
 const MAX_NAME: usize = 128;
 
@@ -95,7 +101,7 @@ impl JobContext {
                 allowed: "1 to 128 bytes without control characters",
             });
         }
-        let key = RecordKey::new(RECEIPT, format!("{}/{name}", self.id()));
+        let key = RECEIPT.key(format!("{}/{name}", self.id()));
         let (queue, record) = (self.queue_handle(), Record::new("{}"));
         for place in [Place::Jobs, Place::State] {
             let Some(store) = place.store(queue) else {

@@ -16,4 +16,4 @@ pub use crate::job::status::{JobStatus, Progress};
 pub use details::JobDetails;
 pub use job_ref::{Cancelled, JobRef};
 use record::{JobRecord, Outcome};
-pub(crate) use record::{Tracked, outcome_key};
+pub(crate) use record::{KIND, Tracked, outcome_key};

@@ -17,7 +17,7 @@ use crate::{
     dead_letter::DeadReason,
     driver::{Record, RecordKey, RecordWrite},
     job::{JobId, QueueName, membership::BatchId},
-    store::{Versioned, Write},
+    store::{Labels, OnMove, Owner, RecordKind, Versioned, Write},
 };
 
 /// The maximum length of the text of a [`Progress`] in bytes.
@@ -26,8 +26,22 @@ const MAX_TEXT: usize = 1024;
 /// How long the progress of a job is kept if its worker reports no more, beyond the time for its outcome.
 const KEEP_PROGRESS: Duration = Duration::from_secs(24 * 3600);
 
+pub(crate) const KIND: RecordKind = RecordKind {
+    name: "job",
+    owner: Owner::Job,
+    on_move: OnMove::CopiedIf(|_, job, moves| {
+        // A record with only progress would keep a repeated move from copying the outcome.
+        !job["outcome"].is_null() && job["queue"].as_str().is_none_or(moves)
+    }),
+    labels: Labels::In(|json| {
+        let job: JobRecord = serde_json::from_slice(json)?;
+        let encoded = job.encoded_output.iter().chain(&job.encoded_text);
+        Ok(Vec::from_iter(encoded.map(Encoded::labels)).join(","))
+    }),
+};
+
 pub(crate) fn outcome_key(id: JobId) -> RecordKey {
-    RecordKey::new("job", id.to_string())
+    KIND.key(id.to_string())
 }
 
 /// The final outcome of a job.

@@ -4,6 +4,7 @@
 //! the bound on such jobs. `worker.rs` leaves queues alone whose endpoints are away, and `results.rs` ends jobs whose result has come.
 
 mod family;
+pub(crate) mod kinds;
 mod places;
 mod results;
 mod run;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::kinds::PLACE;
 use crate::{
     driver::RecordKey,
     error::Result,
@@ -14,7 +15,6 @@ use crate::{
     system::random_number,
 };
 
-const KIND: &str = "place";
 const FEATURE: &str = "max_accepted";
 
 #[derive(Default, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ pub struct Place(String, u32);
 
 /// Returns what is announced when a place of an endpoint is freed.
 fn freed_key(endpoint: &str) -> RecordKey {
-    RecordKey::new(KIND, endpoint)
+    PLACE.key(endpoint)
 }
 
 impl Places {
@@ -107,7 +107,7 @@ impl Places {
 
 impl Place {
     fn key(&self) -> RecordKey {
-        RecordKey::new(KIND, format!("{}/{}", self.0, self.1))
+        PLACE.key(format!("{}/{}", self.0, self.1))
     }
 
     /// Keeps the place for this long from now, if the request still has it.

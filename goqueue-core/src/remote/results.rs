@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Notify, time::sleep};
 
+use super::kinds::{NEW_NOTES, NOTE};
 use crate::{
     driver::{JobState, Record, RecordKey},
     error::Result,
@@ -25,7 +26,6 @@ use crate::{
     worker::Shared,
 };
 
-const NOTE: &str = "result";
 /// The time in which a job may be reserved as usual.
 const HEAD_START: Duration = Duration::from_millis(500);
 /// How often a note is left for later, or for another worker.
@@ -42,12 +42,12 @@ pub(super) struct Note {
 }
 
 fn bell_key(queue: &QueueName) -> RecordKey {
-    RecordKey::new("results", queue.as_str())
+    NEW_NOTES.key(queue.as_str())
 }
 
 impl Note {
     pub(super) async fn leave(self, store: Store<'_>, queue: &QueueName) -> Result<()> {
-        let key = RecordKey::new(NOTE, format!("{queue}/{}", random_uuid()));
+        let key = NOTE.key(format!("{queue}/{}", random_uuid()));
         store.write_one(Write::set(key, &self).listed()).await?;
         let bell = Write::set(bell_key(queue), &BTreeMap::<(), ()>::new());
         store.write_one(bell).await.map(drop)

@@ -7,7 +7,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Place, results::Note};
+use super::{
+    Place,
+    kinds::{HEARD, HEARTBEAT, REFUSAL},
+    results::Note,
+};
 use crate::{
     codec::StoredValue,
     context::JobContext,
@@ -62,11 +66,11 @@ pub enum Answer {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Heartbeat {
+pub(super) struct Heartbeat {
     request: JobId,
     /// By the clock of the store.
     until: u64,
-    progress: StoredValue,
+    pub(super) progress: StoredValue,
 }
 
 /// A request that has had a callback before its step was stored.
@@ -82,15 +86,15 @@ struct Refusal {
 }
 
 pub(crate) fn heartbeat_key(job: JobId) -> RecordKey {
-    RecordKey::new("heartbeat", job.to_string())
+    HEARTBEAT.key(job.to_string())
 }
 
 fn heard_key(job: JobId) -> RecordKey {
-    RecordKey::new("heard", job.to_string())
+    HEARD.key(job.to_string())
 }
 
 fn refusal_key(request: JobId) -> RecordKey {
-    RecordKey::new("refusal", request.to_string())
+    REFUSAL.key(request.to_string())
 }
 
 /// Returns the progress in the record of a heartbeat.

@@ -12,7 +12,7 @@ use super::{Declared, Record, schedule_key};
 use crate::{
     driver::{self, RecordKey},
     error::Result,
-    store::{Store, Versioned, Write},
+    store::{Labels, OnMove, Owner, RecordKind, Store, Versioned, Write},
 };
 
 /// How often at most a worker compares its schedules with the stored ones.
@@ -22,8 +22,15 @@ const UNANSWERED: Duration = Duration::from_secs(30);
 /// When a dispute expires, in case all workers have stopped.
 const KEEP_DISPUTE: Duration = Duration::from_secs(3600);
 
+pub(crate) const DISPUTE: RecordKind = RecordKind {
+    name: "dispute",
+    owner: Owner::Nobody,
+    on_move: OnMove::Stays,
+    labels: Labels::Nowhere,
+};
+
 fn dispute_key(name: &str) -> RecordKey {
-    RecordKey::new("dispute", name)
+    DISPUTE.key(name)
 }
 
 /// What a worker knows about the records of its schedules.

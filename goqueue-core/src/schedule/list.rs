@@ -8,7 +8,7 @@ use crate::{
     error::Result,
     job::check_job_name,
     queue::Queue,
-    store::{Pages, Store, Versioned},
+    store::{Pages, RecordKind, Store, Versioned},
 };
 
 /// The most schedules on a page.
@@ -106,7 +106,7 @@ fn just_before(prefix: &str) -> Option<String> {
 /// Returns at least the first `count` records of a kind after a cursor, as far as they have the prefix.
 async fn first_of(
     store: Store<'_>,
-    kind: &'static str,
+    kind: RecordKind,
     prefix: &str,
     after: Option<String>,
     count: usize,

@@ -39,9 +39,9 @@ use crate::{
 };
 
 pub use admin::{ScheduleInfo, ScheduledJob};
-pub(crate) use declarations::Declarations;
+pub(crate) use declarations::{DISPUTE, Declarations};
 pub(crate) use hold::Hold;
-pub(crate) use record::{HOLD, LastJob, Record, keep_until, schedule_key};
+pub(crate) use record::{DECLARED, HOLD, LastJob, Record, keep_until, schedule_key};
 pub(crate) use timetable::Due;
 
 /// The maximum number of missed times that [`CatchUp::All`] makes up for.

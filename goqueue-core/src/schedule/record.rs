@@ -7,7 +7,7 @@ use crate::{
     driver::{self, RecordKey},
     job::{Envelope, JobId, QueueName, membership::BatchId},
     retry::{fraction, whole_millis},
-    store::{Write, encode},
+    store::{Labels, OnMove, Owner, RecordKind, Setting, Write, encode},
     system::hash,
 };
 
@@ -19,11 +19,16 @@ pub(crate) const HOLD: Duration = Duration::from_secs(10);
 const KEEP: Duration = Duration::from_secs(3600);
 const LONGEST_KEEP: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The kind of the records of declared schedules.
-pub(super) const DECLARED: &str = "schedule";
+/// The [`Record`] of a declared schedule, which has no job.
+pub(crate) const DECLARED: RecordKind = RecordKind {
+    name: "schedule",
+    owner: Owner::Nobody,
+    on_move: OnMove::Setting(Setting::DeclaredSchedule),
+    labels: Labels::Nowhere,
+};
 
 pub(crate) fn schedule_key(name: &str) -> RecordKey {
-    RecordKey::new(DECLARED, name)
+    DECLARED.key(name)
 }
 
 /// The stored state of a schedule. Times are in milliseconds since the Unix epoch.

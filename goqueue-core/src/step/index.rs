@@ -13,10 +13,19 @@ use crate::{
     error::Result,
     job::{JobId, QueueName},
     queue::Queue,
-    store::{Attempt, Pages, Store, Versioned, Write, decode, until_written},
+    store::{
+        Attempt, Labels, OnMove, Owner, Pages, RecordKind, Store, Versioned, Write, decode,
+        until_written,
+    },
 };
 
-const KIND: &str = "steps";
+pub(crate) const KIND: RecordKind = RecordKind {
+    name: "steps",
+    owner: Owner::Job,
+    on_move: OnMove::WITH_QUEUE_IN_VALUE,
+    labels: Labels::Nowhere,
+};
+
 /// In milliseconds, like the times of an index.
 const MONTH: u64 = 30 * 24 * 3_600_000;
 /// How long an index that has woken belongs to one worker.
@@ -69,7 +78,7 @@ impl Index {
 }
 
 pub(crate) fn index_key(job: JobId) -> RecordKey {
-    RecordKey::new(KIND, job.to_string())
+    KIND.key(job.to_string())
 }
 
 /// Notes the steps of a job that waits for `delay`.
@@ -178,12 +187,12 @@ async fn review(queue: &Queue, store: Store<'_>) -> Result<()> {
                 queue.within_deadline("review steps", check).await?;
             }
         }
-        if !store.may_go_on(&mut pages, 1, KIND).await? {
+        if !store.may_go_on(&mut pages, 1, KIND.name).await? {
             return Ok(());
         }
     }
     if pages.read > 1 {
-        store.end_turn(KIND, strays::INTERVAL).await?;
+        store.end_turn(KIND.name, strays::INTERVAL).await?;
     }
     Ok(())
 }

@@ -31,6 +31,7 @@ use tokio::time::sleep;
 use crate::{
     driver::RecordKey,
     job::JobId,
+    store::{Labels, OnMove, Owner, RecordKind},
     worker::{Mode, Shared, hooks::Background},
 };
 
@@ -46,8 +47,16 @@ pub(crate) const KEEP: Duration = Duration::from_secs(400 * 24 * 3600);
 pub(crate) const FIRST_REVIEW: Duration = Duration::from_secs(3);
 pub(crate) const REVIEW_INTERVAL: Duration = Duration::from_secs(600);
 
+/// The result of a step, the start or the ending of a wait, or the history of a job.
+pub(crate) const STEP: RecordKind = RecordKind {
+    name: "step",
+    owner: Owner::ResumableJob,
+    on_move: OnMove::Copied,
+    labels: Labels::IN_VALUE,
+};
+
 pub(crate) fn key(job: JobId, name: &str) -> RecordKey {
-    RecordKey::new("step", format!("{job}/{name}"))
+    STEP.key(format!("{job}/{name}"))
 }
 
 pub(crate) fn is_name(name: &str) -> bool {

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use super::{KEEP, index};
+use super::{KEEP, STEP, index};
 use crate::{
     driver::RecordWrite,
     error::Result,
@@ -54,7 +54,7 @@ fn stray(record: &RecordWrite) -> Option<(JobId, &str, Duration)> {
         .key
         .id
         .split_once('/')
-        .filter(|_| record.key.kind == "step")?;
+        .filter(|_| STEP.has(&record.key))?;
     Some((job.parse().ok()?, name, left))
 }
 

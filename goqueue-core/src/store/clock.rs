@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Store;
-use crate::{driver::RecordKey, error::Result};
+use crate::error::Result;
 
 /// Later times count as this far away, since an instant can overflow.
 const FARTHEST: Duration = Duration::from_secs(366 * 24 * 3600);
@@ -100,7 +100,7 @@ impl<'a> Store<'a> {
     pub(crate) async fn read_clock(self) -> Result<Reading> {
         // Backends only tell their time with due records, so this asks for one that never exists. On a cluster its key
         // selects the node, whose clock all releases have to share.
-        let key = RecordKey::new("worker", "now");
+        let key = super::WORKER.key("now");
         Ok(self.due(vec![key], Duration::ZERO).await?.clock)
     }
 

@@ -10,6 +10,7 @@ mod changes;
 mod clock;
 mod combiner;
 mod format;
+mod kind;
 mod pages;
 mod shared;
 mod timers;
@@ -36,9 +37,10 @@ pub(crate) use changes::{Changes, Pauses};
 pub(crate) use clock::{Clock, Reading, millis};
 pub(crate) use combiner::{Combiner, Combiners};
 pub(crate) use format::{Versioned, encode, has_tag, newer_format};
+pub(crate) use kind::{DIAGNOSIS, Labels, OnMove, Owner, RecordKind, SQS_NOTE, Setting};
 pub(crate) use pages::Pages;
 pub(crate) use shared::sharing;
-pub(crate) use timers::alarm_key;
+pub(crate) use timers::{TURN, WORKER, alarm_key};
 pub(crate) use update::{Attempt, Entry, until_written};
 pub(crate) use write::{UNTIL_DELETED, Write};
 
@@ -252,11 +254,13 @@ impl<'a> Store<'a> {
     /// Returns a page of the [listed](Write::listed) records of a kind, sorted by id.
     pub(crate) async fn list(
         self,
-        kind: &'static str,
+        kind: RecordKind,
         page: PageRequest,
     ) -> Result<Page<(RecordKey, Record)>> {
-        let Page { items, next } = self.within(READ, self.backend.list(kind, page)).await?;
-        let with_key = |(id, record)| (RecordKey::new(kind, id), record);
+        let Page { items, next } = self
+            .within(READ, self.backend.list(kind.name, page))
+            .await?;
+        let with_key = |(id, record)| (kind.key(id), record);
         let items = items.into_iter().map(with_key).collect();
         Ok(Page { items, next })
     }
@@ -264,7 +268,7 @@ impl<'a> Store<'a> {
     /// Returns all listed records of a kind with their ids. Logs and leaves out those that this program cannot read.
     pub(crate) async fn list_all<T: DeserializeOwned>(
         self,
-        kind: &'static str,
+        kind: RecordKind,
     ) -> Result<Vec<(String, Versioned<T>)>> {
         let (mut all, mut pages) = (Vec::new(), Pages::of(100));
         while let Some(records) = pages.next(|page| self.list(kind, page)).await? {

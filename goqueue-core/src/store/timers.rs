@@ -11,7 +11,7 @@ use std::{iter, time::Duration};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::{Pages, READ, Reading, Store, Versioned, Write};
+use super::{Labels, OnMove, Owner, Pages, READ, Reading, RecordKind, Store, Versioned, Write};
 use crate::{
     driver::{Record, RecordKey, RecordWrite, WriteCondition},
     error::Result,
@@ -23,9 +23,24 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// later than that.
 const ALARM_PAUSE: Duration = Duration::from_secs(2);
 
-/// Its kind is that of the records that describe processes, which a move leaves behind.
+/// The reports of workers, the alarm, and other records that describe the processes of a backend.
+pub(crate) const WORKER: RecordKind = RecordKind {
+    name: "worker",
+    owner: Owner::Nobody,
+    on_move: OnMove::Stays,
+    labels: Labels::Nowhere,
+};
+
+/// The right to read a long list to its end.
+pub(crate) const TURN: RecordKind = RecordKind {
+    name: "turn",
+    owner: Owner::Nobody,
+    on_move: OnMove::Stays,
+    labels: Labels::Nowhere,
+};
+
 pub(crate) fn alarm_key() -> RecordKey {
-    RecordKey::new("worker", "alarm")
+    WORKER.key("alarm")
 }
 
 /// The records that a caller now holds.
@@ -74,7 +89,7 @@ impl Store<'_> {
     /// Takes the due ones from the next page of the listed records of a kind. Returns `None` after the last page.
     pub(crate) async fn next_due<T: DeserializeOwned>(
         self,
-        kind: &'static str,
+        kind: RecordKind,
         pages: &mut Pages,
         hold: Duration,
     ) -> Result<Option<Fired<T>>> {
@@ -122,5 +137,5 @@ impl Store<'_> {
 }
 
 fn turn_key(work: &str) -> RecordKey {
-    RecordKey::new("turn", work)
+    TURN.key(work)
 }

@@ -34,7 +34,7 @@ impl WaitCounts {
                     if let Ok(Versioned { value, .. }) = Versioned::<Waiter>::decode(&key, &record)
                     {
                         let jobs = counts.jobs.entry(value.queue).or_default();
-                        jobs.entry(value.job).or_insert(kind);
+                        jobs.entry(value.job).or_insert(kind.name);
                     }
                 }
             }
@@ -47,6 +47,6 @@ impl WaitCounts {
     pub(crate) fn of(&self, queue: &QueueName) -> (u64, u64) {
         let kinds = || self.jobs.get(queue).into_iter().flat_map(BTreeMap::values);
         let count = |kind| kinds().filter(|own| **own == kind).count() as u64;
-        (count(WAITER), count(CALLER))
+        (count(WAITER.name), count(CALLER.name))
     }
 }

@@ -22,7 +22,7 @@ use crate::{
     job::{JobId, parent::Parent},
     queue::Queue,
     step::{self, index},
-    store::{Pages, Versioned, Write},
+    store::{Pages, RecordKind, Versioned, Write},
 };
 
 /// The number of calls that are checked at the same time.
@@ -270,7 +270,7 @@ pub(super) async fn review(queue: &Queue) {
     }
 }
 
-async fn review_kind(queue: &Queue, kind: &'static str, pause: Option<Duration>) -> Result<()> {
+async fn review_kind(queue: &Queue, kind: RecordKind, pause: Option<Duration>) -> Result<()> {
     let (mut pages, Some(store)) = (Pages::of(100), queue.optional_store()) else {
         return Ok(());
     };
@@ -283,12 +283,12 @@ async fn review_kind(queue: &Queue, kind: &'static str, pause: Option<Duration>)
                     .await?;
             }
         }
-        if !store.may_go_on(&mut pages, 1, kind).await? {
+        if !store.may_go_on(&mut pages, 1, kind.name).await? {
             return Ok(());
         }
     }
     match pause {
-        Some(pause) if pages.read > 1 => store.end_turn(kind, pause).await,
+        Some(pause) if pages.read > 1 => store.end_turn(kind.name, pause).await,
         _ => Ok(()),
     }
 }

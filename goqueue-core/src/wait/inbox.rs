@@ -19,7 +19,7 @@ use crate::{
     error::Result,
     job::JobId,
     queue::Queue,
-    store::{Pages, Store, Versioned, Write, decode},
+    store::{Labels, OnMove, Owner, Pages, RecordKind, Store, Versioned, Write, decode},
     system::random_uuid,
 };
 
@@ -28,8 +28,24 @@ pub const MESSAGE_KEEP: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The maximum number of unread messages of one key.
 pub const MAX_UNREAD: usize = 1_000;
 
-pub(super) const MESSAGE: &str = "message";
-const ENTRY: &str = "inbox";
+/// The [`Body`] of a message. Only one job may receive it, so a move of some queues cannot copy it.
+pub(crate) const MESSAGE: RecordKind = RecordKind {
+    name: "message",
+    owner: Owner::Nobody,
+    on_move: OnMove::WithAllQueues { warning: None },
+    labels: Labels::IN_VALUE,
+};
+
+/// The [`Entry`] of an unread message.
+pub(crate) const ENTRY: RecordKind = RecordKind {
+    name: "inbox",
+    owner: Owner::Nobody,
+    on_move: OnMove::WithAllQueues {
+        warning: Some("unread messages"),
+    },
+    labels: Labels::Nowhere,
+};
+
 /// How long an entry that has expired belongs to one worker.
 const HOLD: Duration = Duration::from_secs(300);
 /// The time between two complete searches for such entries.
@@ -104,11 +120,11 @@ impl Entry {
     }
 
     pub(super) fn key(&self) -> RecordKey {
-        RecordKey::new(ENTRY, &self.id)
+        ENTRY.key(&self.id)
     }
 
     pub(super) fn body_key(&self) -> RecordKey {
-        RecordKey::new(MESSAGE, &self.body)
+        MESSAGE.key(&self.body)
     }
 }
 
@@ -251,12 +267,12 @@ pub(super) async fn review(store: Store<'_>) -> Result<()> {
         store
             .forget(&Vec::from_iter(due.timers.into_iter().map(|(key, _)| key)))
             .await?;
-        if !store.may_go_on(&mut pages, 1, ENTRY).await? {
+        if !store.may_go_on(&mut pages, 1, ENTRY.name).await? {
             return Ok(());
         }
     }
     match pages.read {
         ..=1 => Ok(()),
-        _ => store.end_turn(ENTRY, REVIEWS).await,
+        _ => store.end_turn(ENTRY.name, REVIEWS).await,
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     job::{JobId, QueueName},
     queue::Queue,
     step::KEEP,
-    store::{Store, Write, decode},
+    store::{Labels, OnMove, Owner, RecordKind, Store, Write, decode},
 };
 
 /// The pause between two heartbeats.
@@ -32,12 +32,28 @@ struct Moment {
     first_later: JobId,
 }
 
+/// The end of the last purge of a queue. Only parents read it, and they move with all queues.
+pub(crate) const PURGED: RecordKind = RecordKind {
+    name: "purged",
+    owner: Owner::Nobody,
+    on_move: OnMove::WithAllQueues { warning: None },
+    labels: Labels::Nowhere,
+};
+
+/// The heartbeat of a purge.
+pub(crate) const PURGING: RecordKind = RecordKind {
+    name: "purging",
+    owner: Owner::Nobody,
+    on_move: OnMove::WithAllQueues { warning: None },
+    labels: Labels::Nowhere,
+};
+
 fn end_key(queue: &QueueName) -> RecordKey {
-    RecordKey::new("purged", queue.as_str())
+    PURGED.key(queue.as_str())
 }
 
 fn beat_key(queue: &QueueName) -> RecordKey {
-    RecordKey::new("purging", queue.as_str())
+    PURGING.key(queue.as_str())
 }
 
 async fn set(store: Store<'_>, key: RecordKey, moment: Option<Moment>) {

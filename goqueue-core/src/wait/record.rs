@@ -20,13 +20,25 @@ use crate::{
     error::Result,
     job::{JobId, QueueName, membership::BatchId},
     step::{self, KEEP, Place},
-    store::{Store, Versioned, Write},
+    store::{Labels, OnMove, Owner, RecordKind, Store, Versioned, Write},
     system::{MAX_RANDOM, hash},
 };
 
-/// The kinds of the [`Waiter`]s for signals, sorted by key, and for children, sorted by parent.
-pub(crate) const WAITER: &str = "waiter";
-pub(crate) const CALLER: &str = "caller";
+/// The [`Waiter`]s for signals, sorted by key.
+pub(crate) const WAITER: RecordKind = RecordKind {
+    name: "waiter",
+    owner: Owner::Nobody,
+    on_move: OnMove::WITH_QUEUE_IN_VALUE,
+    labels: Labels::Nowhere,
+};
+
+/// The [`Waiter`]s for children, sorted by parent.
+pub(crate) const CALLER: RecordKind = RecordKind {
+    name: "caller",
+    owner: Owner::Job,
+    on_move: OnMove::Call,
+    labels: Labels::Nowhere,
+};
 
 /// Follows the name of a wait in that of its start. No handler can choose such a name.
 pub(crate) const START: char = '\u{7f}';
@@ -268,11 +280,11 @@ pub(crate) fn waiter_prefix(key: &str) -> String {
 
 pub(crate) fn waiter_key(key: &str, job: JobId, step: &str) -> RecordKey {
     let id = format!("{}{job}/{:x}", waiter_prefix(key), hash_of(step));
-    RecordKey::new(WAITER, id)
+    WAITER.key(id)
 }
 
 pub(crate) fn caller_key(job: JobId, step: &str) -> RecordKey {
-    RecordKey::new(CALLER, format!("{job}/{step}"))
+    CALLER.key(format!("{job}/{step}"))
 }
 
 impl Waiter {
@@ -300,14 +312,14 @@ impl Waiter {
 
 /// Goes through the waiters, or other listed records, whose ids begin with a prefix.
 pub(crate) struct Waiters<T = Waiter> {
-    kind: &'static str,
+    kind: RecordKind,
     prefix: String,
     next: Option<PageRequest>,
     item: PhantomData<fn() -> T>,
 }
 
 impl<T: DeserializeOwned> Waiters<T> {
-    pub(crate) fn new(kind: &'static str, prefix: String) -> Self {
+    pub(crate) fn new(kind: RecordKind, prefix: String) -> Self {
         // Mostly there is one, and the rest of a page is read in vain.
         let (limit, after) = (4, Some(prefix.clone()).filter(|id| !id.is_empty()));
         let next = Some(PageRequest { limit, after });

@@ -20,15 +20,22 @@ use crate::{
     job::to_json,
     queue::Queue,
     step::is_name,
-    store::Write,
+    store::{Labels, OnMove, Owner, RecordKind, Write},
 };
 
 /// How long a signal is kept unless [`Signal::keep`] is set: 30 days.
 pub const DEFAULT_KEEP: Duration = Duration::from_secs(30 * 24 * 3600);
 const LONGEST_KEEP: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
+pub(crate) const SIGNAL: RecordKind = RecordKind {
+    name: "signal",
+    owner: Owner::Nobody,
+    on_move: OnMove::Copied,
+    labels: Labels::IN_VALUE,
+};
+
 pub(crate) fn signal_key(key: &str) -> RecordKey {
-    RecordKey::new("signal", key)
+    SIGNAL.key(key)
 }
 
 pub(crate) fn check_key(what: &'static str, key: &str) -> Result<()> {
@@ -95,6 +102,10 @@ impl Sent {
         let mut ending = Ending::of(StoredValue { value, encoded });
         ending.at = self.at;
         ending
+    }
+
+    pub(super) fn labels(&self) -> &str {
+        self.encoded.as_ref().map_or("", Encoded::labels)
     }
 
     fn write(&self, keep: Duration) -> Write {

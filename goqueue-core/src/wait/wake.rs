@@ -19,11 +19,21 @@ use crate::{
     job::{JobId, QueueName},
     queue::Queue,
     step::{self, history},
-    store::{Pages, Write},
+    store::{Labels, OnMove, Owner, Pages, RecordKind, Write},
     system::random_uuid,
 };
 
-const TIMER: &str = "waketimer";
+/// A [`Timer`]. It may be the only record of a signal that was stored in a transaction.
+pub(crate) const TIMER: RecordKind = RecordKind {
+    name: "waketimer",
+    owner: Owner::Nobody,
+    on_move: OnMove::Copied,
+    labels: Labels::In(|json| {
+        let timer: Timer = serde_json::from_slice(json)?;
+        Ok(timer.signal.as_ref().map_or("", Sent::labels).into())
+    }),
+};
+
 /// When a timer is first due. The process that has set it is mostly done by then.
 pub(super) const REPEAT: Duration = Duration::from_secs(3);
 /// How long a due timer belongs to one worker. It is due again afterwards if one of its jobs is still running.
@@ -82,7 +92,7 @@ impl Timer {
     }
 
     pub(super) fn new_key() -> RecordKey {
-        RecordKey::new(TIMER, random_uuid().to_string())
+        TIMER.key(random_uuid().to_string())
     }
 
     pub(super) fn write(&self, key: RecordKey) -> Write {
@@ -185,7 +195,7 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
         timer
             .waiters
             .iter()
-            .map(|(kind, id)| RecordKey::stored(kind, id)),
+            .filter_map(|(kind, id)| Some(RecordKind::named(kind)?.key(id))),
     );
     for job in BTreeSet::from_iter(timer.copied) {
         keys.extend(ended_waits(queue, job).await?);

@@ -70,6 +70,7 @@ pub(crate) use self::{
     settle::{Onward, Run, add_simultaneous},
     shared::Shared,
 };
+pub(crate) use run::suspects::SUSPECT;
 
 /// How long a cancelled handler may continue before its future is dropped.
 pub const CANCEL_GRACE: Duration = Duration::from_millis(500);

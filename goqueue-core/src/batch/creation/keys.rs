@@ -12,6 +12,7 @@ use crate::{
         end::phase::KEEP_PENDING,
         records::{
             head::{Head, Kind},
+            kinds,
             ledger::Ledger,
         },
     },
@@ -33,10 +34,7 @@ pub(crate) fn check(key: &str) -> Result<()> {
 
 /// A key may be longer than the id of a record.
 fn record_key(kind: Kind, key: &str) -> RecordKey {
-    RecordKey::new(
-        "batchkey",
-        format!("{}/{:032x}", kind.as_str(), hash_key(key)),
-    )
+    kinds::KEY.key(format!("{}/{:032x}", kind.as_str(), hash_key(key)))
 }
 
 impl Queue {
@@ -117,7 +115,7 @@ impl Ledger {
     }
 
     fn joined_key(&self) -> RecordKey {
-        RecordKey::new("batchjoined", self.id.to_string())
+        kinds::JOINED.key(self.id.to_string())
     }
 
     /// Returns the write that frees the key of this batch. `None` if it has none, or another batch has claimed it.

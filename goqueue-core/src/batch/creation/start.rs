@@ -18,13 +18,13 @@ use crate::{
         end::phase::KEEP_CANCELLED,
         records::{
             head::{CALLBACKS, Head, Kind},
+            kinds,
             ledger::Ledger,
             marks::{Mark, Marks},
         },
     },
     codec::{Codecs, EncodeError, StoredValue},
     context::{Attachment, JobContext},
-    driver::RecordKey,
     error::{BoxError, Error, Result},
     job::{
         Job, JobId, JobOptions, QueueName, hash_key,
@@ -112,7 +112,7 @@ impl BatchStart {
         // The ordering key alone would only order the unpacking.
         let key = context.envelope().ordering_key.as_ref();
         let turn = key.filter(|key| key.starts_with(IN_TURN));
-        let turn = turn.map(|key| RecordKey::new("batchturn", format!("{:032x}", hash_key(key))));
+        let turn = turn.map(|key| kinds::SCHEDULE_TURN.key(format!("{:032x}", hash_key(key))));
         if let Some(turn) = &turn
             && let Some(last) = ledger.store()?.get::<Turn>(turn).await?
             && last.id != self.id

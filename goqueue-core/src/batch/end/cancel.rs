@@ -21,6 +21,7 @@ use crate::{
             graph::MAX_JOBS,
             graph::NodeState,
             head::{CALLBACKS, CANCEL_WAIT, Head, Kind},
+            kinds,
             ledger::Ledger,
             marks::Mark,
         },
@@ -218,7 +219,7 @@ impl Ledger {
     }
 
     pub(crate) fn early_key(&self) -> RecordKey {
-        RecordKey::new("batchcancel", self.id.to_string())
+        kinds::EARLY_CANCEL.key(self.id.to_string())
     }
 
     pub(crate) async fn is_cancelled_early(&self) -> Result<bool> {
@@ -379,7 +380,7 @@ async fn begun_before(queue: &Queue, job: JobId) -> Result<Vec<BatchId>> {
         limit: SEARCHED,
         after: Some(Ledger::new(queue, next_millisecond).index_key(kind).id),
     };
-    let listed = queue.store("workflows")?.list(kind.as_str(), page).await?;
+    let listed = queue.store("workflows")?.list(kind.listed(), page).await?;
     let ids = listed
         .items
         .iter()

@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::timers::TIMER;
 use crate::{
     batch::{
         BatchId,
-        records::{ledger::Ledger, marks::Mark},
+        records::{kinds::TIMER, ledger::Ledger, marks::Mark},
     },
     driver::PageRequest,
     ending::{Cause, Ends, OnEnd, Ties},

@@ -18,6 +18,7 @@ use crate::{
         creation::create::TOO_LATE,
         records::{
             head::{CANCEL_WAIT, Head, Kind},
+            kinds::TIMER,
             ledger::Ledger,
         },
         running::member::AT_ONCE,
@@ -30,7 +31,6 @@ use crate::{
     worker::{Shared, TIMER_INTERVAL},
 };
 
-pub(crate) const TIMER: &str = "batchtimer";
 /// How often a worker checks at least for due timers.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// How long a due timer belongs to one worker.
@@ -129,7 +129,7 @@ impl Ledger {
         owns: Option<Owned>,
         from: Option<Resume>,
     ) -> Result<(RecordKey, Write)> {
-        let key = RecordKey::new(TIMER, format!("{time:015}-{:x}", random_number()));
+        let key = TIMER.key(format!("{time:015}-{:x}", random_number()));
         let (batch, wait) = (self.id, time.saturating_sub(self.now().await?));
         let timer = Timer {
             batch,

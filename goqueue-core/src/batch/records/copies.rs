@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     head::Head,
+    kinds,
     ledger::{CHUNK, Ledger},
     marks::Mark,
 };
@@ -22,7 +23,6 @@ use crate::{
     store::{Pages, Write},
 };
 
-const COPY: &str = "batchcopy";
 /// The maximum number of calls that list the records of added members before a timer is set again.
 const MAX_LISTS: usize = 200;
 
@@ -53,7 +53,7 @@ impl Head {
 
 impl Ledger {
     pub(crate) fn copy_key(&self, key: &str) -> RecordKey {
-        self.key(COPY, key)
+        self.key(kinds::COPY, key)
     }
 
     /// Returns the copies that were chosen for these keys.
@@ -158,7 +158,7 @@ impl Ledger {
                 return Ok(false);
             }
 
-            let listed = pages.next(|page| store.list(COPY, page)).await?;
+            let listed = pages.next(|page| store.list(kinds::COPY, page)).await?;
             let mut keys: Vec<_> = listed.into_iter().flatten().map(|(key, _)| key).collect();
             keys.retain(|key| key.id.starts_with(&prefix));
             store.forget(&keys).await?;

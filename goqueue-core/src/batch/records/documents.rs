@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::ledger::{CHUNK, Ledger};
+use super::{
+    kinds,
+    ledger::{CHUNK, Ledger},
+};
 use crate::{
     driver::RecordKey,
     error::{Error, Result},
@@ -21,7 +24,7 @@ struct Part {
 fn part_key(key: &RecordKey, part: usize) -> RecordKey {
     match part {
         0 => key.clone(),
-        _ => RecordKey::new(key.kind, format!("{}/{part}", key.id)),
+        _ => kinds::DOCUMENT.key(format!("{}/{part}", key.id)),
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    kinds,
     marks::{Counts, Mark, Marks},
     shape::Shape,
 };
@@ -13,6 +14,7 @@ use crate::{
     batch::{BatchId, BatchState, creation::definition::StoredJob},
     job::{JobId, QueueName, membership::Role},
     queue::Prepared,
+    store::RecordKind,
 };
 
 /// The positions of the callbacks among the dependents.
@@ -39,6 +41,14 @@ impl Kind {
         match self {
             Self::Batch => "batch",
             Self::Workflow => "workflow",
+        }
+    }
+
+    /// Returns the kind of the records that list all batches, or all workflows.
+    pub(crate) fn listed(self) -> RecordKind {
+        match self {
+            Self::Batch => kinds::LISTED_BATCH,
+            Self::Workflow => kinds::LISTED_WORKFLOW,
         }
     }
 }

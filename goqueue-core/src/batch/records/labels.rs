@@ -3,7 +3,7 @@
 use super::ledger::Ledger;
 use crate::{
     batch::{BatchId, BatchStart, creation::definition::StoredJob},
-    driver::RecordWrite,
+    driver::RecordKey,
     error::Result,
     job::{Envelope, membership::Role},
     queue::Queue,
@@ -21,15 +21,11 @@ pub(crate) fn labels_of_packed(job: &Envelope) -> Option<Vec<String>> {
     )
 }
 
-/// Returns the labels of each callback or job of a workflow whose document begins with one of these records.
-pub(crate) async fn labels_of_waiting(
-    queue: &Queue,
-    records: &[RecordWrite],
-) -> Result<Vec<String>> {
+/// Returns the labels of each callback or job of a workflow whose document begins with one of these parts.
+pub(crate) async fn labels_of_waiting(queue: &Queue, parts: &[RecordKey]) -> Result<Vec<String>> {
     let (mut keys, mut any) = (Vec::new(), None);
-    for RecordWrite { key, .. } in records {
-        if key.kind == "batchjob"
-            && let Some((id, at)) = key.id.split_once('/')
+    for key in parts {
+        if let Some((id, at)) = key.id.split_once('/')
             && let (Ok(id), Ok(_)) = (id.parse::<BatchId>(), at.parse::<usize>())
         {
             keys.push(key.clone());

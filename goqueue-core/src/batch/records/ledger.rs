@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::{
     graph::Graph,
     head::{Head, Kind},
+    kinds,
     pages::SeenPages,
     shape::Shape,
 };
@@ -20,7 +21,7 @@ use crate::{
     driver::{Record, RecordKey},
     error::{Error, Result},
     queue::Queue,
-    store::{Clock, Combiner, Entry, Reading, Store},
+    store::{Clock, Combiner, Entry, Reading, RecordKind, Store},
     system::hash,
 };
 
@@ -89,29 +90,29 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn key(&self, kind: &'static str, part: impl fmt::Display) -> RecordKey {
-        RecordKey::new(kind, format!("{}/{part}", self.id))
+    pub(crate) fn key(&self, kind: RecordKind, part: impl fmt::Display) -> RecordKey {
+        kind.key(format!("{}/{part}", self.id))
     }
 
     pub(crate) fn head_key(&self) -> RecordKey {
-        RecordKey::new("batchhead", self.id.to_string())
+        kinds::HEAD.key(self.id.to_string())
     }
 
     /// Returns the key by which the batch is listed. Newer ones sort first.
     pub(crate) fn index_key(&self, kind: Kind) -> RecordKey {
-        RecordKey::new(kind.as_str(), format!("{:032x}", !self.id.0.as_u128()))
+        kind.listed().key(format!("{:032x}", !self.id.0.as_u128()))
     }
 
     pub(crate) fn graph_key(&self) -> RecordKey {
-        self.key("batchjob", "graph")
+        self.key(kinds::DOCUMENT, "graph")
     }
 
     pub(crate) fn job_key(&self, dependent: usize) -> RecordKey {
-        self.key("batchjob", dependent)
+        self.key(kinds::DOCUMENT, dependent)
     }
 
     pub(crate) fn output_key(&self, dependent: usize) -> RecordKey {
-        self.key("batchoutput", dependent)
+        self.key(kinds::OUTPUT, dependent)
     }
 
     pub(crate) fn store(&self) -> Result<Store<'_>> {

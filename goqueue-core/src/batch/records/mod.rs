@@ -5,6 +5,7 @@ pub(crate) mod documents;
 pub(crate) mod graph;
 pub(crate) mod head;
 pub(crate) mod ids;
+pub(crate) mod kinds;
 pub(crate) mod labels;
 pub(crate) mod ledger;
 pub(crate) mod marks;

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use super::{
     head::Head,
+    kinds,
     ledger::{CHUNK, Ledger},
     marks::Mark,
     pages::FIRST_ADDED,
@@ -41,7 +42,7 @@ pub(crate) fn chunks(head: &Head) -> impl Iterator<Item = Range<u64>> + use<> {
 
 impl Ledger {
     fn member_output_key(&self, number: u64) -> RecordKey {
-        self.key("batchoutput", number)
+        self.key(kinds::OUTPUT, number)
     }
 
     /// Returns the outputs of the members of a chunk that have succeeded. That of a member without one is `null`.

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::{
     head::Head,
+    kinds,
     ledger::{CHUNK, FRESH, Ledger},
     marks::{Counts, Mark, Marks},
 };
@@ -155,7 +156,7 @@ fn pages(head: &Head) -> Vec<u64> {
 
 impl Ledger {
     fn page_key(&self, number: u64) -> RecordKey {
-        self.key("batchpage", number)
+        self.key(kinds::PAGE, number)
     }
 
     pub(crate) fn page_of(&self, member: u64) -> RecordKey {

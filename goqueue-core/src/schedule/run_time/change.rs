@@ -30,7 +30,7 @@ pub(crate) struct Editor<'a> {
 
 impl<'a> Editor<'a> {
     pub(crate) async fn new(store: Store<'a>) -> Result<Self> {
-        let clock = store.combiner::<(), u64>(&RecordKey::new(TIMER, "clock"));
+        let clock = store.combiner::<(), u64>(&TIMER.key("clock"));
         let read = |callers: Vec<()>| async move { Ok(vec![store.now().await?; callers.len()]) };
         let now = clock.submit((), read).await?;
         Ok(Self::at(store, Writes::shared(store), now))
@@ -71,9 +71,7 @@ impl<'a> Editor<'a> {
         };
         let (timers, current) = until_written(Vec::new(), attempt).await?;
         let others = timers.into_iter().filter(|id| Some(id) != current.as_ref());
-        self.spent
-            .lock()
-            .extend(others.map(|id| RecordKey::new(TIMER, id)));
+        self.spent.lock().extend(others.map(|id| TIMER.key(id)));
         Ok(())
     }
 
@@ -89,7 +87,7 @@ impl<'a> Editor<'a> {
         };
         if let Some(id) = &record.timer {
             // It is missing if its writer stood still for so long that it seemed stale.
-            let key = RecordKey::new(TIMER, id);
+            let key = TIMER.key(id);
             if !is_after(id, due.max(self.now)) && self.store.read_shared(&key).await?.is_some() {
                 return Ok(None);
             }
@@ -104,7 +102,7 @@ impl<'a> Editor<'a> {
             is_first,
             is_taken: false,
         };
-        let write = Write::insert(RecordKey::new(TIMER, &id), &timer).listed();
+        let write = Write::insert(TIMER.key(&id), &timer).listed();
         let wait = Duration::from_millis(time.saturating_sub(self.now));
         self.writes.write(write.wakes_in(wait), self.since).await?;
         record.timer = Some(id.clone());
@@ -135,7 +133,7 @@ impl<'a> Editor<'a> {
         self.store.forget(std::slice::from_ref(&key)).await?;
         let record = decode::<Record>(&key, Some(&stored)).ok().flatten();
         if let Some(id) = record.and_then(|record| record.timer) {
-            self.spend(RecordKey::new(TIMER, id));
+            self.spend(TIMER.key(id));
         }
         // One that was set again at this moment may be missing in that list, until its next write.
         if let Some(again) = self.store.read_shared(&key).await? {

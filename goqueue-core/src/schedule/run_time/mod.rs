@@ -16,17 +16,39 @@ mod set;
 
 use serde::{Deserialize, Serialize};
 
-use crate::driver::RecordKey;
+use crate::{
+    driver::RecordKey,
+    store::{Labels, OnMove, Owner, RecordKind},
+};
 
 pub(super) use change::Editor;
 pub(super) use firing::{fire_due, serve};
 
-/// The kinds of the records.
-pub(crate) const SCHEDULE: &str = "setschedule";
-pub(crate) const TIMER: &str = "scheduletimer";
+/// The record of a schedule, with its job.
+pub(crate) const SCHEDULE: RecordKind = RecordKind {
+    name: "setschedule",
+    owner: Owner::Nobody,
+    on_move: OnMove::Schedule,
+    labels: Labels::In(|json| {
+        let record: super::Record = serde_json::from_slice(json)?;
+        Ok(record
+            .template
+            .as_ref()
+            .map_or("", |job| job.labels())
+            .into())
+    }),
+};
+
+/// A [`Timer`]. A schedule that moves gets a new one.
+pub(crate) const TIMER: RecordKind = RecordKind {
+    name: "scheduletimer",
+    owner: Owner::Nobody,
+    on_move: OnMove::Stays,
+    labels: Labels::Nowhere,
+};
 
 pub(super) fn record_key(name: &str) -> RecordKey {
-    RecordKey::new(SCHEDULE, name)
+    SCHEDULE.key(name)
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -8,6 +8,7 @@ use crate::{
     job::QueueName,
     queue::Queue,
     registry::{choose, endpoint::EndpointInfo},
+    store::WORKER,
     worker::Shared,
 };
 
@@ -15,9 +16,6 @@ use crate::{
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(15);
 /// A worker that has not reported itself for this time counts as lost, in milliseconds: four intervals.
 const LOST_AFTER: u64 = 60_000;
-
-/// The kind of the records.
-pub(super) const WORKER: &str = "worker";
 
 /// A worker, as it last reported itself. Times are in milliseconds since the Unix epoch, by the clock of the backend.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

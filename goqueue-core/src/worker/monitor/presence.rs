@@ -3,11 +3,11 @@ use std::{collections::BTreeSet, time::Duration};
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::info::{REPORT_INTERVAL, WORKER, WorkerInfo};
+use super::info::{REPORT_INTERVAL, WorkerInfo};
 use crate::{
-    driver::{RecordKey, WriteCondition},
+    driver::WriteCondition,
     error::Result,
-    store::{Clock, Store, Versioned, Write, encode, millis},
+    store::{Clock, Store, Versioned, WORKER, Write, encode, millis},
     system::random_number,
     worker::{Mode, Shared, hooks::Background},
 };
@@ -70,7 +70,7 @@ impl Background for Presence {
         shared.until_settled(reports).await;
         // If this fails, the worker is listed for another minute.
         for Place { number, version } in places.held.into_iter().chain(places.unanswered) {
-            let remove = Write::delete_if(RecordKey::new(WORKER, number), version);
+            let remove = Write::delete_if(WORKER.key(number), version);
             shared.unless_aborted(store.write_one(remove)).await;
         }
     }
@@ -182,7 +182,7 @@ async fn write(
 ) -> Result<bool> {
     let record = encode(info);
     let version = record.version;
-    let write = Write::raw(RecordKey::new(WORKER, &number), condition, Some(record));
+    let write = Write::raw(WORKER.key(&number), condition, Some(record));
     places.unanswered = Some(Place { number, version });
     let is_done = store.write_one(write.listed()).await?;
     let written = places.unanswered.take();

@@ -25,7 +25,7 @@ use crate::{
     dead_letter::DeadReason,
     driver::{Record, RecordKey, WriteCondition},
     error::Result,
-    store::Write,
+    store::{Labels, OnMove, Owner, RecordKind, Write},
     worker::{
         Shared,
         hooks::{Admission, Refusal},
@@ -199,8 +199,15 @@ async fn unmark(shared: &Shared, job: &RunningJob) {
     }
 }
 
+pub(crate) const SUSPECT: RecordKind = RecordKind {
+    name: "suspect",
+    owner: Owner::Job,
+    on_move: OnMove::Stays,
+    labels: Labels::Nowhere,
+};
+
 fn key(job: &RunningJob) -> RecordKey {
-    RecordKey::new("suspect", job.lease().id.to_string())
+    SUSPECT.key(job.lease().id.to_string())
 }
 
 /// Waits until no other worker of this runtime runs a suspect, since a crash would end both.
