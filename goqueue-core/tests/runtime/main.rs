@@ -20,6 +20,7 @@ mod held_groups;
 mod history;
 mod hooks;
 mod idle;
+mod kinds;
 mod leases;
 mod life_cycle;
 mod limit_fleets;

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{HANG, HOUR, RETRIED, Rig, callbacks::post, until};
 
-const BEAT: &str = r#"{"progress": {}}"#;
+pub(super) const BEAT: &str = r#"{"progress": {}}"#;
 
 async fn pass(time: Duration) {
     tokio::time::pause();

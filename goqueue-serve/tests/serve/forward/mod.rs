@@ -5,6 +5,7 @@ mod absence;
 mod callbacks;
 mod family;
 mod long;
+mod records;
 mod replies;
 mod settings;
 
