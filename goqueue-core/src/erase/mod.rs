@@ -7,6 +7,7 @@ mod records;
 
 use std::collections::BTreeSet;
 
+use self::records::may_be_retried;
 use crate::{
     attempts,
     batch::{BatchId, BatchStart, records::head::Kind},
@@ -36,7 +37,8 @@ pub struct Erased {
     pub batches: u64,
     /// The number of workflows that were deleted.
     pub workflows: u64,
-    /// The jobs with the tag that wait or run, with their queues.
+    /// The jobs with the tag that wait or run, with their queues. Also those with steps that are not known to have ended, since
+    /// they may be in another backend with the same state store.
     pub live_jobs: Vec<(QueueName, JobId)>,
     /// The batches with the tag that have not ended, or whose jobs are still in a queue.
     pub live_batches: Vec<BatchId>,
@@ -178,8 +180,18 @@ impl Queue {
             let ends = runs
                 .iter()
                 .filter(|run| FinishedOutcome::of(&run.outcome).is_some());
-            let new = ends.map(|run| run.id).filter(|id| ended.insert(*id));
-            let ids = Vec::from_iter(new.filter(|id| !live.contains(id)));
+            // Runs are listed newest first, so this is the last end of each job.
+            let mut last_ends = Vec::from_iter(ends.filter(|run| ended.insert(run.id)));
+            last_ends.retain(|run| !live.contains(&run.id));
+            if let Some(records) = self.optional_store() {
+                let dead = last_ends
+                    .iter()
+                    .filter(|run| FinishedOutcome::of(&run.outcome) == Some(FinishedOutcome::Dead));
+                let dead = Vec::from_iter(dead.map(|run| run.id));
+                let kept = may_be_retried(records, &dead).await?;
+                last_ends.retain(|run| !kept.contains(&run.id));
+            }
+            let ids = Vec::from_iter(last_ends.iter().map(|run| run.id));
             self.erase_records(&ids).await?;
             let positions = Vec::from_iter(runs.iter().map(|run| run.position));
             self.within_deadline(ERASE, store.delete_runs(&positions))

@@ -7,7 +7,7 @@ use crate::{
     batch::{BatchId, records::head::Kind},
     driver::{RecordKey, RecordWrite},
     error::{Error, Result},
-    job::{JobId, QueueName},
+    job::{DEFAULT_QUEUE, JobId, QueueName, status::JobStatus},
     queue::Queue,
     step::index::{Index, index_key},
     store::{Owner, Pages, RecordKind, Store, Write, has_tag},
@@ -69,10 +69,11 @@ impl Queue {
         jobs.retain(|job, _| !live.contains(job));
         let (queues, mut ended) = (self.inspect()?.queues().await?, Vec::new());
         for (job, keys) in jobs {
-            // A listing may miss a job, and a parent without the tag may have the output of a child.
-            if keys.iter().any(|key| owner_of(key) == Owner::ResumableJob)
-                && let Some(queue) = self.queue_of(store, job, &queues).await?
-            {
+            // A job that this backend lacks may be in another one with the same state store. A listing may also miss a job, and a
+            // parent without the tag may have the output of a child.
+            let is_resumable = keys.iter().any(|key| owner_of(key) == Owner::ResumableJob);
+            if is_resumable && !self.is_known_to_have_ended(store, job).await? {
+                let queue = self.queue_of(store, job, &queues).await?;
                 erased.live_jobs.push((queue, job));
             } else {
                 ended.push((job, keys));
@@ -95,27 +96,45 @@ impl Queue {
         Ok(())
     }
 
-    /// Returns the queue of a job with steps, unless it is known to have ended.
+    async fn is_known_to_have_ended(&self, store: Store<'_>, job: JobId) -> Result<bool> {
+        Ok(match self.job("", job).outcome().await? {
+            None => false,
+            Some(JobStatus::Dead { .. }) => may_be_retried(store, &[job]).await?.is_empty(),
+            Some(_) => true,
+        })
+    }
+
+    /// Returns the queue under which to report a job with steps. During its first run in another backend, that is a guess.
     async fn queue_of(
         &self,
         store: Store<'_>,
         job: JobId,
         queues: &[QueueName],
-    ) -> Result<Option<QueueName>> {
-        if self.can_look_up() {
-            for queue in queues {
-                if self.has_job(queue, job).await? {
-                    return Ok(Some(queue.clone()));
-                }
+    ) -> Result<QueueName> {
+        for queue in queues.iter().filter(|_| self.can_look_up()) {
+            if self.has_job(queue, job).await? {
+                return Ok(queue.clone());
             }
-            return Ok(None);
         }
-        if self.job("", job).outcome().await?.is_some() {
-            return Ok(None);
+        match store.get::<Index>(&index_key(job)).await? {
+            Some(index) => Ok(index.queue),
+            None => QueueName::new(DEFAULT_QUEUE),
         }
-        let index = store.get::<Index>(&index_key(job)).await?;
-        Ok(index
-            .map(|index| index.queue)
-            .or_else(|| queues.first().cloned()))
     }
+}
+
+/// Returns those of these dead jobs whose steps a retry may still need: their dead letters have not expired, and may be in
+/// another backend.
+pub(super) async fn may_be_retried(store: Store<'_>, dead: &[JobId]) -> Result<BTreeSet<JobId>> {
+    if dead.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let keys = Vec::from_iter(dead.iter().copied().map(index_key));
+    let indexes = store.get_all::<Index>(&keys).await?;
+    let now = store.now().await?;
+    let is_kept = |index: Option<Index>| index.is_some_and(|index| now < index.due_at);
+    let jobs = dead.iter().zip(indexes);
+    Ok(jobs
+        .filter_map(|(job, index)| is_kept(index).then_some(*job))
+        .collect())
 }

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod costs;
+mod erasing;
 mod leftovers;
 
 use std::{fs, path::Path, sync::Arc, time::Duration};

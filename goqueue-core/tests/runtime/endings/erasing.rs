@@ -1,0 +1,90 @@
+//! `erase` where it cannot see all jobs.
+
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use goqueue_core::{Config, JobError, Worker, driver::Selection};
+use goqueue_memory::MemoryDriver;
+
+use super::*;
+
+const TAG: &str = "customer:7";
+
+#[derive(Serialize, Deserialize)]
+struct Order {
+    dies: bool,
+}
+
+impl Job for Order {
+    const NAME: &'static str = "order";
+}
+
+/// Runs the orders that are due. Each charges once, and then waits for an hour or dies.
+async fn drain(queue: &Queue, charges: &Arc<AtomicU32>) {
+    let charges = Arc::clone(charges);
+    let order = move |order: Order, cx: JobContext| {
+        let charges = Arc::clone(&charges);
+        async move {
+            let charge = || async { Ok::<_, JobError>(charges.fetch_add(1, Relaxed)) };
+            cx.step("charge", charge).await?;
+            match order.dies {
+                true => Err(JobError::permanent("no stock")),
+                false => cx.sleep("delivery", HOUR).await,
+            }
+        }
+    };
+    let worker = Worker::builder(queue).only_registered().handle(order);
+    worker.build().unwrap().drain().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn erase_keeps_the_steps_of_jobs_in_another_backend_with_the_same_store() {
+    let here = Queue::new(MemoryDriver::new());
+    let there = Queue::new(MemoryDriver::new()).with_state(Arc::clone(here.driver()));
+    let charges = Arc::default();
+    let name = QueueName::new("default").unwrap();
+    let mut expected = Vec::new();
+    for (dies, is_tracked) in [(false, false), (false, true), (true, false), (true, true)] {
+        let job = there.enqueue(Order { dies }).tag(TAG);
+        let job = if is_tracked {
+            job.tracked(HOUR * 9)
+        } else {
+            job
+        };
+        expected.push((name.clone(), job.await.unwrap().id()));
+    }
+    drain(&there, &charges).await;
+
+    assert_eq!(here.erase(TAG).await.unwrap().live_jobs, expected);
+    let retried = there.inspect().unwrap().requeue_dead(&name, Selection::All);
+    assert_eq!(retried.await.unwrap(), 2);
+    pass(3601).await;
+    drain(&there, &charges).await;
+    assert_eq!((charges.load(Relaxed), waiting(&there).await), (4, 0));
+    assert!(!there.erase(TAG).await.unwrap().has_live());
+    assert!(!here.erase(TAG).await.unwrap().has_live());
+}
+
+#[tokio::test(start_paused = true)]
+async fn erase_deletes_the_steps_of_a_dead_letter_that_has_expired() {
+    for (settings, is_tracked) in [("", true), ("finished.keep = '9d'", false)] {
+        let config = Config::from_toml(&format!("dead_letter.retention = '1h'\n{settings}"));
+        let queue = Queue::new(MemoryDriver::new()).with_config(config.unwrap());
+        let job = queue.enqueue(Order { dies: true }).tag(TAG);
+        let job = if is_tracked {
+            job.tracked(HOUR * 9)
+        } else {
+            job
+        };
+        let id = job.await.unwrap().id();
+        drain(&queue, &Arc::default()).await;
+        pass(3601).await;
+        // As the backend does, unseen by any feature.
+        let name = QueueName::new("default").unwrap();
+        let letters = queue.driver().inspect().unwrap();
+        letters.delete_dead(&name, Selection::All).await.unwrap();
+        assert_eq!(queue.steps(id).await.unwrap().len(), 1);
+
+        assert!(!queue.erase(TAG).await.unwrap().has_live());
+        assert_eq!(queue.steps(id).await.unwrap().len(), 0);
+    }
+}
