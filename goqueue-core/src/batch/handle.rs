@@ -130,7 +130,7 @@ impl Batch {
     pub(crate) async fn read(&self) -> Result<(Ledger, Arc<Head>)> {
         let ledger = Ledger::new(&self.queue, self.id);
         match ledger.head().await? {
-            Some(head) if head.kind == self.kind => Ok((ledger, head)),
+            Some(head) if head.kind == self.kind && !head.is_erased => Ok((ledger, head)),
             _ => Err(ledger.unknown(self.kind)),
         }
     }

@@ -133,14 +133,46 @@ impl Ledger {
             now,
             is_erased: true,
         };
-        if self.fate(&situation, &mut Search::whole()).await? != Next::Delete
-            || !self.begin_deletion(&head).await?
+        if self.fate(&situation, &mut Search::whole()).await? != Next::Delete {
+            return Ok(false);
+        }
+        if !self.queue.can_look_up()
+            && (situation.may_have_leftover_jobs() || self.workflow_of(&head).await?.is_some())
         {
+            return self.erase_all_but_marks(&head).await.map(|()| true);
+        }
+        if !self.begin_deletion(&head).await? {
             return Ok(false);
         }
         while !self.delete_head(&head).await? {}
         self.delete_definition(head.kind, head.dependents.0.len())
             .await?;
         Ok(true)
+    }
+
+    /// Deletes the payloads, the outputs, the name, the key and the tags. Without lookups, nothing proves that the queues have no
+    /// job of the batch left, and only the head and the marks keep such a job from running. The timer deletes them later.
+    async fn erase_all_but_marks(&self, head: &Head) -> Result<()> {
+        let store = self.store()?;
+        let dependents = 0..head.dependents.0.len();
+        let jobs = Vec::from_iter(dependents.clone().map(|at| self.job_key(at)));
+        self.delete_documents(&jobs).await?;
+        store
+            .forget(&Vec::from_iter(dependents.map(|at| self.output_key(at))))
+            .await?;
+        self.delete_outputs(head).await?;
+        if let Some(removal) = self.key_removal(head).await? {
+            store.write_one(removal).await?;
+        }
+        // The tags and the listing go last, since a repeated call finds the batch by them.
+        let erase = |head: &mut Head| {
+            head.is_erased = true;
+            head.name.clear();
+            head.key = None;
+            head.tags.clear();
+            head.keep = 0;
+        };
+        self.update_head(erase).await?;
+        store.forget(&[self.index_key(head.kind)]).await
     }
 }

@@ -77,7 +77,7 @@ impl Watched for Followed {
             head = ledger.head().await?;
         }
         let head = match head {
-            Some(head) if head.kind == *kind => head,
+            Some(head) if head.kind == *kind && !head.is_erased => head,
             None if may_come => {
                 let unsealed = Head {
                     created_at: id.time(),

@@ -136,8 +136,6 @@ async fn erase_all_kinds(p: Parts<'_>) {
         until_status(&p, OTHER, child, is_cancelled).await;
     }
 
-    let cancelled = flow.id();
-
     // Only the job has the tag, and its workflow stays.
     let mut flow = queue.workflow("untagged");
     flow.add(
@@ -191,11 +189,7 @@ async fn erase_all_kinds(p: Parts<'_>) {
     }
     let has_secret = |found: &String| found.contains(SECRET);
     promise!(dump(&p).await.iter().any(has_secret), "the dump shows data of jobs"; "it has none");
-    let mut erased = erase(queue, tag).await;
-    // Without lookups, a job of a cancelled workflow may still come, and must not run.
-    erased
-        .live_workflows
-        .retain(|id| can_look_up(&p) || *id != cancelled);
+    let erased = erase(queue, tag).await;
     promise!(!erased.has_live(), "nothing is reported as live"; "{erased:?}");
     let left = Vec::from_iter(dump(&p).await.into_iter().filter(has_secret));
     promise!(left.is_empty(), "no data of the jobs is left"; "{left:#?}");

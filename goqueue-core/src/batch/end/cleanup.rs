@@ -52,7 +52,9 @@ impl Ledger {
                     answers.reserved_jobs = Some(self.presence(head, &mut search).await?);
                 }
                 Err(Question::HasWorkflow) => {
-                    answers.has_workflow = Some(self.workflow_of(head).await?.is_some());
+                    let workflow = self.workflow_of(head).await?;
+                    let needs_data = |workflow: &Head| !(situation.is_erased && workflow.is_erased);
+                    answers.has_workflow = Some(workflow.as_deref().is_some_and(needs_data));
                 }
                 Err(Question::MayBeUnpackedAgain) => {
                     answers.may_be_unpacked_again = Some(self.may_be_unpacked_again(head).await?);

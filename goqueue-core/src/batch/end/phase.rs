@@ -173,13 +173,7 @@ impl Situation<'_> {
         if is_healing && head.queues.is_some() && answers.is_held.ok_or(Question::IsHeld)? {
             return Ok(Some(self.soon()));
         }
-        // Without the head, a surplus copy would run. Each one that a member has added leaves a number unused.
-        let may_have_copies =
-            head.has_copies || (head.added > 0 && counts.total() < head.initial + head.added);
-        // A retried dead letter may wait behind another job with its ordering key.
-        let may_be_blocked = is_healing && head.has_keys;
-        // A job whose worker was lost after it had recorded the end comes again, and must not run after a cancellation.
-        if !(may_have_copies || may_be_blocked || head.cancelled_at.is_some()) {
+        if !self.may_have_leftover_jobs() {
             return Ok(None);
         }
         let keep = match answers.jobs.ok_or(Question::Jobs)? {
@@ -187,12 +181,26 @@ impl Situation<'_> {
             Presence::Some => head.keep.max(KEEP_CANCELLED),
             Presence::None => return Ok(None),
             Presence::NoneListed => 0,
+            // `erase` leaves them a head without data.
+            Presence::Unknown if self.is_erased => return Ok(None),
             Presence::Unknown => head.keep.max(KEEP_PENDING),
         };
         let last = self.after_waits().saturating_add(keep);
         // The pauses double, since the check looks for each job.
         let next = self.soon().max(now + (now - self.progress));
         Ok((now < last).then(|| last.min(next)))
+    }
+
+    /// Returns whether a queue may have a job that needs the head, although all jobs have their marks.
+    pub(crate) fn may_have_leftover_jobs(&self) -> bool {
+        let Self { head, counts, .. } = *self;
+        // Without the head, a surplus copy would run. Each one that a member has added leaves a number unused.
+        let may_have_copies =
+            head.has_copies || (head.added > 0 && counts.total() < head.initial + head.added);
+        // A retried dead letter may wait behind another job with its ordering key.
+        let may_be_blocked = head.state == BatchState::Failed && counts.dead > 0 && head.has_keys;
+        // A job whose worker was lost after it had recorded the end comes again, and must not run after a cancellation.
+        may_have_copies || may_be_blocked || head.cancelled_at.is_some()
     }
 
     /// Jobs in queues still need the head: to be dropped, or to read the status.

@@ -125,6 +125,9 @@ pub(crate) struct Head {
     /// Whether its deletion has begun. The marks of its members may be gone, and must not be counted again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_deleted: bool,
+    /// Whether `erase` has deleted its data. The head only remains so that a job which is delivered again does not run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_erased: bool,
     /// The members that do the work of a member of another batch. They also run if the creation of this one fails.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) spared: BTreeSet<u64>,

@@ -2,10 +2,14 @@
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-use goqueue_core::{Config, JobError, Worker, driver::Selection};
+use goqueue_core::{
+    Config, JobError, Worker,
+    driver::{Driver, Selection},
+};
 use goqueue_memory::MemoryDriver;
 
 use super::*;
+use crate::rig::without_lookups;
 
 const TAG: &str = "customer:7";
 
@@ -87,4 +91,38 @@ async fn erase_deletes_the_steps_of_a_dead_letter_that_has_expired() {
         assert!(!queue.erase(TAG).await.unwrap().has_live());
         assert_eq!(queue.steps(id).await.unwrap().len(), 0);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_workflow_is_erased_without_lookups_and_a_late_copy_does_not_run() {
+    let backend = Arc::new(MemoryDriver::new());
+    let rig = Rig::on(Arc::clone(without_lookups(backend.clone()).driver()));
+    let queue = &rig.queue;
+    let mut flow = queue.workflow("secret name").key("secret key").tag(TAG);
+    let first = flow.add("first", task("secret payload")).id();
+    flow.add("second", task("secret payload")).after(first);
+    let flow = flow.enqueue().await.unwrap();
+    let name = QueueName::new("default").unwrap();
+    let export = backend.transfer().unwrap().export(&name).await;
+    let copy = export.unwrap().unwrap().next().await.unwrap().remove(0).job;
+    assert!(flow.cancel().await.unwrap());
+    assert_eq!(queue.erase(TAG).await.unwrap().live_workflows, [flow.id()]);
+    rig.start(|worker| worker);
+    pass(30).await;
+
+    let erased = queue.erase(TAG).await.unwrap();
+    assert_eq!((erased.workflows, erased.has_live()), (1, false));
+    assert!(matches!(
+        flow.status().await,
+        Err(Error::UnknownBatch { .. })
+    ));
+    let records = queue.state_store().unwrap().scan(PageRequest::first(1_000));
+    for write in records.await.unwrap().items {
+        let value = write.record.unwrap().value;
+        let text = String::from_utf8_lossy(&value);
+        assert!(!text.contains("secret") && !text.contains(TAG), "{text}");
+    }
+    backend.push(vec![copy]).await.unwrap();
+    pass(3600).await;
+    assert_eq!((rig.runs("secret payload"), waiting(queue).await), (0, 0));
 }
