@@ -100,7 +100,7 @@ fn run(queue: &Queue, ends: &Ends, ties: &Ties, steps: Vec<StepSummary>) -> Stor
         Cause::BatchCancelled => "cancelled with its batch or workflow",
         Cause::Purged => "purged from its queue",
         Cause::Replaced => "replaced by a later job",
-        Cause::Duplicate => "left to a job of another batch with its unique key",
+        Cause::Duplicate => "left to another job with its unique key",
     };
     let without_payload = || {
         let mut job = Envelope::new(

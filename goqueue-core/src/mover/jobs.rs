@@ -22,7 +22,7 @@ use crate::{
     driver::{AttemptsById, Export, ExportedJob, Feature, NewJob, PushOutcome, is_extra},
     ending::{Cause, Ends, Ties},
     error::Result,
-    job::QueueName,
+    job::{Envelope, QueueName},
 };
 
 const PINNED: &str = "an open transaction has dropped a duplicate of it";
@@ -269,7 +269,7 @@ impl Pass<'_> {
             match self.mover.replace_holder(job, &attempts, outcome).await? {
                 PushOutcome::Duplicate(holder) if holder != job.id => {
                     tracing::info!(queue = %job.queue, job = %job.id, %holder, "duplicate job dropped");
-                    removal::duplicate(&self.mover.target, &job.body).await?;
+                    self.end_duplicate(job).await?;
                     duplicates += 1;
                     done.push(at);
                 }
@@ -292,6 +292,27 @@ impl Pass<'_> {
             report.restarted += restarted;
         });
         failed.map_or(Ok(refused), Err)
+    }
+
+    /// Tells those who wait for a job in the target that it was dropped as a duplicate: its caller, its batch or its parent.
+    async fn end_duplicate(&self, job: &NewJob) -> Result<()> {
+        let target = &self.mover.target;
+        let is_awaited =
+            |job: &Ties| job.tracked_for.is_some() || job.batch.is_some() || job.parent.is_some();
+        let Some(ties) = Envelope::decode(&job.body)
+            .ok()
+            .map(Ties::of)
+            .filter(is_awaited)
+        else {
+            return Ok(());
+        };
+        // An interrupted move may have stored the job, which has since started or died and so freed its key.
+        if target.can_look_up() && target.has_job(self.queue, job.id).await? {
+            return Ok(());
+        }
+        Ends::new(self.queue, Cause::Duplicate, vec![ties])
+            .tell(target)
+            .await
     }
 
     async fn remove(&mut self, export: &mut dyn Export, positions: &[usize]) -> Result<u64> {

@@ -10,7 +10,7 @@
 //! | ids, payloads, headers, options | unchanged |
 //! | due times | never earlier; later by about the time of one read and one push |
 //! | ordering keys | each key in its order |
-//! | unique keys | with the rest of `unique_for`. A job whose key is taken in the target is dropped, logged and counted |
+//! | unique keys | with the rest of `unique_for`. A job whose key is taken in the target is dropped, logged and counted. If it is tracked, its status there is `Cancelled` |
 //! | `replace` | the later call wins, whichever backend it went to |
 //! | `unique_until_started` | a run still follows each change. A job stays in the source while an open transaction has dropped a duplicate of it |
 //! | attempts | with the last error |

@@ -8,7 +8,7 @@ use crate::{
     batch::{
         BatchId, BatchState,
         end::{
-            cancel::{WorkflowJob, was_cancelled},
+            cancel::{WorkflowJob, is_left_out, was_cancelled},
             removal::member_in,
         },
         records::ledger::Ledger,
@@ -173,7 +173,10 @@ impl JobRef {
         }
         let (outcome, at_endpoint) = self.outcome_and_heartbeat().await?;
         if !self.queue.can_look_up() {
-            return Ok(outcome.or(at_endpoint).unwrap_or(JobStatus::Unknown));
+            return match outcome.or(at_endpoint) {
+                Some(status) => Ok(status),
+                None => self.status_if_left_out().await,
+            };
         }
         // A dead letter may have been requeued.
         if let Some(ended) = outcome
@@ -225,9 +228,19 @@ impl JobRef {
         {
             return Ok(JobStatus::Waiting);
         }
-        Ok(match was_cancelled(&self.queue, self.id).await? {
+        let never_runs =
+            was_cancelled(&self.queue, self.id).await? || is_left_out(&self.queue, self.id).await?;
+        Ok(match never_runs {
             true => JobStatus::Cancelled,
             false => JobStatus::Gone,
+        })
+    }
+
+    /// Returns the status of a job without an outcome, as far as its workflow tells it.
+    async fn status_if_left_out(&self) -> Result<JobStatus> {
+        Ok(match is_left_out(&self.queue, self.id).await? {
+            true => JobStatus::Cancelled,
+            false => JobStatus::Unknown,
         })
     }
 
@@ -306,7 +319,7 @@ impl JobRef {
         let record = self.record().await?.unwrap_or_default();
         let status = match record.outcome {
             Some(Outcome::Done) => return Ok(Polled::Done(Box::new(record))),
-            None if !is_last => JobStatus::Unknown,
+            None if !is_last => self.status_if_left_out().await?,
             None | Some(Outcome::Dead { .. }) => self.status().await?,
             Some(outcome) => outcome.into(),
         };

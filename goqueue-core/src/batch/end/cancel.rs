@@ -274,6 +274,41 @@ pub(crate) async fn was_cancelled(queue: &Queue, job: JobId) -> Result<bool> {
     }
 }
 
+/// Returns whether a workflow does not run one of its jobs: the job is skipped, or was a duplicate.
+///
+/// No outcome is stored for such a job, since a skipped one runs after all if a dead letter of its workflow is retried.
+pub(crate) async fn is_left_out(queue: &Queue, job: JobId) -> Result<bool> {
+    let Some((workflow, at)) = position_of(job).filter(|_| queue.optional_store().is_some()) else {
+        return Ok(false);
+    };
+    let ledger = Ledger::new(queue, workflow);
+    let (Some(head), Some(node)) = (ledger.head().await?, at.checked_sub(CALLBACKS)) else {
+        return Ok(false);
+    };
+    // A healthy workflow skips nothing, which saves reading its graph.
+    let is_setback = |mark: &Mark| mark.has_ended() && *mark != Mark::Succeeded;
+    Ok(match head.dependents.get(at) {
+        Mark::Void => true,
+        Mark::Unset if head.dependents.0.iter().skip(CALLBACKS).any(is_setback) => {
+            let states = ledger.shape(&head).await?.states(&head);
+            states.get(node) == Some(&NodeState::Skipped)
+        }
+        _ => false,
+    })
+}
+
+/// Returns the workflow and the position among its dependents that the id of a job stands for.
+fn position_of(job: JobId) -> Option<(BatchId, usize)> {
+    match BatchId::of_job(job)? {
+        (workflow, Role::Dependent(at))
+            if workflow.is_of_workflow() && at < CALLBACKS + MAX_JOBS =>
+        {
+            Some((workflow, at))
+        }
+        _ => None,
+    }
+}
+
 /// A job of a workflow.
 pub(crate) struct WorkflowJob {
     ledger: Ledger,
@@ -296,14 +331,10 @@ impl WorkflowJob {
         if queue.optional_store().is_none() {
             return Ok(None);
         }
-        let workflows = match BatchId::of_job(id) {
-            Some((workflow, Role::Dependent(at)))
-                if workflow.is_of_workflow() && at < CALLBACKS + MAX_JOBS =>
-            {
-                vec![workflow]
-            }
-            _ if searches => begun_before(queue, id).await?,
-            _ => Vec::new(),
+        let workflows = match position_of(id) {
+            Some((workflow, _)) => vec![workflow],
+            None if searches => begun_before(queue, id).await?,
+            None => Vec::new(),
         };
         for workflow in workflows {
             let ledger = Ledger::new(queue, workflow);

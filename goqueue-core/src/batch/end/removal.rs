@@ -84,12 +84,6 @@ pub(crate) async fn dropped(queue: &Queue, body: &[u8]) -> Result<()> {
     record(queue, &job, Mark::Cancelled, false).await
 }
 
-/// Takes a job out of its batch, if it has one, because a move has found it to be a duplicate.
-pub(crate) async fn duplicate(queue: &Queue, body: &[u8]) -> Result<()> {
-    let job = Vec::from_iter(Envelope::decode(body).map(Ties::of));
-    record(queue, &job, Mark::Void, false).await
-}
-
 /// Returns whether any batch or workflow is kept. Each has a timer.
 pub(crate) async fn has_batches(store: Store<'_>) -> Result<bool> {
     let timers = store.list(TIMER, PageRequest::first(1)).await?;

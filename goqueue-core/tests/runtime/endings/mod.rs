@@ -3,6 +3,7 @@
 
 mod costs;
 mod erasing;
+mod left_out;
 mod leftovers;
 
 use std::{fs, path::Path, sync::Arc, time::Duration};

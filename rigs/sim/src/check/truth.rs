@@ -193,7 +193,9 @@ fn wrong_status(model: &Model<'_>, key: Key, op: &Op, status: &JobStatus) -> Opt
         status if status.has_ended() && starts_later() => {
             let is_gone = *status == JobStatus::Gone;
             // A job that was skipped runs after all if a dead letter of its workflow is retried.
-            let may_be_skipped = is_gone && life.batch.is_some() && model.lives.iter().any(heals);
+            let may_be_skipped = (is_gone || *status == JobStatus::Cancelled)
+                && life.batch.is_some()
+                && model.lives.iter().any(heals);
             (!may_be_skipped && !model.excuses(StillInOutbox, is_gone && life.outbox))
                 .then_some("it started later")
         }
