@@ -26,7 +26,8 @@ use crate::{
 };
 
 const FEATURE: &str = "callbacks";
-/// How long a result refuses further ones. A job that waits gets its own copy at once.
+/// How long a result refuses further ones once its job has taken it. Until then it is kept as long as a step: a job whose wait
+/// has timed out gets no copy, and a pause may keep that job from running.
 const KEEP: Duration = Duration::from_secs(24 * 3600);
 /// How often a job that nothing can wake looks for its result.
 const POLL: Duration = Duration::from_secs(5);
@@ -124,7 +125,10 @@ impl Ticket {
     /// # Errors
     /// As for [`Queue::signal`].
     pub async fn send(queue: &Queue, request: JobId, result: impl Serialize) -> Result<bool> {
-        queue.signal(Self::signal(request), result).keep(KEEP).await
+        queue
+            .signal(Self::signal(request), result)
+            .keep(step::KEEP)
+            .await
     }
 
     /// Sets the request, which is not serialized.
@@ -232,7 +236,7 @@ impl Ticket {
     ) -> Result<Answer> {
         let (store, standing) = (queue.store(FEATURE)?, self.standing(queue).await?);
         if !standing.has_step && !standing.has_result && standing.tags.is_some() {
-            self.note_heard(queue, KEEP).await?;
+            self.note_heard(queue, step::KEEP).await?;
         }
         let answer = match standing.tags {
             _ if standing.has_result => Answer::Late,
@@ -336,6 +340,19 @@ impl JobContext {
         let left = beat.until.checked_sub(store.now().await?);
         let longest = if queue.can_look_up() { KEEP } else { POLL };
         Ok(left.map(|left| Duration::from_millis(left + 1).min(longest)))
+    }
+
+    /// Lets the result of a request expire, now that a step of the job has it.
+    #[doc(hidden)]
+    pub async fn release_result(&self, request: JobId) {
+        let release = async {
+            let store = self.queue_handle().store(FEATURE)?;
+            let keys = [signal_key(&Ticket::signal(request)), heard_key(self.id())];
+            store.renew(&keys, KEEP).await
+        };
+        if let Err(error) = release.await {
+            tracing::debug!(%error, job = %self.id(), "failed to shorten the life of a result; it expires later");
+        }
     }
 
     /// Returns why the last invalid callback of a request was refused.

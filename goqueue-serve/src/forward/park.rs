@@ -81,6 +81,7 @@ async fn run_with_callback(target: &Target, cx: &JobContext, public_url: &str) -
         let step = format!("failure {round}");
         if !cx.has_step(&step).await? {
             let outcome = Box::pin(wait(target, cx, request)).await?;
+            Box::pin(cx.release_result(request)).await;
             // Only a run with a lease can count an attempt.
             if cx.is_in_place() && outcome.may_retry() && !cx.is_last_attempt() {
                 return Err(cx.put_back(Duration::ZERO));
@@ -172,9 +173,8 @@ async fn wait(target: &Target, cx: &JobContext, request: JobId) -> Result<Outcom
         None => format!("no callback from the endpoint within {timeout}"),
     });
     // The first value of a signal wins: either later callbacks are refused, or one has been accepted and counts.
-    if Ticket::send(cx.queue_handle(), request, &failure).await? {
-        return Ok(failure);
-    }
+    Ticket::send(cx.queue_handle(), request, &failure).await?;
+    // Also after a first value, since an earlier run may have taken a result that has expired by now.
     Ok(cx.wait_for(&key, Duration::ZERO).await?.unwrap_or(failure))
 }
 

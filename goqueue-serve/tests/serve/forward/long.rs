@@ -13,7 +13,7 @@ use super::{HANG, HOUR, RETRIED, Rig, callbacks::post, until};
 
 pub(super) const BEAT: &str = r#"{"progress": {}}"#;
 
-async fn pass(time: Duration) {
+pub(super) async fn pass(time: Duration) {
     tokio::time::pause();
     tokio::time::sleep(time).await;
     tokio::time::resume();
