@@ -1,11 +1,16 @@
 //! The body of a callback, and the result that it gives its job.
 
+use std::fmt;
+
 use goqueue_core::{
     JobContext, JobError, JobResult,
     state::{MAX_OUTPUT, Progress},
 };
 use http::StatusCode;
-use serde::{Deserialize, Serialize};
+use serde::{
+    Deserialize, Deserializer as _, Serialize,
+    de::{IgnoredAny, MapAccess, Visitor},
+};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
@@ -75,17 +80,18 @@ impl Callback {
     /// Takes at most one byte more than [`LARGEST`].
     pub(super) fn parse(json: &[u8], needs_output: bool) -> Result<Self, Problem> {
         // serde would also read a list as a struct.
-        let Some(fields) = json.trim_ascii_start().strip_prefix(b"{") else {
+        if !json.trim_ascii_start().starts_with(b"{") {
             return Err(Problem::bad_request(
                 "expected a JSON object with `output`, `error` or `progress`, or `{}`",
             ));
-        };
+        }
         if json.len() > LARGEST {
-            let fields = fields.trim_ascii_start();
-            return match fields.starts_with(b"\"output\"") {
-                true => Ok(Self::too_large(needs_output)),
-                false if fields.starts_with(b"\"progress\"") => Err(body::too_large(LARGEST)),
-                false => {
+            let fields = fields_with_values(json);
+            let has = |name: &str| fields.iter().any(|field| field == name);
+            return match (has("error"), has("output"), has("progress")) {
+                (false, true, _) => Ok(Self::too_large(needs_output)),
+                (false, false, true) => Err(body::too_large(LARGEST)),
+                _ => {
                     let error = format!("callback is too large: limit is {LARGEST} bytes");
                     Ok(Self::Result(
                         Outcome::failure(error),
@@ -141,6 +147,34 @@ impl Callback {
             Some(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail)),
         )
     }
+}
+
+/// Returns the fields that are not `null` in the start of a JSON object, including the field that is cut off.
+fn fields_with_values(start: &[u8]) -> Vec<String> {
+    struct Fields<'a>(&'a mut Vec<String>);
+
+    impl<'de> Visitor<'de> for Fields<'_> {
+        type Value = ();
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("an object")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<(), A::Error> {
+            while let Some(name) = object.next_key()? {
+                self.0.push(name);
+                if object.next_value::<Option<IgnoredAny>>()?.is_none() {
+                    self.0.pop();
+                }
+            }
+            Ok(())
+        }
+    }
+
+    let mut names = Vec::new();
+    // The JSON is cut off, so the parser ends with an error.
+    let _ = serde_json::Deserializer::from_slice(start).deserialize_map(Fields(&mut names));
+    names
 }
 
 impl Steps {

@@ -305,3 +305,25 @@ async fn a_callback_counts_although_the_worker_was_lost_before_the_202() {
         assert_eq!(rig.real_run().await.0, JobOutcome::Succeeded);
     }
 }
+
+#[tokio::test]
+async fn fields_that_are_null_do_not_change_the_effect_of_a_large_callback() {
+    let large = "x".repeat(300 * 1024);
+    let success = (202, JobOutcome::Succeeded);
+    let failure = (413, JobOutcome::Dead(DeadReason::Exhausted));
+    for (start, expected) in [
+        (r#""output""#, success),
+        (r#""error": null, "output""#, success),
+        (r#""permanent": false, "progress": {}, "output""#, success),
+        (r#""error""#, failure),
+        (r#""output": null, "error""#, failure),
+    ] {
+        let mut rig = Rig::new().await;
+        rig.start(rig.endpoint());
+        let job = rig.queue.enqueue_raw("ocr.page", "1").max_attempts(1);
+        job.await.unwrap();
+        let url = rig.park(1).await;
+        let status = post(&rig.queue, &url, &format!(r#"{{{start}: "{large}"}}"#)).await;
+        assert_eq!((status, rig.run().await.0), expected, "{start}");
+    }
+}
