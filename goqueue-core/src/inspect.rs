@@ -162,6 +162,12 @@ impl Inspect for Inner {
         handle.end_job(queue, id, Cause::Cancelled).await
     }
 
+    /// Only a worker knows that a job has succeeded, and it calls the driver itself.
+    async fn remove_keeping_hold(&self, _: &QueueName, _: JobId) -> Result<Removal> {
+        let handle = self.to_queue();
+        Err(handle.unsupported("removing a job without freeing its key"))
+    }
+
     async fn dead_letters(
         &self,
         queue: &QueueName,

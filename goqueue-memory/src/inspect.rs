@@ -137,17 +137,21 @@ impl Queue {
 
     /// Deletes one job with all its copies and frees its keys, unless it is running.
     pub fn remove(&mut self, id: JobId) -> Removal {
+        self.remove_copies(id, false)
+    }
+
+    fn remove_copies(&mut self, id: JobId, keeps_hold: bool) -> Removal {
         if self.running.rank_after(id, self.last_due()).is_some() {
             return Removal::Running;
         }
         let mut removal = Removal::Missing;
-        while let Some(body) = self.remove_copy(id) {
+        while let Some(body) = self.remove_copy(id, keeps_hold) {
             removal = Removal::Removed(body);
         }
         removal
     }
 
-    fn remove_copy(&mut self, id: JobId) -> Option<Bytes> {
+    fn remove_copy(&mut self, id: JobId, keeps_hold: bool) -> Option<Bytes> {
         let mut job = if let Some(rank) = self.waiting.rank_of(id) {
             self.waiting.remove(&rank)
         } else if let Some(rank) = self.blocked.rank_of(id) {
@@ -169,7 +173,9 @@ impl Queue {
         self.leave_group(&mut job);
         self.free_keys(&job);
         // Like a purge, also if the key has a hold.
-        if let Some(key) = &job.unique_key {
+        if let Some(key) = &job.unique_key
+            && !keeps_hold
+        {
             self.unique_keys.remove(key);
         }
         Some(job.body)
@@ -341,6 +347,10 @@ impl Inspect for MemoryDriver {
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
         Ok(self.change([queue])?.queue(queue).remove(id))
+    }
+
+    async fn remove_keeping_hold(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
+        Ok(self.change([queue])?.queue(queue).remove_copies(id, true))
     }
 
     async fn dead_letters(

@@ -109,7 +109,13 @@ impl Inspect for MysqlDriver {
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
         self.shared()
-            .call("remove a job", self.shared().remove(queue, id))
+            .call("remove a job", self.shared().remove(queue, id, false))
+            .await
+    }
+
+    async fn remove_keeping_hold(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
+        self.shared()
+            .call("remove a job", self.shared().remove(queue, id, true))
             .await
     }
 

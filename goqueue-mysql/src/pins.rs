@@ -81,7 +81,7 @@ impl Shared {
         ));
         let answers = session.open(message).await?;
         let deleted = self
-            .delete_and_commit(session, queue, &answers[locked].rows)
+            .delete_and_commit(session, queue, &answers[locked].rows, false)
             .await?;
         Ok(usize::try_from(deleted.count).unwrap_or(usize::MAX))
     }

@@ -118,27 +118,12 @@ impl Inspect for PostgresDriver {
     }
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
-        let remove = || {
-            let remove = sqlx::query(crate::sql::REMOVE_JOB).bind(queue.as_str());
-            remove.bind(id.to_string())
-        };
-        let began = Instant::now();
-        let rows = loop {
-            let rows = self.connections().rows("remove a job", remove).await?;
-            if !self.pause_if_locked("remove a job", &rows, began).await? {
-                break rows;
-            }
-        };
-        let Some(row) = rows.first() else {
-            return Ok(Removal::Missing);
-        };
-        let Some(body) = column::<Option<Vec<u8>>>(row, "body")? else {
-            return Ok(Removal::Running);
-        };
-        // The next job with its ordering key may be ready, at its former place in the queue.
-        self.scan_starts().reset([queue]);
-        self.wake([queue]).await;
-        Ok(Removal::Removed(body.into()))
+        self.remove_with(crate::sql::REMOVE_JOB, queue, id).await
+    }
+
+    async fn remove_keeping_hold(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
+        self.remove_with(crate::sql::REMOVE_JOB_KEEPING_HOLD, queue, id)
+            .await
     }
 
     async fn dead_letters(
@@ -208,6 +193,36 @@ impl Inspect for PostgresDriver {
 }
 
 impl PostgresDriver {
+    /// Removes a job with one of the statements from `remove_job.sql`.
+    async fn remove_with(
+        &self,
+        statement: &'static str,
+        queue: &QueueName,
+        id: JobId,
+    ) -> Result<Removal> {
+        let remove = || {
+            let remove = sqlx::query(statement).bind(queue.as_str());
+            remove.bind(id.to_string())
+        };
+        let began = Instant::now();
+        let rows = loop {
+            let rows = self.connections().rows("remove a job", remove).await?;
+            if !self.pause_if_locked("remove a job", &rows, began).await? {
+                break rows;
+            }
+        };
+        let Some(row) = rows.first() else {
+            return Ok(Removal::Missing);
+        };
+        let Some(body) = column::<Option<Vec<u8>>>(row, "body")? else {
+            return Ok(Removal::Running);
+        };
+        // The next job with its ordering key may be ready, at its former place in the queue.
+        self.scan_starts().reset([queue]);
+        self.wake([queue]).await;
+        Ok(Removal::Removed(body.into()))
+    }
+
     /// Returns whether a statement has skipped a locked job, and is to be repeated. Fails once `answer_timeout` has passed.
     async fn pause_if_locked(
         &self,

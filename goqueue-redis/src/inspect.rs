@@ -37,6 +37,16 @@ pub(crate) enum Action {
     RunNow = 2,
     RaiseToNormal = 4,
     RaiseToHigh = 5,
+    DeleteKeepingHold = 6,
+}
+
+/// Returns what a deletion has done with the job that it has found.
+fn removal(found: Option<JobInfo>) -> Removal {
+    match found {
+        None => Removal::Missing,
+        Some(job) if job.state == JobState::Running => Removal::Running,
+        Some(job) => Removal::Removed(job.body),
+    }
 }
 
 #[async_trait]
@@ -129,12 +139,14 @@ impl Inspect for RedisDriver {
     }
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
-        let found = self.0.find(queue, id, Action::Delete).await?;
-        Ok(match found {
-            None => Removal::Missing,
-            Some(job) if job.state == JobState::Running => Removal::Running,
-            Some(job) => Removal::Removed(job.body),
-        })
+        self.0.find(queue, id, Action::Delete).await.map(removal)
+    }
+
+    async fn remove_keeping_hold(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
+        self.0
+            .find(queue, id, Action::DeleteKeepingHold)
+            .await
+            .map(removal)
     }
 
     async fn dead_letters(
@@ -239,7 +251,7 @@ impl Inner {
                     (true, false) => Standing::BehindKey(None),
                 };
                 // After a deletion, another copy may turn out to be running.
-                if job.is_none() || matches!(action, Action::Delete) {
+                if job.is_none() || matches!(action, Action::Delete | Action::DeleteKeepingHold) {
                     job = Some((job_info(record, state, attempts, now), standing));
                 }
             }

@@ -79,7 +79,13 @@ impl Inspect for SqliteDriver {
 
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
         let queue = queue.clone();
-        let remove = move |tx: &mut Tx<'_>| remove(tx, &queue, id);
+        let remove = move |tx: &mut Tx<'_>| remove(tx, &queue, id, false);
+        self.writer().run("remove a job", remove).await
+    }
+
+    async fn remove_keeping_hold(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
+        let queue = queue.clone();
+        let remove = move |tx: &mut Tx<'_>| remove(tx, &queue, id, true);
         self.writer().run("remove a job", remove).await
     }
 
@@ -270,7 +276,12 @@ fn run_now(tx: &mut Tx<'_>, queue: &QueueName, id: JobId) -> rusqlite::Result<bo
 }
 
 /// Deletes a job with its unique key, unless it is running.
-fn remove(tx: &mut Tx<'_>, queue: &QueueName, id: JobId) -> rusqlite::Result<Removal> {
+fn remove(
+    tx: &mut Tx<'_>,
+    queue: &QueueName,
+    id: JobId,
+    keeps_hold: bool,
+) -> rusqlite::Result<Removal> {
     let Some(job) = find(tx.connection, tx.now, queue, id)? else {
         return Ok(Removal::Missing);
     };
@@ -278,7 +289,9 @@ fn remove(tx: &mut Tx<'_>, queue: &QueueName, id: JobId) -> rusqlite::Result<Rem
         return Ok(Removal::Running);
     }
     let (name, bytes) = (queue.as_str(), id.as_uuid().into_bytes());
-    tx.execute(sql!("free_key_of_job"), params![name, bytes])?;
+    if !keeps_hold {
+        tx.execute(sql!("free_key_of_job"), params![name, bytes])?;
+    }
     tx.execute(sql!("delete_job"), params![name, bytes])?;
     // The next job with its ordering key may be ready.
     tx.wake(queue);

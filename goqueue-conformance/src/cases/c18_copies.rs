@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use goqueue_core::{
-    JobId,
-    driver::{InspectCapability, JobState, NewJob, Removal},
+    Error, JobId,
+    driver::{InspectCapability, JobState, NewJob, PushOutcome, Removal},
 };
 
 use crate::{
@@ -56,6 +56,42 @@ pub(crate) async fn each_copy_of_a_job_is_removed(h: &dyn Harness) {
         }
     }
     client.is_over(0).await;
+}
+
+pub(crate) async fn a_removed_job_can_keep_the_hold_of_its_key(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    let client = b.client();
+    let Some(inspect) = client.inspect() else {
+        return not_applicable("the backend cannot remove jobs");
+    };
+    let removed = inspect
+        .remove_keeping_hold(&client.queue, JobId::new())
+        .await;
+    if let Err(Error::Unsupported { .. }) = removed {
+        return not_applicable("a removal frees the key");
+    }
+    for ordering_key in keys(&b) {
+        // With an ordering key, the jobs are blocked by this one.
+        let first = push_copies(&client, ordering_key, &[FAR]).await;
+        for (hold, delay) in [(FAR, NOW), (FAR, FAR), (NOW, NOW)] {
+            let key = JobId::new().to_string();
+            let job = NewJob {
+                delay,
+                ordering_key: ordering_key.map(String::from),
+                ..client.unique(&key, hold)
+            };
+            let id = client.store(job).await;
+            let removed = inspect.remove_keeping_hold(&client.queue, id).await;
+            promise!(matches!(removed, Ok(Removal::Removed(_))), "the job is removed"; "{removed:?}");
+            let left = inspect.job(&client.queue, id).await;
+            promise!(matches!(left, Ok(None)), "the job has left its queue"; "{left:?}");
+            let again = client.push(client.unique(&key, NOW)).await;
+            let is_taken = matches!(again, PushOutcome::Duplicate(holder) if holder == id);
+            promise!(is_taken == (hold == FAR), "the key is taken for its hold of {hold:?}"; "{again:?}");
+        }
+        let removed = inspect.remove(&client.queue, first).await;
+        promise!(matches!(removed, Ok(Removal::Removed(_))), "the first job has stayed"; "{removed:?}");
+    }
 }
 
 pub(crate) async fn a_job_is_running_while_one_of_its_copies_is(h: &dyn Harness) {

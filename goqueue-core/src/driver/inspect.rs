@@ -66,6 +66,15 @@ pub trait Inspect: Send + Sync {
         Err(unsupported::<Self>("removing a job by its id"))
     }
 
+    /// Like [`remove`](Inspect::remove), for a job that has succeeded without a lease: its unique key stays taken until its hold is
+    /// over, as after an acknowledgement. The default returns [`Error::Unsupported`], and such a job then stays until it is claimed.
+    async fn remove_keeping_hold(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
+        let _ = (queue, id);
+        Err(unsupported::<Self>(
+            "removing a job without freeing its key",
+        ))
+    }
+
     /// Makes those of these jobs due now that are [`Scheduled`](JobState::Scheduled), and returns their number. Changes
     /// nothing else: a job keeps its attempts and its keys, and stays behind earlier jobs with its ordering key. All copies
     /// of a job become due, and count as one. The default returns [`Error::Unsupported`].

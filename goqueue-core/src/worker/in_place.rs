@@ -56,7 +56,7 @@ impl Shared {
     }
 }
 
-/// Returns whether `unique_for` still keeps the key of a job, which removing it would free.
+/// Returns whether `unique_for` still keeps the key of a job, which a plain removal would free.
 fn has_hold(job: &RunningJob) -> bool {
     let hold = |job: &Envelope| millis(job.unique_for.unwrap_or(Duration::ZERO));
     (job.envelope()).is_ok_and(|job| job.enqueued_at.saturating_add(hold(&job)) > now_millis())
@@ -68,10 +68,17 @@ pub(super) async fn remove(shared: &Shared, runs: &mut [Run]) {
         let lease = run.running.lease();
         // A recorder may have given up, and released the job.
         let outcome = run.decision.outcome;
-        let stays =
-            !outcome.is_final() || (outcome == JobOutcome::Succeeded && has_hold(&run.running));
-        let removal = shared.patient.remove_copy(&lease.queue, lease.id);
-        if stays || !matches!(removal.await, Ok(Removal::Removed(_))) {
+        let removal = async {
+            let queue = &shared.patient;
+            if outcome == JobOutcome::Succeeded && has_hold(&run.running) {
+                let removal = queue
+                    .driver_inspect()?
+                    .remove_keeping_hold(&lease.queue, lease.id);
+                return queue.within_deadline("remove a job", removal).await;
+            }
+            queue.remove_copy(&lease.queue, lease.id).await
+        };
+        if !outcome.is_final() || !matches!(removal.await, Ok(Removal::Removed(_))) {
             run.decision.outcome = JobOutcome::LeaseLost;
         }
     };

@@ -162,11 +162,19 @@ impl Shared {
         )
     }
 
-    pub(super) async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal, Fault> {
+    pub(super) async fn remove(
+        &self,
+        queue: &QueueName,
+        id: JobId,
+        keeps_hold: bool,
+    ) -> Result<Removal, Fault> {
         self.with_timeout(async {
             let mut removal = Removal::Missing;
             loop {
-                match self.transact(|| self.remove_copy(queue, id)).await? {
+                match self
+                    .transact(|| self.remove_copy(queue, id, keeps_hold))
+                    .await?
+                {
                     None => sleep(BETWEEN_TRIES).await,
                     Some((Removal::Missing, _)) => return Ok(removal),
                     Some((last, 0)) => return Ok(last),
@@ -183,6 +191,7 @@ impl Shared {
         &self,
         queue: &QueueName,
         id: JobId,
+        keeps_hold: bool,
     ) -> Result<Option<(Removal, usize)>, Fault> {
         let mut session = self.pool.session().await?;
         let mut message = Message::new();
@@ -201,7 +210,9 @@ impl Shared {
         }
         let body = body(row)?;
         let unpinned = self.unpinned(&mut session, rows).await?;
-        let deleted = self.delete_and_commit(session, queue, unpinned).await?;
+        let deleted = self
+            .delete_and_commit(session, queue, unpinned, keeps_hold)
+            .await?;
         self.scan_starts.reset(&deleted.unblocked);
         self.dispatcher.wake(&deleted.unblocked);
         let others = answers[copies].rows.len().saturating_sub(1);
@@ -274,7 +285,9 @@ impl Shared {
             None => None,
         };
         let unpinned = self.unpinned(&mut session, rows).await?;
-        let deleted = self.delete_and_commit(session, queue, unpinned).await?;
+        let deleted = self
+            .delete_and_commit(session, queue, unpinned, false)
+            .await?;
         Ok(Purged {
             purged: deleted.count,
             last,
@@ -288,6 +301,7 @@ impl Shared {
         mut session: Session<'_>,
         queue: &QueueName,
         rows: impl IntoIterator<Item = &MySqlRow>,
+        keeps_holds: bool,
     ) -> Result<Deleted, Fault> {
         let (mut seqs, mut keys, mut ordered) = (Vec::new(), Vec::new(), Vec::new());
         for row in rows {
@@ -341,11 +355,12 @@ impl Shared {
             }
         }
         if !keys.is_empty() {
-            message.add(sql!(
-                "drop_keys",
-                self.settings.prefix,
-                keys = unique::rows_of(&keys)
-            ));
+            let prefix = &self.settings.prefix;
+            let keys = unique::rows_of(&keys);
+            message.add(match keeps_holds {
+                true => sql!("free_keys", prefix, keys = keys),
+                false => sql!("drop_keys", prefix, keys = keys),
+            });
         }
         if !seqs.is_empty() {
             let seqs = list(seqs.iter().copied());

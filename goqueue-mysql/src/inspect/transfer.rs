@@ -131,7 +131,9 @@ impl Pass {
         ));
         let mut session = self.shared.pool.session().await?;
         let rows = &session.open(message).await?[found].rows;
-        let deleted = self.shared.delete_and_commit(session, &self.queue, rows);
+        let deleted = self
+            .shared
+            .delete_and_commit(session, &self.queue, rows, false);
         Ok(deleted.await?.count as usize)
     }
 }

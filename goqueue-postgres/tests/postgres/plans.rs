@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The files with slots, and the statements that are made of them.
-const FILLED: [(&str, &str); 25] = [
+const FILLED: [(&str, &str); 26] = [
     ("ack", sql::ACK),
     ("ack_ordered", sql::ACK_ORDERED),
     ("extend", sql::EXTEND),
@@ -30,6 +30,7 @@ const FILLED: [(&str, &str); 25] = [
     ("push_unique", sql::PUSH_UNIQUE),
     ("push_unique by key", sql::PUSH_BY_KEY),
     ("remove_job", sql::REMOVE_JOB),
+    ("remove_job keeping hold", sql::REMOVE_JOB_KEEPING_HOLD),
     ("runs", sql::RUNS),
     ("runs_of_jobs", sql::RUNS_OF_JOBS),
     ("runs_with", sql::RUNS_WITH),

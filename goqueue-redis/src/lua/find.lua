@@ -12,8 +12,11 @@
 -- due. Then it returns how many of the ids it has dealt with, and how many jobs were not due before.
 --
 -- With 4 or 5 in place of 2, a waiting job gets normal or high priority, if that is higher than its own.
+--
+-- With 6 in place of 1, the unique key of the deleted job stays taken until its hold is over.
+local keeps_hold = ARGV[2] == '6'
 local raises_to = ({ ['4'] = 'n', ['5'] = 'h' })[ARGV[2]]
-local id, deletes, part, cursor = ARGV[1], ARGV[2] == '1', tonumber(ARGV[3]), ARGV[4]
+local id, deletes, part, cursor = ARGV[1], ARGV[2] == '1' or keeps_hold, tonumber(ARGV[3]), ARGV[4]
 local makes_due, has_found = ARGV[2] == '2' or ARGV[2] == '3', ARGV[5] == '1'
 local now = clock()
 -- With this many jobs, building an index takes longer than a look at the likely places.
@@ -185,7 +188,11 @@ local function act(key, member, position)
     take_out(key, member, position)
     unindex(id)
     local job = decode(record)
-    drop_unique(job, now)
+    if not keeps_hold then
+      drop_unique(job, now)
+    elseif key == blocked then
+      free_unique(job, now)
+    end
     -- A blocked job blocks no other.
     if key ~= blocked then
       finish(job, now)

@@ -222,10 +222,10 @@ async fn a_callback_ends_its_job_although_the_rate_is_used_up() {
         202
     );
     assert_eq!(batch.wait(HANG).await.unwrap().state, BatchState::Succeeded);
-    // The job with `unique_for` stays for its key.
+    // The job with `unique_for` leaves as well, and keeps its key.
     until(async || {
         let stats = rig.stats("default").await;
-        (stats.ready, stats.dead) == (101, 2)
+        (stats.ready, stats.dead) == (100, 2)
     })
     .await;
     assert_eq!(
