@@ -64,7 +64,7 @@ pub(crate) fn move_jobs(
         }
     }
     for job in copies.values().rev() {
-        remove(tx, from, job.id)?;
+        remove(tx, from, job.id, false)?;
     }
     import(tx, &Vec::from_iter(copies.into_values()), &attempts)?;
     Ok(true)

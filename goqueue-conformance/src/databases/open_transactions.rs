@@ -227,7 +227,6 @@ pub async fn a_worker_does_not_fail_a_transaction_that_has_read<D: Database>() {
                 !until_started
             );
             drop(started);
-            // On PostgreSQL, the job that was waiting in the snapshot is pinned, and only ends with the transaction.
             app.others_end(&mut runs).await;
             tx.roll_back().await;
             runs.stop(queue).await;

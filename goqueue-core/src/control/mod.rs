@@ -9,9 +9,10 @@ mod review;
 pub(crate) mod watch;
 
 pub use cancel::MAX_CANCELLED;
-pub(crate) use cancel::{Cancellations, cancel_running, cancellations_key};
+pub(crate) use cancel::{CANCELLATIONS, Cancellations, cancel_running, cancellations_key};
+pub(crate) use pause::PAUSE;
 use pause::pause_key;
 pub use pause::{Pause, PauseInfo};
 pub(crate) use requeue::{
-    DeadLetters, exempt_from_names, is_requeued, lift_cancellations, only_runnable,
+    DeadLetters, REQUEUED, exempt_from_names, is_requeued, lift_cancellations, only_runnable,
 };

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::{
     dead_letters::delete_dead,
-    intention::Intention,
+    intention::{Intention, KIND},
     order::{STAGES, Stage, stage_of},
     purge::purge,
 };
@@ -47,7 +47,8 @@ pub enum Cause {
     Purged,
     /// By a job with the option `replace`.
     Replaced,
-    /// A member of a batch that was never completed has left its work to a member of another one.
+    /// A member of a batch that was never completed has left its work to a member of another one, or a mover has found the
+    /// job's unique key taken.
     Duplicate,
     /// Their dead letters were deleted. They have had their outcomes before.
     Deleted,

@@ -7,10 +7,10 @@ use crate::{
     batch::{BatchId, records::head::Kind},
     driver::{RecordKey, RecordWrite},
     error::{Error, Result},
-    job::{JobId, QueueName},
+    job::{DEFAULT_QUEUE, JobId, QueueName, status::JobStatus},
     queue::Queue,
     step::index::{Index, index_key},
-    store::{Pages, Store, Write, has_tag},
+    store::{Owner, Pages, RecordKind, Store, Write, has_tag},
 };
 
 /// The keys of the records with the tag.
@@ -18,6 +18,11 @@ use crate::{
 struct Tagged {
     jobs: BTreeMap<JobId, Vec<RecordKey>>,
     batches: BTreeMap<BatchId, Vec<RecordKey>>,
+}
+
+/// Only the release that knows a kind can tell whether its records are still needed.
+fn owner_of(key: &RecordKey) -> Owner {
+    RecordKind::named(key.kind).map_or(Owner::Nobody, |kind| kind.owner)
 }
 
 async fn find(store: Store<'_>, tag: &str) -> Result<Tagged> {
@@ -29,12 +34,19 @@ async fn find(store: Store<'_>, tag: &str) -> Result<Tagged> {
                 .is_some_and(|record| has_tag(record, tag))
         };
         for key in records.into_iter().filter(is_tagged).map(|one| one.key) {
-            // The id of each begins with that of its job or batch.
             let owner = key.id.split('/').next().unwrap_or_default();
-            match (key.kind.starts_with("batch"), owner.parse(), owner.parse()) {
-                (true, Ok(batch), _) => tagged.batches.entry(batch).or_default().push(key),
-                (false, _, Ok(job)) => tagged.jobs.entry(job).or_default().push(key),
-                _ => {}
+            match owner_of(&key) {
+                Owner::Nobody => {}
+                Owner::Job | Owner::ResumableJob => {
+                    if let Ok(job) = owner.parse() {
+                        tagged.jobs.entry(job).or_default().push(key);
+                    }
+                }
+                Owner::Batch => {
+                    if let Ok(batch) = owner.parse() {
+                        tagged.batches.entry(batch).or_default().push(key);
+                    }
+                }
             }
         }
     }
@@ -57,10 +69,11 @@ impl Queue {
         jobs.retain(|job, _| !live.contains(job));
         let (queues, mut ended) = (self.inspect()?.queues().await?, Vec::new());
         for (job, keys) in jobs {
-            // A listing may miss a job, and a parent without the tag may have the output of a child.
-            if keys.iter().any(|key| key.kind == "step")
-                && let Some(queue) = self.queue_of(store, job, &queues).await?
-            {
+            // A job that this backend lacks may be in another one with the same state store. A listing may also miss a job, and a
+            // parent without the tag may have the output of a child.
+            let is_resumable = keys.iter().any(|key| owner_of(key) == Owner::ResumableJob);
+            if is_resumable && !self.is_known_to_have_ended(store, job).await? {
+                let queue = self.queue_of(store, job, &queues).await?;
                 erased.live_jobs.push((queue, job));
             } else {
                 ended.push((job, keys));
@@ -83,27 +96,45 @@ impl Queue {
         Ok(())
     }
 
-    /// Returns the queue of a job with steps, unless it is known to have ended.
+    async fn is_known_to_have_ended(&self, store: Store<'_>, job: JobId) -> Result<bool> {
+        Ok(match self.job("", job).outcome().await? {
+            None => false,
+            Some(JobStatus::Dead { .. }) => may_be_retried(store, &[job]).await?.is_empty(),
+            Some(_) => true,
+        })
+    }
+
+    /// Returns the queue under which to report a job with steps. During its first run in another backend, that is a guess.
     async fn queue_of(
         &self,
         store: Store<'_>,
         job: JobId,
         queues: &[QueueName],
-    ) -> Result<Option<QueueName>> {
-        if self.can_look_up() {
-            for queue in queues {
-                if self.has_job(queue, job).await? {
-                    return Ok(Some(queue.clone()));
-                }
+    ) -> Result<QueueName> {
+        for queue in queues.iter().filter(|_| self.can_look_up()) {
+            if self.has_job(queue, job).await? {
+                return Ok(queue.clone());
             }
-            return Ok(None);
         }
-        if self.job("", job).outcome().await?.is_some() {
-            return Ok(None);
+        match store.get::<Index>(&index_key(job)).await? {
+            Some(index) => Ok(index.queue),
+            None => QueueName::new(DEFAULT_QUEUE),
         }
-        let index = store.get::<Index>(&index_key(job)).await?;
-        Ok(index
-            .map(|index| index.queue)
-            .or_else(|| queues.first().cloned()))
     }
+}
+
+/// Returns those of these dead jobs whose steps a retry may still need: their dead letters have not expired, and may be in
+/// another backend.
+pub(super) async fn may_be_retried(store: Store<'_>, dead: &[JobId]) -> Result<BTreeSet<JobId>> {
+    if dead.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let keys = Vec::from_iter(dead.iter().copied().map(index_key));
+    let indexes = store.get_all::<Index>(&keys).await?;
+    let now = store.now().await?;
+    let is_kept = |index: Option<Index>| index.is_some_and(|index| now < index.due_at);
+    let jobs = dead.iter().zip(indexes);
+    Ok(jobs
+        .filter_map(|(job, index)| is_kept(index).then_some(*job))
+        .collect())
 }

@@ -39,6 +39,7 @@ pub(crate) use expiry::{EXPIRES_AT, postpone_expiry};
 pub use health::QueueHealth;
 pub use hook::{EnqueueHook, EnqueuedJob, HookFn, IncomingJob, hook_fn};
 pub use members::IntoEnqueue;
+pub(crate) use moves::TARGETS;
 pub use payload::RawPayload;
 pub use watch::Updates;
 

@@ -12,7 +12,7 @@ use crate::{
     driver::{JobInfo, RecordKey},
     error::Result,
     job::{JobId, QueueName},
-    store::{Entry, decode},
+    store::{Entry, Labels, OnMove, Owner, RecordKind, decode},
 };
 
 /// The queues to which jobs were moved from one queue.
@@ -21,8 +21,15 @@ struct Targets {
     queues: BTreeSet<QueueName>,
 }
 
+pub(crate) const TARGETS: RecordKind = RecordKind {
+    name: "targets",
+    owner: Owner::Nobody,
+    on_move: OnMove::Copied,
+    labels: Labels::Nowhere,
+};
+
 fn key(source: &QueueName) -> RecordKey {
-    RecordKey::new("targets", source.as_str())
+    TARGETS.key(source.as_str())
 }
 
 impl Queue {

@@ -7,7 +7,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Place, results::Note};
+use super::{
+    Place,
+    kinds::{HEARD, HEARTBEAT, REFUSAL},
+    results::Note,
+};
 use crate::{
     codec::StoredValue,
     context::JobContext,
@@ -22,7 +26,8 @@ use crate::{
 };
 
 const FEATURE: &str = "callbacks";
-/// How long a result refuses further ones. A job that waits gets its own copy at once.
+/// How long a result refuses further ones once its job has taken it. Until then it is kept as long as a step: a job whose wait
+/// has timed out gets no copy, and a pause may keep that job from running.
 const KEEP: Duration = Duration::from_secs(24 * 3600);
 /// How often a job that nothing can wake looks for its result.
 const POLL: Duration = Duration::from_secs(5);
@@ -62,11 +67,11 @@ pub enum Answer {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Heartbeat {
+pub(super) struct Heartbeat {
     request: JobId,
     /// By the clock of the store.
     until: u64,
-    progress: StoredValue,
+    pub(super) progress: StoredValue,
 }
 
 /// A request that has had a callback before its step was stored.
@@ -82,15 +87,15 @@ struct Refusal {
 }
 
 pub(crate) fn heartbeat_key(job: JobId) -> RecordKey {
-    RecordKey::new("heartbeat", job.to_string())
+    HEARTBEAT.key(job.to_string())
 }
 
 fn heard_key(job: JobId) -> RecordKey {
-    RecordKey::new("heard", job.to_string())
+    HEARD.key(job.to_string())
 }
 
 fn refusal_key(request: JobId) -> RecordKey {
-    RecordKey::new("refusal", request.to_string())
+    REFUSAL.key(request.to_string())
 }
 
 /// Returns the progress in the record of a heartbeat.
@@ -120,7 +125,10 @@ impl Ticket {
     /// # Errors
     /// As for [`Queue::signal`].
     pub async fn send(queue: &Queue, request: JobId, result: impl Serialize) -> Result<bool> {
-        queue.signal(Self::signal(request), result).keep(KEEP).await
+        queue
+            .signal(Self::signal(request), result)
+            .keep(step::KEEP)
+            .await
     }
 
     /// Sets the request, which is not serialized.
@@ -231,7 +239,7 @@ impl Ticket {
     ) -> Result<Answer> {
         let (store, standing) = (queue.store(FEATURE)?, self.standing(queue).await?);
         if !standing.has_step && !standing.has_result && standing.tags.is_some() {
-            self.note_heard(queue, KEEP).await?;
+            self.note_heard(queue, step::KEEP).await?;
         }
         let answer = match standing.tags {
             _ if standing.has_result => Answer::Late,
@@ -337,6 +345,19 @@ impl JobContext {
         let left = beat.until.checked_sub(store.now().await?);
         let longest = if queue.can_look_up() { KEEP } else { POLL };
         Ok(left.map(|left| Duration::from_millis(left + 1).min(longest)))
+    }
+
+    /// Lets the result of a request expire, now that a step of the job has it.
+    #[doc(hidden)]
+    pub async fn release_result(&self, request: JobId) {
+        let release = async {
+            let store = self.queue_handle().store(FEATURE)?;
+            let keys = [signal_key(&Ticket::signal(request)), heard_key(self.id())];
+            store.renew(&keys, KEEP).await
+        };
+        if let Err(error) = release.await {
+            tracing::debug!(%error, job = %self.id(), "failed to shorten the life of a result; it expires later");
+        }
     }
 
     /// Returns why the last invalid callback of a request was refused.

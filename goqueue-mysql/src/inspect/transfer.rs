@@ -171,7 +171,9 @@ impl Pass {
         let rows = &session.open(message).await?[found].rows;
         let free = self.shared.unpinned(&mut session, rows).await?;
         let has_pinned = free.len() < rows.len();
-        let deleted = self.shared.delete_and_commit(session, &self.queue, free);
+        let deleted = self
+            .shared
+            .delete_and_commit(session, &self.queue, free, false);
         Ok((deleted.await?.count as usize, has_pinned))
     }
 }

@@ -13,9 +13,12 @@
 --
 -- With 4 or 5 in place of 2, a waiting job gets normal or high priority, if that is higher than its own. With 6, 7 or 8,
 -- it gets high, normal or low priority in any case.
+--
+-- With 9 in place of 1, the unique key of the deleted job stays taken until its hold is over.
+local keeps_hold = ARGV[2] == '9'
 local new_priority = ({ ['4'] = 'n', ['5'] = 'h', ['6'] = 'h', ['7'] = 'n', ['8'] = 'l' })[ARGV[2]]
 local may_lower = tonumber(ARGV[2]) > 5
-local id, deletes, part, cursor = ARGV[1], ARGV[2] == '1', tonumber(ARGV[3]), ARGV[4]
+local id, deletes, part, cursor = ARGV[1], ARGV[2] == '1' or keeps_hold, tonumber(ARGV[3]), ARGV[4]
 local makes_due, has_found = ARGV[2] == '2' or ARGV[2] == '3', ARGV[5] == '1'
 local now = clock()
 -- With this many jobs, building an index takes longer than a look at the likely places.
@@ -188,7 +191,11 @@ local function act(key, member, position)
     take_out(key, member, position)
     unindex(id)
     local job = decode(record)
-    drop_unique(job, now)
+    if not keeps_hold then
+      drop_unique(job, now)
+    elseif key == blocked then
+      free_unique(job, now)
+    end
     -- A blocked job blocks no other.
     if key ~= blocked then
       finish(job, now)

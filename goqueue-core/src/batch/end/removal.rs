@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::timers::TIMER;
 use crate::{
     batch::{
         BatchId,
-        records::{ledger::Ledger, marks::Mark},
+        records::{kinds::TIMER, ledger::Ledger, marks::Mark},
     },
     driver::PageRequest,
     ending::{Cause, Ends, OnEnd, Ties},
@@ -83,12 +82,6 @@ pub(crate) fn member_in(body: &[u8]) -> Option<(BatchId, Role)> {
 pub(crate) async fn dropped(queue: &Queue, body: &[u8]) -> Result<()> {
     let job = Vec::from_iter(Envelope::decode(body).map(Ties::of));
     record(queue, &job, Mark::Cancelled, false).await
-}
-
-/// Takes a job out of its batch, if it has one, because a move has found it to be a duplicate.
-pub(crate) async fn duplicate(queue: &Queue, body: &[u8]) -> Result<()> {
-    let job = Vec::from_iter(Envelope::decode(body).map(Ties::of));
-    record(queue, &job, Mark::Void, false).await
 }
 
 /// Returns whether any batch or workflow is kept. Each has a timer.

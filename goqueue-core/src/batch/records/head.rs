@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    kinds,
     marks::{Counts, Mark, Marks},
     shape::Shape,
 };
@@ -13,6 +14,7 @@ use crate::{
     batch::{BatchId, BatchState, creation::definition::StoredJob},
     job::{JobId, QueueName, membership::Role},
     queue::Prepared,
+    store::RecordKind,
 };
 
 /// The positions of the callbacks among the dependents.
@@ -39,6 +41,14 @@ impl Kind {
         match self {
             Self::Batch => "batch",
             Self::Workflow => "workflow",
+        }
+    }
+
+    /// Returns the kind of the records that list all batches, or all workflows.
+    pub(crate) fn listed(self) -> RecordKind {
+        match self {
+            Self::Batch => kinds::LISTED_BATCH,
+            Self::Workflow => kinds::LISTED_WORKFLOW,
         }
     }
 }
@@ -115,6 +125,9 @@ pub(crate) struct Head {
     /// Whether its deletion has begun. The marks of its members may be gone, and must not be counted again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_deleted: bool,
+    /// Whether `erase` has deleted its data. The head only remains so that a job which is delivered again does not run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_erased: bool,
     /// The members that do the work of a member of another batch. They also run if the creation of this one fails.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) spared: BTreeSet<u64>,

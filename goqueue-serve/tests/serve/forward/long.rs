@@ -11,9 +11,9 @@ use serde_json::json;
 
 use super::{HANG, HOUR, RETRIED, Rig, callbacks::post, until};
 
-const BEAT: &str = r#"{"progress": {}}"#;
+pub(super) const BEAT: &str = r#"{"progress": {}}"#;
 
-async fn pass(time: Duration) {
+pub(super) async fn pass(time: Duration) {
     tokio::time::pause();
     tokio::time::sleep(time).await;
     tokio::time::resume();
@@ -222,10 +222,10 @@ async fn a_callback_ends_its_job_although_the_rate_is_used_up() {
         202
     );
     assert_eq!(batch.wait(HANG).await.unwrap().state, BatchState::Succeeded);
-    // The job with `unique_for` stays for its key.
+    // The job with `unique_for` leaves as well, and keeps its key.
     until(async || {
         let stats = rig.stats("default").await;
-        (stats.ready, stats.dead) == (101, 2)
+        (stats.ready, stats.dead) == (100, 2)
     })
     .await;
     assert_eq!(
@@ -303,5 +303,27 @@ async fn a_callback_counts_although_the_worker_was_lost_before_the_202() {
             assert_eq!(post(&rig.queue, &call.callback(), "{}").await, 202);
         }
         assert_eq!(rig.real_run().await.0, JobOutcome::Succeeded);
+    }
+}
+
+#[tokio::test]
+async fn fields_that_are_null_do_not_change_the_effect_of_a_large_callback() {
+    let large = "x".repeat(300 * 1024);
+    let success = (202, JobOutcome::Succeeded);
+    let failure = (413, JobOutcome::Dead(DeadReason::Exhausted));
+    for (start, expected) in [
+        (r#""output""#, success),
+        (r#""error": null, "output""#, success),
+        (r#""permanent": false, "progress": {}, "output""#, success),
+        (r#""error""#, failure),
+        (r#""output": null, "error""#, failure),
+    ] {
+        let mut rig = Rig::new().await;
+        rig.start(rig.endpoint());
+        let job = rig.queue.enqueue_raw("ocr.page", "1").max_attempts(1);
+        job.await.unwrap();
+        let url = rig.park(1).await;
+        let status = post(&rig.queue, &url, &format!(r#"{{{start}: "{large}"}}"#)).await;
+        assert_eq!((status, rig.run().await.0), expected, "{start}");
     }
 }

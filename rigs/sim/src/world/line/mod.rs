@@ -338,6 +338,12 @@ forward! {
         self.process.change(false, &["remove"], self.looks_up()?.remove(queue, id)).await
     }
 
+    async fn remove_keeping_hold(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
+        self.process.handles(Handling::Removes, [id]);
+        let remove = self.looks_up()?.remove_keeping_hold(queue, id);
+        self.process.change(false, &["remove"], remove).await
+    }
+
     fn blocking(&self) -> Option<&dyn Blocking> {
         self.blocks().ok().map(|_| self as _)
     }
