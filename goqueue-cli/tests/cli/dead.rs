@@ -28,9 +28,13 @@ async fn letters_are_listed_and_shown_alike_on_every_backend(kind: Kind) {
         &place.run(&["dead", "list", "mail", "--json"]).out(),
     );
     let ids = ids(&place, &[]);
-    golden::check(
-        "dead-show.txt",
-        &place.run(&["dead", "show", "mail", &ids[0]]).out(),
+    let shown = place.run(&["dead", "show", "mail", &ids[0]]).out();
+    let (facts, timeline) = shown.split_once("\ntimeline\n").unwrap_or((&shown, ""));
+    golden::check("dead-show.txt", facts);
+    // Earlier attempts are kept in the state store.
+    assert!(
+        kind.is_sqs() || timeline.contains("attempt 1: failed"),
+        "{shown}"
     );
     let shown = place
         .run(&["dead", "show", "mail", &ids[2], "--json"])

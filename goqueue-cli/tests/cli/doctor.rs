@@ -206,3 +206,13 @@ async fn the_state_store_is_diagnosed_and_migrated_too() {
     place.leave().await;
     state.leave().await;
 }
+
+#[test]
+fn a_missing_url_is_a_warning() {
+    let text = run(goqueue().arg("doctor")).out();
+    assert!(
+        text.contains("jobs are kept in the memory of each process"),
+        "{text}"
+    );
+    assert!(!text.contains(" 0 warnings"), "{text}");
+}

@@ -132,3 +132,25 @@ async fn cancelling_a_tag_also_cancels_its_workflows() {
     }
     place.leave().await;
 }
+
+#[tokio::test]
+async fn jobs_are_reassigned_and_a_wrong_queue_matches_nothing() {
+    let place = Place::new(Kind::Sqlite).await;
+    tenants(&place).await;
+    let missed = place.run(&["cancel", "aa", "--name", "sync.acme", "--yes"]);
+    let said = format!("{}{}", missed.stdout, missed.stderr);
+    assert!(said.contains("nothing matched"), "{said}");
+    let moved = json(
+        &place,
+        "reassign --all-queues --tag customer:7 --to-queue c --yes",
+    );
+    assert_eq!(moved["done"], 2);
+    let jobs = json(&place, "peek c --state live");
+    let names = jobs["jobs"].as_array().unwrap().iter();
+    assert_eq!(
+        Vec::from_iter(names.map(|job| job["name"].clone())),
+        ["sync.acme"; 2]
+    );
+    assert_eq!(json(&place, "peek a")["jobs"][0]["name"], "sync.acme-eu");
+    place.leave().await;
+}

@@ -106,3 +106,28 @@ async fn workers_that_start_together_need_few_writes() {
         assert!(writes <= 3 * workers, "{workers}: {writes}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_running_job_shows_its_worker_and_its_start() {
+    let queue = Queue::new(MemoryDriver::new());
+    let first = queue.enqueue(Long).await.unwrap().id();
+    let later = queue.enqueue(Long).delay(Duration::from_secs(15));
+    later.await.unwrap();
+    let running = tokio::spawn(worker(&queue).run_until(sleep(Duration::from_secs(60))));
+    pass(25).await;
+    let since = |seconds| queue.jobs().running_for(Duration::from_secs(seconds));
+    assert_eq!(since(5).count().await.unwrap(), 2);
+    assert_eq!(since(26).count().await.unwrap(), 0);
+    let job = since(20).list().next().await.unwrap().unwrap();
+    let (run, workers) = (job.run().unwrap(), queue.workers().await.unwrap());
+    assert_eq!((job.id(), &run.worker), (first, &workers[0].id));
+    assert_eq!(
+        (&run.host, run.process),
+        (&workers[0].host, std::process::id())
+    );
+    assert_eq!((run.running_for_ms + 500) / 1_000, 25);
+    // The last report still has the job.
+    pass(7).await;
+    assert_eq!(since(20).count().await.unwrap(), 0);
+    running.await.unwrap().unwrap();
+}

@@ -191,10 +191,39 @@ async fn a_search_for_jobs_that_are_cancelled_by_name_is_repeated_after_an_error
     cancel.await.unwrap();
     rig.faults.fail(Op::StateWrite, usize::MAX);
     pass(6).await;
-    assert!(next(&rig).await.unwrap().is_duplicate());
+    let with_key = rig.queue.jobs().unique_keys(["k"]);
+    assert_eq!(with_key.count().await.unwrap(), 1);
     rig.faults.fail(Op::StateWrite, 0);
     pass(10).await;
-    assert!(!next(&rig).await.unwrap().is_duplicate());
+    assert_eq!(with_key.count().await.unwrap(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_job_takes_the_key_of_one_that_is_cancelled_by_name_at_once() {
+    let rig = Rig::new();
+    let task = |label: &str| Task(label.into(), 0);
+    for key in ["one", "many"] {
+        let old = rig.queue.enqueue(task("old")).unique_key(key);
+        old.await.unwrap();
+    }
+    let other = || {
+        rig.queue
+            .enqueue(Waits::Retry)
+            .unique_key("other")
+            .delay(HOUR)
+    };
+    other().await.unwrap();
+    rig.queue.cancel_named("default", Task::NAME).await.unwrap();
+    for is_duplicate in [false, true] {
+        let one = rig.queue.enqueue(task("new")).unique_key("one");
+        assert_eq!(one.await.unwrap().is_duplicate(), is_duplicate);
+    }
+    let many = ["many", "many"].map(|key| rig.queue.enqueue(task("new")).unique_key(key));
+    rig.queue.batch("new").enqueue_all(many).await.unwrap();
+    assert!(other().await.unwrap().is_duplicate());
+    rig.start(|w| w);
+    pass(20).await;
+    assert_eq!((rig.runs("old"), rig.runs("new")), (0, 2));
 }
 
 #[tokio::test(start_paused = true)]

@@ -274,6 +274,31 @@ async fn pauses_and_schedules_are_sampled() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn retrying_jobs_are_counted_apart_from_delayed_ones() {
+    let (recorder, handle) = recorder();
+    let _guard = metrics::set_default_local_recorder(recorder);
+    let queue = memory();
+    queue.enqueue(Act::RetryIn(3600)).await.unwrap();
+    queue
+        .enqueue(Act::Succeed)
+        .delay(3600 * SECOND)
+        .await
+        .unwrap();
+    let worker = Worker::builder(&queue).register::<Act>().build().unwrap();
+    worker
+        .run_until(tokio::time::sleep(90 * SECOND))
+        .await
+        .unwrap();
+    Sampler::new(&queue).sample().await.unwrap();
+    assert_eq!(
+        samples(&handle, "goqueue_queue_retrying"),
+        [r#"{queue="default"} 1"#]
+    );
+    let ages = samples(&handle, "goqueue_queue_retrying_age_seconds");
+    assert!(ages[0].starts_with(r#"{queue="default"} 90"#), "{ages:?}");
+}
+
 /// Leaves one job dead, two ready and three scheduled.
 async fn fill(queue: &Queue) {
     queue.enqueue(Act::Permanent).await.unwrap();

@@ -303,7 +303,7 @@ impl Shared {
         rows: impl IntoIterator<Item = &MySqlRow>,
         keeps_holds: bool,
     ) -> Result<Deleted, Fault> {
-        let (deleted, mut message) = self.delete(&mut session, queue, rows).await?;
+        let (deleted, mut message) = self.delete(&mut session, queue, rows, keeps_holds).await?;
         message.add(COMMIT);
         session.finish(message).await?;
         Ok(deleted)
@@ -315,6 +315,7 @@ impl Shared {
         session: &mut Session<'_>,
         queue: &QueueName,
         rows: impl IntoIterator<Item = &MySqlRow>,
+        keeps_holds: bool,
     ) -> Result<(Deleted, Message), Fault> {
         let (mut seqs, mut keys, mut ordered) = (Vec::new(), Vec::new(), Vec::new());
         for row in rows {

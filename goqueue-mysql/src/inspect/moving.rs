@@ -124,7 +124,7 @@ impl Shared {
         }
         message.add(sql!("remember_queue", prefix, queue = Name(to)));
         session.open(message).await?;
-        let (deleted, mut message) = self.delete(session, from, rows).await?;
+        let (deleted, mut message) = self.delete(session, from, rows, false).await?;
         if deleted.count < rows.len() as u64 {
             return Ok(None);
         }

@@ -175,3 +175,56 @@ async fn a_dead_letter_that_cannot_be_requeued_stays_alone() {
     assert_eq!(taken(&driver).await, others);
     assert_eq!(listed(&driver).await, [large.lease.id].into());
 }
+
+#[tokio::test]
+async fn a_purge_says_how_many_jobs_wait_behind_a_running_one() {
+    let url = MINISTACK.url(Kind::Fifo);
+    let backend = client(&url).await;
+    for _ in 0..21 {
+        let job = backend.enqueue_raw("any", "1").queue("q").ordering_key("k");
+        job.await.unwrap();
+    }
+    assert_eq!(take(&connect(&url).await, "q", 1).await.len(), 1);
+    let error = backend
+        .inspect()
+        .unwrap()
+        .purge(&queue("q"))
+        .await
+        .unwrap_err();
+    assert!(
+        error.to_string().contains("about 20 jobs after 0"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn a_purge_reports_delayed_jobs_that_are_counted_late() {
+    let url = MINISTACK.url(Kind::Standard);
+    let proxy = Proxy::before(&url).await;
+    let backend = client(&proxy.through(&url)).await;
+    let later = backend.enqueue_raw("any", "1").queue("q");
+    later
+        .delay(std::time::Duration::from_secs(900))
+        .await
+        .unwrap();
+    let mut has_received = false;
+    proxy.rewrite(move |action, _, reply| {
+        has_received |= action.contains("ReceiveMessage");
+        let count = reply.pointer_mut("/Attributes/ApproximateNumberOfMessagesDelayed");
+        if let Some(count) = count.filter(|_| !has_received) {
+            *count = "0".into();
+        }
+    });
+    let error = backend
+        .inspect()
+        .unwrap()
+        .purge(&queue("q"))
+        .await
+        .unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("delayed jobs cannot be received"),
+        "{error}"
+    );
+}

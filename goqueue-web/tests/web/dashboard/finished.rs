@@ -148,3 +148,44 @@ async fn a_job_whose_payload_is_cut_cannot_be_run_again() {
         .await;
     assert_eq!(refused.response.status(), 400);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_of_a_batch_runs_again_only_after_a_question() {
+    let (queue, _logs) = keeping();
+    let member = queue.enqueue(Step::Ship);
+    queue.batch("returns").enqueue_all([member]).await.unwrap();
+    let job = queue.jobs().list().next().await.unwrap().unwrap();
+    queue.jobs().cancel().await.unwrap();
+    let (id, browser) = (
+        job.id().to_string(),
+        on(&queue, Access::by(|_| Right::Change)),
+    );
+    let link = format!("?queue=orders&job={id}");
+    let form = [("action", "run-again"), ("id", &id), ("confirmed", "yes")];
+    says(
+        &browser.post(&link, &form[..2]).await.text,
+        "the new job will not be",
+    );
+    assert_eq!(queue.jobs().count().await.unwrap(), 0);
+    browser.post(&link, &form).await;
+    assert_eq!(queue.jobs().count().await.unwrap(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_page_names_a_schedule_that_waits_for_a_retry() {
+    let (queue, _logs) = keeping();
+    let often = goqueue_core::Schedule::every(Duration::from_secs(60));
+    let worker = goqueue_core::Worker::builder(&queue)
+        .only_registered()
+        .register::<Step>()
+        .retry(goqueue_core::RetryPolicy::constant(Duration::from_secs(
+            7_200,
+        )))
+        .schedule("charges", often, |_| charge(1));
+    let later = tokio::time::sleep(Duration::from_secs(600));
+    worker.build().unwrap().run_until(later).await.unwrap();
+    let job = queue.jobs().list().next().await.unwrap().unwrap();
+    let page = on(&queue, Access::by(|_| Right::Change)).see("").await;
+    says(&page, "charges</a> skips its times");
+    says(&page, &job.id().to_string());
+}

@@ -279,3 +279,15 @@ async fn read_only_access_has_no_buttons_and_changes_nothing() {
     }
     assert_eq!(browser.waiting("mail").await, [0, 1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_age_in_months_gets_a_warning() {
+    let browser = Browser::open();
+    says(&browser.see("?view=retries&newer_than=30M").await, "months");
+    assert!(
+        !browser
+            .see("?view=retries&newer_than=30m")
+            .await
+            .contains("months")
+    );
+}
