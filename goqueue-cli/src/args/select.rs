@@ -12,7 +12,7 @@ use goqueue::{
 use super::values::{duration, expected, queue_name, some_text};
 
 /// The names of the conditions, for arguments that exclude them.
-pub(super) const CONDITIONS: [&str; 8] = [
+pub(super) const CONDITIONS: [&str; 9] = [
     "all_queues",
     "name",
     "tag",
@@ -21,6 +21,7 @@ pub(super) const CONDITIONS: [&str; 8] = [
     "payload",
     "older_than",
     "newer_than",
+    "running_for",
 ];
 
 /// One queue, or all. That takes a flag, so that an unset variable in a script does not mean all.

@@ -72,7 +72,7 @@ async fn a_job_is_shown_and_cancelled(kind: Kind) {
     ]);
     let id = id.trim();
     let shown = run(&["show", "mail", id]);
-    assert!(shown.contains("status        waiting"), "{shown}");
+    assert!(shown.contains("status        scheduled"), "{shown}");
     assert!(shown.contains("due in        5"), "{shown}");
     assert!(shown.contains("\"a\": 1"), "{shown}");
     assert_eq!(run(&["cancel", "mail", id]), format!("{id}  cancelled\n"));

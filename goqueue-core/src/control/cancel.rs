@@ -37,7 +37,7 @@ const CHECKED: usize = 3;
 
 pub(crate) const CANCELLATIONS: RecordKind = RecordKind {
     name: "cancelled",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Setting(Setting::Cancellations),
     labels: Labels::Nowhere,
 };

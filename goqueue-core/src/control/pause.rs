@@ -13,7 +13,7 @@ use crate::{
 
 pub(crate) const PAUSE: RecordKind = RecordKind {
     name: "pause",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Setting(Setting::Pause),
     labels: Labels::Nowhere,
 };

@@ -17,7 +17,7 @@ use crate::{
 /// An intention. A worker of the source completes it.
 pub(crate) const KIND: RecordKind = RecordKind {
     name: "ending",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Stays,
     labels: Labels::Nowhere,
 };

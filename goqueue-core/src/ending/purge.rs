@@ -68,7 +68,7 @@ pub(crate) async fn purge(
     })
 }
 
-/// A batch would wait for members that are purged unseen. So the driver's own purge is only a way out without `has_batches`.
+/// Uses the driver's own purge only if `has_batches` is false, since a batch would wait forever for the members that it removes.
 async fn remove_all(
     queue: &Queue,
     name: &QueueName,

@@ -22,7 +22,7 @@ struct Tagged {
 
 /// Only the release that knows a kind can tell whether its records are still needed.
 fn owner_of(key: &RecordKey) -> Owner {
-    RecordKind::named(key.kind).map_or(Owner::Nobody, |kind| kind.owner)
+    RecordKind::named(key.kind).map_or(Owner::None, |kind| kind.owner)
 }
 
 async fn find(store: Store<'_>, tag: &str) -> Result<Tagged> {
@@ -36,7 +36,7 @@ async fn find(store: Store<'_>, tag: &str) -> Result<Tagged> {
         for key in records.into_iter().filter(is_tagged).map(|one| one.key) {
             let owner = key.id.split('/').next().unwrap_or_default();
             match owner_of(&key) {
-                Owner::Nobody => {}
+                Owner::None => {}
                 Owner::Job | Owner::ResumableJob => {
                     if let Ok(job) = owner.parse() {
                         tagged.jobs.entry(job).or_default().push(key);

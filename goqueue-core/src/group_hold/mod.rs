@@ -26,7 +26,7 @@ use crate::{
 
 pub(crate) const GROUP_HOLDS: RecordKind = RecordKind {
     name: "grouphold",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Setting(Setting::GroupHolds),
     labels: Labels::Nowhere,
 };

@@ -34,7 +34,7 @@ const REFUNDS: usize = 16;
 
 pub(crate) const KIND: RecordKind = RecordKind {
     name: "grouprate",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WITH_QUEUE_IN_ID,
     labels: Labels::Nowhere,
 };

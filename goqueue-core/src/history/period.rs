@@ -11,7 +11,7 @@ const MINUTE: u64 = 60_000;
 /// The counts of one span of time, for all queues.
 pub(crate) const KIND: RecordKind = RecordKind {
     name: "history",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WithAllQueues { warning: None },
     labels: Labels::Nowhere,
 };

@@ -20,7 +20,7 @@ const DECLARED_FOR: Duration = Duration::from_secs(120);
 /// A move sets the limits in the target one by one.
 pub(crate) const CATALOG: RecordKind = RecordKind {
     name: "limits",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Stays,
     labels: Labels::Nowhere,
 };

@@ -31,7 +31,7 @@ const KEPT: u64 = 60_000;
 
 pub(crate) const USAGE: RecordKind = RecordKind {
     name: "permits",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Setting(Setting::LimitUsage),
     labels: Labels::Nowhere,
 };

@@ -19,7 +19,7 @@ use crate::{
 /// The lock of a mover on one queue.
 pub(crate) const LOCK: RecordKind = RecordKind {
     name: "mover",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Stays,
     labels: Labels::Nowhere,
 };
@@ -27,7 +27,7 @@ pub(crate) const LOCK: RecordKind = RecordKind {
 /// Shows whether two stores are the same.
 pub(crate) const PROBE: RecordKind = RecordKind {
     name: "moveprobe",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Stays,
     labels: Labels::Nowhere,
 };

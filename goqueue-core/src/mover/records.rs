@@ -71,6 +71,8 @@ impl Mover {
             return Ok(());
         }
         let limits = self.carry_limits(scope).await?;
+        let former = self.source.move_sources(&scope.queues).await?;
+        let has_jobs_of = |queue: &str| scope.has(queue) || former.iter().any(|one| one == queue);
         self.calls.lock().do_move = scope.is_whole;
         let (mut pages, mut batches) = (Pages::of(PAGE), Batches::default());
         while !pages.is_done() {
@@ -95,7 +97,7 @@ impl Mover {
                     OnMove::Stays => {}
                     OnMove::Copied => copied.push(write),
                     OnMove::CopiedIf(moves) => {
-                        if moves(&write.key.id, &json(&write), &|queue| scope.has(queue)) {
+                        if moves(&write.key.id, &json(&write), &has_jobs_of) {
                             copied.push(write);
                         }
                     }

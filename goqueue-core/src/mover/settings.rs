@@ -25,7 +25,7 @@ const NOTED_FOR: Duration = Duration::from_secs(30 * 86_400);
 /// The note of a target that it has got a setting.
 pub(crate) const MOVED: RecordKind = RecordKind {
     name: "moved",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Stays,
     labels: Labels::Nowhere,
 };

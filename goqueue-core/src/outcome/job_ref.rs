@@ -88,7 +88,7 @@ impl JobRef {
             return Err(self.queue.unsupported("looking up a job"));
         }
         let mut job = self.queue.look_up(&name, self.id).await?;
-        if let Err(error) = self.queue.drop_outdated_errors(job.as_mut_slice()).await {
+        if let Err(error) = self.queue.correct_errors(job.as_mut_slice()).await {
             tracing::debug!(%error, job = %self.id, "failed to check whether a job is in a wait");
         }
         Ok(job)

@@ -23,7 +23,7 @@ struct Targets {
 
 pub(crate) const TARGETS: RecordKind = RecordKind {
     name: "targets",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Copied,
     labels: Labels::Nowhere,
 };
@@ -38,7 +38,7 @@ impl Queue {
         let add = |mut entry: Entry<Targets>| async move {
             entry.value.queues.insert(to.clone());
             // Also if it is unchanged, so that the record outlasts the jobs.
-            Ok((Some(entry.write()), ()))
+            Ok((Some(entry.write().listed()), ()))
         };
         self.store("moves")?.update(key(from), add).await
     }
@@ -63,6 +63,18 @@ impl Queue {
             }
         }
         Ok(all.split_off(sources.len()))
+    }
+
+    /// Returns the queues from which jobs may have moved into these. The records of such a job still name its former queue.
+    pub(crate) async fn move_sources(&self, targets: &[QueueName]) -> Result<Vec<String>> {
+        let mut sources = Vec::new();
+        for (name, _) in self.store("moves")?.list_all::<Targets>(TARGETS).await? {
+            let reached = self.move_targets(&[QueueName::new(&name)?]).await?;
+            if reached.iter().any(|queue| targets.contains(queue)) {
+                sources.push(name);
+            }
+        }
+        Ok(sources)
     }
 
     /// Returns the queue to which a job has moved from `name`, if the job is in that queue or among its dead letters.

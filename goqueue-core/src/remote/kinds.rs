@@ -25,7 +25,7 @@ pub(crate) const HEARD: RecordKind = RecordKind {
 /// Why the last callback of a request was refused.
 pub(crate) const REFUSAL: RecordKind = RecordKind {
     name: "refusal",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Copied,
     labels: Labels::Nowhere,
 };
@@ -33,7 +33,7 @@ pub(crate) const REFUSAL: RecordKind = RecordKind {
 /// One of the places that `max_accepted` gives an endpoint, or the notice that one was freed.
 pub(crate) const PLACE: RecordKind = RecordKind {
     name: "place",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WithAllQueues { warning: None },
     labels: Labels::Nowhere,
 };
@@ -41,7 +41,7 @@ pub(crate) const PLACE: RecordKind = RecordKind {
 /// A job whose result has come.
 pub(crate) const NOTE: RecordKind = RecordKind {
     name: "result",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WITH_QUEUE_IN_ID,
     labels: Labels::Nowhere,
 };
@@ -49,7 +49,7 @@ pub(crate) const NOTE: RecordKind = RecordKind {
 /// Changes when a queue gets a [`NOTE`].
 pub(crate) const NEW_NOTES: RecordKind = RecordKind {
     name: "results",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WITH_QUEUE_IN_ID,
     labels: Labels::Nowhere,
 };
@@ -57,7 +57,7 @@ pub(crate) const NEW_NOTES: RecordKind = RecordKind {
 /// The key with which `goqueue-serve` signs the URLs of callbacks. Endpoints still have those of the jobs that move.
 pub(crate) const CALLBACK_KEY: RecordKind = RecordKind {
     name: "callbacks",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Copied,
     labels: Labels::Nowhere,
 };

@@ -24,7 +24,7 @@ const KEEP_DISPUTE: Duration = Duration::from_secs(3600);
 
 pub(crate) const DISPUTE: RecordKind = RecordKind {
     name: "dispute",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Stays,
     labels: Labels::Nowhere,
 };

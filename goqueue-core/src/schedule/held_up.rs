@@ -42,14 +42,14 @@ impl Queue {
     /// Returns the schedules that wait for a retry, the longest wait first. Empty if the backend cannot tell.
     #[doc(hidden)]
     pub async fn held_up_schedules(&self) -> Result<Vec<HeldUp>> {
-        if self.optional_store().is_none() || !self.can_look_up() {
+        let Some(store) = self.optional_store().filter(|_| self.can_look_up()) else {
             return Ok(Vec::new());
-        }
+        };
         let first = PageRequest {
             limit: SCHEDULES,
             after: None,
         };
-        let (page, now) = (self.schedules_page("", first).await?, self.now_millis());
+        let (page, now) = (self.schedules_page("", first).await?, store.now().await?);
         let mut all = page.items;
         // Schedules that are set at run time must not push the declared ones off the page.
         if page.next.is_some() {

@@ -22,7 +22,7 @@ const LONGEST_KEEP: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The [`Record`] of a declared schedule, which has no job.
 pub(crate) const DECLARED: RecordKind = RecordKind {
     name: "schedule",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Setting(Setting::DeclaredSchedule),
     labels: Labels::Nowhere,
 };

@@ -49,8 +49,8 @@ impl Action {
         }
     }
 
-    /// Returns whether the lists are read again, for the jobs that have moved within them. A job that was run now and has failed
-    /// again would be found too, and use up its attempts.
+    /// Returns whether the lists are read again, for the jobs that have moved within them. The other actions do not read again: they
+    /// would find a job that they have started and that has failed again, and use up its attempts.
     pub(super) fn reads_again(&self) -> bool {
         matches!(
             self,
@@ -110,10 +110,15 @@ impl Action {
     ) -> Vec<Entry> {
         let all = jobs.iter().copied();
         match self {
-            // Each call there goes through all dead letters.
+            // On SQS, each call goes through all dead letters.
             Self::Retry | Self::Delete if !backend.can_look_up() => all.collect(),
-            // The newest first, since the oldest job of an ordering key blocks the others. A child is newer than its parent.
-            Self::Cancel if stage != Stage::WaitingChild as u8 => all.rev().take(CHUNK).collect(),
+            // The newest first, since the oldest job of an ordering key blocks the others. But children that are not due go the
+            // oldest first, since one may be the parent of another.
+            Self::Cancel
+                if stage != Stage::WaitingChild as u8 && stage != Stage::BlockingChild as u8 =>
+            {
+                all.rev().take(CHUNK).collect()
+            }
             _ => {
                 let last_key = all.clone().nth(CHUNK - 1).map_or(0, |(key, _)| key);
                 let is_taken = |(at, (key, _)): &(usize, Entry)| {

@@ -93,7 +93,7 @@ pub struct Details {
     pub most: usize,
     /// Whether it only counts.
     pub is_dry: bool,
-    /// Whether a dead letter is left alone that has died after the change began, although its place in the list is stable.
+    /// Whether dead letters are left alone that have died after the change began. The dashboard has not shown them.
     pub is_of_page: bool,
     /// Whether the caller has further conditions, so that the batches and workflows of a tag are not meant.
     pub is_narrowed: bool,
@@ -109,7 +109,7 @@ impl Change {
     pub(super) fn new(selection: JobSelection, action: Action) -> Self {
         let pass = Pass {
             repeats: action.reads_again() && !selection.has_index(),
-            // There, a list has as many dead letters as fit into memory, and no cursor.
+            // Without lookups, as on SQS, a list has only as many dead letters as fit into memory, and no cursor.
             is_whole: selection.backend.can_look_up(),
             ..Pass::default()
         };

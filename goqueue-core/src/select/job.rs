@@ -149,7 +149,8 @@ impl SelectedJob {
     /// Returns which worker runs the job, and since when.
     ///
     /// Workers report their jobs every 15 seconds, so this may be `None` for a job that has started more recently. A worker reports the
-    /// 250 jobs that it has run longest. The reports need a state store.
+    /// 250 jobs that it has run longest. A job that was snoozed and has started again may show its earlier run until the next report.
+    /// The reports need a state store.
     #[must_use]
     pub fn run(&self) -> Option<&JobRun> {
         self.run.as_ref()

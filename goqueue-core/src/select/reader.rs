@@ -234,7 +234,7 @@ impl Reader {
             }
             _ => inspect.quick_peek(name, state, request).await?,
         };
-        let checked = backend.drop_outdated_errors(&mut items).await;
+        let checked = backend.correct_errors(&mut items).await;
         // Without that check, a change of the retrying jobs could hit healthy ones.
         if !self.selection.states.has(State::Scheduled) {
             checked?;

@@ -23,7 +23,7 @@ pub(crate) struct RecordKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
     /// The record has no tags, and `erase` leaves it.
-    Nobody,
+    None,
     /// A job that runs correctly without the record.
     Job,
     /// A job that would repeat work without the record. `erase` needs proof that the job has ended.
@@ -115,7 +115,7 @@ impl RecordKind {
 /// What the SQS driver notes about one of its messages.
 pub(crate) const SQS_NOTE: RecordKind = RecordKind {
     name: "sqsnote",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Stays,
     labels: Labels::Nowhere,
 };
@@ -123,7 +123,7 @@ pub(crate) const SQS_NOTE: RecordKind = RecordKind {
 /// The records with which a driver tests its permissions.
 pub(crate) const DIAGNOSIS: RecordKind = RecordKind {
     name: "doctor",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Stays,
     labels: Labels::Nowhere,
 };

@@ -26,7 +26,7 @@ const ALARM_PAUSE: Duration = Duration::from_secs(2);
 /// The reports of workers, the alarm, and other records that describe the processes of a backend.
 pub(crate) const WORKER: RecordKind = RecordKind {
     name: "worker",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Stays,
     labels: Labels::Nowhere,
 };
@@ -34,7 +34,7 @@ pub(crate) const WORKER: RecordKind = RecordKind {
 /// The right to read a long list to its end.
 pub(crate) const TURN: RecordKind = RecordKind {
     name: "turn",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Stays,
     labels: Labels::Nowhere,
 };

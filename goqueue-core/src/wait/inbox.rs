@@ -31,7 +31,7 @@ pub const MAX_UNREAD: usize = 1_000;
 /// The [`Body`] of a message. Only one job may receive it, so a move of some queues cannot copy it.
 pub(crate) const MESSAGE: RecordKind = RecordKind {
     name: "message",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WithAllQueues { warning: None },
     labels: Labels::IN_VALUE,
 };
@@ -39,7 +39,7 @@ pub(crate) const MESSAGE: RecordKind = RecordKind {
 /// The [`Entry`] of an unread message.
 pub(crate) const ENTRY: RecordKind = RecordKind {
     name: "inbox",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WithAllQueues {
         warning: Some("unread messages"),
     },

@@ -16,6 +16,7 @@ use super::{
     summary::StepSummary,
 };
 use crate::{
+    attempts::failed_attempts,
     codec::DecodeError,
     driver::{JobInfo, JobState, RecordKey, Selection},
     error::{Error, Result},
@@ -132,46 +133,41 @@ impl Queue {
         Ok(steps.map(|step| step.into_info(self.codecs())).collect())
     }
 
-    /// Drops the error of each scheduled job that has run again since, and is in a wait now. Drivers clear that error, but those of
-    /// 0.1.4 and earlier kept it, so that the job would count as retrying.
-    pub(crate) async fn drop_outdated_errors(&self, jobs: &mut [JobInfo]) -> Result<()> {
-        let may_be_outdated =
-            |job: &JobInfo| job.state == JobState::Scheduled && job.last_error.is_some();
-        let ids = Vec::from_iter(
-            jobs.iter()
-                .filter(|job| may_be_outdated(job))
-                .map(|job| job.id),
-        );
+    /// Gives each scheduled job with steps an error exactly if it waits for a retry.
+    ///
+    /// A job that is woken during its retry delay is put back with a delay, and drivers then clear its error. Those of 0.1.4 and
+    /// earlier never did, so that a job which has since gone into a wait still has one.
+    #[doc(hidden)]
+    pub async fn correct_errors(&self, jobs: &mut [JobInfo]) -> Result<()> {
+        let has_failed = |job: &&JobInfo| {
+            job.state == JobState::Scheduled && (job.attempts > 0 || job.last_error.is_some())
+        };
+        let ids = Vec::from_iter(jobs.iter().filter(has_failed).map(|job| job.id));
         let Some(store) = self.optional_store().filter(|_| !ids.is_empty()) else {
             return Ok(());
         };
-        let if_in_wait = async |job: JobId| {
+        let with_steps = index::indexed(store, &ids).await?;
+        let correct = async |job: &mut JobInfo| {
+            let history = store.get::<History>(&history::key(job.id)).await?;
             let is_waiting = |step: &StepInfo| matches!(step.state, StepState::Waiting);
-            if !self.steps(job).await?.iter().any(is_waiting) {
-                return Ok(None);
+            match (
+                history.and_then(|history| history.not_before),
+                &job.last_error,
+            ) {
+                (Some(_), None) => {
+                    let last = failed_attempts(self, job.id).await?.pop();
+                    job.last_error = last.map(|failed| failed.error);
+                }
+                (None, Some(_)) if self.steps(job.id).await?.iter().any(is_waiting) => {
+                    job.last_error = None;
+                }
+                _ => {}
             }
-            // A step may have failed beside the wait.
-            let history = store.get::<History>(&history::key(job)).await?;
-            Result::<_>::Ok(
-                history
-                    .is_none_or(|history| history.not_before.is_none())
-                    .then_some(job),
-            )
+            Ok(())
         };
-        let checks = Vec::from_iter(
-            index::indexed(store, &ids)
-                .await?
-                .into_iter()
-                .map(if_in_wait),
-        );
-        let outdated: Vec<_> = stream::iter(checks).buffered(16).try_collect().await?;
-        for job in jobs
-            .iter_mut()
-            .filter(|job| outdated.contains(&Some(job.id)))
-        {
-            job.last_error = None;
-        }
-        Ok(())
+        let jobs = jobs.iter_mut().filter(|job| with_steps.contains(&job.id));
+        let checks = stream::iter(Vec::from_iter(jobs.map(correct)));
+        checks.buffered(16).try_collect().await
     }
 
     pub(crate) async fn step_summaries(&self, job: JobId) -> Result<Vec<StepSummary>> {

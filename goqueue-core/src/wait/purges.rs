@@ -35,7 +35,7 @@ struct Moment {
 /// The end of the last purge of a queue. Only parents read it, and they move with all queues.
 pub(crate) const PURGED: RecordKind = RecordKind {
     name: "purged",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WithAllQueues { warning: None },
     labels: Labels::Nowhere,
 };
@@ -43,7 +43,7 @@ pub(crate) const PURGED: RecordKind = RecordKind {
 /// The heartbeat of a purge.
 pub(crate) const PURGING: RecordKind = RecordKind {
     name: "purging",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WithAllQueues { warning: None },
     labels: Labels::Nowhere,
 };

@@ -27,7 +27,7 @@ use crate::{
 /// The [`Waiter`]s for signals, sorted by key.
 pub(crate) const WAITER: RecordKind = RecordKind {
     name: "waiter",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WITH_QUEUE_IN_VALUE,
     labels: Labels::Nowhere,
 };

@@ -29,7 +29,7 @@ const LONGEST_KEEP: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 pub(crate) const SIGNAL: RecordKind = RecordKind {
     name: "signal",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Copied,
     labels: Labels::IN_VALUE,
 };

@@ -26,7 +26,7 @@ use crate::{
 /// A [`Timer`]. It may be the only record of a signal that was stored in a transaction.
 pub(crate) const TIMER: RecordKind = RecordKind {
     name: "waketimer",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Copied,
     labels: Labels::In(|json| {
         let timer: Timer = serde_json::from_slice(json)?;

@@ -76,3 +76,33 @@ async fn a_record_of_an_unknown_kind_is_reported() {
     let copied = target.state_store().unwrap().read(vec![key]).await.unwrap();
     assert!(copied[0].is_some());
 }
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Sleeps;
+
+impl goqueue_core::Job for Sleeps {
+    const NAME: &'static str = "sleeps";
+}
+
+impl goqueue_core::Handler for Sleeps {
+    async fn handle(self, cx: goqueue_core::JobContext) -> goqueue_core::JobResult {
+        cx.sleep("rest", HOUR).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_carries_the_steps_of_a_job_that_has_changed_its_queue() {
+    let (source, target) = (with_two_queues().await, memory());
+    let id = source.enqueue(Sleeps).await.unwrap().id();
+    let worker = goqueue_core::Worker::builder(&source).only_registered();
+    let worker = worker.register::<Sleeps>().build().unwrap();
+    worker
+        .run_until(tokio::time::sleep(HOUR / 60))
+        .await
+        .unwrap();
+    let moved = source.jobs().ids([id]).move_to_queue("mail").await;
+    assert_eq!(moved.unwrap().done, 1);
+    let mover = Mover::new(&source, &target).queues(["mail"]);
+    mover.run().await.unwrap();
+    assert_eq!(target.steps(id).await.unwrap().len(), 1);
+}

@@ -203,17 +203,18 @@ async fn a_new_job_takes_the_key_of_one_that_is_cancelled_by_name_at_once() {
     let rig = Rig::new();
     let task = |label: &str| Task(label.into(), 0);
     for key in ["one", "many"] {
-        let old = rig.queue.enqueue(task("old")).unique_key(key);
-        old.await.unwrap();
-    }
-    let other = || {
         rig.queue
             .enqueue(Waits::Retry)
-            .unique_key("other")
-            .delay(HOUR)
-    };
+            .unique_key(key)
+            .await
+            .unwrap();
+    }
+    let other = || rig.queue.enqueue(task("other")).unique_key("other");
     other().await.unwrap();
-    rig.queue.cancel_named("default", Task::NAME).await.unwrap();
+    rig.queue
+        .cancel_named("default", Waits::NAME)
+        .await
+        .unwrap();
     for is_duplicate in [false, true] {
         let one = rig.queue.enqueue(task("new")).unique_key("one");
         assert_eq!(one.await.unwrap().is_duplicate(), is_duplicate);
@@ -223,7 +224,7 @@ async fn a_new_job_takes_the_key_of_one_that_is_cancelled_by_name_at_once() {
     assert!(other().await.unwrap().is_duplicate());
     rig.start(|w| w);
     pass(20).await;
-    assert_eq!((rig.runs("old"), rig.runs("new")), (0, 2));
+    assert_eq!((rig.runs("other"), rig.runs("new")), (1, 2));
 }
 
 #[tokio::test(start_paused = true)]
@@ -310,4 +311,23 @@ async fn a_mover_removes_the_job_that_it_replaces_although_a_later_one_takes_the
         tokio::join!(mover.run(), later).0.unwrap();
         assert!(first.info().await.unwrap().is_none(), "{point}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_takes_a_cancelled_key_keeps_its_place_among_many() {
+    let rig = Rig::new();
+    keyed(&rig, Waits::Retry).await.unwrap();
+    rig.queue
+        .cancel_named("default", Waits::NAME)
+        .await
+        .unwrap();
+    let second = rig.queue.enqueue(Task("second".into(), 0));
+    let both = [
+        keyed(&rig, Task("first".into(), 60)),
+        second.ordering_key("k"),
+    ];
+    rig.queue.batch("both").enqueue_all(both).await.unwrap();
+    rig.start(|w| w);
+    pass(30).await;
+    assert_eq!((rig.runs("first"), rig.runs("second")), (1, 0));
 }

@@ -149,7 +149,8 @@ pub(super) async fn stored(of: &Queue) -> Result<Vec<Stored>> {
     let open = |job: Envelope| Some((job.name.clone(), of.payload_of(&job).ok()?.get().into()));
     for queue in inspect.queues().await? {
         for state in [JobState::Ready, JobState::Scheduled, JobState::Running] {
-            let jobs = all(|page| inspect.peek(&queue, state, page)).await?;
+            let mut jobs = all(|page| inspect.peek(&queue, state, page)).await?;
+            of.correct_errors(&mut jobs).await?;
             stored.extend(jobs.into_iter().map(|job| Stored {
                 id: job.id,
                 queue: queue.clone(),

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The files with slots, and the statements that are made of them.
-const FILLED: [(&str, &str); 26] = [
+const FILLED: [(&str, &str); 28] = [
     ("ack", sql::ACK),
     ("ack_ordered", sql::ACK_ORDERED),
     ("extend", sql::EXTEND),
@@ -29,6 +29,8 @@ const FILLED: [(&str, &str); 26] = [
     ("push_if_free", sql::PUSH_IF_FREE),
     ("push_unique", sql::PUSH_UNIQUE),
     ("push_unique by key", sql::PUSH_BY_KEY),
+    ("raise", sql::RAISE),
+    ("set_priority", sql::SET_PRIORITY),
     ("remove_job", sql::REMOVE_JOB),
     ("remove_job keeping hold", sql::REMOVE_JOB_KEEPING_HOLD),
     ("runs", sql::RUNS),

@@ -155,7 +155,8 @@ pub struct Row {
     pub queue: QueueName,
     /// `ready`, `scheduled`, `retrying` or `running`.
     pub state: State,
-    /// The worker of a running job, and its start. Null until that worker has reported it, which takes up to 15 seconds.
+    /// The worker of a running job, and its start. Absent until that worker has reported it, which takes up to 15 seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<JobRun>,
     #[serde(flatten)]
     pub job: Job,
@@ -209,7 +210,8 @@ pub struct Detailed {
     pub shown: Shown,
     /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is in no queue and no dead letter, and for a live job on SQS.
     pub state: Option<State>,
-    /// The worker of a running job, and its start. Null until that worker has reported it, which takes up to 15 seconds.
+    /// The worker of a running job, and its start. Absent until that worker has reported it, which takes up to 15 seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<JobRun>,
     /// The name of the job's type. A tracked job has it also after its end.
     pub name: Option<String>,

@@ -66,6 +66,7 @@ pub(super) const COMMANDS: &[(&str, &str, &str)] = &[
 pub(super) const OBJECTS: &[(&str, &str)] = &[
     ("Job", "A stored job"),
     ("Finished", "`goqueue finished show --json`"),
+    ("JobRun", "The run of a job"),
     ("Progress", "The progress of a job"),
     ("FailedAttempt", "A failed attempt"),
     ("Step", "A step or wait"),

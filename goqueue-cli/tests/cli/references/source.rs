@@ -83,6 +83,10 @@ impl Node {
         for attribute in attributes {
             match &attribute.meta {
                 Meta::NameValue(pair) if pair.path.is_ident("doc") => doc += &text(&pair.value),
+                // A hidden field is stored, but never printed.
+                Meta::List(list) if list.path.is_ident("doc") => {
+                    serde.insert("skip".into(), String::new());
+                }
                 Meta::List(list) if list.path.is_ident("serde") => {
                     let read = list.parse_nested_meta(|option| {
                         let value = option.value().and_then(|value| value.parse());

@@ -21,7 +21,7 @@ pub(crate) const HEAD: RecordKind = RecordKind {
 /// The entry of a batch in the list of all batches.
 pub(crate) const LISTED_BATCH: RecordKind = RecordKind {
     name: "batch",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WithBatches,
     labels: Labels::Nowhere,
 };
@@ -29,7 +29,7 @@ pub(crate) const LISTED_BATCH: RecordKind = RecordKind {
 /// The entry of a workflow in the list of all workflows.
 pub(crate) const LISTED_WORKFLOW: RecordKind = RecordKind {
     name: "workflow",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WithBatches,
     labels: Labels::Nowhere,
 };
@@ -69,7 +69,7 @@ pub(crate) const COPY: RecordKind = RecordKind {
 /// A timer. Its id begins with its time.
 pub(crate) const TIMER: RecordKind = RecordKind {
     name: "batchtimer",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WithBatches,
     labels: Labels::Nowhere,
 };
@@ -85,7 +85,7 @@ pub(crate) const EARLY_CANCEL: RecordKind = RecordKind {
 /// The batch that has a key.
 pub(crate) const KEY: RecordKind = RecordKind {
     name: "batchkey",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WithBatches,
     labels: Labels::Nowhere,
 };
@@ -101,7 +101,7 @@ pub(crate) const JOINED: RecordKind = RecordKind {
 /// The last batch of a schedule whose batches do not overlap.
 pub(crate) const SCHEDULE_TURN: RecordKind = RecordKind {
     name: "batchturn",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::WithBatches,
     labels: Labels::Nowhere,
 };

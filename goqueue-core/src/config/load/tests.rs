@@ -114,7 +114,7 @@ fn an_unknown_key_names_itself_and_what_is_allowed() {
     assert!(message("colour = 1").contains("unknown field `colour`"));
     assert_eq!(
         message("[redsi]\nprefix = \"app\""),
-        "config key `redsi`: unknown table, expected one of `worker`, `worker.queues`, `retry`, \
+        "config key `redsi`: unknown table, expected one of `worker`, `worker.queues`, `worker.queue_concurrency`, `retry`, \
          `dead_letter`, `state`, `finished`, `limits`, `encryption`, `encryption.keys`, `serve`, `forward`, `memory`, `redis`"
     );
     // Also when the key looks like a secret.

@@ -27,7 +27,7 @@ pub(super) use firing::{fire_due, serve};
 /// The record of a schedule, with its job.
 pub(crate) const SCHEDULE: RecordKind = RecordKind {
     name: "setschedule",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Schedule,
     labels: Labels::In(|json| {
         let record: super::Record = serde_json::from_slice(json)?;
@@ -42,7 +42,7 @@ pub(crate) const SCHEDULE: RecordKind = RecordKind {
 /// A [`Timer`]. A schedule that moves gets a new one.
 pub(crate) const TIMER: RecordKind = RecordKind {
     name: "scheduletimer",
-    owner: Owner::Nobody,
+    owner: Owner::None,
     on_move: OnMove::Stays,
     labels: Labels::Nowhere,
 };

@@ -52,9 +52,11 @@ pub struct WorkerInfo {
     pub(super) rests_for: Option<u64>,
     /// The job names and patterns that it has handlers for. Only other workers read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
     pub(super) handles: Vec<String>,
     /// The jobs that it had run longest. Selections read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
     pub(super) jobs: Vec<ReportedRun>,
 }
 

@@ -67,6 +67,9 @@ pub(crate) struct LiveJob {
     /// Only in a list: `ready`, `scheduled`, `retrying` or `running`.
     #[schema(required = false)]
     state: String,
+    /// Only in a list: the worker of a running job, and its start. Absent until that worker has reported it, which takes up to 15 seconds.
+    #[schema(required = false)]
+    run: JobRun,
     #[serde(flatten)]
     content: Content,
 }
@@ -126,6 +129,9 @@ pub(crate) struct Job {
     /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is in no queue and no dead letter, and for a live job on SQS.
     #[schema(required = false)]
     state: Option<String>,
+    /// The worker of a running job, and its start. Absent until that worker has reported it, which takes up to 15 seconds.
+    #[schema(required = false)]
+    run: JobRun,
     /// The name of the job's type. A tracked job has it also after its end.
     name: Option<String>,
     /// What a running tracked job last reported.
@@ -143,6 +149,21 @@ pub(crate) struct Job {
     /// Why a waiting job is not running. Each has a `reason`, such as `paused`, and the fields of that reason.
     #[schema(required = false)]
     reasons: Vec<Value>,
+}
+
+/// The current run of a job.
+#[derive(ToSchema)]
+pub(crate) struct JobRun {
+    /// The id of its worker.
+    worker: String,
+    /// The name of that worker's machine.
+    host: String,
+    /// The id of that worker's process.
+    process: u32,
+    /// When the run started.
+    started_at: u64,
+    /// How long it has lasted.
+    running_for_ms: u64,
 }
 
 #[derive(ToSchema)]

@@ -1,5 +1,6 @@
 //! The driver that a process uses: it passes each call through the network.
 
+mod routing;
 mod transfer;
 
 use std::{
@@ -14,11 +15,11 @@ use goqueue::{
     Envelope, Error, JobId, QueueName, Result,
     driver::{
         Announcements, Blocking, Capabilities, Claim, ClaimRequest, DeadLetterInfo, Dispatcher,
-        Driver, DueRecords, Feature, FinishedStore, GroupCounts, Inspect, JobInfo, JobState,
-        KeyHolder, Lease, LeaseOutcome, LongPoll, Maintenance, NewJob, Page, PageRequest, Polling,
-        PushOutcome, QueueStats, ReadyCounts, ReadyPriorities, Record, RecordKey, RecordPatch,
-        RecordWrite, Removal, Reserved, Routing, RunField, RunHead, RunPosition, Selection,
-        Settlement, Standing, StateStore, StoredRun, Transfer, Verdict, WriteOutcome,
+        Driver, DueRecords, FinishedStore, GroupCounts, Inspect, JobInfo, JobState, Lease,
+        LeaseOutcome, LongPoll, Maintenance, NewJob, Page, PageRequest, Polling, PushOutcome,
+        QueueStats, ReadyCounts, Record, RecordKey, RecordPatch, RecordWrite, Removal, Reserved,
+        Routing, RunField, RunHead, RunPosition, Selection, Settlement, Standing, StateStore,
+        StoredRun, Transfer, Verdict, WriteOutcome,
     },
     job::GroupId,
     transaction::Connection,
@@ -367,43 +368,6 @@ forward! {
         runs.read_runs(jobs: &[JobId], most: usize) -> Vec<StoredRun>;
         runs.old_runs(ended_before: u64, keep: u64, limit: usize) -> Vec<RunPosition>;
         runs.delete_runs(runs: &[RunPosition]) -> u64;
-    }
-}
-
-#[async_trait]
-impl Routing for Line {
-    fn supports(&self, feature: Feature) -> bool {
-        match self.imitates {
-            Some(imitation) => imitation == Imitation::Sqs && feature == Feature::Groups,
-            None => self.inner.routing_for(feature).is_some(),
-        }
-    }
-
-    async fn ready_priorities(&self, queue: &QueueName) -> Result<ReadyPriorities> {
-        self.process
-            .call(false, self.routes()?.ready_priorities(queue))
-            .await
-    }
-
-    async fn key_holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
-        self.process
-            .call(false, self.routes()?.key_holder(queue, key))
-            .await
-    }
-
-    async fn start_holders(&self, jobs: &[KeyHolder], waits: bool) -> Result<Vec<bool>> {
-        let start = self.routes()?.start_holders(jobs, waits);
-        self.process.change(false, &["free_key"], start).await
-    }
-
-    async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {
-        self.process
-            .change(
-                false,
-                &["free_key"],
-                self.routes()?.free_key(queue, key, holder),
-            )
-            .await
     }
 }
 
