@@ -82,6 +82,7 @@ async fn a_job_is_shown_and_cancelled(kind: Kind) {
     assert!(gone.contains("1 of 1 jobs not found"), "{gone}");
     let unsure = place.run(&["cancel", "mail", "--name", "n"]).refused(2);
     assert!(unsure.contains("pass `--yes`"), "{unsure}");
+    run(&["enqueue", "n", "1", "--queue", "mail"]);
     let all = run(&["cancel", "mail", "--name", "n", "--yes"]);
     assert_eq!(all, "cancelled all jobs named `n` of queue `mail`\n");
     place.leave().await;

@@ -208,6 +208,15 @@ impl JobRef {
                 _ => at_endpoint.unwrap_or(JobStatus::Waiting),
             });
         }
+        // Jobs have never moved out of most queues. Both are read at once, so that those queues pay no time for it.
+        let targets = self.queue.move_targets(std::slice::from_ref(&name));
+        let targets = self.queue.within_deadline("look up a job", targets);
+        let (targets, outside) =
+            futures_util::future::join(targets, self.status_outside(&name, in_workflow.is_some()))
+                .await;
+        if targets?.is_empty() {
+            return outside;
+        }
         if let Some(moved) = self.moved(&name).await? {
             return Box::pin(moved.status_with(see)).await;
         }
