@@ -65,7 +65,8 @@ async fn chromium_leads_from_an_order_to_its_failed_attempt_and_runs_the_job_aga
     ] {
         assert!(failed.contains(text), "{failed}");
     }
-    visit.click("Run again", "ready, attempt 1").await;
+    visit.click("Run again", "the new job will not be").await;
+    visit.click("Run it alone", "ready, attempt 1").await;
     orders::work(&visit.queue).await;
     // The page refreshes by itself.
     visit.see("receipt-7004711").await;
