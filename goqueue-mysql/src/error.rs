@@ -60,6 +60,7 @@ mod code {
     pub(super) const NO_SAVEPOINT: u16 = 1305;
     pub(super) const LOCK_WAIT_TIMEOUT: u16 = 1205;
     pub(super) const DEADLOCK: u16 = 1213;
+    pub(super) const LOCK_NOWAIT: u16 = 3572;
     pub(super) const DUPLICATE: u16 = 1062;
     pub(super) const TOO_MANY_USER_CONNECTIONS: u16 = 1203;
     pub(super) const READ_ONLY: u16 = 1290;
@@ -161,7 +162,9 @@ impl Fault {
     pub(crate) fn is_contention(&self) -> bool {
         matches!(
             self.number(),
-            Some(code::DEADLOCK | code::LOCK_WAIT_TIMEOUT | code::RECORD_CHANGED)
+            Some(
+                code::DEADLOCK | code::LOCK_WAIT_TIMEOUT | code::LOCK_NOWAIT | code::RECORD_CHANGED
+            )
         )
     }
 
@@ -295,6 +298,7 @@ fn is_transient_number(number: u16) -> bool {
             | code::SHUTDOWN
             | code::RECORD_CHANGED
             | code::LOCK_WAIT_TIMEOUT
+            | code::LOCK_NOWAIT
             | code::DEADLOCK
             | code::TOO_MANY_USER_CONNECTIONS
             | code::READ_ONLY

@@ -19,11 +19,9 @@ impl Shared {
         waits: bool,
     ) -> Result<Vec<bool>, Fault> {
         if !waits {
-            return self
-                .transact(|| self.start_once(jobs, "FOR UPDATE SKIP LOCKED"))
-                .await;
+            return self.transact(|| self.start_once(jobs, false)).await;
         }
-        match self.with_timeout(self.start_once(jobs, "FOR UPDATE")).await {
+        match self.with_timeout(self.start_once(jobs, true)).await {
             Err(fault) if fault.is_contention() => Ok(vec![false; jobs.len()]),
             answer => answer,
         }
@@ -86,13 +84,17 @@ impl Shared {
         Ok(usize::try_from(deleted.count).unwrap_or(usize::MAX))
     }
 
-    async fn start_once(&self, jobs: &[KeyHolder], lock: &str) -> Result<Vec<bool>, Fault> {
+    async fn start_once(&self, jobs: &[KeyHolder], waits: bool) -> Result<Vec<bool>, Fault> {
         let keys = Vec::from_iter(
             jobs.iter()
                 .map(|job| (job.queue.clone(), job.key.clone().into())),
         );
         let (prefix, all) = (&self.settings.prefix, Vec::from_iter(&keys));
         let (mut session, mut question) = (self.pool.session().await?, Message::new());
+        let lock = match waits && session.may_wait() {
+            true => "FOR UPDATE",
+            false => "FOR UPDATE SKIP LOCKED",
+        };
         question.add(BEGIN);
         let known = question.add(self.known_keys(&all, ""));
         let locked = question.add(self.known_keys(&all, lock));

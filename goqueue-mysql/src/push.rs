@@ -33,6 +33,7 @@ use crate::{
     session::send,
     settle::shortened,
     sql::{BEGIN, COMMIT, Hex, Message, chunks, sql},
+    transaction::key_of,
     unique::{self, Holders},
 };
 
@@ -96,7 +97,11 @@ impl Shared {
         keys: &Arc<KeysHeld>,
     ) -> Result<Vec<PushOutcome>, Fault> {
         let mut session = self.pool.patient_session(PATIENCE).await?;
-        session.keep_keys(keys);
+        let try_lock = || {
+            let keys = Vec::from_iter(jobs.iter().copied().filter_map(key_of));
+            self.known_keys(&Vec::from_iter(&keys), "FOR UPDATE NOWAIT")
+        };
+        session.keep_keys(keys, try_lock).await?;
         let (connection, prefix) = (session.connection()?, &*self.settings.prefix);
         let has_keys = |job: &&NewJob| job.unique.is_some() || job.ordering_key.is_some();
         let is_one_statement = attempts.is_empty()

@@ -15,7 +15,7 @@ use futures_util::TryStreamExt;
 use goqueue_core::Error;
 use goqueue_sql::{KeysHeld, Pooled};
 use sqlx::{AssertSqlSafe, Either, MySqlConnection, mysql::MySqlRow};
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::SemaphorePermit};
 
 use crate::{
     driver::NAME,
@@ -109,6 +109,7 @@ pub(crate) struct Session<'a> {
     is_clean: bool,
     /// The keys that the call works on, held until the server has finished.
     keys: Option<Arc<KeysHeld>>,
+    permit_to_wait: Option<SemaphorePermit<'a>>,
 }
 
 impl<'a> Session<'a> {
@@ -118,12 +119,28 @@ impl<'a> Session<'a> {
             pool,
             is_clean: true,
             keys: None,
+            permit_to_wait: None,
         }
     }
 
-    /// Holds keys until the server has finished the statements of this session.
-    pub(crate) fn keep_keys(&mut self, keys: &Arc<KeysHeld>) {
+    /// Returns whether this session may wait for rows that the program's own transactions have locked.
+    pub(crate) fn may_wait(&mut self) -> bool {
+        self.permit_to_wait = self.pool.connections.permit_to_wait();
+        self.permit_to_wait.is_some()
+    }
+
+    /// Holds keys until the server has finished the statements of this session. If it may not wait for their rows, runs `try_lock`,
+    /// which fails at once if one of them is locked.
+    pub(crate) async fn keep_keys(
+        &mut self,
+        keys: &Arc<KeysHeld>,
+        try_lock: impl FnOnce() -> String,
+    ) -> Result<(), Fault> {
         self.keys = Some(Arc::clone(keys));
+        if !keys.is_empty() && !self.may_wait() {
+            self.finish(Message::of(&try_lock())).await?;
+        }
+        Ok(())
     }
 
     /// Sends statements that leave a transaction open.

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use goqueue_core::{Error, Result, driver::Gate};
+use goqueue_core::{Error, Result, driver::Gate, retry::TransientBackoff};
 use goqueue_sql::{Connector, KeyPermits, KeysHeld, Pool, Pooled, RowKey};
 use sqlx::{
     AssertSqlSafe, Connection, PgConnection, Postgres,
     postgres::{PgArguments, PgRow},
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     config::PostgresConfig, driver::NAME, error::Fault, id_index, migrate, sequences,
@@ -104,6 +104,30 @@ impl Connections {
         query: impl Fn() -> Query,
     ) -> Result<Vec<PgRow>> {
         let _pass = self.gate.enter()?;
+        let rows = self.run_until_decided(query).await;
+        rows.map_err(|fault| fault.during(operation))
+    }
+
+    /// Runs a statement that may wait for the key of an open transaction. `query` gets the lock timeout that replaces the session's.
+    pub(crate) async fn rows_taking_keys(
+        &self,
+        query: impl Fn(Option<&'static str>) -> Query,
+    ) -> Result<Vec<PgRow>> {
+        let _pass = self.gate.enter()?;
+        let (give_up, mut backoff) = (Instant::now() + self.lock_limit(), TransientBackoff::new());
+        loop {
+            let permit = self.pool.permit_to_wait();
+            let short = permit.is_none().then_some("1ms");
+            match self.run_until_decided(|| query(short)).await {
+                Err(fault) if fault.is_lock_timeout() && Instant::now() < give_up => drop(permit),
+                done => return done.map_err(|fault| fault.during("push")),
+            }
+            sleep(backoff.next_pause()).await;
+        }
+    }
+
+    /// Runs a statement, again after a conflict, or once with a new login.
+    async fn run_until_decided(&self, query: impl Fn() -> Query) -> Result<Vec<PgRow>, Fault> {
         let (mut conflicts, mut was_denied) = (0, false);
         loop {
             match self.run(query(), self.settings.acquire_timeout).await {
@@ -111,7 +135,7 @@ impl Connections {
                 Err(fault) if self.servers.needs_new_login(&fault) && !was_denied => {
                     was_denied = true;
                 }
-                done => return done.map_err(|fault| fault.during(operation)),
+                done => return done,
             }
         }
     }
@@ -128,9 +152,13 @@ impl Connections {
 
     /// Waits until a call may store jobs with these unique keys, for as long as a statement would wait for their locks.
     pub(crate) async fn acquire_keys(&self, keys: BTreeSet<RowKey>) -> Result<Arc<KeysHeld>> {
-        let limit = Duration::from_millis(self.settings.lock_timeout() as u64);
+        let limit = self.lock_limit();
         let held = timeout(limit, self.key_permits.acquire(keys)).await;
         held.map_err(|_| Fault::KeyBusy(limit).during("push"))
+    }
+
+    fn lock_limit(&self) -> Duration {
+        Duration::from_millis(self.settings.lock_timeout() as u64)
     }
 
     pub(crate) fn schema(&self) -> Option<&str> {

@@ -101,6 +101,10 @@ impl Fault {
         matches!(self.code(), Some("40001" | "40P01" | "23505"))
     }
 
+    pub(crate) fn is_lock_timeout(&self) -> bool {
+        self.code() == Some("55P03")
+    }
+
     /// Returns whether the user may have lost its privileges, or been dropped. Without those on a schema, its tables and
     /// functions seem not to exist.
     pub(crate) fn is_denial(&self) -> bool {

@@ -156,7 +156,7 @@ async fn push_unique(
     } else {
         sql::PUSH_UNIQUE
     };
-    let ids = runner.values(statement, &arrays).await?;
+    let ids = runner.values_taking_keys(statement, arrays).await?;
     ids.iter().map(|id| id.parse()).collect()
 }
 

@@ -61,6 +61,25 @@ impl<'a> Runner<'a> {
         };
         rows.iter().map(|row| column(row, "value")).collect()
     }
+
+    /// Does the same for a statement that may wait for the key of an open transaction. Adds the parameter with its lock timeout.
+    pub(crate) async fn values_taking_keys(
+        &mut self,
+        statement: &'static str,
+        mut arrays: Vec<Array<'_>>,
+    ) -> Result<Vec<String>> {
+        let Self::Own(own) = self else {
+            arrays.push(Array::Texts(Vec::new()));
+            return self.values(statement, &arrays).await;
+        };
+        let query = |lock_timeout: Option<&'static str>| {
+            let query = sqlx::query(statement);
+            let query = arrays.iter().fold(query, |query, array| array.bind(query));
+            query.bind(lock_timeout.as_slice())
+        };
+        let rows = own.rows_taking_keys(query).await?;
+        rows.iter().map(|row| column(row, "value")).collect()
+    }
 }
 
 fn qualified(statement: &str, schema: Option<&str>) -> String {

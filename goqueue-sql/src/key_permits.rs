@@ -55,6 +55,14 @@ pub struct KeysHeld {
     permits: Vec<(RowKey, Option<OwnedSemaphorePermit>)>,
 }
 
+impl KeysHeld {
+    /// Returns whether the call works on no key.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.permits.is_empty()
+    }
+}
+
 impl Drop for KeysHeld {
     fn drop(&mut self) {
         let mut keys = self.of.0.lock();

@@ -24,7 +24,7 @@ use futures_util::{FutureExt, future::join_all};
 use parking_lot::Mutex;
 use tokio::{
     runtime::{self, Handle},
-    sync::Notify,
+    sync::{Notify, Semaphore, SemaphorePermit},
     task::AbortHandle,
     time::{Instant, sleep, timeout},
 };
@@ -91,6 +91,7 @@ impl Default for PoolLimits {
 pub struct Pool<C: Connector> {
     inner: managed::Pool<Manager<C>>,
     released: Notify,
+    lock_waits: Semaphore,
     /// When the present second began, and how many calls have waited in it.
     patient: Mutex<(Instant, u32)>,
     /// The same for [`RENEWALS`].
@@ -212,6 +213,7 @@ impl<C: Connector> Pool<C> {
         Self {
             inner,
             released: Notify::new(),
+            lock_waits: Semaphore::new((limits.max_connections as usize * 3 / 4).max(1)),
             patient: Mutex::new((Instant::now(), 0)),
             renewals: Mutex::new((Instant::now(), 0)),
             homes: Mutex::default(),
@@ -262,6 +264,12 @@ impl<C: Connector> Pool<C> {
                 }
             }
         }
+    }
+
+    /// Returns a permit to wait on the server for a row that the program's own transaction may have locked. There are fewer permits
+    /// than connections, so that workers always get one of those. A call without a permit must not wait, and tries again later.
+    pub fn permit_to_wait(&self) -> Option<SemaphorePermit<'_>> {
+        self.lock_waits.try_acquire().ok()
     }
 
     fn home(&self) -> Home {

@@ -73,6 +73,7 @@ macro_rules! database_tests {
             open_transactions::a_transaction_needs_no_connection_of_the_driver
             open_transactions::a_worker_does_not_fail_a_transaction_that_has_read
             open_transactions::an_urgent_duplicate_in_a_transaction_raises_the_priority
+            open_transactions::callers_that_wait_for_keys_leave_connections_to_others
             open_transactions::calls_with_the_same_keys_in_opposite_order_do_not_deadlock
             open_transactions::the_work_of_an_extra_job_precedes_later_jobs_of_its_ordering_key
             open_transactions::transactions_with_other_keys_do_not_meet

@@ -32,6 +32,15 @@ pub struct Application<D> {
 }
 
 impl<D: Database> Application<D> {
+    async fn at_read_committed() -> Self {
+        let database = D::create().await;
+        Self {
+            queue: queue_in(&database).await,
+            database,
+            begin: D::begin_at(LEVELS[0]).leak(),
+        }
+    }
+
     async fn begin(&self) -> Open<D> {
         let mut connection = self.database.connection().await;
         D::execute(&mut connection, self.begin).await;
@@ -382,13 +391,33 @@ pub async fn a_purge_waits_only_with_the_job_that_is_pinned<D: Database>() {
     .await;
 }
 
-pub async fn calls_with_the_same_keys_in_opposite_order_do_not_deadlock<D: Database>() {
-    let database = D::create().await;
-    let app = Application {
-        queue: queue_in(&database).await,
-        database,
-        begin: D::begin_at(LEVELS[0]).leak(),
+pub async fn callers_that_wait_for_keys_leave_connections_to_others<D: Database>() {
+    let app = Application::<D>::at_read_committed().await;
+    let queue = &app.queue;
+    let rows = || (1..=40).map(Row);
+    let mut tx = app.begin().await;
+    for row in rows() {
+        tx.store(queue.enqueue(row)).await;
+    }
+    let call = async |Row(number)| loop {
+        match queue.enqueue(Row(number)).await {
+            Ok(outcome) => break assert!(outcome.is_duplicate()),
+            Err(error) => assert!(error.is_transient(), "{error}"),
+        }
     };
+    let others = async {
+        let mut runs = Runs::start(queue);
+        app.others_end(&mut runs).await;
+        assert!(!queue.enqueue(Row(0)).await.unwrap().is_duplicate());
+        tx.commit().await;
+        runs.stop(queue).await;
+    };
+    tokio::join!(join_all(rows().map(call)), others);
+    app.database.remove().await;
+}
+
+pub async fn calls_with_the_same_keys_in_opposite_order_do_not_deadlock<D: Database>() {
+    let app = Application::<D>::at_read_committed().await;
     let queue = &app.queue;
     let mut middle = app.begin().await;
     middle.store(queue.enqueue(Row(2)).delay(LEASE)).await;

@@ -180,6 +180,7 @@ async fn every_statement_uses_its_index(variable: &str) {
     for (name, keys) in [
         ("across/active", primary),
         ("across/heads", primary),
+        ("across/try_heads", primary),
         ("across/ready", &["PRIMARY", "due"][..]),
         ("across/offsets_of_ids", &["ids"][..]),
         ("across/look", primary),

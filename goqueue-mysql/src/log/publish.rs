@@ -69,11 +69,19 @@ impl Inner {
             ("queue_offsets", request.topic.as_str().to_owned(), key)
         };
         let partitions = request.messages.iter().map(partition).collect();
-        let keys = self.shared.acquire_keys(partitions).await?;
+        let held = self.shared.acquire_keys(partitions).await?;
+        let try_lock = || {
+            sql!(
+                "log/across/try_heads",
+                self.prefix(),
+                topic = Word::from(&request.topic),
+                partitions = keys(request.messages.iter().map(|message| &message.partition))
+            )
+        };
         self.shared
             .transact(|| async {
                 let mut session = self.shared.pool.patient_session(PATIENCE).await?;
-                session.keep_keys(&keys);
+                session.keep_keys(&held, try_lock).await?;
                 let connection = session.connection()?;
                 let published = self.append(connection, request, Transaction::Own).await;
                 session.end(published).await

@@ -3,13 +3,12 @@
 -- `from`: nothing, or AND ((visible_after = n AND seq > n) OR visible_after > n); `except`: nothing,
 -- or AND seq NOT IN (…).
 --
--- Only MySQL runs the parts in `/*!80000 */`: it reads `ready` without locks, and locks each job by its primary key.
+-- The subquery, which the server merges into the join, reads `ready` without locks. Each job is then locked by its primary key.
 -- A locking read would also meet uncommitted jobs, and make their transactions hold locks in `ready`. At REPEATABLE READ,
--- MySQL extends such a lock to the gap before the job when it splits a page, which blocks releases.
--- MariaDB does the same, but has no `OF` with which to prevent it.
+-- the server extends such a lock to the gap before the job when it splits a page, which blocks releases.
 -- `ordering_key` comes from `job`, since the server may scan all of an index that has every column it needs.
-SELECT seq, visible_after, job.ordering_key FROM {prefix}_jobs job FORCE INDEX (ready)
-/*!80000 STRAIGHT_JOIN {prefix}_jobs claimed FORCE INDEX (PRIMARY) USING (seq, queue, visible_after) */
+SELECT seq, visible_after, job.ordering_key FROM (SELECT * FROM {prefix}_jobs job FORCE INDEX (ready)) job
+STRAIGHT_JOIN {prefix}_jobs claimed FORCE INDEX (PRIMARY) USING (seq, queue, visible_after)
 WHERE queue = {queue} AND visible_after <= {now} {from} {except}
 ORDER BY queue, visible_after, seq
 LIMIT {limit}

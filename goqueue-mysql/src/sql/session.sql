@@ -5,7 +5,7 @@
 -- for the uncommitted job of an open transaction. From version 11, it would also scan a table if a list names most of its rows.
 SET SESSION sql_mode = 'STRICT_TRANS_TABLES,NO_ENGINE_SUBSTITUTION', autocommit = 1, completion_type = 0,
     sql_safe_updates = 0, sql_select_limit = 18446744073709551615, sql_big_selects = 1,
-    sql_auto_is_null = 0, unique_checks = 1
+    sql_auto_is_null = 0, unique_checks = 1, optimizer_switch = 'derived_merge=on'
     /*M! , max_statement_time = 0, in_predicate_conversion_threshold = 0 */
     /*M!110002 , optimizer_scan_setup_cost = 100000000 */
     /*!80000 , max_execution_time = 0 */;

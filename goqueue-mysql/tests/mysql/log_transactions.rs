@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use futures_util::future::join_all;
 use goqueue_conformance::databases::open_transactions::at_each_level;
 use goqueue_log::{Log, NewMessage, Published};
 use goqueue_mysql::{
@@ -55,6 +56,32 @@ async fn a_repeated_id_in_an_open_transaction_holds_up_no_other_partition() {
             log.publish(topic, messages).await.unwrap();
         }
         tx.commit().await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn publishers_that_wait_for_partitions_leave_connections_to_others() {
+    at_each_level::<Database>(async |app| {
+        let log = Log::new(MysqlLog::connect(&app.database.config()).await.unwrap());
+        let mut connection = app.database.connect().await;
+        let mut tx = connection.begin_with(app.begin).await.unwrap();
+        let messages = |id| (0..40).map(move |partition| message(id, &partition.to_string()));
+        log.publish_in(&mut tx, "orders", messages("1"))
+            .await
+            .unwrap();
+        let publish = async |message: NewMessage| {
+            while let Err(error) = log.publish("orders", [message.clone()]).await {
+                assert!(error.is_transient(), "{error}");
+            }
+        };
+        let others = async {
+            for id in ["1", "2", "3"] {
+                log.publish("orders", [message(id, "free")]).await.unwrap();
+            }
+            tx.commit().await.unwrap();
+        };
+        tokio::join!(join_all(messages("2").map(publish)), others);
     })
     .await;
 }

@@ -15,7 +15,7 @@ use goqueue::{
 use tokio::task::spawn_blocking;
 
 use crate::scenario::{
-    Result, config,
+    PATIENCE, Result, config,
     mixed::{
         Entry, LENGTH, Ledger, MEETING, Mixed, QUEUE, SLOTS, STEPS, SUCCESSOR, WAITS, create,
         enqueue_parents, job, run_step, side, worker,
@@ -155,6 +155,29 @@ async fn enqueue(queue: &Queue) -> Result<Vec<Mixed>> {
             .unique_until_started()
             .await?;
         jobs.extend((1..LENGTH).map(|n| job(SUCCESSOR, n)));
+        jobs.extend(enqueue_raised_and_extra(queue).await?);
+    }
+    Ok(jobs)
+}
+
+/// Gives the worker of the release a job whose priority a duplicate has raised, and extra jobs as overlapping transactions store them.
+async fn enqueue_raised_and_extra(queue: &Queue) -> Result<Vec<Mixed>> {
+    let mut jobs = vec![job("raised", 0)];
+    for priority in [Priority::Low, Priority::High] {
+        let call = queue.enqueue(jobs[0].clone()).queue(side(true));
+        let call = call.unique_key("raised").unique_for(PATIENCE * 30);
+        call.priority(priority)
+            .delay(Duration::from_secs(1))
+            .await?;
+    }
+    for number in 0..2 {
+        jobs.push(job("ordered extra", number));
+        let call = queue
+            .enqueue(job("ordered extra", number))
+            .queue(side(true));
+        let call = call.unique_key("extra").unique_until_started();
+        let extra = call.into_new_job()?.to_extra();
+        queue.driver().push(vec![extra]).await?;
     }
     Ok(jobs)
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use goqueue::driver::{Export, ExportedJob, Reserved, Settlement, Verdict};
 use goqueue_mysql::sqlx::MySql;
-use goqueue_postgres::sqlx::{Connection, Database, Postgres, Transaction, raw_sql};
+use goqueue_postgres::sqlx::{Connection, Database, Postgres, Transaction};
 
 use super::{End, HOUR, pair, workers::Label};
 use crate::support::url;
@@ -126,9 +126,6 @@ macro_rules! on_databases {
             #[tokio::test]
             async fn an_open_transaction_does_not_hold_up_a_worker() {
                 let (source, _, mut connection) = start().await;
-                // At a higher level, InnoDB may also lock the gap in the index before the new row.
-                let level = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
-                raw_sql(level).execute(&mut connection).await.unwrap();
                 let mut tx = connection.begin().await.unwrap();
                 enqueue(&source, &mut tx, "a1").await;
                 for count in SMALL_TABLES {
