@@ -91,8 +91,22 @@ pub(crate) fn features(workspace: &Metadata) -> Vec<Step> {
     selections.into_iter().map(clippy).collect()
 }
 
-/// Returns the lints of the benchmark's programs for other queues, which are outside the workspace.
+/// Returns the lints of the benchmark's programs for other queues, if those have changed since the last release. They use nothing of
+/// the workspace, and have hundreds of dependencies.
 pub(crate) fn peers(workspace: &Metadata) -> Vec<Step> {
+    let diff = std::process::Command::new("git")
+        .args([
+            "diff",
+            "--quiet",
+            crate::compat::LAST_RELEASE,
+            "--",
+            "bench/peers",
+        ])
+        .current_dir(&workspace.workspace_root)
+        .status();
+    if diff.is_ok_and(|status| status.success()) {
+        return Vec::new();
+    }
     let lints = |name: &str| {
         let manifest = format!("--manifest-path=bench/peers/{name}/Cargo.toml");
         let mut clippy = step(&format!("clippy {manifest} -- --deny warnings"));

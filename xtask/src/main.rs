@@ -89,7 +89,7 @@ enum Task {
     ///
     /// In addition to `check`, this builds the first program of the guide with the latest version of
     /// every dependency, resolves the SQLite driver beside other crates that use SQLite, lints the
-    /// benchmark's programs for other queues, and runs `oldest`. All require network access.
+    /// benchmark's programs for other queues if they have changed, and runs `oldest`. All require network access.
     Ci(CheckArgs),
     /// Check the facade with the stated Rust version and its lowest direct dependencies, for Linux and Windows
     Oldest,

@@ -17,6 +17,9 @@ use tokio::time::Instant;
 
 use release::{LATEST, RELEASES, Release};
 
+/// The commit of the last release.
+pub(crate) const LAST_RELEASE: &str = LATEST.commit;
+
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
 /// One of the checks.

@@ -137,6 +137,9 @@ fn programs(release: &Release, dir: &Path, workspace: &Metadata) -> Result<Vec<P
             let code = code_of(&fs::read_to_string(&page)?);
             if !code.is_empty() && !release.outdated.contains(&&*name) {
                 let path = dir.join(release.commit).join(format!("{name}.rs"));
+                // One page has got that feature from another crate of the workspace.
+                quoted.extend(code.contains("mysql::").then(|| "mysql".into()));
+                quoted.dedup();
                 write(&path, &(code + "fn main() {}\n"))?;
                 let features = [facade.features.clone(), quoted].concat();
                 programs.push(Program {
