@@ -2,7 +2,7 @@
 //!
 //! A callback makes its job due, and mostly a worker reserves it at once. But a limit, a backlog or an endpoint that is away may
 //! keep the job waiting. So the callback also leaves a note, and changes a record that the workers of the queue watch. The
-//! worker that deletes the note runs the job [in place](Shared::run_in_place). If that fails, the job ends in its turn.
+//! worker that takes the note runs the job [in place](Shared::run_in_place). If that fails, the job ends in its turn.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,6 +30,8 @@ use crate::{
 const HEAD_START: Duration = Duration::from_millis(500);
 /// How often a note is left for later, or for another worker.
 const TRIES: u8 = 30;
+/// The `tries` of a note that a worker has taken.
+const TAKEN: u8 = u8::MAX;
 const PAGE: usize = 200;
 const AT_ONCE: usize = 16;
 
@@ -48,9 +50,9 @@ fn bell_key(queue: &QueueName) -> RecordKey {
 impl Note {
     pub(super) async fn leave(self, store: Store<'_>, queue: &QueueName) -> Result<()> {
         let key = NOTE.key(format!("{queue}/{}", random_uuid()));
-        store.write_one(Write::set(key, &self).listed()).await?;
+        let note = Write::set(key, &self).listed();
         let bell = Write::set(bell_key(queue), &BTreeMap::<(), ()>::new());
-        store.write_one(bell).await.map(drop)
+        store.write(vec![note, bell]).await.map(drop)
     }
 }
 
@@ -102,17 +104,25 @@ async fn take_notes(shared: &Shared, queue: &QueueName) -> Result<()> {
     let mut pages = Pages::after(prefix.clone(), PAGE);
     while let Some(mut page) = pages.next(|page| store.list(NOTE, page)).await? {
         page.retain(|(key, _)| key.id.starts_with(&prefix));
-        let delete =
-            |(key, record): &(RecordKey, Record)| Write::delete_if(key.clone(), record.version);
-        let deleted = store.write(Vec::from_iter(page.iter().map(delete))).await?;
-        let own = page.iter().zip(deleted).filter(|(_, is_own)| *is_own);
-        let keys = Vec::from_iter(own.clone().map(|((key, _), _)| key.clone()));
-        let notes =
-            own.filter_map(|((key, record), _)| Versioned::<Note>::decode_or_warn(key, record));
-        let follow = |note: Versioned<Note>| follow(shared, store, queue, note.value);
+        let keys = Vec::from_iter(page.iter().map(|(key, _)| key.clone()));
+        // Deleting a note would succeed for each worker that has read it, but only one can change it.
+        let (mut notes, mut claims) = (Vec::new(), Vec::new());
+        for (key, record) in &page {
+            let note = Versioned::<Note>::decode_or_warn(key, record).map(|note| note.value);
+            if let Some(note) = note.filter(|note| note.tries != TAKEN) {
+                let taken = Note {
+                    tries: TAKEN,
+                    ..note
+                };
+                claims.push(Write::replace(key.clone(), Some(record), &taken).listed());
+                notes.push(note);
+            }
+        }
+        let notes = notes.into_iter().zip(store.write(claims).await?);
+        let notes = notes.filter_map(|(note, is_own)| is_own.then_some(note));
+        let follow = |note| follow(shared, store, queue, note);
         let all = stream::iter(Vec::from_iter(notes.map(follow)));
         all.buffer_unordered(AT_ONCE).count().await;
-        // On Redis, only this takes them off their list.
         store.forget(&keys).await?;
         if !pages.position().is_some_and(|id| id.starts_with(&prefix)) {
             break;
