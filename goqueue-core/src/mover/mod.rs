@@ -90,7 +90,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    driver::Transfer,
+    driver::{RecordWrite, Transfer},
     error::{Error, Result},
     job::QueueName,
     queue::Queue,
@@ -136,6 +136,8 @@ pub struct Mover {
     /// Whether source and target have the same state store.
     shares_state: AtomicBool,
     calls: Mutex<Calls>,
+    /// The timers of waits that were copied.
+    timers: Mutex<Vec<RecordWrite>>,
     stop: CancellationToken,
 }
 
@@ -153,6 +155,7 @@ impl Mover {
             report: Mutex::default(),
             shares_state: AtomicBool::new(false),
             calls: Mutex::default(),
+            timers: Mutex::default(),
             stop: CancellationToken::new(),
         }
     }
@@ -294,7 +297,7 @@ impl Mover {
             self.locked(queue.as_str(), || Box::pin(self.move_queue(queue)))
                 .await?;
         }
-        Ok(())
+        self.start_timers().await
     }
 
     async fn move_queue(&self, queue: &QueueName) -> Result<()> {

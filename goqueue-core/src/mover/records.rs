@@ -9,11 +9,12 @@ use serde_json::Value;
 
 use super::{Mover, batches::Batches};
 use crate::{
-    driver::{RecordKey, RecordWrite, WriteCondition},
+    driver::{Record, RecordKey, RecordWrite, WriteCondition},
     error::{Error, Result},
     job::{Envelope, JobId, QueueName},
     outcome::outcome_key,
     store::{OnMove, Pages, RecordKind, Store, Write},
+    wait::wake::TIMER,
 };
 
 /// The number of records per call.
@@ -123,6 +124,8 @@ impl Mover {
                     }
                 }
             }
+            let timers = copied.iter().filter(|write| TIMER.has(&write.key));
+            self.timers.lock().extend(timers.cloned());
             for write in &mut copied {
                 write.wakes_in = write.wakes_in.map(|time| time.max(JOBS_ARRIVE));
             }
@@ -135,6 +138,21 @@ impl Mover {
             self.sleep(TAKES_EFFECT).await;
         }
         Ok(())
+    }
+
+    /// Gives the copied timers of waits their own times back, if all jobs have arrived.
+    pub(super) async fn start_timers(&self) -> Result<()> {
+        let mut timers = std::mem::take(&mut *self.timers.lock());
+        let is_complete = !self.stop.is_cancelled() && self.report.lock().left.is_empty();
+        let Some(target) = self.target.optional_store().filter(|_| is_complete) else {
+            return Ok(());
+        };
+        for timer in &mut timers {
+            timer.condition = WriteCondition::Always;
+            // A store ignores a write of the version that it has.
+            timer.record = timer.record.take().map(|copy| Record::new(copy.value));
+        }
+        target.write(timers).await.map(drop)
     }
 
     /// Returns the store of the target. If it has none, reports that `what` stays.

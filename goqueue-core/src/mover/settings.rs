@@ -16,6 +16,7 @@ use crate::{
     error::{Error, Result},
     job::{QueueName, hash_key},
     limit::LimitInfo,
+    remote::kinds::CALLBACK_KEY,
     store::{Labels, OnMove, Owner, RecordKind, Setting, Write},
 };
 
@@ -192,6 +193,15 @@ impl Mover {
                             .await
                     }
                 }
+            }
+            Setting::CallbackKey => {
+                // A target with a key of its own accepts this one as its second.
+                if !self.copy(vec![write.clone()]).await? && name == "key" {
+                    let key = CALLBACK_KEY.key("moved key");
+                    let second = Write::raw(key, WriteCondition::Always, write.record);
+                    self.copy(vec![second.into()]).await?;
+                }
+                Ok(())
             }
             // The setting of a queue that stays.
             Setting::Pause | Setting::GroupHolds | Setting::Cancellations | Setting::LimitUsage => {

@@ -1,7 +1,7 @@
 //! The kinds of the records of jobs that an endpoint has accepted.
 
 use super::ticket::Heartbeat;
-use crate::store::{Labels, OnMove, Owner, RecordKind};
+use crate::store::{Labels, OnMove, Owner, RecordKind, Setting};
 
 /// The last [`Heartbeat`] of a job. Without it, the request times out and is sent again.
 pub(crate) const HEARTBEAT: RecordKind = RecordKind {
@@ -54,10 +54,10 @@ pub(crate) const NEW_NOTES: RecordKind = RecordKind {
     labels: Labels::Nowhere,
 };
 
-/// The key with which `goqueue-serve` signs the URLs of callbacks. Endpoints still have those of the jobs that move.
+/// The key with which `goqueue-serve` signs the URLs of callbacks. Endpoints still have the URLs of the jobs that move.
 pub(crate) const CALLBACK_KEY: RecordKind = RecordKind {
     name: "callbacks",
     owner: Owner::None,
-    on_move: OnMove::Copied,
+    on_move: OnMove::Setting(Setting::CallbackKey),
     labels: Labels::Nowhere,
 };

@@ -64,6 +64,7 @@ pub(crate) enum Setting {
     Cancellations,
     LimitUsage,
     DeclaredSchedule,
+    CallbackKey,
 }
 
 /// Where a record has values that a codec has encoded, for `key_usage`.

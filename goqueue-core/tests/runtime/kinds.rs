@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use goqueue_core::{
     Queue,
-    driver::{Record, RecordKey, RecordWrite, WriteCondition},
+    driver::{PageRequest, Record, RecordKey, RecordWrite, WriteCondition},
     mover::Mover,
 };
 use goqueue_memory::MemoryDriver;
@@ -75,6 +75,21 @@ async fn a_record_of_an_unknown_kind_is_reported() {
     Mover::new(&source, &target).run().await.unwrap();
     let copied = target.state_store().unwrap().read(vec![key]).await.unwrap();
     assert!(copied[0].is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_timer_of_a_wait_keeps_its_time_once_the_jobs_have_moved() {
+    let (source, target) = (with_two_queues().await, memory());
+    let key = RecordKey::new("waketimer", "a");
+    let mut timer = RecordWrite::new(key.clone(), WriteCondition::Always, Some(Record::new("{}")));
+    timer.wakes_in = Some(HOUR);
+    let store = source.state_store().unwrap();
+    store.write(vec![timer]).await.unwrap();
+    Mover::new(&source, &target).run().await.unwrap();
+    let records = target.state_store().unwrap().scan(PageRequest::first(99));
+    let records = records.await.unwrap().items;
+    let copy = records.iter().find(|write| write.key == key).unwrap();
+    assert!(copy.wakes_in.unwrap() <= HOUR, "{copy:?}");
 }
 
 #[derive(serde::Serialize, serde::Deserialize)]

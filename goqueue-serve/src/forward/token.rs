@@ -29,8 +29,11 @@ const TICKET: &str = "ticket=";
 
 type Key = Hmac<Sha256>;
 
+/// The key that signs, and that of a backend whose jobs were moved here.
+type Keys = (Key, Option<Key>);
+
 #[derive(Default)]
-pub(super) struct Tokens(Mutex<Option<(Instant, Key)>>);
+pub(super) struct Tokens(Mutex<Option<(Instant, Keys)>>);
 
 impl Tokens {
     pub(super) async fn issue(
@@ -39,7 +42,7 @@ impl Tokens {
         request: JobId,
         ticket: &Ticket,
     ) -> Result<String> {
-        let (key, request) = (self.key(queue).await?, request.to_string());
+        let (key, request) = (self.keys(queue).await?.0, request.to_string());
         let ticket = BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(ticket).unwrap_or_default());
         let [of_request, of_ticket] = macs(key, &request, &ticket)
             .map(|mac| BASE64_URL_SAFE_NO_PAD.encode(mac.finalize().into_bytes()));
@@ -63,15 +66,19 @@ impl Tokens {
         let (ticket, ticket_mac) = given
             .and_then(|text| text.split_once('.'))
             .unwrap_or_default();
-        let [of_request, of_ticket] = macs(self.key(queue).await?, request, ticket);
-        let is_genuine = of_request.verify_slice(&decode(mac)).is_ok()
-            && (given.is_none() || of_ticket.verify_slice(&decode(ticket_mac)).is_ok());
+        let has_signed = |key| {
+            let [of_request, of_ticket] = macs(key, request, ticket);
+            of_request.verify_slice(&decode(mac)).is_ok()
+                && (given.is_none() || of_ticket.verify_slice(&decode(ticket_mac)).is_ok())
+        };
+        let (own, moved) = self.keys(queue).await?;
+        let is_genuine = has_signed(own) || moved.is_some_and(has_signed);
         let ticket = serde_json::from_slice::<Ticket>(&decode(ticket)).ok();
         let request = request.parse().ok().filter(|_| is_genuine);
         Ok(request.map(|request| (request, ticket.map(|ticket| ticket.of(request)))))
     }
 
-    async fn key(&self, queue: &Queue) -> Result<Key> {
+    async fn keys(&self, queue: &Queue) -> Result<Keys> {
         let (driver, after) = (queue.capabilities().driver, queue.config().enqueue_timeout);
         let capability = "signals";
         let store = queue
@@ -106,23 +113,26 @@ fn macs(key: Key, request: &str, ticket: &str) -> [Key; 2] {
     ]
 }
 
-async fn read_or_create(store: &dyn StateStore) -> Result<Key> {
+async fn read_or_create(store: &dyn StateStore) -> Result<Keys> {
     let unusable = |given: &str| Error::InvalidSetting {
         setting: "key of callbacks",
         given: given.into(),
         allowed: "random bytes",
     };
-    let name = RecordKey::new("callbacks", "key");
+    let names = ["key", "moved key"].map(|id| RecordKey::new("callbacks", id));
+    let key_in = |record: &Record| {
+        Key::new_from_slice(&record.value).map_err(|_| unusable("a wrong length"))
+    };
     loop {
-        if let Some(Some(record)) = store.read(vec![name.clone()]).await?.pop() {
-            return Key::new_from_slice(&record.value).map_err(|_| unusable("a wrong length"));
+        if let [Some(own), moved] = &store.read(names.to_vec()).await?[..] {
+            return Ok((key_in(own)?, moved.as_ref().map(key_in).transpose()?));
         }
         let mut key = [0; 32];
         let filled = provider().secure_random.fill(&mut key);
         filled.map_err(|_| unusable("none from the system"))?;
         // A JSON string, since records are JSON.
         let record = Record::new(format!("\"{}\"", BASE64_URL_SAFE_NO_PAD.encode(key)));
-        let write = RecordWrite::new(name.clone(), WriteCondition::Absent, Some(record));
+        let write = RecordWrite::new(names[0].clone(), WriteCondition::Absent, Some(record));
         store.write(vec![write]).await?;
     }
 }

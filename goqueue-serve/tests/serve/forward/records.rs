@@ -43,6 +43,8 @@ async fn a_job_on_heartbeats_survives_the_move_of_its_queue() {
         .unwrap();
 
     let target = Queue::new(MemoryDriver::new());
+    // The target has checked a callback before, so it has a key of its own.
+    assert_eq!(post(&target, &url, BEAT).await, 404);
     let report = Mover::new(&rig.queue, &target)
         .queues(["default"])
         .run()
