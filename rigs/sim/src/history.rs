@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     program::{BatchSpec, JobSpec, Kind, Label},
-    world::{WaitEvent, traffic::Traffic},
+    world::{WaitEvent, selections::Selected, traffic::Traffic},
 };
 
 /// The time since the start of a run. No two lines have the same.
@@ -80,6 +80,7 @@ pub(crate) enum Call {
     Pause(usize, Duration),
     Resume(usize),
     Purge(usize),
+    Select(Selected),
     RetryDead(Key),
     DeleteDead(Key),
     RunNow(Key),

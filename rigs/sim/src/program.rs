@@ -220,6 +220,8 @@ pub(crate) enum Kind {
     Bulk,
     /// No worker has its handler.
     Unknown,
+    /// Its handler passes it to an endpoint.
+    Forwarded,
 }
 
 /// What a handler waits for.
@@ -230,6 +232,7 @@ pub(crate) enum WaitSpec {
     Signal(u8, Span),
     Message(u8, Span),
     Call(Box<Labelled<JobSpec>>),
+    Callback(crate::world::endpoint::Work),
 }
 
 /// How a handler ends.
@@ -310,6 +313,7 @@ pub(crate) enum Action {
     Pause(usize, Span),
     Resume(usize),
     Purge(usize),
+    Select(crate::world::selections::Selected),
     RetryDead(usize),
     DeleteDead(usize),
     RunNow(Label),

@@ -155,3 +155,54 @@ fn a_failure_is_shrunk_to_one_step() {
         "{small}"
     );
 }
+
+#[test]
+fn one_of_many_workers_takes_the_result_of_a_forwarded_job() {
+    let workers = ["{}"; 8].join(",");
+    let program = format!(
+        r#"{{"seed": 1, "setup": {{"round_trip": "10ms", "workers": [{workers}], "traps": [{{"call": "settle"}}]}},
+        "steps": [{{"action": {{"Enqueue": {{"jobs": [{{"label": 1, "kind": "Forwarded",
+            "waits": [{{"Callback": {{"pause": "300ms", "timeout": "1m"}}}}]}}]}}}}}}]}}"#
+    );
+    let outcome = simulate(&serde_json::from_str(&program).unwrap(), Options::default());
+    assert_eq!(outcome.violations, []);
+    let runs = outcome.history.runs();
+    assert!(
+        runs <= 3,
+        "it was sent, ended in place and reserved again, but ran {runs} times"
+    );
+}
+
+/// Histories that keep all promises, although they look like violations.
+#[test]
+fn the_checker_accepts_what_the_guides_allow() {
+    for (what, seed, setup, action) in [
+        (
+            "a worker acknowledges a surplus copy, and is lost before it has stored the success",
+            903_736,
+            r#"{"traps": [{"call": "push", "is_after": true}, {"blow": {"Stall": "25s"}, "call": "batchjob", "skips": 1},
+                {"call": "waketimer"}]}"#,
+            r#"{"Create": {"batch": {"label": 1, "deadline": "5s", "is_workflow": true,
+                "jobs": [{"label": 2}, {"label": 4, "work": "20ms"}]}}}"#,
+        ),
+        (
+            "a batch expires after its last member, while its creator is stalled",
+            907_787,
+            r#"{"traps": [{"blow": {"Stall": "25s"}, "call": "batchcopy"}]}"#,
+            r#"{"Create": {"repeats": true, "batch": {"label": 1, "deadline": "5s", "has_key": true, "jobs": [{"label": 2}]}}}"#,
+        ),
+        (
+            "a child wakes its parent, which sleeps on until its retry",
+            911_596,
+            r#"{"round_trip": "50ms", "traps": [{"call": "step", "is_after": true}]}"#,
+            r#"{"Enqueue": {"jobs": [{"label": 3, "retries": 2, "retry_delay": "1h", "timeout": "400ms",
+                "waits": [{"Call": {"label": 4}}]}]}}"#,
+        ),
+    ] {
+        let program =
+            format!(r#"{{"seed": {seed}, "setup": {setup}, "steps": [{{"action": {action}}}]}}"#);
+        let program: Program = serde_json::from_str(&program).unwrap();
+        let violations = simulate(&program, Options::default()).violations;
+        assert_eq!(violations, [], "{what}");
+    }
+}

@@ -50,7 +50,10 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
             model.has_hit_caller(&[op.pid], (op.from, op.to))
                 || (is_relayed && !model.is_calm((op.from, op.to)))
         };
+        // On SQS, a purge reports the jobs that it cannot reach.
+        let is_report = |error: &str| !model.can_remove(op.from) && error.contains("were purged");
         if let Some(Reply::Failed(error)) = &op.reply
+            && !is_report(error)
             && !model.excuses(CallHit, is_hit())
         {
             found.add(

@@ -116,17 +116,19 @@ impl Model<'_> {
                 .any(|one| matches!(one.place, Place::Added(_)));
         let members = self.members(key).filter(|_| !has_fan);
         let busy = members.flat_map(|member| self.certain_activity(member, shortest));
+        let is_cut_off = |member| self.has_hit_sender(member, (batch.offered, time));
         let time = match self
             .members(key)
             .map(Life::reported_end)
             .collect::<Option<Vec<_>>>()
         {
-            Some(ends) => ends
+            // A batch ends with its last member, unless the call that creates it has not finished.
+            Some(ends) if !self.members(key).any(is_cut_off) => ends
                 .iter()
                 .map(|(at, _)| *at)
                 .max()
                 .map_or(time, |last| last.min(time)),
-            None => time,
+            _ => time,
         };
         // A wait that ends just after another is not noted either, and a call takes its time.
         let least = deadline

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     history::{Call, Ending, Key, Reply, Time, Told},
     program::Overlap,
-    world::REMOVAL,
+    world::{REMOVAL, selections::Change},
 };
 
 /// The precision of the times that the library stores.
@@ -85,6 +85,12 @@ impl Life<'_> {
     fn due_after_report(&self, pass: &Pass, outcome: Option<JobOutcome>) -> Time {
         let delay = match (outcome, &pass.ending) {
             (Some(JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay)), _) => delay,
+            // A job that lives on heartbeats is put back, and its worker reports that as a release.
+            (Some(JobOutcome::Released), Some(Ending::Failed(JobErrorKind::Snooze(delay), _)))
+                if self.spec.is_forwarded() =>
+            {
+                *delay
+            }
             (Some(JobOutcome::Released), _) | (_, Some(Ending::Succeeded) | None) => Duration::ZERO,
             (
                 _,
@@ -193,6 +199,7 @@ impl Model<'_> {
         let own = self.ops.iter().filter(|op| match op.call {
             Call::Cancel(key) => key == life.key && op.may_have_effect(),
             Call::CancelNamed(queue, kind) => (queue, kind) == (life.spec.queue, life.spec.kind),
+            Call::Select(jobs) => jobs.does(Change::Cancel, life.spec) && op.may_have_effect(),
             // A purge leaves the jobs that it has released.
             Call::Purge(queue) => queue == life.spec.queue && !self.is_sent_by(life, op.pid),
             _ => false,
@@ -316,6 +323,11 @@ impl Model<'_> {
                 {
                     Duration::ZERO
                 }
+                (Call::Select(_), Reply::Done)
+                    if life.stored_by()? + TICK < op.from && self.is_scheduled(life, op) =>
+                {
+                    Duration::ZERO
+                }
                 _ => return None,
             };
             Some((op, time))
@@ -323,7 +335,7 @@ impl Model<'_> {
     }
 
     /// Returns whether a job certainly waited for its time during a whole call.
-    fn is_scheduled(&self, life: &Life<'_>, op: &Op) -> bool {
+    pub(super) fn is_scheduled(&self, life: &Life<'_>, op: &Op) -> bool {
         let due = match life.passes.iter().rfind(|pass| pass.start < op.to) {
             None => life.offered.0 + life.delay(),
             Some(pass) => match pass.settled {
@@ -346,9 +358,11 @@ impl Model<'_> {
     }
 
     pub(super) fn may_run_now(&self, life: &Life<'_>) -> bool {
-        self.ops
-            .iter()
-            .any(|op| op.call == Call::RunNow(life.key) && op.may_have_effect())
+        let is_meant = |op: &Op| match op.call {
+            Call::Select(jobs) => jobs.does(Change::RunNow, life.spec),
+            call => call == Call::RunNow(life.key),
+        };
+        (self.ops.iter()).any(|op| is_meant(op) && op.may_have_effect())
     }
 
     /// Returns the last time at which a job may have a reason to be in its queue.

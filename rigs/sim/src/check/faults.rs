@@ -130,11 +130,17 @@ impl Model<'_> {
             .map(|(_, (at, _), _)| *at)
             .max()
             .unwrap_or_default();
-        let mut contacts = self.contacts(life.key);
-        let is_stored = contacts.any(|(pid, (at, _), how)| {
-            (*pid, *how) == (run.pid, Handling::Acknowledges)
-                && (run.end.saturating_sub(TICK)..reserved).contains(at)
-        });
+        let own = |handling| {
+            let all = self.contacts(life.key);
+            let own = all.filter(move |(pid, _, how)| (*pid, *how) == (run.pid, handling));
+            own.map(|(_, period, _)| *period)
+        };
+        // The worker may also have held a surplus copy, which it acknowledges at once.
+        let held = own(Handling::Reserves)
+            .filter(|(from, to)| *from < reserved && *to + TICK >= run.start + FOLLOW_UP);
+        let acknowledged = own(Handling::Acknowledges)
+            .filter(|(at, _)| (run.end.saturating_sub(TICK)..reserved).contains(at));
+        let is_stored = acknowledged.count() >= held.count().max(1);
         // The end of a child is deleted with the steps of its parent.
         let goes_on = |parent: &Life<'_>| {
             let is_over = |run: &Pass| {
@@ -159,6 +165,14 @@ impl Model<'_> {
     pub(super) fn is_sent_by(&self, life: &Life<'_>, pid: Pid) -> bool {
         let mut contacts = self.contacts(life.key);
         contacts.any(|(sender, _, how)| *sender == pid && matches!(how, Handling::Sends(_)))
+    }
+
+    /// Returns whether a fault in a period has hit a process that has tried to store a job.
+    pub(super) fn has_hit_sender(&self, life: &Life<'_>, period: Period) -> bool {
+        let mut contacts = self.contacts(life.key);
+        contacts.any(|(pid, _, how)| {
+            matches!(how, Handling::Sends(_)) && self.is_disturbed(*pid, period)
+        })
     }
 
     /// Returns whether a worker has reserved a job by a time, or a mover has sent it on.

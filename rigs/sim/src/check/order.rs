@@ -41,12 +41,13 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
 }
 
 /// Returns whether one job was certainly enqueued before another, which was offered after it.
-fn is_before(one: &Life<'_>, other: &Life<'_>) -> bool {
+pub(super) fn is_before(model: &Model<'_>, one: &Life<'_>, other: &Life<'_>) -> bool {
     let is_stored = matches!(one.told, Some((_, Told::Stored)))
         || one.pushes.iter().any(|(_, told)| *told == Told::Stored);
     let is_same_call = (one.creator, one.place, other.place)
         == (other.creator, Place::Alone, Place::Alone)
-        && !one.is_requeued;
+        && !one.is_requeued
+        && model.parent_of(one).is_none();
     let is_earlier = one.stored_by().is_some_and(|at| at < other.offered.0);
     // A job that goes directly may overtake one in the outbox.
     is_stored && (is_same_call || is_earlier) && (!one.outbox || other.outbox)
@@ -60,7 +61,7 @@ fn check_pair(model: &Model<'_>, one: &Life<'_>, other: &Life<'_>, found: &mut F
         .flat_map(|run| other.runs().map(move |next| (run, next)))
     {
         let overlaps = run.start < next.end && next.start < run.end;
-        let is_reversed = next.start < run.start && is_before(one, other);
+        let is_reversed = next.start < run.start && is_before(model, one, other);
         if (overlaps || (is_reversed && !model.excuses_copy(one)))
             && !model.excuses(RunsWithoutLease, is_hit(run) || is_hit(next))
         {
@@ -95,7 +96,7 @@ fn check_unique(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
     }
     for other in model
         .rivals(life)
-        .filter(|other| !other.outbox && other.batch.is_none() && is_before(other, life))
+        .filter(|other| !other.outbox && other.batch.is_none() && is_before(model, other, life))
     {
         let is_later = |run: &&Pass| {
             run.start > *stored

@@ -78,7 +78,11 @@ impl Model<'_> {
         let is_of_queue = |call| {
             matches!(
                 call,
-                Call::CancelNamed(..) | Call::Purge(_) | Call::Move | Call::Backlog(_)
+                Call::CancelNamed(..)
+                    | Call::Purge(_)
+                    | Call::Select(_)
+                    | Call::Move
+                    | Call::Backlog(_)
             )
         };
         if !self.workers.contains_key(&pid) {

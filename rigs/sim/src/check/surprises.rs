@@ -18,7 +18,10 @@ use crate::{
 
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {
     for life in &model.lives {
-        check_repeats(model, life, found);
+        // Two workers may take the result of a forwarded job at once. `forwarded.rs` checks that its request is not repeated.
+        if !life.spec.is_forwarded() {
+            check_repeats(model, life, found);
+        }
         check_times(model, life, found);
         check_dependencies(model, life, found);
     }

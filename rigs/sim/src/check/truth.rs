@@ -193,7 +193,8 @@ fn wrong_status(model: &Model<'_>, key: Key, op: &Op, status: &JobStatus) -> Opt
         status if status.has_ended() && starts_later() => {
             let is_gone = *status == JobStatus::Gone;
             // A job that was skipped runs after all if a dead letter of its workflow is retried.
-            let may_be_skipped = (is_gone || *status == JobStatus::Cancelled)
+            let may_be_skipped = (is_gone
+                || (*status == JobStatus::Cancelled && !life.spec.after.is_empty()))
                 && life.batch.is_some()
                 && model.lives.iter().any(heals);
             (!may_be_skipped && !model.excuses(StillInOutbox, is_gone && life.outbox))

@@ -95,6 +95,7 @@ impl Waits {
                         .filter(|signal| signal.offered == value);
                     signals.for_each(|signal| signal.message_sent = Some(line.at));
                 }
+                WaitEvent::Requested { .. } | WaitEvent::ResultStored { .. } => {}
             }
         }
         all
@@ -156,11 +157,13 @@ impl<'a> Model<'a> {
 
     /// Returns when a run that has ended in a wait has to be followed by the next, because a wait of it has ended.
     pub(super) fn woken_at(&self, life: &Life<'_>, pass: &Pass) -> Option<Time> {
-        let Some(JobOutcome::Snoozed(_)) =
-            pass.outcome().filter(|_| self.can_remove(life.offered.0))
-        else {
-            return None;
+        let is_asleep = match pass.outcome()? {
+            JobOutcome::Released => life.spec.is_forwarded(),
+            outcome => matches!(outcome, JobOutcome::Snoozed(_)),
         };
+        if !is_asleep || !self.can_remove(life.offered.0) {
+            return None;
+        }
         let is_in_pass = |time: &Time| (pass.start..=pass.end).contains(time);
         let ends = life
             .spec
@@ -186,6 +189,7 @@ impl<'a> Model<'a> {
                     WaitSpec::Message(key, _) => own
                         .map_or_else(|| self.unread(*key, pass.end), |own| own.message_sent)
                         .or(stored),
+                    WaitSpec::Callback(_) => self.stored_result(pass.id).map(|(at, _)| at),
                     WaitSpec::Call(child) => {
                         self.end_of_child(self.first(life.key.with(child.label))?)
                     }
@@ -193,6 +197,11 @@ impl<'a> Model<'a> {
             });
         // The timers of a store that has moved wait for the jobs.
         let end = ends.min()?.max(pass.over());
+        // A job that is woken while it waits for a retry sleeps on until then.
+        let retries = life.passes.iter().filter(|earlier| {
+            earlier.start < pass.start && matches!(earlier.outcome(), Some(JobOutcome::Retried(_)))
+        });
+        let end = retries.map(|one| life.due_after(one)).fold(end, Time::max);
         (!self.has_moved((life.offered.0, end))).then_some(end)
     }
 
@@ -306,7 +315,7 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
 }
 
 /// Returns whether a fault may have let a job run at this time, although its steps were deleted.
-fn excuses_lost_steps(model: &Model<'_>, job: Key, time: Time) -> bool {
+pub(super) fn excuses_lost_steps(model: &Model<'_>, job: Key, time: Time) -> bool {
     model.lives_of(job).any(|life| {
         let has_ended = |run: &Pass| run.start < time && (run.has_succeeded() || is_discard(run));
         let may_have_ended = model.may_be_removed(life) || life.runs().any(has_ended);
@@ -337,7 +346,7 @@ fn fault_of(
         {
             Some("wait ends early")
         }
-        (WaitSpec::Sleep(_), Waited::Slept) => None,
+        (WaitSpec::Sleep(_), Waited::Slept) | (WaitSpec::Callback(_), _) => None,
         (WaitSpec::Signal(key, span), Waited::TimedOut) => {
             // The first run has made the job a waiter, unless a fault has hit it.
             let first = model

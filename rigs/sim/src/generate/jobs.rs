@@ -43,6 +43,12 @@ impl Generator {
         self.tracked.extend(job.tracked.map(|_| label));
         self.choose_behaviour(&mut job);
         self.choose_waits(&mut job, place);
+        // A result may be taken without a turn, which the checker would count against limits.
+        let is_free = job.group.is_none() && !self.setup.is_limited(job.queue);
+        if is_free && place != Place::Schedule && job.waits.is_empty() && self.uses(Forwarded, 50) {
+            self.forward(&mut job);
+            return Labelled { label, spec: job };
+        }
         if job.kind != Kind::Unknown && place == Place::Member && self.uses(Adding, 30) {
             job.adds = (0..self.rng.usize(1..4))
                 .map(|_| self.job(Place::Leaf))
@@ -252,7 +258,7 @@ fn planned_days(job: &JobSpec) -> u64 {
         WaitSpec::Sleep(span) | WaitSpec::Signal(_, span) | WaitSpec::Message(_, span) => {
             Some(span.0)
         }
-        WaitSpec::Call(_) => None,
+        WaitSpec::Call(_) | WaitSpec::Callback(_) => None,
     });
     answers.chain(waits).map(|time| time.as_secs()).sum::<u64>() / (24 * 3_600)
 }

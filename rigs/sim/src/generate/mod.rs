@@ -1,6 +1,7 @@
 //! Makes a program from a seed. A new feature adds itself here and to [`Feature`].
 
 mod jobs;
+mod managing;
 mod scenes;
 mod schedules;
 mod steps;
@@ -116,7 +117,17 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
         }
         Target::Real(driver, scenario) => {
             on.retain(|feature| {
-                ![Months, Fleet, Sqs, Once, SetSchedules, Deadlines, Traps].contains(feature)
+                ![
+                    Months,
+                    Fleet,
+                    Sqs,
+                    Once,
+                    SetSchedules,
+                    Deadlines,
+                    Traps,
+                    Forwarded,
+                ]
+                .contains(feature)
             });
             if scenario != Scenario::Mixed {
                 // A worker that started again would hide that the former one was stuck, and the run has its own pause.

@@ -15,7 +15,7 @@ pub(super) const UNFIT: &[Feature] = &[Sqs, Outbox, Move, Fleet, Bystanders];
 impl Generator {
     pub(super) fn scene(&mut self) -> Vec<Step> {
         self.used.insert(Traps);
-        match self.rng.u8(..15) {
+        match self.rng.u8(..19) {
             0 | 1 => self.child_ends(),
             2 | 3 => self.wait_ends(),
             4 => self.running_job_is_replaced(),
@@ -23,6 +23,9 @@ impl Generator {
             7..10 => self.batch_begins_and_ends(),
             10..13 => self.batch_is_cancelled(),
             13 => self.reserved_job_is_cancelled(),
+            14 | 15 => self.blocked_jobs_are_removed(),
+            16 if self.setup.limit.is_none() => self.jobs_change_their_queue(),
+            17 if self.setup.limit.is_none() => self.result_comes_during_a_pause(),
             _ if self.chance(50) => self.steps_grow_old(),
             _ => self.batch_is_paused(),
         }
@@ -206,7 +209,7 @@ impl Generator {
     }
 
     /// Sets one or two traps. Each call has the number of its first occurrences that a trap may hit.
-    fn aim(&mut self, calls: &[(&str, u32)]) {
+    pub(super) fn aim(&mut self, calls: &[(&str, u32)]) {
         for _ in 0..self.one_of(&[1, 1, 2]) {
             let (call, first) = self.one_of(calls);
             let trap = self.trap(call, first);
@@ -223,7 +226,7 @@ impl Generator {
         });
     }
 
-    fn simple(&mut self) -> Labelled<JobSpec> {
+    pub(super) fn simple(&mut self) -> Labelled<JobSpec> {
         let label = self.label();
         self.jobs.push(label);
         let spec = JobSpec {
@@ -235,7 +238,7 @@ impl Generator {
         Labelled { label, spec }
     }
 
-    fn simple_batch(&mut self) -> Labelled<BatchSpec> {
+    pub(super) fn simple_batch(&mut self) -> Labelled<BatchSpec> {
         let (label, is_workflow) = (self.label(), self.chance(50));
         self.batches.push(label);
         self.used
@@ -257,12 +260,17 @@ impl Generator {
         Labelled { label, spec }
     }
 
-    fn enqueue(&mut self, waits: &[u64], job: Labelled<JobSpec>) -> Step {
+    pub(super) fn enqueue(&mut self, waits: &[u64], job: Labelled<JobSpec>) -> Step {
         let (jobs, route) = (vec![job], Route::default());
         self.after(waits, Action::Enqueue { jobs, route })
     }
 
-    fn create(&mut self, waits: &[u64], batch: Labelled<BatchSpec>, route: Route) -> Step {
+    pub(super) fn create(
+        &mut self,
+        waits: &[u64],
+        batch: Labelled<BatchSpec>,
+        route: Route,
+    ) -> Step {
         let action = Action::Create {
             batch: Box::new(batch),
             route,
@@ -271,7 +279,7 @@ impl Generator {
         self.after(waits, action)
     }
 
-    fn after(&mut self, waits: &[u64], action: Action) -> Step {
+    pub(super) fn after(&mut self, waits: &[u64], action: Action) -> Step {
         Step {
             wait: self.span(waits),
             action,

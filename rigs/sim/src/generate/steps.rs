@@ -6,6 +6,7 @@ use crate::{
     program::{
         Action, Effect, JobSpec, Kind, Label, Labelled, Outage, Route, Span, Step, WaitSpec,
     },
+    world::selections::{Change, Selected},
 };
 
 /// The features that are actions, each with its weight. Producers have a weight of [`PRODUCING`].
@@ -15,6 +16,7 @@ const ACTIONS: &[(Feature, u32)] = &[
     (Cancel, 6),
     (Pause, 2),
     (Purge, 2),
+    (Selections, 5),
     (RetryDead, 4),
     (RunNow, 3),
     (ChangeLimits, 2),
@@ -219,6 +221,18 @@ impl Generator {
             Pause if self.chance(30) => Action::Resume(queue),
             Pause => Action::Pause(queue, self.pause()),
             Purge => Action::Purge(queue),
+            Selections => Action::Select(Selected {
+                queue,
+                kind: self.one_of(&[Kind::Plain, Kind::Plain, Kind::Bulk, Kind::Forwarded]),
+                order: self.chance(25).then(|| self.rng.u8(..self.keys)),
+                change: self.one_of(&[
+                    Change::Cancel,
+                    Change::Cancel,
+                    Change::RunNow,
+                    Change::Promote,
+                    Change::Demote,
+                ]),
+            }),
             // Deleting by id takes a search on a real SQS.
             RetryDead if !self.is_real && self.chance(25) => Action::DeleteDead(queue),
             RetryDead => Action::RetryDead(queue),

@@ -21,6 +21,7 @@ const SUBJECTS: &[&[Feature]] = &[
     &[Workflows, Waits],
     &[Waits],
     &[Waits, LongJobs],
+    &[Forwarded],
     &[Waits, Steps, Snoozes],
     &[Replace, Failures, LongJobs],
     &[Replace, Delays, Tracking],
@@ -31,6 +32,8 @@ const INTERFERENCES: &[&[Feature]] = &[
     &[Cancel, Delays, Tracking, Finished],
     &[Cancel, Sqs],
     &[Purge, Delays],
+    &[Purge, OrderingKeys, Snoozes],
+    &[Selections, OrderingKeys, Delays],
     &[Pause, Deadlines],
     &[RetryDead],
     &[Months],
@@ -50,7 +53,14 @@ const BATCHES: &[&str] = &[
     "batchjob",
 ];
 const OTHERS: &[(&[Feature], &[&str])] = &[
-    (&[Cancel, Purge, Replace], &["ending", "remove", "remove"]),
+    (
+        &[Cancel, Purge, Selections, Replace],
+        &["ending", "remove", "remove"],
+    ),
+    (
+        &[Forwarded],
+        &["step", "signal", "heartbeat", "heard", "result", "run_now"],
+    ),
     (&[Replace, UntilStarted], &["free_key"]),
     (&[Tracking], &["job"]),
     (&[Steps, Waits], &["step", "step", "steps"]),

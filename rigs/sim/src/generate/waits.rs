@@ -1,9 +1,10 @@
-//! Makes the waits of jobs, their children, and signals.
+//! Makes the waits of jobs, their children, forwarded jobs, and signals.
 
 use super::{DAY, Generator, HOUR, MINUTE, SECOND, jobs::Place};
 use crate::{
     Feature::*,
     program::{Action, JobSpec, Kind, Span, WaitSpec},
+    world::endpoint::Work,
 };
 
 impl Generator {
@@ -21,6 +22,18 @@ impl Generator {
             job.waits.push(wait);
         }
         job.joins = self.chance(40);
+    }
+
+    /// Turns a job into one that an endpoint accepts, and ends later.
+    pub(super) fn forward(&mut self, job: &mut JobSpec) {
+        let work = Work {
+            beats: self.one_of(&[0, 0, 1, 4]),
+            pause: self.span(&[0, 300, 4 * SECOND, 15 * SECOND]),
+            timeout: self.span(&[10 * SECOND, 10 * SECOND, MINUTE]),
+        };
+        (job.kind, job.waits) = (Kind::Forwarded, vec![WaitSpec::Callback(work)]);
+        (job.work, job.steps, job.once, job.timeout) = (Span::default(), 0, false, None);
+        job.script.clear();
     }
 
     fn wait_time(&mut self) -> Span {

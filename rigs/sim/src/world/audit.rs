@@ -16,8 +16,9 @@ use crate::{
     program::QUEUES,
 };
 
-/// The kinds of records that may stay: those of the workers that still run, and of the limits that they have.
-const LASTING: [&str; 3] = ["worker", "limits", "permits"];
+/// The kinds of records that may stay: those of the workers that still run, and of the limits that they have. A queue also keeps
+/// one record of the queues to which jobs were moved, and one that tells of the results of forwarded jobs.
+const LASTING: [&str; 5] = ["worker", "limits", "permits", "targets", "results"];
 
 #[derive(Default)]
 pub(super) struct Seen {

@@ -14,11 +14,12 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     Client, Process, World,
-    handlers::{Bulk, Plain, watch},
+    endpoint::Forwarder,
+    handlers::{Bulk, NAMES, Plain, watch},
 };
 use crate::{
     history::{Event, Key},
-    program::{Overlap, QUEUES, SCHEDULED},
+    program::{Kind, Overlap, QUEUES, SCHEDULED},
 };
 
 /// The lease of workers and movers, on virtual and on real time.
@@ -251,6 +252,10 @@ impl Process {
             .filter(|slots| *slots <= spec.extra_slots && spec.only_queue != Some(1))
         {
             builder = builder.queue_concurrency(QUEUES[0], slots);
+        }
+        let mut jobs = self.world.specs.jobs.values();
+        if jobs.any(|job| job.kind == Kind::Forwarded || job.is_forwarded()) {
+            builder = builder.register_raw(NAMES[Kind::Forwarded as usize], Forwarder);
         }
         if spec.strict {
             builder = builder.strict().strict_priorities();

@@ -20,7 +20,7 @@ use crate::{
 pub(crate) const SCRIPTED: &str = "as scripted";
 
 /// The names of the job types, in the order of [`Kind`].
-pub(super) const NAMES: [&str; 3] = ["sim.plain", "sim.bulk", "sim.unknown"];
+pub(super) const NAMES: [&str; 4] = ["sim.plain", "sim.bulk", "sim.unknown", "sim.forwarded"];
 
 /// The most jobs of a bulk call, and how long they are gathered.
 const BULK: (usize, Duration) = (200, Duration::from_millis(300));
@@ -35,6 +35,7 @@ pub(super) struct Task<const KIND: usize> {
 pub(super) type Plain = Task<{ Kind::Plain as usize }>;
 pub(super) type Bulk = Task<{ Kind::Bulk as usize }>;
 pub(super) type Unknown = Task<{ Kind::Unknown as usize }>;
+pub(super) type Forwarded = Task<{ Kind::Forwarded as usize }>;
 
 impl<const KIND: usize> Job for Task<KIND> {
     const NAME: &'static str = NAMES[KIND];
@@ -58,7 +59,7 @@ impl World {
         options.max_attempts = Some(spec.retries + 1);
         options.retry = Some(RetryPolicy::constant(spec.retry_delay.0));
         options.timeout = spec.timeout.map(|span| span.0);
-        options.ordering_key = spec.order.map(|key| format!("order-{key}"));
+        options.ordering_key = spec.order.map(ordering_key);
         options.unique_key = spec.unique.map(|key| format!("unique-{key}"));
         options.unique_for = spec.unique.and(spec.unique_for).map(|span| span.0);
         options.unique_until_started = spec.until_started;
@@ -281,6 +282,10 @@ impl Process {
             }
         })
     }
+}
+
+pub(super) fn ordering_key(key: u8) -> String {
+    format!("order-{key}")
 }
 
 pub(super) fn group_key(group: u8) -> String {

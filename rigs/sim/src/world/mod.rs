@@ -3,6 +3,7 @@
 mod audit;
 mod clock;
 mod codecs;
+pub(crate) mod endpoint;
 pub(crate) mod finished;
 mod fleet;
 mod handlers;
@@ -16,6 +17,7 @@ mod planted;
 mod producer;
 mod recovery;
 pub(crate) mod schedules;
+pub(crate) mod selections;
 pub(crate) mod traffic;
 mod traps;
 mod waits;

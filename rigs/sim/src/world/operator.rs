@@ -184,6 +184,10 @@ impl Process {
                 };
                 self.ask(Call::Purge(number), purge).await;
             }
+            Action::Select(selected) => {
+                let change = async { selected.run(&queue).await.map(done) };
+                self.ask(Call::Select(selected), change).await;
+            }
             Action::RetryDead(number) => self.treat_dead(number, Call::RetryDead).await?,
             Action::DeleteDead(number) => self.treat_dead(number, Call::DeleteDead).await?,
             Action::Schedule(number, change) => self.change_schedule(number, change).await,

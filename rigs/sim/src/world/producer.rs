@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::{
     Client, Process, World,
-    handlers::{Bulk, Plain, Unknown},
+    handlers::{Bulk, Forwarded, Plain, Unknown},
     told,
 };
 use crate::{
@@ -64,6 +64,7 @@ impl World {
             Kind::Plain => queue.enqueue::<Plain>(self.task(job)),
             Kind::Bulk => queue.enqueue::<Bulk>(self.task(job)),
             Kind::Unknown => queue.enqueue::<Unknown>(self.task(job)),
+            Kind::Forwarded => queue.enqueue::<Forwarded>(self.task(job)),
         };
         let mut request = request.queue(QUEUES[spec.queue]).delay(spec.delay.0);
         if let Some(time) = spec.expires {
@@ -94,7 +95,7 @@ impl World {
             _ if jobs.iter().any(|job| call(job) != first) => return None,
             Kind::Plain => queue.enqueue_all::<Plain>(jobs.iter().map(|job| self.task(*job))),
             Kind::Bulk => queue.enqueue_all::<Bulk>(jobs.iter().map(|job| self.task(*job))),
-            Kind::Unknown => return None,
+            Kind::Unknown | Kind::Forwarded => return None,
         };
         Some(request.queue(QUEUES[number]).delay(delay.0))
     }

@@ -38,6 +38,15 @@ pub(crate) enum WaitEvent {
     MessageSent {
         value: Time,
     },
+    /// The endpoint has accepted a forwarded job.
+    Requested {
+        id: JobId,
+    },
+    /// The endpoint was told that its result is stored.
+    ResultStored {
+        id: JobId,
+        value: Time,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -102,6 +111,7 @@ impl Process {
                 let value = cx.receive(format!("key {key}"), timeout.0).await?;
                 value.map_or(Waited::TimedOut, Waited::Received)
             }
+            WaitSpec::Callback(work) => self.forward(*work, cx).await?,
             WaitSpec::Call(child) => {
                 let job = job.with(child.label);
                 let (outbox, transaction) = (false, false);

@@ -1,9 +1,9 @@
-//! The calls with which a mover exports and imports jobs.
+//! The calls with which a mover exports and imports jobs, and those that give jobs another queue or priority.
 
 use async_trait::async_trait;
 use goqueue::{
-    DeadLetters, QueueName, Result,
-    driver::{AttemptsById, Export, ExportedJob, NewJob, PushOutcome, Transfer},
+    DeadLetters, JobId, Priority, QueueName, Result,
+    driver::{AttemptsById, Export, ExportedJob, MovedJob, NewJob, PushOutcome, Transfer},
 };
 
 use super::{Line, Process};
@@ -30,6 +30,16 @@ impl Transfer for Line {
         self.process
             .call(false, self.transfers()?.import(&jobs, attempts))
             .await
+    }
+
+    async fn move_jobs(&self, from: &QueueName, to: &QueueName, jobs: &[MovedJob]) -> Result<bool> {
+        let change = self.transfers()?.move_jobs(from, to, jobs);
+        self.process.change(false, &["move_jobs"], change).await
+    }
+
+    async fn set_priority(&self, queue: &QueueName, ids: &[JobId], to: Priority) -> Result<u64> {
+        let change = self.transfers()?.set_priority(queue, ids, to);
+        self.process.change(false, &["set_priority"], change).await
     }
 
     fn sink(&self) -> Box<dyn DeadLetters> {

@@ -1,0 +1,71 @@
+//! A purge or the cancellation of a selection starts none of its jobs, in whatever order it removes them.
+
+use goqueue::JobOutcome;
+
+use super::{
+    Found, at,
+    fates::TICK,
+    model::{Life, Model, Op},
+    order::is_before,
+};
+use crate::{
+    history::{Call, Time},
+    program::WaitSpec,
+};
+
+pub(super) fn check(model: &Model<'_>, found: &mut Found) {
+    if model.history.is_real || model.has_moved((Time::ZERO, model.end)) {
+        return;
+    }
+    let is_checked = |op: &&Op| {
+        matches!(op.call, Call::Purge(_) | Call::Select(_))
+            && op.has_succeeded()
+            && model.can_remove(op.from)
+    };
+    for op in model.ops.iter().filter(is_checked) {
+        for life in model.lives.iter().filter(|life| model.stays(life, op)) {
+            if let Some(run) = life.runs().find(|run| run.start > op.from) {
+                let (key, call, start) = (life.key, op.call, at(run.start));
+                let text = format!("{key:?} started at {start}, and had waited until {call:?}");
+                found.add("starts because of a removal", text);
+            }
+        }
+    }
+}
+
+impl Model<'_> {
+    /// Returns whether a call removes a job that could not have started without that call.
+    fn stays(&self, life: &Life<'_>, op: &Op) -> bool {
+        let is_blocker = |head: &Life<'_>| {
+            head.offered.0 < life.offered.0
+                && self.order_key(head) == self.order_key(life)
+                && is_before(self, head, life)
+                && self.stays(head, op)
+        };
+        let last = life.passes.iter().rfind(|pass| pass.start < op.from);
+        let waits = || match (&life.spec.waits[..], last.map(|pass| pass.settled)) {
+            ([WaitSpec::Call(child)], Some(Some((at, JobOutcome::Snoozed(_))))) => {
+                let child = self.first(life.key.with(child.label));
+                at < op.from && child.is_some_and(|child| self.stays(child, op))
+            }
+            (_, None) if life.spec.order.is_some() && self.lives.iter().any(is_blocker) => true,
+            _ => !life.may_be_woken() && self.is_scheduled(life, op),
+        };
+        self.is_only_removal(life, op) && waits()
+    }
+
+    /// Returns whether a call removes a job that was in its queue, and nothing else can end or wake that job.
+    fn is_only_removal(&self, life: &Life<'_>, op: &Op) -> bool {
+        let is_plain = life.batch.is_none()
+            && (life.spec.unique, life.spec.expires) == (None, None)
+            && !(life.outbox || life.transaction || life.is_requeued);
+        is_plain
+            && life.stored_by().is_some_and(|at| at + TICK < op.from)
+            && self.removals(life).map(|one| one.from).eq([op.from])
+            && !self.may_run_now(life)
+            && !self.is_touched(life, (life.offered.0, op.from))
+            && (self.parent_of(life)).is_none_or(|parent| {
+                self.is_only_removal(parent, op) && parent.reported_end().is_none()
+            })
+    }
+}
