@@ -108,6 +108,19 @@ impl Connections {
         rows.map_err(|fault| fault.during(operation))
     }
 
+    /// Like [`rows`](Self::rows), but returns none if the statement has timed out waiting for a lock.
+    pub(crate) async fn rows_unless_locked(
+        &self,
+        operation: &'static str,
+        query: impl Fn() -> Query,
+    ) -> Result<Vec<PgRow>> {
+        let _pass = self.gate.enter()?;
+        match self.run_until_decided(query).await {
+            Err(fault) if fault.is_lock_timeout() => Ok(Vec::new()),
+            rows => rows.map_err(|fault| fault.during(operation)),
+        }
+    }
+
     /// Runs a statement that may wait for the key of an open transaction. `query` gets the lock timeout that replaces the session's.
     pub(crate) async fn rows_taking_keys(
         &self,

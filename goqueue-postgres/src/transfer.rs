@@ -63,11 +63,8 @@ impl Transfer for PostgresDriver {
                 .bind(&ids)
                 .bind(&places)
         };
-        let has_moved = !self
-            .connections()
-            .rows("move jobs", move_all)
-            .await?
-            .is_empty();
+        let rows = self.connections().rows_unless_locked("move jobs", move_all);
+        let has_moved = !rows.await?.is_empty();
         if has_moved {
             // In the source, other jobs may have got the places of their groups.
             self.scan_starts().reset([from]);

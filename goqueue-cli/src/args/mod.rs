@@ -235,8 +235,8 @@ impl Stats {
 pub(crate) struct Peek {
     #[command(flatten)]
     pub(crate) queues: select::Queues,
-    /// Job state: ready, scheduled, retrying, running, or live for all of them
-    #[arg(long, default_value = "ready", value_parser = select::states)]
+    /// Job state: ready, scheduled, retrying, running, or live for all of them. With --running-for, the default is running
+    #[arg(long, default_value = "ready", default_value_if("running_for", clap::builder::ArgPredicate::IsPresent, "running"), value_parser = select::states)]
     pub(crate) state: select::States,
     #[command(flatten)]
     pub(crate) conditions: select::Conditions,

@@ -4,7 +4,9 @@ use super::{
     jobs::{Receipt, work},
     places::{Kind, Place, on_backends},
 };
-use goqueue::Job;
+use goqueue::{Job, JobError, JobResult, Worker};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
 
 on_backends!(a_schedule_is_set_listed_and_deleted: listing, sqs_with_state);
 async fn a_schedule_is_set_listed_and_deleted(kind: Kind) {
@@ -51,5 +53,38 @@ async fn a_schedule_is_set_listed_and_deleted(kind: Kind) {
         let refusal = set(name, payload, rule).refused(1);
         assert!(refusal.contains(problem), "{refusal}");
     }
+    place.leave().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_a_schedule_whose_job_waits_for_a_retry() {
+    let place = Place::new(Kind::Sqlite).await;
+    let queue = place.queue().await;
+    let every = ["--every", "1s", "--queue", "mail"];
+    let set = [
+        "schedule",
+        "set",
+        "often",
+        Receipt::NAME,
+        r#"{"order": "7"}"#,
+    ];
+    place.run(&[&set[..], &every].concat()).out();
+    let fail = async |_: Receipt, _| -> JobResult {
+        Err(JobError::retry_in(Duration::from_secs(3_600), "no"))
+    };
+    let worker = Worker::builder(&queue).only_registered().queue("mail", 1);
+    let is_held_up = async {
+        while queue.held_up_schedules().await.unwrap().is_empty() {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let worker = worker.handle(fail).build().unwrap();
+    let ended = timeout(Duration::from_secs(120), worker.run_until(is_held_up));
+    ended.await.unwrap().unwrap();
+    let job = &queue.held_up_schedules().await.unwrap()[0].job;
+    let text = place.run(&["doctor"]).out();
+    let warning = format!("schedule `often` skips its times: its job {job} has failed");
+    let text = Vec::from_iter(text.split_whitespace()).join(" ");
+    assert!(text.contains(&warning), "{text}");
     place.leave().await;
 }

@@ -69,6 +69,7 @@ macro_rules! database_tests {
             connections::one_timeout_is_enough_to_leave_a_silent_primary
             open_transactions::a_cancelled_job_that_is_pinned_holds_up_no_other
             open_transactions::a_job_starts_although_transactions_with_its_key_keep_overlapping
+            open_transactions::a_move_leaves_the_job_whose_key_a_transaction_has_taken
             open_transactions::a_purge_waits_only_with_the_job_that_is_pinned
             open_transactions::a_transaction_needs_no_connection_of_the_driver
             open_transactions::a_worker_does_not_fail_a_transaction_that_has_read

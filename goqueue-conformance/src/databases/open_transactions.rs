@@ -391,6 +391,18 @@ pub async fn a_purge_waits_only_with_the_job_that_is_pinned<D: Database>() {
     .await;
 }
 
+pub async fn a_move_leaves_the_job_whose_key_a_transaction_has_taken<D: Database>() {
+    let app = Application::<D>::at_read_committed().await;
+    let queue = &app.queue;
+    queue.enqueue_all([1, 2].map(Row)).await.unwrap();
+    let mut tx = app.begin().await;
+    tx.store(queue.enqueue(Row(2)).queue("target")).await;
+    let changed = queue.jobs().move_to_queue("target").await.unwrap();
+    assert_eq!((changed.done, changed.unchanged), (1, 1));
+    tx.roll_back().await;
+    app.database.remove().await;
+}
+
 pub async fn callers_that_wait_for_keys_leave_connections_to_others<D: Database>() {
     let app = Application::<D>::at_read_committed().await;
     let queue = &app.queue;

@@ -375,6 +375,7 @@ macro_rules! for_each_case {
                 a_selection_has_exactly_its_jobs,
                 only_a_job_whose_last_run_has_failed_is_retrying,
                 a_cancellation_starts_and_fails_no_job,
+                a_cancelled_grandchild_does_not_fail_its_parent,
                 a_purge_starts_and_fails_no_job,
                 only_the_selected_jobs_run_now,
                 only_the_selected_dead_letters_are_retried,

@@ -3,19 +3,21 @@
 use crate::job::Envelope;
 
 /// The number of stages.
-pub(crate) const STAGES: u8 = 5;
+pub(crate) const STAGES: u8 = Stage::ReadyChild as u8 + 1;
 
 /// All jobs of one stage are removed before any of the next.
+///
+/// A job with an ordering key or a group may block others, or be blocked. Blocked jobs count as ready. A job that is not ready may
+/// be a parent, whose children are cancelled with it. Children come last, since a parent fails if its child is removed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
-    /// Its removal lets no job start that would not have started anyway. This includes the jobs that others block.
-    Free,
-    /// It is not due or is running, and may block the later jobs of its ordering key or its group.
+    Ready,
+    Waiting,
     Blocking,
-    /// A child comes after all other jobs, since its parent fails if it is removed first. One that waits may be a parent itself.
     WaitingChild,
-    ReadyChild,
+    BlockedChild,
     BlockingChild,
+    ReadyChild,
 }
 
 impl Stage {
@@ -26,13 +28,15 @@ impl Stage {
 
 /// Returns the stage of a job. `job` is `None` if it cannot be decoded.
 pub(crate) fn stage_of(job: Option<&Envelope>, is_ready: bool) -> Stage {
-    let may_block =
-        !is_ready && job.is_none_or(|job| job.ordering_key.is_some() || job.group.is_some());
-    match (job.is_some_and(|job| job.parent.is_some()), may_block) {
-        (false, false) => Stage::Free,
-        (false, true) => Stage::Blocking,
-        (true, false) if is_ready => Stage::ReadyChild,
-        (true, false) => Stage::WaitingChild,
-        (true, true) => Stage::BlockingChild,
+    let is_child = job.is_some_and(|job| job.parent.is_some());
+    let takes_turns = job.is_none_or(|job| job.ordering_key.is_some() || job.group.is_some());
+    match (is_child, is_ready, takes_turns) {
+        (false, true, _) => Stage::Ready,
+        (false, false, false) => Stage::Waiting,
+        (false, false, true) => Stage::Blocking,
+        (true, false, false) => Stage::WaitingChild,
+        (true, true, true) => Stage::BlockedChild,
+        (true, false, true) => Stage::BlockingChild,
+        (true, true, false) => Stage::ReadyChild,
     }
 }

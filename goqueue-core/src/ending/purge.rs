@@ -86,7 +86,7 @@ async fn remove_all(
         started,
         recorded: None,
         purged: 0,
-        stage: Stage::Free,
+        stage: Stage::Ready,
         next_stage: None,
     };
     if queue.can_look_up() {

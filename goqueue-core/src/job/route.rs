@@ -79,13 +79,13 @@ impl Route {
     }
 
     /// Returns the body with a higher priority in its route, which counts before the one in the rest of the envelope. Returns `None` if
-    /// the priority is not higher, or the body is no JSON object.
+    /// the priority is not higher, or the body is not a JSON object.
     #[must_use]
     pub fn raised(body: &[u8], to: Priority) -> Option<Vec<u8>> {
         Self::with_priority(body, to).filter(|_| to.is_above(Self::of(body).priority))
     }
 
-    /// Returns the body with another priority in its route. Returns `None` if it has that priority already, or is no JSON object.
+    /// Returns the body with another priority in its route. Returns `None` if it has that priority already, or is not a JSON object.
     #[must_use]
     pub fn with_priority(body: &[u8], to: Priority) -> Option<Vec<u8>> {
         if to == Self::of(body).priority || !body.starts_with(b"{\"") {

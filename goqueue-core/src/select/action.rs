@@ -64,10 +64,16 @@ impl Action {
         let narrowed = selection.clone().states(self.states().iter().copied());
         if narrowed.states.lists().is_empty() && !selection.states.lists().is_empty() {
             let given = Vec::from_iter(selection.states.lists().into_iter().map(State::as_str));
-            return Err(state::invalid(
-                &given.join(", "),
-                "one that this action can change",
-            ));
+            let allowed = match self {
+                Self::Cancel => "`ready`, `scheduled`, `retrying` or `running`",
+                Self::RunNow => "`scheduled` or `retrying`",
+                Self::Retry => "`dead`; `run_now` starts jobs that wait for a retry",
+                Self::Delete => "`dead`",
+                Self::MoveToQueue(_) | Self::MoveToPriority(_) => {
+                    "`ready`, `scheduled` or `retrying`"
+                }
+            };
+            return Err(state::invalid(&given.join(", "), allowed));
         }
         Ok(match self {
             Self::RunNow => backend.run_now("default", &[]).await.map(|_| narrowed)?,

@@ -103,7 +103,7 @@ impl Listing {
 impl JobSelection {
     /// Returns the jobs, by queue and then by state. The jobs of one state are in the order in which they will run.
     ///
-    /// The list is no snapshot: a job may end or change its state while the list is read. It has each job once, unless more than
+    /// A job may end or change its state while the list is read. The list has each job once, unless more than
     /// 250,000 are selected.
     pub fn list(&self) -> JobList {
         let selection = self.clone();

@@ -33,7 +33,11 @@ WITH copies AS MATERIALIZED (
             ORDER BY ordering_key, seq OFFSET jobs LIMIT 1
         )
     ) AND (
-        -- The trigger looks for the next job of a key past all deleted ones. Once for each key is enough.
+        -- The insert would wait for an open transaction that has taken one of the unique keys in the target.
+        SELECT set_config('lock_timeout', '50ms', true) IS NOT NULL
+    ) AND (
+        -- For each deleted job with an ordering key, the trigger searches for the next job of that key. It skips the jobs in
+        -- this setting, so that it searches only once for each key.
         SELECT set_config('goqueue.passed_on', ',' || coalesce(string_agg(seq::text, ','), '') || ',', true) IS NOT NULL
         FROM movable WHERE ordering_key IS NOT NULL AND seq NOT IN (SELECT last FROM ordering_keys)
     )

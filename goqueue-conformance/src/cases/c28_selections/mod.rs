@@ -220,6 +220,22 @@ pub(crate) async fn a_cancellation_starts_and_fails_no_job(h: &dyn Harness) {
     }
 }
 
+pub(crate) async fn a_cancelled_grandchild_does_not_fail_its_parent(h: &dyn Harness) {
+    let Some(s) = Scene::new(h).await else { return };
+    let job = Waits::ForGrandchild(Probe::succeeding("grandchild"));
+    let root = s.job_in(State::Scheduled, s.queue.enqueue(job), OWN).await;
+    let waiting = s.own().state(State::Scheduled);
+    s.b.until("the child waits", async || ok(waiting.count().await) == 2)
+        .await;
+    let mut descendants = ids(s.own()).await;
+    descendants.retain(|id| *id != root);
+    let mut change = s.queue.jobs().ids(descendants.clone()).cancel();
+    while change.changed().done == 0 && ok(change.step().await) {}
+    let child = s.state_of(descendants[0]).await;
+    promise!(descendants.len() == 2 && child.is_none(), "the child is removed before the grandchild"; "it is {child:?}");
+    s.end().await;
+}
+
 pub(crate) async fn a_purge_starts_and_fails_no_job(h: &dyn Harness) {
     let Some(s) = Scene::new(h).await else { return };
     fragile_jobs(&s, 1_600, QUEUE).await;

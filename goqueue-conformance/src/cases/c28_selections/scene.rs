@@ -27,6 +27,8 @@ pub(super) const IDLE: &str = "aside";
 pub(super) enum Waits {
     /// For a child in this queue, which has this ordering key.
     ForChild(Probe, String, Option<String>),
+    /// For a child with an ordering key, which has this child in the queue without a worker.
+    ForGrandchild(Probe),
     /// For the signal with this key.
     ForSignal(String),
     /// Likewise, after a first run that fails.
@@ -48,6 +50,12 @@ async fn wait(job: Waits, cx: JobContext) -> JobResult {
                     .fold(child, |child, key| child.ordering_key(key)),
             )
             .await?;
+            "parent".into()
+        }
+        Waits::ForGrandchild(probe) => {
+            let child = Waits::ForChild(probe, IDLE.into(), None);
+            let child = cx.queue_handle().enqueue(child).ordering_key("nested");
+            cx.call::<()>("child", child).await?;
             "parent".into()
         }
         Waits::AfterFailure(_) if cx.attempt() == 1 => {

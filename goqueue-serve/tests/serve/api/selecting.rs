@@ -106,7 +106,7 @@ async fn a_selection_that_may_be_a_mistake_changes_nothing() {
         ),
         (json!({ "tags": "customer:7", "state": "ready" }), "tags"),
         (json!({ "error": "" }), "some text"),
-        (json!({ "state": "dead" }), "this action"),
+        (json!({ "state": "dead" }), "expected `ready`"),
         (json!({ "tag": "customer:7", "after": "x" }), "cursor"),
     ] {
         client

@@ -3,6 +3,7 @@
 mod browser;
 mod incidents;
 mod job_page;
+mod managing;
 #[path = "../../../../goqueue-web/tests/web/orders.rs"]
 mod orders;
 #[path = "../../../../goqueue-web/tests/web/render.rs"]
