@@ -7,7 +7,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     Journal,
     leaf::{Open, Turn},
-    state::Goal,
+    phase::Goal,
 };
 use crate::{
     codec::StoredValue,
@@ -85,7 +85,7 @@ impl JobContext {
             .await?
             .is_some();
         if is_stored {
-            Journal::of(self).lock().seen.insert(name.into());
+            Journal::of(self).lock().leaves.note_seen(name);
         }
         Ok(is_stored)
     }

@@ -11,7 +11,7 @@ use futures_util::{
 use super::{
     Journals,
     leaf::cannot_wait,
-    state::Phase,
+    phase::Phase,
     waits::{Finding, Pending},
     work::Work,
 };
@@ -48,11 +48,15 @@ impl Work<'_> {
             let mut state = self.journal.lock();
             let is_served = state.halt.is_none() && !state.is_closing && !state.has_ended;
             let new = state
-                .open
-                .iter()
+                .leaves
+                .named()
                 .filter(|(_, leaf)| is_served && matches!(leaf.phase, Phase::Pushing));
             let mut new = Vec::from_iter(new.filter_map(|(name, leaf)| {
-                Some((name.clone(), leaf.child.clone()?, state.place_of(leaf)))
+                Some((
+                    name.clone(),
+                    leaf.child.clone()?,
+                    state.leaves.place_of(leaf),
+                ))
             }));
             new.sort_by_key(|(.., place)| place.number);
             for (name, child, place) in new {
@@ -159,11 +163,11 @@ impl Work<'_> {
             state.refresh(&name);
         }
         for Waiter { step, child, .. } in callers {
-            if let (Some(leaf), Some(child)) = (state.open.get_mut(&step), child) {
+            if let (Some(leaf), Some(child)) = (state.leaves.get_mut(&step), child) {
                 (leaf.phase, leaf.is_live) = (self.waiting_for(&child), true);
             }
         }
-        state.note_activity();
+        state.activity.note();
         result
     }
 
@@ -206,7 +210,7 @@ impl Work<'_> {
             for name in BTreeSet::from_iter(mem::take(&mut state.to_cancel)) {
                 let known = &state.known[&name];
                 match (&known.start, &known.ending) {
-                    _ if state.open.contains_key(&name) && !state.is_final => {}
+                    _ if state.leaves.get(&name).is_some() && !state.is_final => {}
                     (Some(start), None) => callers.push(self.waiter(&name, start)),
                     (Some(_), Some(_)) => state.to_leave.push(name),
                     (None, _) => {}
@@ -256,8 +260,8 @@ impl Work<'_> {
         {
             let mut state = self.journal.lock();
             let broken = state
-                .open
-                .iter()
+                .leaves
+                .named()
                 .filter(|(_, leaf)| matches!(leaf.phase, Phase::Repair) && state.may_read(leaf));
             for name in Vec::from_iter(broken.map(|(name, _)| name.clone())) {
                 let known = &state.known[&name];
@@ -293,10 +297,9 @@ impl Work<'_> {
         self.read(names.clone()).await?;
         let mut state = self.journal.lock();
         for name in &names {
-            state.log.to_retry.remove(&Id::of(name));
+            state.log.note_retried(Id::of(name));
             state.refresh(name);
         }
-        state.log.note_change();
         Ok(())
     }
 }

@@ -179,14 +179,12 @@ impl Conductor<'_> {
     fn next(&mut self, others: usize) -> Next {
         let mut state = self.journal.lock();
         state.end_turns();
-        if std::mem::take(&mut state.is_lingering) {
-            state.timeout_start = Some(Instant::now());
-        }
+        state.activity.stop_lingering();
         let cancel_at = state.cancel_old_losers();
         let first = |until: Option<Instant>| until.into_iter().chain(cancel_at).min();
         match state.choose(others) {
             Choice::Leaves(_) if self.slotless.is_some() => {
-                state.is_lingering = true;
+                state.activity.linger();
                 return Next::TakeSlot;
             }
             Choice::Leaves(names) if state.give_turns(&names, others) => return Next::Poll,
@@ -194,7 +192,7 @@ impl Conductor<'_> {
             Choice::Poll => return Next::Poll,
             Choice::Later(until) => return Next::Wait(first(until)),
             Choice::Linger(until) => {
-                state.is_lingering = true;
+                state.activity.linger();
                 return Next::Linger(until);
             }
             Choice::None => {}
@@ -203,7 +201,7 @@ impl Conductor<'_> {
             Idle::No => Next::Wait(cancel_at),
             Idle::Unknown => Next::Poll,
             Idle::Perhaps(until) => {
-                state.is_lingering = true;
+                state.activity.linger();
                 Next::Linger(first(Some(until)).unwrap_or(until))
             }
             Idle::Yes(losses) => {
@@ -239,7 +237,7 @@ impl Conductor<'_> {
         let (active_at, has_steps, has_children) = {
             let state = self.journal.lock();
             (
-                state.active_at,
+                state.activity.last(),
                 state.running_steps().next().is_some(),
                 state.has_children(),
             )

@@ -135,7 +135,7 @@ impl AtEnd for Journals {
                 && state
                     .known
                     .iter()
-                    .any(|(name, known)| known.may_have_waiter() && !state.used.contains(name))
+                    .any(|(name, known)| known.may_have_waiter() && !state.leaves.is_used(name))
         };
         if let Some(store) = cx
             .queue_handle()
@@ -144,8 +144,8 @@ impl AtEnd for Journals {
         {
             let note = async {
                 let now = store.read_clock_shared().await?.time;
-                journal.lock().log.not_before =
-                    Some(now.saturating_add(millis(delay.min(step::KEEP))));
+                let due = now.saturating_add(millis(delay.min(step::KEEP)));
+                journal.lock().log.set_not_before(due);
                 Work { journal, cx, store }
                     .save(Vec::new(), Some(now))
                     .await

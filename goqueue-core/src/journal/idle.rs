@@ -5,8 +5,10 @@ use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 
 use super::{
+    leaves::Cause,
     log::is_retried,
-    state::{Cause, Goal, Halt, Leaf, Phase, State},
+    phase::{Goal, Leaf, Phase},
+    state::{Halt, State},
 };
 use crate::{
     context::{JobContext, Polled},
@@ -65,15 +67,15 @@ pub(super) enum Loss {
 
 impl State {
     pub(super) fn steps(&mut self) -> Steps {
-        let outer = BTreeSet::from_iter(self.leaves().flat_map(|leaf| &leaf.within));
+        let outer = BTreeSet::from_iter(self.leaves.all().flat_map(|leaf| &leaf.within));
         let (mut stalled, mut is_running) = (Vec::new(), false);
-        for (name, leaf) in &self.open {
+        for (name, leaf) in self.leaves.named() {
             match leaf.phase {
                 Phase::Storing | Phase::Pushing if self.halt.is_none() || !leaf.goal.is_wait() => {
                     return Steps::Storing;
                 }
                 Phase::Running if outer.contains(name) => {}
-                Phase::Running if leaf.is_inside() && leaf.polled_in != self.epoch => {
+                Phase::Running if leaf.is_inside() && !self.leaves.is_polled(leaf) => {
                     stalled.push(name.clone());
                 }
                 Phase::Running => is_running = true,
@@ -84,11 +86,10 @@ impl State {
             }
         }
         if is_running {
-            self.note_activity();
+            self.activity.note();
             return Steps::Running;
         }
-        if !stalled.is_empty() && std::mem::replace(&mut self.probed_in, self.epoch) != self.epoch {
-            stalled.iter().for_each(|name| self.open[name].wake());
+        if self.leaves.probe(&stalled) {
             return Steps::Unknown;
         }
         Steps::Stalled(stalled)
@@ -96,22 +97,23 @@ impl State {
 
     /// Returns the steps whose own code has begun.
     pub(super) fn running_steps(&self) -> impl Iterator<Item = &Leaf> {
-        let is_outer = |name: &String| self.leaves().any(|leaf| leaf.within.contains(name));
+        let is_outer = |name: &String| self.leaves.all().any(|leaf| leaf.within.contains(name));
         let steps = self
-            .open
-            .iter()
+            .leaves
+            .named()
             .filter(move |(name, leaf)| matches!(leaf.phase, Phase::Running) && !is_outer(name));
-        steps.map(|(_, leaf)| &**leaf)
+        steps.map(|(_, leaf)| leaf)
     }
 
     pub(super) fn has_children(&self) -> bool {
-        self.leaves()
+        self.leaves
+            .all()
             .any(|leaf| leaf.is_waiting() && matches!(leaf.goal, Goal::Child))
     }
 
     /// Notes that the handler was woken from outside, this long after its start.
     pub(super) fn note_wake(&mut self, time: Duration) {
-        let has_set = self.leaves().any(|leaf| leaf.polled == Polled::InSet);
+        let has_set = self.leaves.all().any(|leaf| leaf.polled == Polled::InSet);
         self.is_wake_unexplained = has_set;
         // In a set, it has most likely come from a step that is running.
         if !self
@@ -124,8 +126,8 @@ impl State {
 
     /// `others` is the number of things that the handler may await besides its leaves.
     pub(super) fn idle(&mut self, cx: &JobContext, others: usize) -> Idle {
-        let is_halted = self.halt.is_some() && !self.open.is_empty();
-        if !is_halted && !self.leaves().any(Leaf::is_waiting) {
+        let is_halted = self.halt.is_some() && !self.leaves.is_empty();
+        if !is_halted && !self.leaves.all().any(Leaf::is_waiting) {
             return Idle::No;
         }
         let stalled = match self.steps() {
@@ -133,10 +135,13 @@ impl State {
             Steps::Unknown => return Idle::Unknown,
             Steps::Stalled(names) => names,
         };
-        let waits = || self.leaves().filter(|leaf| leaf.is_waiting());
+        let waits = || self.leaves.all().filter(|leaf| leaf.is_waiting());
         // A set of futures, or the handle of a task, counts as another thing even if only leaves are in it.
-        let is_certain =
-            !stalled.is_empty() || self.leaves().all(|leaf| leaf.polled == Polled::Directly);
+        let is_certain = !stalled.is_empty()
+            || self
+                .leaves
+                .all()
+                .all(|leaf| leaf.polled == Polled::Directly);
         let blocks_children = self.has_children()
             && (cx.envelope().group.is_some()
                 || cx
@@ -144,7 +149,7 @@ impl State {
                     .attachments
                     .iter()
                     .any(|value| value.is_scarce()));
-        let until = self.active_at.map(|at| {
+        let until = self.activity.last().map(|at| {
             at + if blocks_children && !is_certain {
                 SHORT_LINGER
             } else {
@@ -191,7 +196,7 @@ impl State {
         }
         self.log.confirm(|_| true);
         let (mut time, mut waits) = (Duration::MAX, Vec::new());
-        for (name, leaf) in &self.open {
+        for (name, leaf) in self.leaves.named() {
             let Phase::Waiting { deadline, snooze } = leaf.phase else {
                 continue;
             };
@@ -222,12 +227,7 @@ impl State {
 
     /// Has the children of dropped calls cancelled, by the cause and the time of their drop.
     fn cancel_losers(&mut self, is_meant: impl Fn(Cause, Instant) -> bool) {
-        for (name, dropped) in &mut self.dropped {
-            if dropped.is_loser && is_meant(dropped.cause, dropped.at) {
-                dropped.is_loser = false;
-                self.to_cancel.push(name.clone());
-            }
-        }
+        self.to_cancel.extend(self.leaves.take_losers(is_meant));
     }
 
     /// Cancels the losers of a run that goes on, and returns when to do so again. Not at once, since a loop around a `select!`
@@ -238,10 +238,10 @@ impl State {
         }
         self.cancel_losers(|cause, at| cause != Cause::Error && at.elapsed() >= LINGER);
         let left = self
-            .dropped
-            .values()
-            .filter(|one| one.is_loser && one.cause != Cause::Error);
-        left.map(|one| one.at + LINGER).min()
+            .leaves
+            .losers()
+            .filter(|(_, cause, _)| *cause != Cause::Error);
+        left.map(|(.., at)| at + LINGER).min()
     }
 
     /// Notes the answer of a run that is not suspended, and returns the one that counts.
@@ -262,11 +262,11 @@ impl State {
             }
         };
         let dies = !is_retried(&error, cx.is_last_attempt());
-        self.log.note_returned(&error, dies, self.last);
+        self.log.note_returned(&error, dies, self.leaves.last());
         self.cancel_losers(|cause, _| cause == Cause::Value);
         if dies {
-            let calls = self.dropped.iter().filter(|(_, dropped)| dropped.is_loser);
-            self.log.retry(calls.map(|(name, _)| Id::of(name)));
+            let calls = self.leaves.losers().map(|(name, ..)| Id::of(name));
+            self.log.retry(calls);
         }
         Err(error)
     }
@@ -282,7 +282,7 @@ impl State {
                     ..
                 })
             );
-            Some(!self.seen.contains(name) && !is_signal && known.place()?.within.is_none())
+            Some(!self.leaves.is_seen(name) && !is_signal && known.place()?.within.is_none())
         };
         let names = self.known.keys().map(String::as_str);
         names

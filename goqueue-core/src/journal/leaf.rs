@@ -12,7 +12,8 @@ use tokio::time::sleep;
 
 use super::{
     Journal,
-    state::{Goal, Leaf, Phase, State},
+    phase::{Goal, Leaf, Phase},
+    state::State,
     work,
 };
 use crate::{
@@ -66,7 +67,7 @@ impl<'a> Open<'a> {
                 "a name of 1 to 128 bytes without control characters",
             ));
         }
-        Self::first_free(cx, name, [name.to_owned()], goal)
+        Self::begin(cx, name, goal, |_| name.into())
     }
 
     /// Begins the next wait for a key. Those inside a step count apart, since a later run skips them.
@@ -79,42 +80,26 @@ impl<'a> Open<'a> {
         let step =
             WITHIN.try_with(|within| Some(hash(within.last()?.bytes().map(u64::from)) as u32));
         let step = step.ok().flatten().map(|step| format!("@{step:08x}"));
-        let name = format!("{kind}:{key}{}", step.unwrap_or_default());
-        let numbered = |number: u32| match number {
-            1 => name.clone(),
-            _ => format!("{name}#{number}"),
-        };
-        let first = {
-            let State {
-                used,
-                open,
-                ended_waits,
-                ..
-            } = &mut *Journal::of(cx).lock();
-            let ended = ended_waits.entry(name.clone()).or_default();
-            while used.contains(&numbered(*ended + 1)) && !open.contains_key(&numbered(*ended + 1))
-            {
-                *ended += 1;
-            }
-            *ended + 1
-        };
-        Self::first_free(cx, key, (first..).map(numbered), goal)
+        let base = format!("{kind}:{key}{}", step.unwrap_or_default());
+        Self::begin(cx, key, goal, |state| state.leaves.next_wait(&base))
     }
 
     /// Errors name the leaf as `shown`.
-    fn first_free(
+    fn begin(
         cx: &'a JobContext,
         shown: &str,
-        names: impl IntoIterator<Item = String>,
         goal: Goal,
+        name: impl FnOnce(&mut State) -> String,
     ) -> Result<Self, JobError> {
         let (job, queue, journal) = (cx.running(), cx.queue_handle(), Journal::of(cx));
         let mut state = journal.lock();
-        if state.used.len() >= MAX_STEPS {
+        if state.leaves.count_used() >= MAX_STEPS {
             return Err(invalid(shown, "at most 1000 steps per job"));
         }
-        let name = names.into_iter().find(|name| !state.used.contains(name));
-        let name = name.ok_or_else(|| invalid(shown, "each name once per job"))?;
+        let name = name(&mut state);
+        if state.leaves.is_used(&name) {
+            return Err(invalid(shown, "each name once per job"));
+        }
         // Only a bulk handler applies the timeout itself.
         if goal.is_wait() && job.has_own_timeout() {
             return Err(cannot_wait(
@@ -150,15 +135,20 @@ impl<'a> Open<'a> {
             polled => polled,
         };
         let is_new = state
-            .open
+            .leaves
             .get(&self.name)
             .is_some_and(|leaf| leaf.polled_in == 0);
         if polled == Polled::InSet && is_new && state.watchdog.is_none() {
             state.watchdog = Some(tokio::spawn(watch(self.cx.clone())).abort_handle());
         }
-        state.note_poll(&self.name, polled, task.waker());
+        state.is_wake_unexplained &= polled != Polled::InSet;
+        state.leaves.note_poll(&self.name, polled, task.waker());
+        let is_wait = state
+            .leaves
+            .get(&self.name)
+            .is_some_and(|leaf| leaf.goal.is_wait());
         let mut turn = state.take_turn(self.cx, &self.name);
-        if turn.is_pending() && state.has_ended && state.open[&self.name].goal.is_wait() {
+        if turn.is_pending() && state.has_ended && is_wait {
             // Only a task that has outlived the handler gets here.
             turn = Poll::Ready(Err(JobError::snooze(
                 state
@@ -185,14 +175,16 @@ impl<'a> Open<'a> {
 
     /// Runs the code of a step.
     pub(super) async fn run<F: Future>(&self, code: F) -> F::Output {
-        let mut within = self.journal.lock().open[&self.name].within.clone();
+        let outer = |state: &State| Some(state.leaves.get(&self.name)?.within.clone());
+        let mut within = outer(&self.journal.lock()).unwrap_or_default();
         within.push(self.name.clone());
         let mut code = pin!(WITHIN.scope(within, code));
         poll_fn(|task| {
             let polled = self.cx.running().polled(task.waker());
-            self.journal
-                .lock()
-                .note_poll(&self.name, polled, task.waker());
+            let mut state = self.journal.lock();
+            state.is_wake_unexplained &= polled != Polled::InSet;
+            state.leaves.note_poll(&self.name, polled, task.waker());
+            drop(state);
             code.as_mut().poll(task)
         })
         .await
@@ -212,7 +204,7 @@ impl<'a> Open<'a> {
         let mut state = self.journal.lock();
         match child.transpose() {
             Ok(child) => {
-                if let Some(leaf) = state.open.get_mut(&self.name) {
+                if let Some(leaf) = state.leaves.get_mut(&self.name) {
                     leaf.child = child.map(Box::new).or(leaf.child.take());
                     leaf.phase = Phase::Pushing;
                 }
@@ -234,7 +226,7 @@ async fn watch(cx: JobContext) {
     sleep(BLOCKED_AFTER).await;
     let mut state = Journal::of(&cx).lock();
     state.is_blocked = state.watchdog.is_some();
-    state.leaves().for_each(Leaf::wake);
+    state.leaves.all().for_each(Leaf::wake);
 }
 
 impl Drop for Open<'_> {

@@ -11,7 +11,8 @@ use std::{
 
 use super::{
     Journals,
-    state::{Goal, Halt, Known, Phase, State},
+    phase::{Goal, Phase},
+    state::{Halt, Known, State},
     work::Work,
 };
 use crate::{
@@ -72,8 +73,8 @@ impl State {
     /// Returns whether it matters for a wait if its waiter exists, and that is unknown.
     pub(super) fn needs_waiters(&self) -> bool {
         let unchecked = self
-            .open
-            .iter()
+            .leaves
+            .named()
             .filter(|(_, leaf)| matches!(leaf.phase, Phase::Unchecked) && self.serves(leaf));
         let mut names = unchecked
             .map(|(name, _)| name)
@@ -90,7 +91,7 @@ impl State {
     fn unread(&mut self) -> BTreeSet<String> {
         let (mut names, mut assumed) = (BTreeSet::new(), Vec::new());
         let is_new = self.records.is_loaded && self.log.next().is_none();
-        for (name, leaf) in &self.open {
+        for (name, leaf) in self.leaves.named() {
             let is_being_stored =
                 self.storing.contains(name) || self.values.iter().any(|(other, _)| other == name);
             if !matches!(leaf.phase, Phase::Unread) || !self.may_read(leaf) || is_being_stored {
@@ -185,7 +186,7 @@ impl Work<'_> {
         state.log.load(history);
         state.records.is_loaded = true;
         state.halt = state.halt.take().or(halt);
-        for name in Vec::from_iter(state.open.keys().cloned()) {
+        for name in Vec::from_iter(state.leaves.named().map(|(name, _)| name.clone())) {
             state.refresh(&name);
         }
         Ok(())
@@ -230,13 +231,13 @@ impl Work<'_> {
         }
         let is_unread = |phase: &Phase| matches!(phase, Phase::Unread);
         let leaves = state
-            .open
-            .iter()
+            .leaves
+            .named()
             .filter(|(name, leaf)| is_unread(&leaf.phase) || records.contains_key(*name));
         for name in Vec::from_iter(leaves.map(|(name, _)| name.clone())) {
             state.refresh(&name);
         }
-        state.note_activity();
+        state.activity.note();
         Ok(())
     }
 
@@ -286,8 +287,8 @@ impl Work<'_> {
             let mut state = self.journal.lock();
             let state = &mut *state;
             let pending = state
-                .open
-                .values()
+                .leaves
+                .all()
                 .filter(|leaf| leaf.goal.is_wait() && leaf.is_inside());
             if pending.clone().count() > 1 {
                 state.log.note_rivals();

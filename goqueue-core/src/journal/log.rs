@@ -5,10 +5,7 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    idle::LINGER,
-    state::{Cause, Leaf},
-};
+use super::{idle::LINGER, leaves::Cause, phase::Leaf};
 use crate::{
     job::{JobError, JobErrorKind},
     step::{
@@ -68,15 +65,15 @@ pub(super) struct Log {
     /// Whether the run has left the path of the earlier ones. Their order then only applies to the leaves that are open.
     has_diverged: bool,
     failures: BTreeMap<String, u32>,
-    pub(super) to_retry: BTreeSet<Id>,
-    pub(super) not_before: Option<u64>,
+    to_retry: BTreeSet<Id>,
+    not_before: Option<u64>,
     /// For how long the last run, and this one, have awaited other things than leaves.
-    pub(super) busy_before: Duration,
+    busy_before: Duration,
     busy_for: u64,
     /// Whether a later run could go another way without the events.
     is_needed: bool,
     /// Rises with each change.
-    pub(super) revision: u32,
+    revision: u32,
     /// The last revision that is stored, and its record.
     saved: (u32, History),
 }
@@ -100,6 +97,19 @@ impl Log {
         self.not_before = history.not_before;
         self.busy_before = Duration::from_millis(history.busy_for);
         self.saved.1 = history;
+    }
+
+    pub(super) fn revision(&self) -> u32 {
+        self.revision
+    }
+
+    pub(super) fn busy_before(&self) -> Duration {
+        self.busy_before
+    }
+
+    /// Notes when the retry of the job is due, by the clock of the store.
+    pub(super) fn set_not_before(&mut self, time: u64) {
+        self.not_before = Some(time);
     }
 
     /// Returns the event that has to come next, while the run repeats the earlier ones.
@@ -253,10 +263,6 @@ impl Log {
         }
     }
 
-    pub(super) fn note_change(&mut self) {
-        self.revision += 1;
-    }
-
     /// Notes that a step begins, whose effect may be due to the failures so far.
     pub(super) fn note_step(&mut self) {
         let open = self.entries.iter_mut().filter(|entry| !entry.is_firm);
@@ -357,6 +363,15 @@ impl Log {
     pub(super) fn retry(&mut self, calls: impl IntoIterator<Item = Id>) {
         self.to_retry.extend(calls);
         self.is_needed |= !self.to_retry.is_empty();
+    }
+
+    pub(super) fn is_to_retry(&self, call: Id) -> bool {
+        self.to_retry.contains(&call)
+    }
+
+    pub(super) fn note_retried(&mut self, call: Id) {
+        self.to_retry.remove(&call);
+        self.revision += 1;
     }
 
     /// Returns whether all that a later run needs of this revision is stored.

@@ -11,14 +11,17 @@
 //!
 //! A leaf in a layer, a bulk handler or a spawned task is out of the conductor's reach, and needs no turn.
 
+mod activity;
 mod api;
 mod calls;
 mod conduct;
 mod hooks;
 mod idle;
 mod leaf;
+mod leaves;
 mod load;
 mod log;
+mod phase;
 mod state;
 mod summary;
 mod tidy;
@@ -61,7 +64,7 @@ impl Journal {
 
     /// Lets the conductor, and the leaves that it cannot reach, see a change of the state.
     fn changed(&self) {
-        let outside = self.lock().wakers_outside();
+        let outside = self.lock().leaves.wakers_outside();
         outside.into_iter().for_each(Waker::wake);
         self.wakes.wake_conductor();
     }
@@ -78,8 +81,7 @@ impl Attachment for Journal {
 
     /// Allows each name once more.
     fn restart(&self) {
-        let State { used, open, .. } = &mut *self.lock();
-        used.retain(|name| open.contains_key(name));
+        self.lock().leaves.free_all();
     }
 
     fn as_conductor(&self) -> Option<&dyn Conductor> {
@@ -91,11 +93,7 @@ impl Attachment for Journal {
     }
 
     fn timeout_start(&self) -> Option<Instant> {
-        let state = self.lock();
-        state
-            .is_lingering
-            .then(Instant::now)
-            .or(state.timeout_start)
+        self.lock().activity.timeout_start()
     }
 
     fn has_waited(&self) -> bool {

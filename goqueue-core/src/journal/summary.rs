@@ -2,7 +2,8 @@
 
 use super::{
     Journal,
-    state::{Goal, Leaf, State},
+    phase::{Goal, Leaf},
+    state::State,
 };
 use crate::{
     context::RunningJob, job::JobError, step::MAX_STEPS, system::now_millis,
@@ -29,7 +30,10 @@ impl State {
         first_at: Option<u64>,
     ) {
         if matches!(leaf.goal, Goal::Step) && self.failures.len() < MAX_STEPS {
-            let (place, at) = (self.place_of(leaf), first_at.unwrap_or_else(now_millis));
+            let (place, at) = (
+                self.leaves.place_of(leaf),
+                first_at.unwrap_or_else(now_millis),
+            );
             let failed = StepSummary::failed(name.into(), place, error.message(), Some(at));
             self.failures.push(failed);
         }

@@ -41,7 +41,7 @@ impl State {
         let start = known.start.as_ref()?;
         let unread = start
             .inbox()
-            .filter(|_| !self.used.contains(name) && self.seen.contains(name))
+            .filter(|_| !self.leaves.is_used(name) && self.leaves.is_seen(name))
             .map(String::from);
         let message = known
             .ending

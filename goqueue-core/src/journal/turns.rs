@@ -7,7 +7,9 @@ use tokio::{task::AbortHandle, time::Instant};
 use super::{
     idle::{LINGER, Steps},
     leaf::Turn,
-    state::{Cause, Goal, Known, Leaf, Phase, State},
+    leaves::Cause,
+    phase::{Goal, Leaf, Phase},
+    state::{Known, State},
 };
 use crate::{
     context::{JobContext, after},
@@ -84,21 +86,18 @@ impl Leaf {
 }
 
 impl State {
-    /// Ends the turns that were given before the last poll of the handler. A leaf that has not taken its turn is in a future that
-    /// the handler does not poll at the moment.
+    /// Ends what only holds for one poll of the handler.
     pub(super) fn end_turns(&mut self) {
-        for leaf in self.open.values_mut() {
-            leaf.is_listening &= !mem::take(&mut leaf.has_turn);
-        }
+        self.leaves.end_turns();
         self.has_unrecorded_order |= mem::take(&mut self.is_wake_unexplained);
-        (self.cause, self.is_blocked) = (Cause::Other, false);
+        self.is_blocked = false;
         self.watchdog.take().inspect(AbortHandle::abort);
     }
 
     /// `others` is the number of things that the handler may await besides its leaves.
     pub(super) fn choose(&mut self, others: usize) -> Choice {
         if self.halt.is_some() {
-            let broken = self.open.iter().find(|(_, leaf)| {
+            let broken = self.leaves.named().find(|(_, leaf)| {
                 matches!(leaf.phase, Phase::Broken(_)) && leaf.is_listening && leaf.is_inside()
             });
             return broken.map_or(Choice::None, |(name, _)| Choice::Leaves(vec![name.clone()]));
@@ -112,12 +111,13 @@ impl State {
         loop {
             let (event, id) = self.log.next()?;
             if self
-                .leaves()
+                .leaves
+                .all()
                 .any(|leaf| matches!(leaf.phase, Phase::Unread | Phase::Repair))
             {
                 return Some(Choice::Later(None));
             }
-            let Some((name, leaf)) = self.open.iter().find(|(_, leaf)| leaf.id == id) else {
+            let Some((name, leaf)) = self.leaves.named().find(|(_, leaf)| leaf.id == id) else {
                 break;
             };
             match (event, &leaf.phase) {
@@ -140,10 +140,10 @@ impl State {
         }
         // The handler has yet to come to that leaf, or to drop it.
         let is_blocked = |leaf: &Leaf| leaf.is_inside() && !matches!(leaf.phase, Phase::Running);
-        if !self.leaves().any(is_blocked) {
+        if !self.leaves.all().any(is_blocked) {
             return Some(Choice::Later(None));
         }
-        let until = self.active_at? + LINGER;
+        let until = self.activity.last()? + LINGER;
         if others > 0 && Instant::now() < until {
             return Some(Choice::Later(Some(until)));
         }
@@ -156,12 +156,16 @@ impl State {
             return Choice::Linger(until);
         }
         let results = || {
-            self.open
-                .iter()
+            self.leaves
+                .named()
                 .filter_map(|(name, leaf)| Some((leaf.rank()?, leaf.number, name)))
         };
         let turn = |(.., name): (Rank, u32, &String)| Choice::Leaves(vec![name.clone()]);
-        let is_ahead = |stamp: Stamp| self.caught_up.is_some_and(|(reached, _)| reached < stamp);
+        let is_ahead = |stamp: Stamp| {
+            self.activity
+                .caught_up()
+                .is_some_and(|(reached, _)| reached < stamp)
+        };
         let is_behind =
             results().any(|(rank, ..)| matches!(rank, Rank::Event(stamp, true) if is_ahead(stamp)));
         let is_due = |rank: Rank| match rank {
@@ -174,7 +178,7 @@ impl State {
         let step = results()
             .filter(|(rank, ..)| matches!(rank, Rank::Step(_)))
             .min();
-        if self.leaves().any(Leaf::is_unclear) {
+        if self.leaves.all().any(Leaf::is_unclear) {
             return step
                 .filter(|_| !is_any_due)
                 .map_or(Choice::Later(None), turn);
@@ -188,8 +192,8 @@ impl State {
         let goes_first =
             |leaf: &Leaf| !is_any_due || (leaf.number < before && !leaf.goal.is_wait());
         let new = Vec::from_iter(
-            self.open
-                .iter()
+            self.leaves
+                .named()
                 .filter(|(_, leaf)| leaf.can_begin() && goes_first(leaf)),
         );
         let saved = new
@@ -214,24 +218,23 @@ impl State {
     /// Returns until when results that came in the job's absence wait for the other things that the handler awaits again. Those
     /// had ended in the last run, and would now let a later result overtake an earlier one.
     fn still_busy(&mut self, others: usize) -> Option<Instant> {
-        if others == 0 || self.log.busy_before.is_zero() {
+        if others == 0 || self.log.busy_before().is_zero() {
             return None;
         }
         let missed = self
-            .leaves()
+            .leaves
+            .all()
             .filter(|leaf| matches!(leaf.rank(), Some(Rank::Event(_, true))));
         if missed.count() < 2 {
             return None;
         }
-        let until = *self
-            .busy_until
-            .get_or_insert_with(|| Instant::now() + self.log.busy_before.min(LINGER));
-        Some(until).filter(|until| Instant::now() < *until)
+        self.activity
+            .hold_results(self.log.busy_before().min(LINGER))
     }
 
     /// Holds a result back while the handler is busy with what followed from an earlier one, for as long as the two were apart.
     fn catch_up(&mut self, name: String, stamp: Stamp, others: usize) -> Choice {
-        let Some((reached, at)) = self.caught_up else {
+        let Some((reached, at)) = self.activity.caught_up() else {
             return Choice::Leaves(vec![name]);
         };
         let mut until = after(at, Duration::from_millis(stamp.0.saturating_sub(reached.0)));
@@ -241,9 +244,13 @@ impl State {
             Steps::Running => {}
             // Only a result whose leaf was open before can be a rival.
             Steps::Stalled(_)
-                if others > self.others_before && self.open[&name].results < self.results.0 =>
+                if self.activity.awaits_more(others)
+                    && self
+                        .leaves
+                        .get(&name)
+                        .is_some_and(|leaf| self.leaves.has_result_since(leaf)) =>
             {
-                until = until.min(self.active_at.unwrap_or(at) + LINGER);
+                until = until.min(self.activity.last().unwrap_or(at) + LINGER);
             }
             Steps::Stalled(_) => return Choice::Leaves(vec![name]),
         }
@@ -255,9 +262,9 @@ impl State {
 
     /// Gives leaves the turn. Returns false if the task has to store a result first.
     pub(super) fn give_turns(&mut self, names: &[String], others: usize) -> bool {
-        self.others_before = others;
+        self.activity.note_others(others);
         for name in names {
-            let Some(leaf) = self.open.get_mut(name) else {
+            let Some(leaf) = self.leaves.get_mut(name) else {
                 continue;
             };
             if let Phase::Found(message, rank) = &mut leaf.phase {
@@ -277,7 +284,7 @@ impl State {
         name: &str,
     ) -> Poll<Result<Turn, JobError>> {
         let Some(leaf) = self
-            .open
+            .leaves
             .get_mut(name)
             .filter(|leaf| leaf.has_turn || !leaf.is_inside())
         else {
@@ -290,7 +297,7 @@ impl State {
                 if self.log.next() == Some((Event::Began, leaf.id)) {
                     self.log.skip();
                 }
-                self.note_activity();
+                self.activity.note();
                 return Poll::Ready(Ok(Turn::Begin));
             }
             Phase::Found(message, rank) => {
@@ -300,7 +307,7 @@ impl State {
             Phase::Ready(..) | Phase::Broken(_) => {}
             _ => return Poll::Pending,
         }
-        let Some(mut leaf) = self.open.remove(name) else {
+        let Some(mut leaf) = self.leaves.close(name) else {
             return Poll::Pending;
         };
         let result = match mem::replace(&mut leaf.phase, Phase::Running) {
@@ -309,17 +316,14 @@ impl State {
                 result
             }
             Phase::Broken(error) => {
-                self.used.remove(name);
+                self.leaves.free(name);
                 Err(error)
             }
             _ => return Poll::Pending,
         };
         if leaf.is_inside() {
-            self.cause = if result.is_ok() {
-                Cause::Value
-            } else {
-                Cause::Error
-            };
+            let cause = result.as_ref().map_or(Cause::Error, |_| Cause::Value);
+            self.leaves.set_cause(cause);
         }
         Poll::Ready(result.map(Turn::Ended))
     }
@@ -332,36 +336,23 @@ impl State {
         error: Option<&JobError>,
         rank: Rank,
     ) {
-        self.note_activity();
-        self.epoch += 1;
-        self.results.0 += 1;
-        self.results.1 += u32::from(leaf.goal.is_wait());
-        self.has_stayed |= leaf.goal.is_wait() && leaf.is_live;
-        // A suspended job would have begun a new run once its steps had ended.
-        let is_running = |name: &String, other: &Leaf| {
+        self.leaves.count_result(leaf);
+        let is_running = |(name, other): (&String, &Leaf)| {
             matches!(other.phase, Phase::Running) && !leaf.within.contains(name)
         };
-        if self.has_stayed
-            && !self
-                .open
-                .iter()
-                .any(|(name, other)| is_running(name, other))
-        {
-            (self.has_stayed, self.timeout_start) = (false, Some(Instant::now()));
-        }
+        let ends_stay = leaf.goal.is_wait() && leaf.is_live;
+        let has_steps = || self.leaves.named().any(is_running);
+        self.activity.note_result(ends_stay, has_steps);
         if leaf.is_inside()
             && self
-                .open
-                .iter()
+                .leaves
+                .named()
                 .any(|(other, rival)| rival.is_inside() && !leaf.within.contains(other))
         {
             self.log.note_rivals();
         }
-        if let Rank::Event(stamp, was_missed) = rank
-            && (self.caught_up.is_some() || (was_missed && stamp != Stamp::default()))
-            && self.caught_up.is_none_or(|(reached, _)| reached < stamp)
-        {
-            self.caught_up = Some((stamp, Instant::now()));
+        if let Rank::Event(stamp, was_missed) = rank {
+            self.activity.note_event(stamp, was_missed);
         }
         let stored = self
             .log
@@ -377,12 +368,12 @@ impl State {
             .map(|failed| &failed.place)
             .or(known.and_then(|known| known.place()));
         // The `last` of a wait is from its start, when the leaves after it may not have begun.
-        self.last = self.last.max(
+        self.leaves.continue_from(
             earlier
                 .filter(|_| !leaf.goal.is_wait())
                 .map_or(0, |place| place.last),
         );
-        let place = self.place_of(leaf);
+        let place = self.leaves.place_of(leaf);
         let Some(known) = known.filter(|_| stored.is_none()) else {
             if let Some(error) = error {
                 let first_at = stored.map(|failed| failed.at);
@@ -390,7 +381,7 @@ impl State {
                     .note_failure(name, leaf, error, place, first_at.is_some());
                 self.note_error(name, leaf, error, first_at.flatten());
             }
-            self.used.remove(name);
+            self.leaves.free(name);
             return;
         };
         self.log.note_result(name, leaf, error, place);

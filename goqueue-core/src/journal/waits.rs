@@ -7,7 +7,8 @@ use tokio::time::Instant;
 
 use super::{
     Journals,
-    state::{Goal, Phase, State},
+    phase::{Goal, Phase},
+    state::State,
     turns::Rank,
     work::Work,
 };
@@ -124,16 +125,17 @@ impl Work<'_> {
 
     /// Stores the new sleeps, and waits for signals and messages. Returns the clock if there were any.
     pub(super) async fn start_waits(&self) -> Result<Option<Reading>> {
-        let new = |state: &State| {
-            let new = state.open.iter().filter(|(_, leaf)| {
-                matches!(leaf.phase, Phase::New)
-                    && !leaf.goal.needs_turn_to_begin()
-                    && state.serves(leaf)
-            });
-            Vec::from_iter(
-                new.map(|(name, leaf)| (name.clone(), leaf.goal.clone(), state.place_of(leaf))),
-            )
-        };
+        let new =
+            |state: &State| {
+                let new = state.leaves.named().filter(|(_, leaf)| {
+                    matches!(leaf.phase, Phase::New)
+                        && !leaf.goal.needs_turn_to_begin()
+                        && state.serves(leaf)
+                });
+                Vec::from_iter(new.map(|(name, leaf)| {
+                    (name.clone(), leaf.goal.clone(), state.leaves.place_of(leaf))
+                }))
+            };
         let new = new(&self.journal.lock());
         if new.is_empty() {
             return Ok(None);
@@ -256,7 +258,7 @@ impl Work<'_> {
     fn pending(&self, polls: bool) -> (Vec<Pending>, bool) {
         let (state, now) = (self.journal.lock(), Instant::now());
         let (mut waits, mut is_any_due) = (Vec::new(), false);
-        for (name, leaf) in state.open.iter().filter(|(_, leaf)| state.serves(leaf)) {
+        for (name, leaf) in state.leaves.named().filter(|(_, leaf)| state.serves(leaf)) {
             let Some((known, start)) = state
                 .known
                 .get(name)
@@ -388,8 +390,8 @@ impl Work<'_> {
         let claim = {
             let state = self.journal.lock();
             state
-                .open
-                .iter()
+                .leaves
+                .named()
                 .find_map(|(name, leaf)| match &leaf.phase {
                     Phase::Claiming(message, Rank::Event(stamp, _)) if state.serves(leaf) => {
                         Some((name.clone(), message.clone(), stamp.0))
@@ -416,8 +418,8 @@ impl Work<'_> {
         state.known.entry(name.clone()).or_default().ending = ending;
         // Other leaves may have found the same message.
         let found = state
-            .open
-            .iter()
+            .leaves
+            .named()
             .filter(|(_, leaf)| matches!(leaf.phase, Phase::Found(..)));
         for name in Vec::from_iter(found.map(|(name, _)| name.clone()).chain([name])) {
             state.refresh(&name);
@@ -430,7 +432,7 @@ impl State {
     fn apply(&mut self, wait: &Pending, finding: Finding) {
         let (name, known) = (&wait.name, self.known.entry(wait.name.clone()).or_default());
         let leaf = self
-            .open
+            .leaves
             .get_mut(name)
             .filter(|leaf| leaf.number == wait.number);
         match (finding, leaf) {
@@ -457,7 +459,7 @@ impl State {
             (Finding::Waiting(phase), Some(leaf)) => {
                 (leaf.phase, leaf.is_live) = (phase, true);
                 if !wait.is_polled && wait.is_new {
-                    self.note_activity();
+                    self.activity.note();
                 }
             }
             _ => {}

@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
     Journal,
-    state::{Halt, Leaf, Phase, State},
+    phase::{Leaf, Phase},
+    state::{Halt, State},
     tidy,
     turns::Rank,
 };
@@ -138,12 +139,12 @@ impl State {
         let is_left = self.is_closing
             && !self.is_final
             && self.halt.is_none()
-            && !self.log.is_saved(self.log.revision);
-        self.records.is_loaded && (is_left || self.leaves().any(waits_for_it))
+            && !self.log.is_saved(self.log.revision());
+        self.records.is_loaded && (is_left || self.leaves.all().any(waits_for_it))
     }
 
     fn has_waits(&self) -> bool {
-        self.leaves().any(|leaf| leaf.goal.is_wait())
+        self.leaves.all().any(|leaf| leaf.goal.is_wait())
             || !self.to_cancel.is_empty()
             || self.needs_index()
     }
@@ -159,7 +160,7 @@ impl State {
         !self.values.is_empty()
             || (self.halt.is_none()
                 && (!self.to_cancel.is_empty() || (!self.to_leave.is_empty() && !self.is_final)))
-            || self.leaves().any(needs_call)
+            || self.leaves.all().any(needs_call)
             || self.needs_saving()
             || self.needs_index()
     }
@@ -173,7 +174,8 @@ impl State {
     /// Returns the next deadline if there are waits to watch, and whether others can end one of them.
     fn watched(&self) -> Option<(Option<Instant>, bool)> {
         let waits = self
-            .leaves()
+            .leaves
+            .all()
             .filter(|leaf| self.serves(leaf))
             .filter_map(|leaf| match leaf.phase {
                 Phase::Waiting { deadline, .. } => Some((deadline, leaf.goal.has_waiter())),
@@ -190,7 +192,7 @@ impl State {
         let error = JobError::from(error);
         for name in &self.storing {
             if let Some(leaf) = self
-                .open
+                .leaves
                 .get_mut(name)
                 .filter(|leaf| matches!(leaf.phase, Phase::Storing))
             {
@@ -208,13 +210,13 @@ impl State {
         let (error, mut is_passed_on) = (JobError::from(error), false);
         let is_held = |leaf: &Leaf| leaf.is_inside() || leaf.goal.is_wait();
         for leaf in self
-            .open
-            .values_mut()
+            .leaves
+            .all_mut()
             .filter(|leaf| !is_held(leaf) && matches!(leaf.phase, Phase::Unread))
         {
             (leaf.phase, is_passed_on) = (Phase::Broken(error.clone()), true);
         }
-        if !is_passed_on || self.leaves().any(is_held) {
+        if !is_passed_on || self.leaves.all().any(is_held) {
             self.halt
                 .get_or_insert(postponed.unwrap_or(Halt::Failed(error)));
         }
@@ -348,13 +350,15 @@ impl<'a> Work<'a> {
             Ok(endings) => {
                 for ((name, _), ending) in values.iter().zip(endings) {
                     let is_own = state
-                        .open
+                        .leaves
                         .get(name)
                         .is_some_and(|leaf| matches!(leaf.phase, Phase::Storing));
                     state.known.entry(name.clone()).or_default().ending = Some(ending.clone());
                     match is_own {
                         true => {
-                            state.set_phase(name, Phase::Ready(Ok(Box::new(ending)), Rank::now()));
+                            state
+                                .leaves
+                                .set_phase(name, Phase::Ready(Ok(Box::new(ending)), Rank::now()));
                         }
                         false => state.refresh(name),
                     }
@@ -373,7 +377,8 @@ impl<'a> Work<'a> {
         let has = |is_it: fn(&Phase) -> bool| {
             self.journal
                 .lock()
-                .leaves()
+                .leaves
+                .all()
                 .any(|leaf| leaf.goal.is_wait() && is_it(&leaf.phase))
         };
         let mut clock = None;

@@ -1,0 +1,117 @@
+//! When a run has last done something. That decides whether it is idle, and from when its timeout counts.
+
+use std::{mem, time::Duration};
+
+use tokio::time::Instant;
+
+use crate::wait::record::Stamp;
+
+#[derive(Debug, Default)]
+pub(super) struct Activity {
+    /// When a leaf last did anything.
+    active_at: Option<Instant>,
+    /// While the run catches up with results that came in its absence: the time that it has reached, and when.
+    caught_up: Option<(Stamp, Instant)>,
+    /// Until when the run holds those results back at first.
+    busy_until: Option<Instant>,
+    /// How many other things the handler awaited before its last result.
+    others_before: usize,
+    is_lingering: bool,
+    /// Whether a wait has ended that the job could have been suspended for.
+    has_stayed: bool,
+    timeout_start: Option<Instant>,
+}
+
+impl Activity {
+    pub(super) fn note(&mut self) {
+        self.active_at = Some(Instant::now());
+    }
+
+    pub(super) fn last(&self) -> Option<Instant> {
+        self.active_at
+    }
+
+    /// Notes that the handler gets the result of a wait, which `was_missed` if it came while no run was there.
+    pub(super) fn note_event(&mut self, stamp: Stamp, was_missed: bool) {
+        let is_later = match self.caught_up {
+            Some((reached, _)) => reached < stamp,
+            None => was_missed && stamp != Stamp::default(),
+        };
+        if is_later {
+            self.caught_up = Some((stamp, Instant::now()));
+        }
+    }
+
+    pub(super) fn caught_up(&self) -> Option<(Stamp, Instant)> {
+        self.caught_up
+    }
+
+    /// Returns until when missed results are held back: for this long from the first call.
+    pub(super) fn hold_results(&mut self, time: Duration) -> Option<Instant> {
+        let until = *self.busy_until.get_or_insert_with(|| Instant::now() + time);
+        Some(until).filter(|until| Instant::now() < *until)
+    }
+
+    pub(super) fn note_others(&mut self, others: usize) {
+        self.others_before = others;
+    }
+
+    /// Returns whether the handler awaits more things besides its leaves than before its last result.
+    pub(super) fn awaits_more(&self, others: usize) -> bool {
+        others > self.others_before
+    }
+
+    pub(super) fn linger(&mut self) {
+        self.is_lingering = true;
+    }
+
+    pub(super) fn stop_lingering(&mut self) {
+        if mem::take(&mut self.is_lingering) {
+            self.timeout_start = Some(Instant::now());
+        }
+    }
+
+    /// Notes a result, which `ends_stay` if the job could have been suspended for it. A suspended job would have begun a new run
+    /// once its steps had ended, so the timeout starts again at that point.
+    pub(super) fn note_result(&mut self, ends_stay: bool, has_steps: impl FnOnce() -> bool) {
+        self.note();
+        self.has_stayed |= ends_stay;
+        if self.has_stayed && !has_steps() {
+            self.has_stayed = false;
+            self.timeout_start = Some(Instant::now());
+        }
+    }
+
+    /// Returns from when the timeout of the job counts, if that is later than the start of the run.
+    pub(super) fn timeout_start(&self) -> Option<Instant> {
+        self.is_lingering.then(Instant::now).or(self.timeout_start)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_timeout_starts_again_when_the_last_step_beside_a_wait_has_ended() {
+        let mut activity = Activity::default();
+        activity.note_result(true, || true);
+        assert_eq!(activity.timeout_start(), None);
+        advance(Duration::from_secs(9)).await;
+        activity.note_result(false, || false);
+        assert_eq!(activity.timeout_start(), Some(Instant::now()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lingering_does_not_count_towards_the_timeout() {
+        let mut activity = Activity::default();
+        activity.linger();
+        advance(Duration::from_secs(9)).await;
+        activity.stop_lingering();
+        let stopped_at = Instant::now();
+        advance(Duration::from_secs(9)).await;
+        assert_eq!(activity.timeout_start(), Some(stopped_at));
+    }
+}

@@ -1,0 +1,127 @@
+//! One open step or wait: what it is for, and how far it has come.
+
+use std::{task::Waker, time::Duration};
+
+use tokio::time::Instant;
+
+use super::turns::Rank;
+use crate::{
+    context::Polled,
+    job::JobError,
+    step::history::Id,
+    wait::{
+        call::NewChild,
+        inbox::{self, Unread},
+        record::{Ending, On},
+    },
+};
+
+#[derive(Clone, Debug)]
+pub(super) enum Goal {
+    Step,
+    Sleep(Duration),
+    /// Has the time since the Unix epoch.
+    SleepUntil(Duration),
+    /// Has the key and the timeout. Also stands for a message.
+    Signal(String, Duration),
+    Child,
+}
+
+impl Goal {
+    pub(super) fn is_wait(&self) -> bool {
+        !matches!(self, Self::Step)
+    }
+
+    /// Returns whether its future has something to do before it can have a result.
+    pub(super) fn needs_turn_to_begin(&self) -> bool {
+        matches!(self, Self::Step | Self::Child)
+    }
+
+    /// Returns whether others end it.
+    pub(super) fn has_waiter(&self) -> bool {
+        matches!(self, Self::Signal(..) | Self::Child)
+    }
+
+    pub(super) fn is_message(&self) -> bool {
+        matches!(self, Self::Signal(key, _) if inbox::key_of(key).is_some())
+    }
+
+    pub(super) fn fits(&self, on: &On) -> bool {
+        matches!(
+            (self, on),
+            (Self::Sleep(_) | Self::SleepUntil(_), On::Time { .. })
+                | (Self::Signal(..), On::Signal { .. })
+                | (Self::Child, On::Child(_))
+        )
+    }
+}
+
+/// How far a leaf has come, in the usual order.
+#[derive(Debug)]
+pub(super) enum Phase {
+    /// Its records are to be read.
+    Unread,
+    /// The call has a child that is to be [taken up](crate::wait::call::take_up).
+    Repair,
+    /// The step is to be run, the child to be pushed, or the wait to be stored.
+    New,
+    Running,
+    Storing,
+    Pushing,
+    /// The wait is stored, and may have ended.
+    Unchecked,
+    Waiting {
+        deadline: Option<Instant>,
+        /// The longest time for which its job may be snoozed.
+        snooze: Duration,
+    },
+    /// The result is this message, or else the timeout. It is only stored on the leaf's turn, so that a loser takes none.
+    Found(Option<Box<Unread>>, Rank),
+    Claiming(Option<Box<Unread>>, Rank),
+    Ready(Result<Box<Ending>, JobError>, Rank),
+    /// The store has failed. The step returns this error, which is not its own.
+    Broken(JobError),
+}
+
+#[derive(Debug)]
+pub(super) struct Leaf {
+    pub(super) id: Id,
+    pub(super) goal: Goal,
+    pub(super) number: u32,
+    /// The steps around it, the outermost first.
+    pub(super) within: Vec<String>,
+    pub(super) phase: Phase,
+    /// When the code of its step began, in milliseconds since the Unix epoch.
+    pub(super) began_at: u64,
+    pub(super) child: Option<Box<NewChild>>,
+    pub(super) polled: Polled,
+    /// `None` if the handler polls it directly, so that the conductor can count the other users of that waker.
+    pub(super) waker: Option<Waker>,
+    /// The epoch of its last poll.
+    pub(super) polled_in: u64,
+    /// False if it has let its turn pass, and was not polled since.
+    pub(super) is_listening: bool,
+    pub(super) has_turn: bool,
+    /// The number of results before it began.
+    pub(super) results: u32,
+    /// The revision of the log that has to be stored before its effect.
+    pub(super) revision: u32,
+    /// Whether it is a wait that was dropped before, and needs a new deadline.
+    pub(super) is_renewed: bool,
+    /// Whether this run has stored it, or found it pending.
+    pub(super) is_live: bool,
+}
+
+impl Leaf {
+    pub(super) fn is_inside(&self) -> bool {
+        self.polled != Polled::Outside
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        matches!(self.phase, Phase::Waiting { .. })
+    }
+
+    pub(super) fn wake(&self) {
+        self.waker.iter().for_each(Waker::wake_by_ref);
+    }
+}
