@@ -30,6 +30,18 @@ pub(super) enum Leaf {
     Child {
         fails: bool,
     },
+    /// A step that never ends, inside a timeout of tokio.
+    GivenUp,
+    /// A step that ends before the timeout of tokio around it.
+    InTime,
+    /// `has_step`, and then that step.
+    Asked,
+    /// A wait for a signal that loses against a short wait for the same key, and then begins again.
+    Reminded,
+    /// A long wait for a signal that loses against a nap. A step follows, and then a short wait for the same key.
+    Shortened,
+    /// A long sleep that loses against a nap, and then a short sleep with the same name.
+    Moved,
 }
 
 #[derive(Debug)]
@@ -61,8 +73,20 @@ pub(super) trait Runtime: Sync {
     /// Called when a branch has ended, and the others of its node are dropped or, in a stream, not polled for a while.
     fn goes_first(&self, _node: &str, _branch: usize, _is_stream: bool) {}
 
-    /// Returns whether `select!` polls its branches in their order.
-    fn is_biased(&self) -> bool;
+    /// Returns whether `select!` polls its second branch first in this run.
+    fn is_reversed(&self) -> bool;
+}
+
+/// Returns the position and the value of the future that ends first.
+pub(super) async fn race<T>(
+    on: &dyn Runtime,
+    left: impl Future<Output = T>,
+    right: impl Future<Output = T>,
+) -> (usize, T) {
+    match on.is_reversed() {
+        false => tokio::select! { biased; one = left => (0, one), one = right => (1, one) },
+        true => tokio::select! { biased; one = right => (1, one), one = left => (0, one) },
+    }
 }
 
 impl Node {
@@ -88,8 +112,9 @@ impl Node {
                 let body = Box::new(Self::any(rng, depth / 2, may_be_slow));
                 Self::Stream {
                     width: rng.usize(1..=3),
-                    // A step that is not polled while the body waits is dropped with a warning, which has its own test.
-                    members: Self::some(rng, depth - 1, may_be_slow && !body.needs_events()),
+                    // Nothing polls the members while the body takes its time. A slow step among them has its own test, and a timer
+                    // would race with the start of its step.
+                    members: Self::some(rng, depth - 1, may_be_slow && !body.has(Leaf::takes_long)),
                     body,
                 }
             }
@@ -99,14 +124,14 @@ impl Node {
         }
     }
 
-    fn needs_events(&self) -> bool {
-        let any = |nodes: &[Self]| nodes.iter().any(Self::needs_events);
+    fn has(&self, is_meant: fn(Leaf) -> bool) -> bool {
+        let any = |nodes: &[Self]| nodes.iter().any(|node| node.has(is_meant));
         match self {
-            Self::Leaf(leaf) => leaf.needs_event(),
+            Self::Leaf(leaf) => is_meant(*leaf),
             Self::Sequence(nodes) | Self::Join(nodes) | Self::TryJoin(nodes) => any(nodes),
             Self::Select(nodes) | Self::Catch(nodes) => any(&**nodes),
-            Self::Stream { members, body, .. } => any(members) || body.needs_events(),
-            Self::Loop(_, node) | Self::Scope(node) => node.needs_events(),
+            Self::Stream { members, body, .. } => any(members) || body.has(is_meant),
+            Self::Loop(_, node) | Self::Scope(node) => node.has(is_meant),
         }
     }
 
@@ -136,12 +161,7 @@ impl Node {
                 }
                 Self::Select(nodes) => {
                     let (left, right) = (run((0, &nodes[0])), run((1, &nodes[1])));
-                    let (at, outcome) = match on.is_biased() {
-                        true => {
-                            tokio::select! { biased; one = left => (0, one), one = right => (1, one) }
-                        }
-                        false => tokio::select! { one = left => (0, one), one = right => (1, one) },
-                    };
+                    let (at, outcome) = race(on, left, right).await;
                     on.goes_first(path, at, false);
                     return outcome;
                 }
@@ -163,7 +183,7 @@ impl Node {
                     let mut results = stream::iter(members).buffer_unordered(*width);
                     let mut values = Vec::new();
                     while let Some((at, outcome)) = results.next().await {
-                        let after = match body.needs_events() {
+                        let after = match body.has(Leaf::needs_event) {
                             true => {
                                 on.goes_first(&node, at, true);
                                 run((values.len(), body)).await
@@ -194,7 +214,13 @@ async fn in_turn(nodes: Vec<BoxFuture<'_, Outcome>>) -> Result<Vec<String>, Stri
 impl Leaf {
     fn any(rng: &mut Rng, may_be_slow: bool) -> Self {
         let fails = rng.u8(..5) == 0;
-        match rng.u8(..14) {
+        match rng.u8(..20) {
+            14 if may_be_slow => Self::GivenUp,
+            15 if may_be_slow => Self::InTime,
+            16 => Self::Asked,
+            17 => Self::Reminded,
+            18 => Self::Shortened,
+            19 => Self::Moved,
             0..=2 => Self::Step { fails },
             3 if may_be_slow => Self::SlowStep { fails },
             4 => Self::Plain,
@@ -206,7 +232,31 @@ impl Leaf {
     }
 
     pub(super) fn needs_event(self) -> bool {
-        !matches!(self, Self::Step { .. } | Self::Plain | Self::Nap)
+        matches!(
+            self,
+            Self::SlowStep { .. } | Self::Sleep | Self::Child { .. }
+        ) || self.is_signal()
+    }
+
+    fn takes_long(self) -> bool {
+        self.needs_event() || self == Self::GivenUp
+    }
+
+    pub(super) fn is_signal(self) -> bool {
+        matches!(self, Self::Signal | Self::Reminded)
+    }
+
+    /// Returns whether it runs the code of a step.
+    pub(super) fn has_step(self) -> bool {
+        matches!(
+            self,
+            Self::Step { .. }
+                | Self::SlowStep { .. }
+                | Self::GivenUp
+                | Self::InTime
+                | Self::Asked
+                | Self::Shortened
+        )
     }
 
     /// Returns its outcome, unless it times out.

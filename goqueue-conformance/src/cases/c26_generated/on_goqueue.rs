@@ -3,16 +3,15 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
 use goqueue_core::{
     Handler, Job, JobContext, JobError, JobId, JobMetrics, JobOutcome, JobResult, Queue,
-    wait::{ChildEnd, ChildError},
+    RetryPolicy,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -22,16 +21,33 @@ use tokio::{
 };
 
 use super::{
-    handler::{Leaf, Outcome, Runtime},
-    reference::{Event, Script, TIMED_OUT},
+    effects::Effects,
+    handler::{Leaf, Outcome},
+    reference::{Event, Script},
+    run::Run,
 };
-use crate::tools::{FAR, QUEUE};
+use crate::tools::QUEUE;
 
-/// The time between two events on a virtual clock.
-const GAP: Duration = Duration::from_secs(20);
+/// The time between two events on a virtual clock. A job can lose its worker and repeat its timers in between.
+pub(super) const GAP: Duration = Duration::from_secs(120);
 /// The least time between two events on a real one. The end of a child is timed to within half of it.
 const APART: Duration = Duration::from_millis(100);
-const SHORT: Duration = Duration::from_millis(30);
+pub(super) const SHORT: Duration = Duration::from_millis(30);
+pub(super) const NEVER: Duration = Duration::from_secs(24 * 3600);
+/// A part of the error of a run that cannot follow its history.
+const STOP: &str = "cannot repeat";
+
+/// Tells the workers of a test apart.
+#[derive(Clone, Copy)]
+pub(super) struct WorkerNumber(pub(super) usize);
+
+/// How a script has ended without a fault.
+#[derive(PartialEq)]
+pub(super) enum End {
+    Agreed,
+    /// The job is a dead letter, and has had no effect that the reference lacks.
+    Stopped,
+}
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Generated {
@@ -53,29 +69,49 @@ pub(super) struct Stages(pub(super) Arc<BTreeMap<u64, Stage>>);
 
 /// One script, and what has become of it.
 pub(super) struct Stage {
-    seed: u64,
+    pub(super) seed: u64,
     script: Script,
     /// When the script begins, if the clock is virtual.
     start: Option<Instant>,
     is_away: AtomicBool,
     facts: watch::Sender<BTreeSet<String>>,
-    effects: Mutex<Vec<String>>,
+    pub(super) effects: Mutex<Effects>,
+    id: OnceLock<JobId>,
+    is_reversed: AtomicBool,
     children: Mutex<BTreeMap<JobId, String>>,
     outcomes: Mutex<Vec<Outcome>>,
 }
 
 impl Stages {
-    pub(super) fn is_away(&self, cx: &JobContext) -> bool {
-        let job = serde_json::from_str(cx.payload().get());
-        matches!(job, Ok(Generated::Parent(seed)) if self.0[&seed].is_away.load(Relaxed))
+    /// Returns for how long to put a job back, if no worker is to take it now.
+    pub(super) fn absence(&self, cx: &JobContext) -> Option<Duration> {
+        let Ok(Generated::Parent(seed)) = serde_json::from_str(cx.payload().get()) else {
+            return None;
+        };
+        let stage = Some(&self.0[&seed]).filter(|stage| stage.is_away.load(Relaxed))?;
+        let Some(start) = stage.start else {
+            return Some(Duration::from_secs(1));
+        };
+        // An absence ends just after an event, so there is no need to look in between.
+        let since_end = (start.elapsed() + GAP - APART * 2).as_millis() % GAP.as_millis();
+        Some(GAP - Duration::from_millis(since_end as u64))
     }
 
-    pub(super) fn note_end(&self, run: &JobMetrics) {
-        if let JobOutcome::Succeeded | JobOutcome::Dead(_) = run.outcome {
-            for stage in self.0.values() {
-                if let Some(path) = stage.children.lock().get(&run.id) {
-                    stage.note(format!("settled {path}"));
+    pub(super) fn note_end(&self, run: &JobMetrics, worker: usize) {
+        for stage in self.0.values() {
+            let is_parent = stage.id.get() == Some(&run.id);
+            let is_stop = run.error.as_ref().is_some_and(|text| text.contains(STOP));
+            match run.outcome {
+                JobOutcome::Snoozed(time) if is_parent && !time.is_zero() => {
+                    stage.effects.lock().note_suspension(worker);
                 }
+                JobOutcome::Dead(_) if is_parent && is_stop => stage.note("stopped".into()),
+                JobOutcome::Succeeded | JobOutcome::Dead(_) => {
+                    if let Some(path) = stage.children.lock().get(&run.id) {
+                        stage.note(format!("settled {path}"));
+                    }
+                }
+                _ => {}
             }
         }
     }
@@ -84,14 +120,18 @@ impl Stages {
 impl Handler for Generated {
     async fn handle(self, cx: JobContext) -> JobResult {
         let stages = &cx.state::<Stages>()?.0;
+        let worker = cx.state::<WorkerNumber>()?.0;
         match self {
             Self::Parent(seed) => {
                 let stage = &stages[&seed];
-                let outcome = stage
-                    .script
-                    .handler
-                    .run(&Run(stage, &cx), String::new())
-                    .await;
+                stage.id.get_or_init(|| cx.id());
+                let run = Run {
+                    stage,
+                    cx: &cx,
+                    worker,
+                    is_reversed: stage.is_reversed.fetch_not(Relaxed),
+                };
+                let outcome = stage.script.handler.run(&run, String::new()).await;
                 stage.outcomes.lock().push(outcome);
                 stage.note("returned".into());
                 Ok(())
@@ -102,7 +142,7 @@ impl Handler for Generated {
                 stage.note(format!("began {path}"));
                 cx.wait_for::<String>(stage.key(&path), stage.until_deadline(&path))
                     .await?;
-                stage.effects.lock().push(path.clone());
+                stage.effects.lock().note_child(&path, worker);
                 cx.output(
                     &Leaf::Child { fails }
                         .outcome(&path)
@@ -110,66 +150,6 @@ impl Handler for Generated {
                 )
             }
         }
-    }
-}
-
-struct Run<'a>(&'a Stage, &'a JobContext);
-
-impl Run<'_> {
-    async fn await_leaf(&self, path: &str, leaf: Leaf) -> Result<String, JobError> {
-        let Self(stage, cx) = *self;
-        let (key, time) = (stage.key(path), stage.until_deadline(path));
-        if let Leaf::Sleep | Leaf::Signal = leaf {
-            stage.note(format!("began {path}"));
-        }
-        let value = match leaf {
-            Leaf::Step { .. } | Leaf::SlowStep { .. } => {
-                return cx.step(path, || stage.step(path, leaf)).await;
-            }
-            Leaf::Child { fails } => {
-                let (seed, path) = (stage.seed, path.to_owned());
-                return cx
-                    .call(path.clone(), Generated::Child { seed, path, fails })
-                    .await;
-            }
-            Leaf::Signal => cx.wait_for(key, time).await?,
-            Leaf::Sleep => cx.sleep(path, time).await.map(|()| Some(path.into()))?,
-            Leaf::Nap => cx.sleep(path, SHORT).await.map(|()| Some(path.into()))?,
-            Leaf::Plain => {
-                sleep(SHORT).await;
-                Some(path.into())
-            }
-        };
-        Ok(value.unwrap_or_else(|| TIMED_OUT.into()))
-    }
-}
-
-impl Runtime for Run<'_> {
-    fn leaf(&self, path: String, leaf: Leaf) -> BoxFuture<'_, Outcome> {
-        Box::pin(async move {
-            let outcome = self.await_leaf(&path, leaf).await;
-            self.0.note(format!("ended {path}"));
-            outcome.map_err(|error| {
-                match error.downcast_ref::<ChildError>().map(|child| &child.end) {
-                    Some(ChildEnd::Dead { error, .. }) => error.clone(),
-                    _ => error.to_string(),
-                }
-            })
-        })
-    }
-
-    fn scope<'a>(&'a self, path: String, inner: BoxFuture<'a, Outcome>) -> BoxFuture<'a, Outcome> {
-        Box::pin(async move {
-            self.1
-                .step(path, || inner)
-                .await
-                .map_err(|error| error.to_string())
-        })
-    }
-
-    /// A seed has to give the same history on a virtual clock.
-    fn is_biased(&self) -> bool {
-        self.0.start.is_some()
     }
 }
 
@@ -182,20 +162,26 @@ impl Stage {
             is_away: AtomicBool::new(false),
             facts: watch::Sender::default(),
             effects: Mutex::default(),
+            id: OnceLock::new(),
+            is_reversed: AtomicBool::new(seed.is_multiple_of(2)),
             children: Mutex::default(),
             outcomes: Mutex::default(),
         }
     }
 
-    fn key(&self, path: &str) -> String {
+    pub(super) fn has_clock(&self) -> bool {
+        self.start.is_some()
+    }
+
+    pub(super) fn key(&self, path: &str) -> String {
         format!("{}:{path}", self.seed)
     }
 
-    fn note(&self, fact: String) {
+    pub(super) fn note(&self, fact: String) {
         self.facts.send_if_modified(|facts| facts.insert(fact));
     }
 
-    async fn until(&self, fact: &str) {
+    pub(super) async fn until(&self, fact: &str) {
         let _ = self
             .facts
             .subscribe()
@@ -209,27 +195,19 @@ impl Stage {
         Some(self.start? + GAP * (events.position(is_it)? as u32 + 1))
     }
 
-    fn until_deadline(&self, path: &str) -> Duration {
+    pub(super) fn until_deadline(&self, path: &str) -> Duration {
         let time = self.time_of(|event| event.is_deadline && event.path == path);
-        time.map_or(FAR * 100, |time| time - Instant::now())
-    }
-
-    async fn step(&self, path: &str, leaf: Leaf) -> Outcome {
-        let is_repeated = self.effects.lock().iter().any(|one| one == path);
-        self.effects.lock().push(path.into());
-        self.note(format!("began {path}"));
-        if leaf.needs_event() {
-            self.until(&format!("released {path}")).await;
-        }
-        match is_repeated {
-            true => Ok("repeated".into()),
-            false => leaf.outcome(path),
-        }
+        time.map_or(NEVER, |time| time - Instant::now())
     }
 
     /// Returns what differs from the script, as an error.
-    pub(super) async fn play(&self, queue: &Queue, patience: Duration) -> Result<(), String> {
-        self.follow_script(queue, patience).await.map_err(|fault| {
+    pub(super) async fn play(&self, queue: &Queue, patience: Duration) -> Result<End, String> {
+        let end = tokio::select! {
+            biased;
+            () = self.until("stopped") => self.check_stop(),
+            end = self.follow_script(queue, patience) => end.map(|()| End::Agreed),
+        };
+        end.map_err(|fault| {
             let events = Vec::from_iter(self.script.rounds.iter().map(|round| &round.events));
             format!(
                 "seed {}: {fault}\n{:?}\n{events:?}",
@@ -238,13 +216,23 @@ impl Stage {
         })
     }
 
+    fn check_stop(&self) -> Result<End, String> {
+        let effects = self.effects.lock().sorted();
+        let is_expected = |path: &String| self.script.effects.contains(path);
+        match effects.iter().all(is_expected) && effects.is_sorted_by(|a, b| a < b) {
+            true => Ok(End::Stopped),
+            false => Err(format!("stopped only after {effects:?}")),
+        }
+    }
+
     async fn follow_script(&self, queue: &Queue, patience: Duration) -> Result<(), String> {
         let expect = async |fact: &str| {
             let seen = timeout(patience, self.until(fact)).await;
             seen.map_err(|_| format!("never `{fact}`, after {:?}", *self.facts.borrow()))
         };
-        // With further attempts, a failure beside a wait would be retried.
-        let job = queue.enqueue(Generated::Parent(self.seed)).max_attempts(1);
+        // A step that fails beside a wait is not retried before the end of the script, and must not delay that.
+        let job = queue.enqueue(Generated::Parent(self.seed)).max_attempts(2);
+        let job = job.retry(RetryPolicy::constant(NEVER));
         job.await.expect("the job is stored");
         for round in &self.script.rounds {
             for (
@@ -275,7 +263,8 @@ impl Stage {
                             .expect("the signal is sent"),
                     ),
                 }
-                if let Leaf::Child { .. } = leaf {
+                // A worker that is killed reports nothing.
+                if matches!(leaf, Leaf::Child { .. }) && !self.has_clock() {
                     expect(&format!("settled {path}")).await?;
                 }
             }
@@ -289,8 +278,8 @@ impl Stage {
             }
         }
         expect("returned").await?;
-        let (mut effects, outcomes) = (self.effects.lock().clone(), self.outcomes.lock());
-        effects.sort();
+        let effects = self.effects.lock().sorted();
+        let outcomes = self.outcomes.lock();
         let Script {
             outcome,
             effects: expected,

@@ -124,14 +124,14 @@ impl Runtime for Reference {
         state.has_race |= has_rival || state.active.iter().any(|(path, _)| is_rival(path));
     }
 
-    fn is_biased(&self) -> bool {
-        true
+    fn is_reversed(&self) -> bool {
+        false
     }
 }
 
 impl State {
     fn begin(&mut self, path: &str, leaf: Leaf, waker: &Waker) {
-        if let Leaf::Step { .. } | Leaf::SlowStep { .. } = leaf {
+        if leaf.has_step() {
             self.effects.push(path.into());
         }
         if !leaf.needs_event() {
@@ -139,7 +139,7 @@ impl State {
                 .insert(path.into(), (leaf.outcome(path), self.events));
         }
         let has_result = self.results.contains_key(path);
-        if has_result || matches!(leaf, Leaf::SlowStep { .. } | Leaf::Child { .. }) {
+        if has_result || !matches!(leaf, Leaf::Sleep | Leaf::Signal) {
             self.active.push((path.into(), leaf));
         }
         match has_result {
@@ -176,7 +176,7 @@ impl State {
             path: path.clone(),
             leaf: *leaf,
             is_deadline: *leaf == Leaf::Sleep
-                || (*leaf == Leaf::Signal && has_clock && rng.u8(..4) == 0),
+                || (leaf.is_signal() && has_clock && rng.u8(..4) == 0),
         };
         let mut events = Vec::from_iter(self.open.iter().map(event));
         events.retain(|event| has_clock || !event.is_deadline);
@@ -187,10 +187,10 @@ impl State {
     /// Returns whether the next event may come before a worker has caught up with this epoch.
     fn may_be_overtaken(&self, has_clock: bool) -> bool {
         self.active.iter().all(|(_, leaf)| match leaf {
-            Leaf::Plain | Leaf::Nap | Leaf::SlowStep { .. } => false,
             // It takes much less than the time between two events.
             Leaf::Step { .. } => has_clock,
-            _ => has_clock || self.active.len() == 1,
+            Leaf::Sleep | Leaf::Signal | Leaf::Child { .. } => has_clock || self.active.len() == 1,
+            _ => false,
         })
     }
 }

@@ -1,0 +1,77 @@
+//! Counts the effects of one handler, and knows which of them the end of a worker may repeat.
+
+use std::collections::BTreeMap;
+
+/// A step that has begun, and that a later run may not know of.
+struct Unstored {
+    worker: usize,
+    /// When the handler has got its error or has given it up.
+    left_at: Option<u64>,
+}
+
+#[derive(Default)]
+pub(super) struct Effects {
+    all: Vec<String>,
+    unstored: BTreeMap<String, Unstored>,
+    /// The worker that has last run each child.
+    children: BTreeMap<String, usize>,
+    /// Orders what the handler does.
+    clock: u64,
+}
+
+impl Effects {
+    /// Returns a time that is later than all earlier ones.
+    pub(super) fn tick(&mut self) -> u64 {
+        self.clock += 1;
+        self.clock
+    }
+
+    /// Notes the effect of a step that the handler has come to at `asked_at`. Returns false if it is repeated without an excuse.
+    pub(super) fn note(&mut self, path: &str, worker: usize, asked_at: u64) -> bool {
+        let left_at = None;
+        let before = self
+            .unstored
+            .insert(path.into(), Unstored { worker, left_at });
+        // This effect may follow from the earlier errors of its run, so those have to be stored by now.
+        self.unstored.retain(|_, step| {
+            step.worker != worker || step.left_at.is_none_or(|time| time > asked_at)
+        });
+        if before.is_some_and(|step| step.worker != worker) {
+            return true;
+        }
+        let is_first = !self.all.iter().any(|other| other == path);
+        self.all.push(path.into());
+        is_first
+    }
+
+    /// Notes the effect of a child, which is in no step. Only another worker may repeat it.
+    pub(super) fn note_child(&mut self, path: &str, worker: usize) {
+        let before = self.children.insert(path.into(), worker);
+        if before.is_none_or(|other| other == worker) {
+            self.all.push(path.into());
+        }
+    }
+
+    pub(super) fn note_value(&mut self, path: &str) {
+        self.unstored.remove(path);
+    }
+
+    /// Notes that the handler has gone on without the value of a step.
+    pub(super) fn note_left(&mut self, path: &str) {
+        let now = self.tick();
+        if let Some(step) = self.unstored.get_mut(path) {
+            step.left_at = Some(now);
+        }
+    }
+
+    /// Notes that a worker has suspended the job, which stores all that the handler has seen.
+    pub(super) fn note_suspension(&mut self, worker: usize) {
+        self.unstored.retain(|_, step| step.worker != worker);
+    }
+
+    pub(super) fn sorted(&self) -> Vec<String> {
+        let mut all = self.all.clone();
+        all.sort();
+        all
+    }
+}

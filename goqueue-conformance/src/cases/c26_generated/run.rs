@@ -1,0 +1,174 @@
+//! One run of a generated handler on goqueue.
+
+use std::{future::pending, time::Duration};
+
+use futures_util::future::BoxFuture;
+use goqueue_core::{
+    JobContext, JobError,
+    wait::{ChildEnd, ChildError},
+};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::{
+    handler::{Leaf, Outcome, Runtime, race},
+    on_goqueue::{GAP, Generated, NEVER, SHORT, Stage},
+    reference::TIMED_OUT,
+};
+
+/// The limit of a step that is given up, on a virtual and on a real clock. The first is longer than a job lingers.
+const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_millis(200));
+
+pub(super) struct Run<'a> {
+    pub(super) stage: &'a Stage,
+    pub(super) cx: &'a JobContext,
+    pub(super) worker: usize,
+    pub(super) is_reversed: bool,
+}
+
+impl Run<'_> {
+    async fn step(&self, path: &str, leaf: Leaf) -> Result<String, JobError> {
+        let asked_at = self.stage.effects.lock().tick();
+        let code = async || {
+            let is_first = self.stage.effects.lock().note(path, self.worker, asked_at);
+            self.stage.note(format!("began {path}"));
+            match leaf {
+                Leaf::GivenUp => pending().await,
+                Leaf::SlowStep { .. } => {
+                    let began = Instant::now();
+                    self.stage.until(&format!("released {path}")).await;
+                    // A step that is repeated after its event must not overtake what the reference has done before that event.
+                    if self.stage.has_clock() && began.elapsed() < GAP / 4 {
+                        sleep_until(began + GAP / 4).await;
+                    }
+                }
+                _ => {}
+            }
+            match is_first {
+                true => leaf.outcome(path),
+                false => Ok("repeated".into()),
+            }
+        };
+        let result = self.cx.step(path, code).await;
+        match result {
+            Ok(_) => self.stage.effects.lock().note_value(path),
+            Err(_) => self.stage.effects.lock().note_left(path),
+        }
+        result
+    }
+
+    /// The timer starts with the code of the step, so that a busy machine cannot let it end before that.
+    async fn give_up(&self, path: &str) -> Result<String, JobError> {
+        let limit = async {
+            self.stage.until(&format!("began {path}")).await;
+            sleep(LIMITS.1).await;
+            None
+        };
+        let step = self.step(path, Leaf::GivenUp);
+        let result = match self.stage.has_clock() {
+            true => timeout(LIMITS.0, step).await.ok(),
+            false => race(self, async { Some(step.await) }, limit).await.1,
+        };
+        self.stage.effects.lock().note_left(path);
+        result.unwrap_or_else(|| Ok(path.into()))
+    }
+
+    async fn signal(&self, path: &str) -> Result<Option<String>, JobError> {
+        let (key, time) = (self.stage.key(path), self.stage.until_deadline(path));
+        self.cx.wait_for(key, time).await
+    }
+
+    /// Lets a wait lose against a short sleep.
+    async fn interrupt(&self, path: &str, wait: impl Future) -> Result<(), JobError> {
+        let wait = async {
+            wait.await;
+            Err("the long wait has ended".into())
+        };
+        let nap = self.cx.sleep(format!("{path} nap"), SHORT);
+        race(self, wait, nap).await.1
+    }
+
+    async fn await_leaf(&self, path: &str, leaf: Leaf) -> Result<String, JobError> {
+        let Self { stage, cx, .. } = *self;
+        if let Leaf::Sleep | Leaf::Signal = leaf {
+            stage.note(format!("began {path}"));
+        }
+        let value = match leaf {
+            Leaf::Step { .. } | Leaf::SlowStep { .. } => return self.step(path, leaf).await,
+            Leaf::GivenUp => return self.give_up(path).await,
+            Leaf::InTime => {
+                let limit = if stage.has_clock() { LIMITS.0 } else { NEVER };
+                return timeout(limit, self.step(path, leaf)).await?;
+            }
+            Leaf::Asked => {
+                // It only fails on a worker that is being killed.
+                let Ok(is_old) = cx.has_step(path).await else {
+                    return pending().await;
+                };
+                let value = self.step(path, leaf).await?;
+                Some(if is_old { "old".into() } else { value })
+            }
+            Leaf::Child { fails } => {
+                let (seed, path) = (stage.seed, path.to_owned());
+                return cx
+                    .call(path.clone(), Generated::Child { seed, path, fails })
+                    .await;
+            }
+            Leaf::Signal => self.signal(path).await?,
+            Leaf::Reminded => {
+                let reminder = async { cx.wait_for(stage.key(path), SHORT).await };
+                if race(self, self.signal(path), reminder).await.0 == 0 {
+                    return Ok("not reminded".into());
+                }
+                stage.note(format!("began {path}"));
+                self.signal(path).await?
+            }
+            Leaf::Shortened => {
+                let wait = async |time| cx.wait_for::<()>(stage.key(path), time).await;
+                self.interrupt(path, wait(NEVER)).await?;
+                let value = self.step(path, leaf).await?;
+                wait(SHORT).await?;
+                Some(value)
+            }
+            Leaf::Moved => {
+                self.interrupt(path, cx.sleep(path, NEVER)).await?;
+                cx.sleep(path, SHORT).await.map(|()| Some(path.into()))?
+            }
+            Leaf::Sleep => {
+                cx.sleep(path, stage.until_deadline(path)).await?;
+                Some(path.into())
+            }
+            Leaf::Nap => cx.sleep(path, SHORT).await.map(|()| Some(path.into()))?,
+            Leaf::Plain => {
+                sleep(SHORT).await;
+                Some(path.into())
+            }
+        };
+        Ok(value.unwrap_or_else(|| TIMED_OUT.into()))
+    }
+}
+
+impl Runtime for Run<'_> {
+    fn leaf(&self, path: String, leaf: Leaf) -> BoxFuture<'_, Outcome> {
+        Box::pin(async move {
+            let outcome = self.await_leaf(&path, leaf).await;
+            self.stage.note(format!("ended {path}"));
+            outcome.map_err(|error| {
+                match error.downcast_ref::<ChildError>().map(|child| &child.end) {
+                    Some(ChildEnd::Dead { error, .. }) => error.clone(),
+                    _ => error.to_string(),
+                }
+            })
+        })
+    }
+
+    fn scope<'a>(&'a self, path: String, inner: BoxFuture<'a, Outcome>) -> BoxFuture<'a, Outcome> {
+        Box::pin(async move {
+            let value = self.cx.step(path, || inner).await;
+            value.map_err(|error| error.to_string())
+        })
+    }
+
+    fn is_reversed(&self) -> bool {
+        self.is_reversed
+    }
+}
