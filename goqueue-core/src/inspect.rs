@@ -149,7 +149,11 @@ impl Inspect for Inner {
         let inspect = self.of_driver()?;
         if let Some(store) = self.to_queue().optional_store() {
             // Otherwise the run would take it for a wake-up by a signal or a child, and go on waiting for its retry.
-            history::edit(store, ids, |history| history.not_before = None).await?;
+            let make_due = |history: &mut history::History| {
+                history.not_before = None;
+                history.step_retry = None;
+            };
+            history::edit(store, ids, make_due).await?;
         }
         inspect.run_now(queue, ids).await
     }

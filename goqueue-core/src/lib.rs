@@ -68,6 +68,7 @@ pub use job::{
     Envelope, Handler, Job, JobError, JobErrorKind, JobId, JobOptions, JobResult, Priority,
     QueueName,
 };
+pub use journal::StepBuilder;
 pub use queue::{EnqueueHook, Enqueued, Queue};
 pub use retry::RetryPolicy;
 pub use schedule::Schedule;

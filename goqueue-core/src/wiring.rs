@@ -92,6 +92,7 @@ impl RecordKind {
         crate::store::SQS_NOTE,
         crate::store::TURN,
         crate::store::WORKER,
+        crate::wait::backlog::ROOM,
         crate::wait::inbox::ENTRY,
         crate::wait::inbox::MESSAGE,
         crate::wait::purges::PURGED,
@@ -180,6 +181,7 @@ impl WorkerBuilder {
                 Arc::new(GroupRates),
                 Arc::new(StoredOutcomes),
                 Arc::new(StoredEndings),
+                journals.clone(),
             ],
             at_end: vec![
                 controls.clone(),

@@ -8,6 +8,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use goqueue_core::{
     Config, Error, QueueName, Result,
     driver::{
@@ -268,6 +269,11 @@ impl Driver for MemoryDriver {
         let mut store = self.change(leases.iter().map(|lease| &lease.queue))?;
         let extend = |lease: &Lease| store.queue(&lease.queue).extend(lease, by);
         Ok(leases.iter().map(extend).collect())
+    }
+
+    async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {
+        let mut store = self.change([&lease.queue])?;
+        Ok(store.queue(&lease.queue).restart(lease, body))
     }
 
     async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {

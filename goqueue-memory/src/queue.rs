@@ -268,6 +268,20 @@ impl Queue {
         LeaseOutcome::Done
     }
 
+    /// Gives a leased job another body, and counts this delivery as its first.
+    pub fn restart(&mut self, lease: &Lease, body: Bytes) -> LeaseOutcome {
+        let rank = self.leased(lease);
+        let Some((rank, mut job)) = rank.and_then(|rank| self.running.remove_entry(&rank)) else {
+            return LeaseOutcome::Lost;
+        };
+        job.body = body;
+        job.attempts = 1;
+        job.lost = 0;
+        job.last_error = None;
+        self.running.insert(rank, job);
+        LeaseOutcome::Done
+    }
+
     /// Ends a lease.
     pub fn settle(&mut self, lease: &Lease, verdict: Verdict) -> LeaseOutcome {
         let rank = self.leased(lease);

@@ -7,6 +7,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use goqueue_core::{
     Config, QueueName, Result,
     driver::{
@@ -202,6 +203,10 @@ impl Driver for MysqlDriver {
 
     async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>> {
         self.0.call("extend", self.0.extend(&leases, by)).await
+    }
+
+    async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {
+        self.0.call("restart", self.0.restart(lease, &body)).await
     }
 
     async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {

@@ -11,7 +11,7 @@ use goqueue_core::{
     dead_letter::DeadReason,
     driver::{Lease, LeaseOutcome, Settlement, Verdict},
 };
-use sqlx::mysql::MySqlRow;
+use sqlx::{AssertSqlSafe, mysql::MySqlRow};
 
 use crate::{
     claim::Delivery,
@@ -289,6 +289,28 @@ impl Shared {
             )));
         }
         places
+    }
+
+    pub(crate) async fn restart(&self, lease: &Lease, body: &[u8]) -> Result<LeaseOutcome, Fault> {
+        let Some(delivery) = Delivery::of(lease) else {
+            return Ok(LeaseOutcome::Lost);
+        };
+        // A prepared statement, since the body would take twice the room in a text.
+        let restart = || async move {
+            let mut session = self.pool.session().await?;
+            let changed = sqlx::query(AssertSqlSafe(sql!("restart", self.settings.prefix)))
+                .bind(body)
+                .bind(delivery.seq)
+                .bind(delivery.number)
+                .bind(&delivery.id.as_uuid().as_bytes()[..])
+                .execute(session.connection()?)
+                .await;
+            session.end(changed.map_err(Fault::from)).await
+        };
+        Ok(match self.transact(restart).await?.rows_affected() {
+            0 => LeaseOutcome::Lost,
+            _ => LeaseOutcome::Done,
+        })
     }
 
     pub(crate) async fn extend(

@@ -9,6 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use goqueue_core::{
     Config, Priority, QueueName, Result,
     driver::{
@@ -337,6 +338,10 @@ impl Driver for PostgresDriver {
 
     async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>> {
         self.extend_leases(&leases, by).await
+    }
+
+    async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {
+        self.restart_job(lease, &body).await
     }
 
     async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {

@@ -32,6 +32,21 @@ impl PostgresDriver {
         outcomes(leases.iter(), &rows)
     }
 
+    pub(crate) async fn restart_job(&self, lease: &Lease, body: &[u8]) -> Result<LeaseOutcome> {
+        let (seqs, tokens) = keys([lease].into_iter());
+        let restart = || {
+            let lease = sqlx::query(sql::RESTART)
+                .bind(seqs.clone())
+                .bind(tokens.clone());
+            lease.bind(body.to_vec())
+        };
+        let rows = self.connections().rows("restart", restart).await?;
+        Ok(match rows.is_empty() {
+            true => LeaseOutcome::Lost,
+            false => LeaseOutcome::Done,
+        })
+    }
+
     pub(crate) async fn settle_jobs(
         &self,
         settlements: &[Settlement],

@@ -8,7 +8,7 @@ use goqueue_core::{
 use crate::{
     driver::Inner,
     record::{dead_error, millis, truncated},
-    scripts::{ACK, EXTEND, SETTLE, call_per_group},
+    scripts::{ACK, EXTEND, RESTART, SETTLE, call_per_group},
 };
 
 impl Inner {
@@ -35,6 +35,16 @@ impl Inner {
         }
         let lost = self.connection.run("extend", &EXTEND, &command).await?;
         Ok(outcomes(leases.len(), lost))
+    }
+
+    pub(crate) async fn restart(&self, lease: &Lease, body: &[u8]) -> Result<LeaseOutcome> {
+        let mut command = RESTART.command(&self.prefix, &lease.queue);
+        command.arg(&stored(lease)).arg(body);
+        let is_done: bool = self.connection.run("restart", &RESTART, &command).await?;
+        Ok(match is_done {
+            true => LeaseOutcome::Done,
+            false => LeaseOutcome::Lost,
+        })
     }
 
     /// Ends leases, with one call per queue for finished jobs without keys and one for all others.

@@ -1,6 +1,7 @@
 use std::{fmt, path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use goqueue_core::{
     Config, QueueName, Result,
     driver::{
@@ -177,6 +178,13 @@ impl Driver for SqliteDriver {
     async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>> {
         self.writer()
             .run("extend", move |tx| settle::extend(tx, &leases, by))
+            .await
+    }
+
+    async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {
+        let lease = lease.clone();
+        self.writer()
+            .run("restart", move |tx| settle::restart(tx, &lease, &body))
             .await
     }
 

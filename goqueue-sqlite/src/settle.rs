@@ -22,6 +22,19 @@ pub(crate) fn extend(
     leases.iter().map(extend).collect()
 }
 
+pub(crate) fn restart(
+    tx: &mut Tx<'_>,
+    lease: &Lease,
+    body: &[u8],
+) -> rusqlite::Result<LeaseOutcome> {
+    let Some(delivery) = Delivery::of(lease) else {
+        return Ok(LeaseOutcome::Lost);
+    };
+    let id = lease.id.as_uuid().into_bytes();
+    let params = params![delivery.seq, id, delivery.token, body];
+    Ok(outcome(tx.execute(sql!("restart"), params)?))
+}
+
 pub(crate) fn settle(
     tx: &mut Tx<'_>,
     settlements: &[Settlement],

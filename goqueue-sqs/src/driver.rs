@@ -2,6 +2,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use aws_sdk_sqs::Client;
+use bytes::Bytes;
 use goqueue_core::{
     Config, QueueName, Result,
     driver::{
@@ -21,6 +22,7 @@ use crate::{
     inspect::INSPECT,
     limits::{DEDUPLICATION, MAX_BATCH, MAX_MESSAGE, RESERVED},
     long_poll::Polls,
+    message::Message,
     names::Kind,
     notes::Notes,
     queues::{Queues, RedrivePolicy},
@@ -183,6 +185,14 @@ impl Driver for SqsDriver {
     async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>> {
         let _pass = self.0.gate.enter()?;
         self.0.extend(&leases, by).await
+    }
+
+    async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {
+        let _pass = self.0.gate.enter()?;
+        Ok(Message::of(lease).map_or(LeaseOutcome::Lost, |message| {
+            message.restart(body);
+            LeaseOutcome::Done
+        }))
     }
 
     async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {

@@ -61,6 +61,8 @@ pub(crate) struct Message {
     /// When the lease expires. `None` after it was settled.
     until: Mutex<Option<Instant>>,
     is_replaced: AtomicBool,
+    /// The body with which its job starts afresh when it is released.
+    next_body: Mutex<Option<Bytes>>,
 }
 
 impl Message {
@@ -121,6 +123,7 @@ impl Message {
             received,
             until: Mutex::new(received.checked_add(lease)),
             is_replaced: AtomicBool::new(false),
+            next_body: Mutex::new(None),
         })
     }
 
@@ -155,6 +158,14 @@ impl Message {
     /// Sets the end of the lease. `None` ends it.
     pub(crate) fn set_until(&self, until: Option<Instant>) {
         *self.until.lock() = until;
+    }
+
+    pub(crate) fn restart(&self, body: Bytes) {
+        *self.next_body.lock() = Some(body);
+    }
+
+    pub(crate) fn next_body(&self) -> Option<Bytes> {
+        self.next_body.lock().clone()
     }
 
     /// Whether its replacement was sent, so that it only has to be deleted.

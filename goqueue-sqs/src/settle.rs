@@ -139,6 +139,10 @@ impl Inner {
         let longest = self.settings.table.max_delay;
         let is_marked = !delay.is_zero() && (is_fifo || delay > longest);
         let due = self.clock.now().saturating_add(millis(delay));
+        let (body, attempts) = match message.next_body() {
+            Some(body) => (body, 0),
+            None => (message.body.clone(), attempts),
+        };
         let own = [
             (attempts > 0)
                 .then(|| number(BASE, attempts.into()))
@@ -147,7 +151,7 @@ impl Inner {
         ];
         let queue = &message.queue;
         let limit = queue.max_message;
-        let mut copy = job_message(message.id, &message.body, own, &message.foreign, limit)?;
+        let mut copy = job_message(message.id, &body, own, &message.foreign, limit)?;
         if is_fifo {
             copy.message_group_id = message.group.clone();
             copy.message_deduplication_id = Some(keys::copy_of(message.id, &message.message_id));

@@ -120,7 +120,7 @@ pub use goqueue_core::select;
 pub use goqueue_core::transaction;
 #[doc(inline)]
 pub use goqueue_core::{
-    Batch, BatchId, BatchState, BatchStatus, Workflow, batch, step, wait, workflow,
+    Batch, BatchId, BatchState, BatchStatus, StepBuilder, Workflow, batch, step, wait, workflow,
 };
 #[doc(inline)]
 pub use goqueue_core::{BulkHandler, Jobs, bulk, limit};

@@ -42,6 +42,7 @@ pub(crate) mod c23_groups;
 pub(crate) mod c23_held_groups;
 pub(crate) mod c24_priorities;
 pub(crate) mod c26_generated;
+pub(crate) mod c26_restarts;
 pub(crate) mod c26_waits;
 pub(crate) mod c27_endings;
 pub(crate) mod c28_selections;

@@ -351,6 +351,9 @@ macro_rules! for_each_case {
             State c26_generated {
                 generated_handlers_agree_with_one_that_is_never_stopped,
             }
+            State c26_restarts {
+                a_job_that_starts_afresh_keeps_its_id_and_its_place,
+            }
             State c26_waits {
                 sleeping_jobs_hold_no_slot_and_spend_no_attempt,
                 a_signal_is_received_whenever_it_is_sent,

@@ -165,7 +165,7 @@ impl FaultControl {
         *self.0.is_cut.borrow()
     }
 
-    pub(super) async fn until_cut(&self) {
+    pub(crate) async fn until_cut(&self) {
         let mut is_cut = self.0.is_cut.subscribe();
         // The sender lives as long as `self`.
         let _ = is_cut.wait_for(|is_cut| *is_cut).await;

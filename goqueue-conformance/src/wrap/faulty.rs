@@ -1,6 +1,7 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use goqueue_core::{
     Error, QueueName, Result,
     driver::{
@@ -105,6 +106,11 @@ impl Driver for FaultyDriver {
 
     async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>> {
         self.through(Op::Extend, self.inner.extend(leases, by))
+            .await
+    }
+
+    async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {
+        self.through(Op::Settle, self.inner.restart(lease, body))
             .await
     }
 

@@ -133,6 +133,10 @@ impl<A: Around> Driver for Wrapped<A> {
         self.0.claim(request).await
     }
 
+    async fn restart(&self, lease: &Lease, body: bytes::Bytes) -> Result<LeaseOutcome> {
+        self.0.inner().restart(lease, body).await
+    }
+
     async fn check_room(&self, queues: &[QueueName]) -> Result<()> {
         self.0.inner().check_room(queues).await
     }

@@ -79,6 +79,17 @@ pub(crate) trait Attachment: Any + fmt::Debug + Send + Sync {
         false
     }
 
+    /// Returns whether the handler only repeats what an earlier run has done, so that what it reports is out of date. `None` if this
+    /// value does not know.
+    fn is_replaying(&self) -> Option<bool> {
+        None
+    }
+
+    /// Returns whether the next run will begin by repeating this one.
+    fn will_replay(&self) -> bool {
+        false
+    }
+
     /// Returns whether a call of the handler that was put off must no longer begin.
     fn is_held(&self) -> bool {
         false

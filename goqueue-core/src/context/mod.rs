@@ -205,7 +205,7 @@ impl JobContext {
 
     /// Waits until this run should stop because its job was cancelled, its lease was lost, or the worker's
     /// shutdown grace is over. The handler's future is dropped shortly afterwards. [`stopping`](Self::stopping) resolves
-    /// earlier in a shutdown, and returns the reason.
+    /// earlier in a shutdown, and returns the reason. A [step](Self::step) that begins afterwards only runs if the job was cancelled.
     pub fn cancelled(&self) -> WaitForCancellationFuture<'_> {
         self.0.running.token().cancelled()
     }

@@ -155,6 +155,18 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
     /// If the call failed as a whole.
     async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>>;
 
+    /// Replaces the body of a leased job with one that has the same id, keys and route, and counts this delivery as its first,
+    /// with no lost ones. The lease stays valid. The change may wait until the job is released.
+    ///
+    /// # Errors
+    /// If the call failed. The default returns [`Unsupported`](crate::Error::Unsupported).
+    async fn restart(&self, _lease: &Lease, _body: bytes::Bytes) -> Result<LeaseOutcome> {
+        Err(crate::error::Error::Unsupported {
+            driver: self.capabilities().driver,
+            capability: "restart_with (a wrapped driver has to forward `Driver::restart`)",
+        })
+    }
+
     /// Ends leases, each with its own verdict.
     ///
     /// # Errors

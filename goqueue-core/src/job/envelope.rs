@@ -113,6 +113,13 @@ pub struct Envelope {
     pub(crate) is_debounced: bool,
     #[serde(default, skip_serializing_if = "FromType::is_none")]
     pub(crate) from_type: FromType,
+    /// How often the job has started afresh.
+    #[serde(rename = "times_restarted", default, skip_serializing_if = "is_zero")]
+    pub(crate) restarts: u32,
+}
+
+pub(crate) fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 /// The word in [`Envelope::requires`] for jobs whose outcome is kept.
@@ -136,8 +143,11 @@ pub(crate) const CODEC: &str = "codec";
 /// The word for a job that frees its unique key when it starts.
 pub(crate) const UNTIL_STARTED: &str = "until_started";
 
+/// The word for a job that has started afresh.
+pub(crate) const RESTARTED: &str = "restarted";
+
 /// All words in [`Envelope::requires`] that this version understands.
-const UNDERSTOOD: [&str; 7] = [
+const UNDERSTOOD: [&str; 8] = [
     TRACKED,
     BATCH,
     BATCH_KEY,
@@ -145,6 +155,7 @@ const UNDERSTOOD: [&str; 7] = [
     CHILD,
     CODEC,
     UNTIL_STARTED,
+    RESTARTED,
 ];
 
 impl Envelope {
@@ -160,6 +171,7 @@ impl Envelope {
             && self.parent.is_none()
             && self.group.is_none()
             && self.unique_key.is_none()
+            && self.restarts == 0
     }
 
     pub(crate) fn is_unique_until_started(&self) -> bool {
@@ -209,6 +221,7 @@ impl Envelope {
             tags: Vec::new(),
             is_debounced: false,
             from_type: FromType::default(),
+            restarts: 0,
         }
     }
 

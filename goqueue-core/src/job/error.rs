@@ -107,6 +107,12 @@ impl JobError {
         Self::new(kind, Restored(text))
     }
 
+    /// Returns the same error, for which the job is not retried.
+    pub(crate) fn into_permanent(self) -> Self {
+        let kind = JobErrorKind::Permanent;
+        Self { kind, ..self }
+    }
+
     /// Returns whether one error is a clone of the other.
     pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.message, &other.message)

@@ -29,7 +29,9 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{context::JobContext, schedule::Declared};
 
 pub(crate) use enqueued::Enqueued;
-pub(crate) use envelope::{BATCH, BATCH_KEY, CHILD, CODEC, GROUP, Remains, TRACKED, UNTIL_STARTED};
+pub(crate) use envelope::{
+    BATCH, BATCH_KEY, CHILD, CODEC, GROUP, RESTARTED, Remains, TRACKED, UNTIL_STARTED, is_zero,
+};
 pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARENT};
 pub use error::{JobError, JobErrorKind, JobResult};
 pub(crate) use foreign::into_job_error;

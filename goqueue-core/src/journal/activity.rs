@@ -12,10 +12,15 @@ pub(super) struct Activity {
     active_at: Option<Instant>,
     /// While the run catches up with results that came in its absence: the time that it has reached, and when.
     caught_up: Option<(Stamp, Instant)>,
+    /// The highest number of a leaf when the handler got the first of those results.
+    last_before: u32,
+    /// The numbers of the steps around the waits that had such results.
+    outer_steps: Vec<u32>,
     /// Until when the run holds those results back at first.
     busy_until: Option<Instant>,
     /// How many other things the handler awaited before its last result.
     others_before: usize,
+    has_new_work: bool,
     is_lingering: bool,
     /// Whether a wait has ended that the job could have been suspended for.
     has_stayed: bool,
@@ -27,19 +32,49 @@ impl Activity {
         self.active_at = Some(Instant::now());
     }
 
+    /// Notes that the run does something that no earlier run has done.
+    pub(super) fn note_new_work(&mut self) {
+        self.note();
+        self.has_new_work = true;
+    }
+
+    pub(super) fn note_waiting(&mut self) {
+        self.has_new_work = true;
+    }
+
+    /// Returns whether the run has got as far as the earlier ones.
+    pub(super) fn has_passed_history(&self) -> bool {
+        self.has_new_work
+    }
+
     pub(super) fn last(&self) -> Option<Instant> {
         self.active_at
     }
 
-    /// Notes that the handler gets the result of a wait, which `was_missed` if it came while no run was there.
-    pub(super) fn note_event(&mut self, stamp: Stamp, was_missed: bool) {
-        let is_later = match self.caught_up {
-            Some((reached, _)) => reached < stamp,
-            None => was_missed && stamp != Stamp::default(),
-        };
-        if is_later {
+    /// Notes that the handler gets the result of a wait, which `was_missed` if it came while no run was there. `last` is the
+    /// highest number of a leaf, and `outer` are those of the steps around the wait.
+    pub(super) fn note_event(&mut self, stamp: Stamp, was_missed: bool, last: u32, outer: &[u32]) {
+        match self.caught_up {
+            None if !was_missed || stamp == Stamp::default() => return,
+            None => self.last_before = last,
+            Some(_) => {}
+        }
+        self.outer_steps.extend(outer);
+        if self.caught_up.is_none_or(|(reached, _)| reached < stamp) {
             self.caught_up = Some((stamp, Instant::now()));
         }
+    }
+
+    /// Returns whether the leaf with this number may be at work because of a missed result. One that began before those only
+    /// runs because it is repeated.
+    pub(super) fn is_follower(&self, number: u32) -> bool {
+        number > self.last_before || self.outer_steps.contains(&number)
+    }
+
+    /// Notes that the results so far were not missed after all.
+    pub(super) fn forget_missed(&mut self) {
+        self.caught_up = None;
+        self.outer_steps.clear();
     }
 
     pub(super) fn caught_up(&self) -> Option<(Stamp, Instant)> {

@@ -1,21 +1,32 @@
 //! The methods that a handler calls.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    future::ready,
+    panic::Location,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use serde::{Serialize, de::DeserializeOwned};
+use tokio::runtime::Handle;
 
 use super::{
     Journal,
     leaf::{Open, Turn},
     phase::Goal,
+    state::State,
 };
 use crate::{
     codec::StoredValue,
     context::JobContext,
-    error::Result,
+    error::{Error, Result},
     job::JobError,
     queue::IntoEnqueue,
-    step::{self, is_name},
+    step::{
+        self,
+        history::{self, History, Id},
+        is_name,
+    },
+    store::decode,
     wait::{call::NewChild, inbox, signal::check_key},
 };
 
@@ -70,24 +81,68 @@ impl JobContext {
         ending.into_value().decode(codecs, &what)
     }
 
-    /// Returns whether the job has stored the [step](Self::step) with this name. Jobs that ask at the same time share a call.
+    /// Returns whether the job had stored the [step](Self::step) with this name when it first came to this call. A job that has
+    /// acted on the answer false gets it again in later runs, although the step is stored by then. A call that follows the step
+    /// returns true. So does a later run if the handler has only awaited work outside of steps in between. Jobs that ask at the same time share a call.
     ///
     /// # Errors
     /// The error of the state store.
     pub async fn has_step(&self, name: impl AsRef<str>) -> Result<bool> {
-        let name = name.as_ref();
-        if !is_name(name) {
+        if !is_name(name.as_ref()) {
             return Ok(false);
         }
-        let store = self.queue_handle().store("steps")?;
-        let is_stored = store
-            .read_shared(&step::key(self.id(), name))
-            .await?
-            .is_some();
+        let journal = Journal::of(self);
+        let name = step::stored_name(self.envelope().restarts, name.as_ref());
+        let has_value = |state: &State| Some(state.known.get(&name)?.ending.is_some());
+        let is_known = has_value(&journal.lock()) == Some(true);
+        let (is_stored, history) = match is_known {
+            true => (true, None),
+            false => self.read_step(&name).await?,
+        };
+        let mut state = journal.lock();
         if is_stored {
-            Journal::of(self).lock().leaves.note_seen(name);
+            state.leaves.note_seen(&name);
         }
-        Ok(is_stored)
+        let is_done = state.leaves.is_used(&name) && state.leaves.get(&name).is_none();
+        let id = Id::of(&name);
+        Ok((is_stored && is_done) || state.log.has_step(id, is_stored, history.as_ref()))
+    }
+
+    /// Returns whether a step is stored, and the history unless the journal has read that.
+    async fn read_step(&self, name: &str) -> Result<(bool, Option<History>)> {
+        let history_key = history::key(self.id());
+        let mut keys = vec![step::key(self.id(), name)];
+        let is_loaded = Journal::of(self).lock().records.is_loaded;
+        keys.extend((!is_loaded).then(|| history_key.clone()));
+        // In a task, since a future that the handler stops polling would hold up the jobs that share its call.
+        let queue = self.queue_handle().clone();
+        let runtime = Handle::try_current().map_err(|_| Error::NoRuntime)?;
+        let read = runtime.spawn(async move { queue.store("steps")?.read_all_shared(keys).await });
+        let records = read.await.map_err(|_| Error::NoRuntime)??;
+        let history = decode::<History>(&history_key, records.get(1).and_then(Option::as_ref))?;
+        let history = history.filter(|history| history.restarts == self.envelope().restarts);
+        Ok((records[0].is_some(), history))
+    }
+
+    /// Returns whether a step is stored now, whatever earlier runs were told. For forwarding; not part of the API.
+    #[doc(hidden)]
+    pub async fn is_step_stored(&self, name: &str) -> Result<bool> {
+        let name = step::stored_name(self.envelope().restarts, name);
+        let store = self.queue_handle().store("steps")?;
+        let record = store.read_shared(&step::key(self.id(), &name)).await?;
+        if record.is_some() {
+            Journal::of(self).lock().leaves.note_seen(&name);
+        }
+        Ok(record.is_some())
+    }
+
+    /// Returns the [time](Self::now) at which the job first came to this call. It is a [step](Self::step), so all runs get the same.
+    ///
+    /// # Errors
+    /// As for [`step`](Self::step).
+    pub async fn stored_now(&self, name: impl AsRef<str>) -> Result<SystemTime, JobError> {
+        self.step(name, || ready(Ok::<_, JobError>(self.now())))
+            .await
     }
 
     /// Waits for this long from the first call with this name, by the clock of the state store. See [`wait`](crate::wait).
@@ -100,7 +155,8 @@ impl JobContext {
         leaf.ending().await.map(drop)
     }
 
-    /// Waits until the clock of the state store has reached the time that the first call with this name has given.
+    /// Waits until the clock of the state store has reached the time that the first call with this name has given. If the
+    /// sleep loses a `select!`, a later call with its name may move it to another time.
     ///
     /// # Errors
     /// As for [`sleep`](Self::sleep).
@@ -119,15 +175,19 @@ impl JobContext {
     ///
     /// # Errors
     /// As for [`sleep`](Self::sleep). A permanent error if the key is invalid, or the value is not a `T`.
-    pub async fn wait_for<T: DeserializeOwned>(
+    #[track_caller]
+    pub fn wait_for<T: DeserializeOwned>(
         &self,
         key: impl AsRef<str>,
         timeout: Duration,
-    ) -> Result<Option<T>, JobError> {
-        let key = key.as_ref().to_owned();
-        check_key("signal key", &key).map_err(JobError::permanent)?;
-        self.value_of("signal", &key, Goal::Signal(key.clone(), timeout))
-            .await
+    ) -> impl Future<Output = Result<Option<T>, JobError>> {
+        let site = Location::caller();
+        async move {
+            let key = key.as_ref().to_owned();
+            check_key("signal key", &key).map_err(JobError::permanent)?;
+            let goal = Goal::Signal(key.clone(), timeout);
+            self.value_of("signal", &key, goal, site).await
+        }
     }
 
     /// Waits for the next [message](crate::Queue::send) with this key, and returns its value, or `None` after the timeout. The
@@ -135,19 +195,19 @@ impl JobContext {
     ///
     /// # Errors
     /// As for [`wait_for`](Self::wait_for). A message that is not a `T` is used up.
-    pub async fn receive<T: DeserializeOwned>(
+    #[track_caller]
+    pub fn receive<T: DeserializeOwned>(
         &self,
         key: impl AsRef<str>,
         timeout: Duration,
-    ) -> Result<Option<T>, JobError> {
-        let key = key.as_ref().to_owned();
-        check_key("message key", &key).map_err(JobError::permanent)?;
-        self.value_of(
-            "message",
-            &key,
-            Goal::Signal(inbox::signal_of(&key), timeout),
-        )
-        .await
+    ) -> impl Future<Output = Result<Option<T>, JobError>> {
+        let site = Location::caller();
+        async move {
+            let key = key.as_ref().to_owned();
+            check_key("message key", &key).map_err(JobError::permanent)?;
+            let goal = Goal::Signal(inbox::signal_of(&key), timeout);
+            self.value_of("message", &key, goal, site).await
+        }
     }
 
     async fn value_of<T: DeserializeOwned>(
@@ -155,8 +215,11 @@ impl JobContext {
         kind: &str,
         key: &str,
         goal: Goal,
+        site: &Location<'_>,
     ) -> Result<Option<T>, JobError> {
-        let ending = Open::numbered(self, kind, key, goal)?.ending().await?;
+        let ending = Open::numbered(self, kind, key, goal, site)?
+            .ending()
+            .await?;
         if ending.is_timeout() {
             return Ok(None);
         }

@@ -71,6 +71,8 @@ impl Work<'_> {
                     since: now_millis(),
                     on,
                     may_renew: false,
+                    site: None,
+                    renews: None,
                 });
                 let at = (!is_repeated).then_some(writes.len());
                 if !is_repeated {

@@ -20,7 +20,7 @@ use tokio::{
 use super::{
     Journal,
     hooks::{Journals, Slotless},
-    idle::{Idle, LINGER, Loss, Steps},
+    idle::{Idle, LINGER},
     state::Halt,
     turns::Choice,
     work,
@@ -82,8 +82,8 @@ enum Next {
     Poll,
     /// Waits for a change, or until then.
     Wait(Option<Instant>),
-    /// Likewise, but the handler may well be idle.
-    Linger(Instant),
+    /// Likewise, but the handler may well be idle. Has whether steps may be running.
+    Linger(Instant, bool),
     TakeSlot,
     End(JobError),
 }
@@ -124,7 +124,7 @@ pub(super) async fn run(
         let stop = match next {
             Next::Poll => None,
             Next::Wait(until) => conductor.wait(until).await,
-            Next::Linger(until) => Box::pin(conductor.linger(until)).await,
+            Next::Linger(until, may_run) => Box::pin(conductor.linger(until, may_run)).await,
             Next::TakeSlot => Box::pin(conductor.take_slot()).await,
             Next::End(error) => Some(error),
         };
@@ -182,7 +182,7 @@ impl Conductor<'_> {
         state.activity.stop_lingering();
         let cancel_at = state.cancel_old_losers();
         let first = |until: Option<Instant>| until.into_iter().chain(cancel_at).min();
-        match state.choose(others) {
+        match state.choose(self.cx, others) {
             Choice::Leaves(_) if self.slotless.is_some() => {
                 state.activity.linger();
                 return Next::TakeSlot;
@@ -193,16 +193,17 @@ impl Conductor<'_> {
             Choice::Later(until) => return Next::Wait(first(until)),
             Choice::Linger(until) => {
                 state.activity.linger();
-                return Next::Linger(until);
+                return Next::Linger(until, true);
             }
             Choice::None => {}
         }
-        match state.idle(self.cx, others) {
+        let is_serving = || Shared::of(self.cx).is_some_and(|worker| !worker.is_draining());
+        match state.idle(self.cx, others, self.slotless.is_some() && is_serving()) {
             Idle::No => Next::Wait(cancel_at),
             Idle::Unknown => Next::Poll,
             Idle::Perhaps(until) => {
                 state.activity.linger();
-                Next::Linger(first(Some(until)).unwrap_or(until))
+                Next::Linger(first(Some(until)).unwrap_or(until), false)
             }
             Idle::Yes(losses) => {
                 let unused = if others == 0 {
@@ -230,7 +231,7 @@ impl Conductor<'_> {
     }
 
     /// Waits without keeping other jobs from running, such as its children.
-    async fn linger(&mut self, mut until: Instant) -> Option<JobError> {
+    async fn linger(&mut self, mut until: Instant, may_run: bool) -> Option<JobError> {
         let Some(worker) = Shared::of(self.cx) else {
             return self.wait(Some(until)).await;
         };
@@ -242,8 +243,7 @@ impl Conductor<'_> {
                 state.has_children(),
             )
         };
-        // A step that has begun is dropped if the job has to leave.
-        let frees_slot = self.slotless.is_none() && (has_children || !has_steps);
+        let frees_slot = self.slotless.is_none() && (has_children || !has_steps || !may_run);
         if let Some(at) = active_at.filter(|_| frees_slot).map(|at| at + KEEPS_SLOT) {
             match Instant::now() < at {
                 true => until = until.min(at),
@@ -276,20 +276,23 @@ impl Conductor<'_> {
             () = &mut slot => self.slotless = None,
             _ = self.wait(Some(until)) => self.slot = Some((slot, until)),
         }
-        (self.slotless.is_some() && Instant::now() >= until).then(|| self.run_elsewhere())
+        if self.slotless.is_none() || Instant::now() < until {
+            return None;
+        }
+        // A step that has begun would be repeated elsewhere.
+        if self.journal.lock().running_steps().next().is_none() {
+            return Some(self.run_elsewhere());
+        }
+        if let Some((_, until)) = &mut self.slot {
+            *until = Instant::now() + LINGER;
+        }
+        None
     }
 
     /// Returns the answer for a job that has something to do, but cannot stay.
     fn run_elsewhere(&self) -> JobError {
         let mut state = self.journal.lock();
-        if let Steps::Stalled(names) = state.steps() {
-            Journals::warn(
-                self.cx,
-                Vec::from_iter(names.into_iter().map(Loss::Step)),
-                &[],
-            );
-        }
-        state.log.confirm(|_| true);
+        state.log.confirm_unheld();
         state.snooze(Duration::ZERO, Vec::new())
     }
 }
@@ -310,9 +313,6 @@ async fn close(journal: &Journal, cx: &JobContext, answer: JobResult) -> JobResu
             .as_ref()
             .err()
             .is_none_or(|error| error.kind() == JobErrorKind::Discard);
-        if state.has_unrecorded_order && !state.is_final {
-            Journals::warn(cx, vec![Loss::OrderInSet], &[]);
-        }
         answer
     };
     work::finish(journal, cx).await;

@@ -7,6 +7,7 @@ use std::{
         Arc, OnceLock, Weak,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use async_trait::async_trait;
@@ -15,6 +16,8 @@ use parking_lot::Mutex;
 use super::{
     Journal,
     idle::Loss,
+    restart,
+    state::Known,
     tidy::{keep, keep_or_delete},
     work::{self, Work},
 };
@@ -83,8 +86,8 @@ impl Journals {
             let text = match loss {
                 Loss::Step(step) => {
                     tracing::warn!(
-                        %job, name, step,
-                        "dropping a step that has begun, since the handler waits without polling it; finish the steps of a stream before a wait"
+                        %job, name, step = step::shown(&step),
+                        "dropping a step that has begun, since the handler waits without polling it; the job fails if it awaits the step later, so finish the steps of a stream before a wait"
                     );
                     continue;
                 }
@@ -93,9 +96,6 @@ impl Journals {
                 }
                 Loss::Order => {
                     "waits in spawned tasks may return in another order in each run; await them in the handler"
-                }
-                Loss::OrderInSet => {
-                    "handler awaits something outside a step while a stream or `FuturesUnordered` has open steps or waits, so a later run may get its results in another order; put that into a step"
                 }
             };
             if Self::of(cx)
@@ -116,7 +116,7 @@ impl AtEnd for Journals {
         }
     }
 
-    /// Notes the delay of a job that signals or children could wake before its end.
+    /// Lets a job start afresh, or notes the delay of a retry that signals or children could wake the job before.
     async fn revise(&self, _: &Shared, cx: &JobContext, decision: &mut Decision) {
         let (Some(journal), JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay)) =
             (cx.running().attachments.get::<Journal>(), decision.outcome)
@@ -129,30 +129,42 @@ impl AtEnd for Journals {
                 .map(Arc::downgrade)
                 .unwrap_or_default()
         });
-        let may_be_woken = {
-            let state = journal.lock();
-            state.suspension.is_none()
+        if restart::applies(journal, decision) {
+            return Box::pin(restart::finish(journal, cx, decision)).await;
+        }
+        let (step_retry, may_be_woken) = {
+            let mut state = journal.lock();
+            let step_retry = (state.suspension.as_mut()).and_then(|one| one.step_retry.take());
+            let is_left = |(name, known): (&String, &Known)| {
+                known.may_have_waiter() && !state.leaves.is_used(name)
+            };
+            let may_be_woken = state.suspension.is_none()
                 && state
                     .known
                     .iter()
-                    .any(|(name, known)| known.may_have_waiter() && !state.leaves.is_used(name))
+                    .any(|(name, known)| is_left((name, known)));
+            (step_retry, may_be_woken)
         };
-        if let Some(store) = cx
-            .queue_handle()
-            .optional_store()
-            .filter(|_| may_be_woken && cx.queue_handle().can_look_up() && !delay.is_zero())
-        {
-            let note = async {
-                let now = store.read_clock_shared().await?.time;
-                let due = now.saturating_add(millis(delay.min(step::KEEP)));
-                journal.lock().log.set_not_before(due);
-                Work { journal, cx, store }
-                    .save(Vec::new(), Some(now))
-                    .await
-            };
-            if let Err(error) = Box::pin(note).await {
-                tracing::debug!(%error, job = %cx.id(), "failed to store the time of a retry; a signal or a child may shorten it");
+        let has_delay = may_be_woken && cx.queue_handle().can_look_up() && !delay.is_zero();
+        let store = cx.queue_handle().optional_store();
+        let Some(store) = store.filter(|_| has_delay || step_retry.is_some()) else {
+            return;
+        };
+        let note = async {
+            let now = store.read_clock_shared().await?.time;
+            let due = |delay: Duration| now.saturating_add(millis(delay.min(step::KEEP)));
+            match &step_retry {
+                Some((delay, error)) => {
+                    let log = &mut journal.lock().log;
+                    log.set_step_retry(due(*delay), error.message());
+                }
+                None => journal.lock().log.set_not_before(due(delay)),
             }
+            let work = Work { journal, cx, store };
+            work.save(Vec::new(), Some(now)).await
+        };
+        if let Err(error) = Box::pin(note).await {
+            tracing::debug!(%error, job = %cx.id(), "failed to store the time of a retry; a signal or a child may shorten it");
         }
     }
 
@@ -218,7 +230,9 @@ async fn wake_ended(
     let mut queues = BTreeMap::<_, BTreeSet<_>>::new();
     for ((queue, job, name, key), ending) in iter::zip(waits, endings) {
         let has_message = match key {
-            Some(key) => inbox::first(store, &key, (job, &name)).await?.is_some(),
+            Some(key) => inbox::first(store, &key, Some((job, &name)))
+                .await?
+                .is_some(),
             None => false,
         };
         if has_message || ending.is_some() {

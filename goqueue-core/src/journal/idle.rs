@@ -9,11 +9,12 @@ use super::{
     log::is_retried,
     phase::{Goal, Leaf, Phase},
     state::{Halt, State},
+    stop::awaits_given_up,
 };
 use crate::{
-    context::{JobContext, Polled},
+    context::{JobContext, Polled, after},
     job::{JobError, JobErrorKind, JobResult},
-    step::history::Id,
+    step::{history::Id, shown},
     wait::record::{On, Start},
 };
 
@@ -21,6 +22,9 @@ use crate::{
 pub(super) const LINGER: Duration = Duration::from_secs(5);
 /// The same if it only may await something else, and holds what its children need in order to start.
 const SHORT_LINGER: Duration = Duration::from_millis(250);
+
+/// For how long a job lingers that has begun a step and does not poll it, if it cannot stay in memory until its wait ends.
+const LONG_LINGER: Duration = Duration::from_secs(60);
 
 /// What the steps of a run are doing. One that has open leaves inside it counts as waiting.
 pub(super) enum Steps {
@@ -39,6 +43,8 @@ pub(super) struct Suspension {
     pub(super) time: Duration,
     /// The waits that others may end, with the key of the messages for those that receive one.
     pub(super) waits: Vec<(String, Option<String>)>,
+    /// Set if a step has failed beside the waits in this run: the delay until it is tried again, and its error.
+    pub(super) step_retry: Option<(Duration, JobError)>,
 }
 
 pub(super) enum Idle {
@@ -61,14 +67,12 @@ pub(super) enum Loss {
     OtherAwait,
     /// Waits in other tasks get their results in any order.
     Order,
-    /// The futures of a set may end in another order, if the last thing that one awaits is not a leaf.
-    OrderInSet,
 }
 
 impl State {
     pub(super) fn steps(&mut self) -> Steps {
         let outer = BTreeSet::from_iter(self.leaves.all().flat_map(|leaf| &leaf.within));
-        let (mut stalled, mut is_running) = (Vec::new(), false);
+        let (mut stalled, mut unpolled, mut is_running) = (Vec::new(), Vec::new(), false);
         for (name, leaf) in self.leaves.named() {
             match leaf.phase {
                 Phase::Storing | Phase::Pushing if self.halt.is_none() || !leaf.goal.is_wait() => {
@@ -79,6 +83,7 @@ impl State {
                     stalled.push(name.clone());
                 }
                 Phase::Running => is_running = true,
+                Phase::GivenUp if !self.leaves.is_polled(leaf) => unpolled.push(name.clone()),
                 _ if !leaf.is_inside() && !leaf.is_waiting() && self.halt.is_none() => {
                     return Steps::Storing;
                 }
@@ -89,7 +94,8 @@ impl State {
             self.activity.note();
             return Steps::Running;
         }
-        if self.leaves.probe(&stalled) {
+        unpolled.extend(stalled.iter().cloned());
+        if self.leaves.probe(&unpolled) {
             return Steps::Unknown;
         }
         Steps::Stalled(stalled)
@@ -113,8 +119,6 @@ impl State {
 
     /// Notes that the handler was woken from outside, this long after its start.
     pub(super) fn note_wake(&mut self, time: Duration) {
-        let has_set = self.leaves.all().any(|leaf| leaf.polled == Polled::InSet);
-        self.is_wake_unexplained = has_set;
         // In a set, it has most likely come from a step that is running.
         if !self
             .running_steps()
@@ -124,10 +128,12 @@ impl State {
         }
     }
 
-    /// `others` is the number of things that the handler may await besides its leaves.
-    pub(super) fn idle(&mut self, cx: &JobContext, others: usize) -> Idle {
+    /// `others` is the number of things that the handler may await besides its leaves. The job `may_stay` in memory for as long
+    /// as it waits, if it has no slot and its worker is not draining.
+    pub(super) fn idle(&mut self, cx: &JobContext, others: usize, may_stay: bool) -> Idle {
         let is_halted = self.halt.is_some() && !self.leaves.is_empty();
-        if !is_halted && !self.leaves.all().any(Leaf::is_waiting) {
+        let has_waits = self.leaves.all().any(Leaf::is_waiting);
+        if !is_halted && !has_waits && !self.leaves.all().any(Leaf::is_given_up) {
             return Idle::No;
         }
         let stalled = match self.steps() {
@@ -135,40 +141,83 @@ impl State {
             Steps::Unknown => return Idle::Unknown,
             Steps::Stalled(names) => names,
         };
-        let waits = || self.leaves.all().filter(|leaf| leaf.is_waiting());
+        let given_up = self
+            .leaves
+            .named()
+            .find(|(_, leaf)| leaf.is_given_up() && self.leaves.is_polled(leaf));
+        if !is_halted && !has_waits && given_up.is_none() {
+            return Idle::No;
+        }
         // A set of futures, or the handle of a task, counts as another thing even if only leaves are in it.
-        let is_certain = !stalled.is_empty()
-            || self
-                .leaves
-                .all()
-                .all(|leaf| leaf.polled == Polled::Directly);
-        let blocks_children = self.has_children()
-            && (cx.envelope().group.is_some()
-                || cx
-                    .running()
-                    .attachments
-                    .iter()
-                    .any(|value| value.is_scarce()));
-        let until = self.activity.last().map(|at| {
-            at + if blocks_children && !is_certain {
-                SHORT_LINGER
-            } else {
-                LINGER
-            }
-        });
-        if let Some(until) = until.filter(|until| {
-            Instant::now() < *until && !is_halted && (others > 0 || !stalled.is_empty())
-        }) {
+        let is_certain = self
+            .leaves
+            .all()
+            .all(|leaf| leaf.polled == Polled::Directly);
+        let mut attachments = cx.running().attachments.iter();
+        let is_scarce = cx.envelope().group.is_some() || attachments.any(|one| one.is_scarce());
+        let active_at = self.activity.last().unwrap_or_else(Instant::now);
+        let until = match () {
+            () if is_halted => active_at,
+            () if given_up.is_some() && others > 0 => after(active_at, self.patience(cx)),
+            () if !has_waits => active_at,
+            () if !stalled.is_empty() && may_stay && !is_scarce => Instant::now() + LONG_LINGER,
+            () if !stalled.is_empty() => active_at + LONG_LINGER,
+            () if others == 0 => active_at,
+            () if is_scarce && self.has_children() && !is_certain => active_at + SHORT_LINGER,
+            () => active_at + LINGER,
+        };
+        if Instant::now() < until {
             return Idle::Perhaps(until);
+        }
+        if let Some((name, _)) = given_up.filter(|_| !has_waits && !is_halted) {
+            self.halt = Some(Halt::Failed(awaits_given_up(name)));
+            return Idle::Yes(Vec::new());
+        }
+        for name in stalled.iter().filter(|_| !is_halted) {
+            if let Some(leaf) = self.leaves.get(name) {
+                self.log.note_cut_off(name, leaf);
+            }
+            self.leaves.set_phase(name, Phase::GivenUp);
         }
         let mut losses = Vec::from_iter(stalled.into_iter().map(Loss::Step));
         if losses.is_empty() && others > 0 && is_certain && !is_halted {
             losses.push(Loss::OtherAwait);
         }
+        let waits = || self.leaves.all().filter(|leaf| leaf.is_waiting());
         if waits().count() > 1 && !waits().all(Leaf::is_inside) {
             losses.push(Loss::Order);
         }
         Idle::Yes(losses)
+    }
+
+    /// Decides about the errors that the handler holds beside its waits. Returns the time until their steps are tried again, and
+    /// the error if that time is new.
+    ///
+    /// The handler may yet ignore these errors. So they spend none of the job's attempts, but their number has the same limit.
+    fn hold_failures(&mut self, cx: &JobContext) -> Option<(Duration, Option<JobError>)> {
+        let held = self.log.held_failures();
+        let tries = cx.running().run_number().saturating_add(self.log.retries());
+        let is_last = tries >= cx.max_attempts();
+        let (job, name) = (cx.id(), cx.name());
+        let Some((step, error)) = held.iter().find(|(_, error)| is_retried(error, is_last)) else {
+            for (step, error) in &held {
+                tracing::warn!(
+                    %job, name, step = shown(step), %error,
+                    "step has failed for good beside a wait; the handler decides about the job when that has ended"
+                );
+            }
+            self.log.end_holds();
+            return None;
+        };
+        let delay = match error.kind() {
+            JobErrorKind::RetryIn(delay) | JobErrorKind::Snooze(delay) => delay,
+            _ => cx.plan().retry.delay_after(tries, job),
+        };
+        let (delay, is_new) = self.log.hold(&held, delay);
+        if is_new {
+            tracing::warn!(%job, name, step = shown(step), %error, ?delay, "step has failed beside a wait; retrying");
+        }
+        Some((delay, is_new.then(|| error.clone())))
     }
 
     /// Returns the answer of a run that is idle.
@@ -179,23 +228,9 @@ impl State {
             Some(Halt::For(time)) => return self.snooze(*time, Vec::new()),
             None => {}
         }
-        let held = self.log.held_failures();
-        if let Some((_, error)) = held
-            .iter()
-            .find(|(_, error)| is_retried(error, cx.is_last_attempt()))
-        {
-            self.log
-                .confirm(|other| !held.iter().any(|(_, error)| error.is_clone_of(other)));
-            return error.clone();
-        }
-        for (step, error) in held {
-            tracing::warn!(
-                job = %cx.id(), name = cx.name(), step, %error,
-                "step has failed for good beside a wait; the handler decides about the job when that has ended"
-            );
-        }
-        self.log.confirm(|_| true);
-        let (mut time, mut waits) = (Duration::MAX, Vec::new());
+        let retry = self.hold_failures(cx);
+        let mut time = retry.as_ref().map_or(Duration::MAX, |(delay, _)| *delay);
+        let mut waits = Vec::new();
         for (name, leaf) in self.leaves.named() {
             let Phase::Waiting { deadline, snooze } = leaf.phase else {
                 continue;
@@ -213,7 +248,14 @@ impl State {
             }
         }
         self.cancel_losers(|_, _| true);
-        self.snooze(time, waits)
+        // Otherwise their signals and messages would wake the job.
+        self.to_leave.extend(self.leaves.dropped_waits().cloned());
+        self.suspension = Some(Suspension {
+            time,
+            waits,
+            step_retry: retry.and_then(|(delay, error)| Some((delay, error?))),
+        });
+        JobError::snooze(time)
     }
 
     pub(super) fn snooze(
@@ -221,7 +263,12 @@ impl State {
         time: Duration,
         waits: Vec<(String, Option<String>)>,
     ) -> JobError {
-        self.suspension = Some(Suspension { time, waits });
+        let step_retry = None;
+        self.suspension = Some(Suspension {
+            time,
+            waits,
+            step_retry,
+        });
         JobError::snooze(time)
     }
 
@@ -246,6 +293,7 @@ impl State {
 
     /// Notes the answer of a run that is not suspended, and returns the one that counts.
     pub(super) fn answer(&mut self, cx: &JobContext, answer: JobResult) -> JobResult {
+        let answer = answer.and_then(|()| self.stop_if_ended_astray().map_or(Ok(()), Err));
         let error = match (answer, &self.halt) {
             // The handler may have taken the error of the store for that of its step.
             (Err(error), _) if matches!(error.kind(), JobErrorKind::Snooze(_)) => error,
@@ -287,6 +335,7 @@ impl State {
         let names = self.known.keys().map(String::as_str);
         names
             .filter(|name| self.halt.is_none() && is_unused(name) == Some(true))
+            .map(shown)
             .collect()
     }
 }

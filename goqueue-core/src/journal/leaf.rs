@@ -3,6 +3,7 @@
 use std::{
     fmt::Display,
     future::poll_fn,
+    panic::Location,
     pin::pin,
     task::{Context, Poll},
     time::Duration,
@@ -12,7 +13,8 @@ use tokio::time::sleep;
 
 use super::{
     Journal,
-    phase::{Goal, Leaf, Phase},
+    attempts::has_timeout,
+    phase::{Goal, Leaf, Origin, Phase},
     state::State,
     work,
 };
@@ -21,7 +23,7 @@ use crate::{
     context::{JobContext, Polled},
     error::Result,
     job::JobError,
-    step::{MAX_STEPS, is_name},
+    step::{MAX_STEPS, is_name, shown, stored_name},
     system::hash,
     wait::{call::NewChild, record::Ending},
 };
@@ -51,7 +53,28 @@ pub(super) struct Open<'a> {
 }
 
 pub(super) fn cannot_wait(name: &str, why: &dyn Display) -> JobError {
-    JobError::permanent(format!("cannot wait in step `{name}`: {why}"))
+    JobError::permanent(format!("cannot wait in step `{}`: {why}", shown(name)))
+}
+
+/// Returns an error if the job cannot be suspended.
+pub(super) fn check_waits(cx: &JobContext, name: &str) -> Result<(), JobError> {
+    // Only a bulk handler applies the timeout itself.
+    if cx.running().has_own_timeout() {
+        let why = "a bulk handler shares its call with other jobs";
+        return Err(cannot_wait(name, &why));
+    }
+    if has_timeout() {
+        let why = "the step around it has a timeout, which no worker can store; use the timeout of the wait";
+        return Err(cannot_wait(name, &why));
+    }
+    let queue = cx.queue_handle();
+    match queue.capabilities().release_without_attempt {
+        true => Ok(()),
+        false => Err(cannot_wait(
+            name,
+            &queue.unsupported("waits on FIFO queues"),
+        )),
+    }
 }
 
 fn invalid(name: &str, expected: &str) -> JobError {
@@ -67,7 +90,12 @@ impl<'a> Open<'a> {
                 "a name of 1 to 128 bytes without control characters",
             ));
         }
-        Self::begin(cx, name, goal, |_| name.into())
+        Self::internal(cx, name, goal)
+    }
+
+    /// Begins a leaf with a name that may be longer than those of handlers.
+    pub(super) fn internal(cx: &'a JobContext, name: &str, goal: Goal) -> Result<Self, JobError> {
+        Self::begin(cx, name, goal, None)
     }
 
     /// Begins the next wait for a key. Those inside a step count apart, since a later run skips them.
@@ -76,46 +104,45 @@ impl<'a> Open<'a> {
         kind: &str,
         key: &str,
         goal: Goal,
+        site: &Location<'_>,
     ) -> Result<Self, JobError> {
         let step =
             WITHIN.try_with(|within| Some(hash(within.last()?.bytes().map(u64::from)) as u32));
         let step = step.ok().flatten().map(|step| format!("@{step:08x}"));
         let base = format!("{kind}:{key}{}", step.unwrap_or_default());
-        Self::begin(cx, key, goal, |state| state.leaves.next_wait(&base))
+        let position = [site.line(), site.column()].map(u64::from);
+        let origin = Origin {
+            base: stored_name(cx.envelope().restarts, &base),
+            site: hash(site.file().bytes().map(u64::from).chain(position)) as u32,
+        };
+        Self::begin(cx, key, goal, Some(origin))
     }
 
-    /// Errors name the leaf as `shown`.
+    /// `given` is the name of the leaf, or the key of a wait that has an `origin`.
     fn begin(
         cx: &'a JobContext,
-        shown: &str,
+        given: &str,
         goal: Goal,
-        name: impl FnOnce(&mut State) -> String,
+        origin: Option<Origin>,
     ) -> Result<Self, JobError> {
         let (job, queue, journal) = (cx.running(), cx.queue_handle(), Journal::of(cx));
         let mut state = journal.lock();
         if state.leaves.count_used() >= MAX_STEPS {
-            return Err(invalid(shown, "at most 1000 steps per job"));
+            return Err(invalid(given, "at most 1000 steps per job"));
         }
-        let name = name(&mut state);
+        let name = match &origin {
+            Some(origin) => state.name_wait(origin, &goal),
+            None => stored_name(cx.envelope().restarts, given),
+        };
         if state.leaves.is_used(&name) {
-            return Err(invalid(shown, "each name once per job"));
+            return Err(invalid(given, "each name once per job"));
         }
-        // Only a bulk handler applies the timeout itself.
-        if goal.is_wait() && job.has_own_timeout() {
-            return Err(cannot_wait(
-                &name,
-                &"a bulk handler shares its call with other jobs",
-            ));
-        }
-        if goal.is_wait() && !queue.capabilities().release_without_attempt {
-            return Err(cannot_wait(
-                &name,
-                &queue.unsupported("waits on FIFO queues"),
-            ));
+        if goal.is_wait() {
+            check_waits(cx, &name)?;
         }
         queue.store(if goal.is_wait() { "waits" } else { "steps" })?;
         let within = WITHIN.try_with(Clone::clone).unwrap_or_default();
-        let number = state.begin(&name, goal, within, job.is_in_handler());
+        let number = state.begin(&name, (goal, origin), within, job.is_in_handler());
         Ok(Self {
             cx,
             journal,
@@ -130,24 +157,25 @@ impl<'a> Open<'a> {
 
     fn poll_turn(&self, task: &Context<'_>) -> Poll<Result<Turn, JobError>> {
         let mut state = self.journal.lock();
+        let new_name = state.leaves.new_name(self.number);
+        let name = new_name.as_ref().unwrap_or(&self.name);
         let polled = match self.cx.running().polled(task.waker()) {
             Polled::InSet if state.is_blocked => Polled::Outside,
             polled => polled,
         };
         let is_new = state
             .leaves
-            .get(&self.name)
+            .get(name)
             .is_some_and(|leaf| leaf.polled_in == 0);
         if polled == Polled::InSet && is_new && state.watchdog.is_none() {
             state.watchdog = Some(tokio::spawn(watch(self.cx.clone())).abort_handle());
         }
-        state.is_wake_unexplained &= polled != Polled::InSet;
-        state.leaves.note_poll(&self.name, polled, task.waker());
+        state.leaves.note_poll(name, polled, task.waker());
         let is_wait = state
             .leaves
-            .get(&self.name)
+            .get(name)
             .is_some_and(|leaf| leaf.goal.is_wait());
-        let mut turn = state.take_turn(self.cx, &self.name);
+        let mut turn = state.take_turn(self.cx, name);
         if turn.is_pending() && state.has_ended && is_wait {
             // Only a task that has outlived the handler gets here.
             turn = Poll::Ready(Err(JobError::snooze(
@@ -182,7 +210,6 @@ impl<'a> Open<'a> {
         poll_fn(|task| {
             let polled = self.cx.running().polled(task.waker());
             let mut state = self.journal.lock();
-            state.is_wake_unexplained &= polled != Polled::InSet;
             state.leaves.note_poll(&self.name, polled, task.waker());
             drop(state);
             code.as_mut().poll(task)
@@ -231,13 +258,12 @@ async fn watch(cx: JobContext) {
 
 impl Drop for Open<'_> {
     fn drop(&mut self) {
-        let is_in_handler = self.cx.running().is_in_handler();
-        if self
-            .journal
-            .lock()
-            .drop_leaf(&self.name, self.number, is_in_handler)
-            && !is_in_handler
-        {
+        let mut state = self.journal.lock();
+        let new_name = state.leaves.new_name(self.number);
+        let name = new_name.as_ref().unwrap_or(&self.name);
+        let was_open = state.drop_leaf(self.cx, name, self.number);
+        drop(state);
+        if was_open && !self.cx.running().is_in_handler() {
             self.journal.wakes.wake_conductor();
         }
     }

@@ -4,15 +4,21 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
     task::Waker,
+    time::Duration,
 };
 
 use tokio::time::Instant;
 
-use super::phase::{Goal, Leaf, Phase};
+use super::phase::{Goal, Leaf, Origin, Phase};
 use crate::{
     context::Polled,
     step::{Place, history::Id},
 };
+
+/// By how much the time of a wait has to change after a result, for the wait to get a new deadline.
+const MOVED_BY: Duration = Duration::from_millis(100);
+/// The same without a result in between, beyond the time that has passed. A handler may compute the time from a coarse clock.
+const MOVED_FAR: Duration = Duration::from_secs(1);
 
 /// Why the handler has dropped a leaf.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,8 +45,7 @@ struct Dropped {
     at: Instant,
     /// Whether it is a call whose child is still to be cancelled.
     is_loser: bool,
-    /// The number of all results before the leaf began.
-    results_at_start: u32,
+    leaf: Box<Leaf>,
     /// The number of results of waits before the leaf was dropped.
     waits_at_drop: u32,
 }
@@ -55,6 +60,10 @@ pub(super) struct Leaves {
     dropped: BTreeMap<String, Dropped>,
     /// For each key, how many of its first waits have ended.
     ended_waits: BTreeMap<String, u32>,
+    /// The names of the leaves that have begun inside each step.
+    inner: BTreeMap<String, BTreeSet<String>>,
+    /// The names that waits have got when the records were read, by their numbers.
+    renamed: BTreeMap<u32, String>,
     /// The highest number of a leaf.
     last: u32,
     results: Results,
@@ -107,9 +116,15 @@ impl Leaves {
         self.used.len()
     }
 
-    /// Lets the handler try a leaf again that has failed.
+    /// Lets the handler try a leaf again that has failed, and with it the leaves inside.
     pub(super) fn free(&mut self, name: &str) {
         self.used.remove(name);
+        for inner in self.inner.remove(name).into_iter().flatten() {
+            if !self.open.contains_key(&inner) {
+                self.used.remove(&inner);
+                self.ended_waits.clear();
+            }
+        }
     }
 
     /// Allows each name once more, for another call of the handler.
@@ -125,21 +140,83 @@ impl Leaves {
         self.seen.insert(name.into());
     }
 
-    pub(super) fn is_dropped(&self, name: &str) -> bool {
-        self.dropped.contains_key(name)
+    /// Returns the leaf with this name that was dropped, and has not begun again.
+    pub(super) fn dropped(&self, name: &str) -> Option<&Leaf> {
+        self.dropped.get(name).map(|one| &*one.leaf)
     }
 
-    /// Returns the first name that is free for a wait for a key.
-    pub(super) fn next_wait(&mut self, base: &str) -> String {
+    /// Returns the waits for signals and messages that the handler has dropped, and has not begun again.
+    pub(super) fn dropped_waits(&self) -> impl Iterator<Item = &String> {
+        let waits = self.dropped.iter();
+        waits.filter_map(|(name, one)| one.leaf.origin.as_ref().and(Some(name)))
+    }
+
+    /// Skips the names of the first waits for a key that have ended, so that [`free_names`](Self::free_names) need not.
+    pub(super) fn skip_ended_waits(&mut self, base: &str) {
         let is_done = |name: String| self.used.contains(&name) && !self.open.contains_key(&name);
         let ended = self.ended_waits.entry(base.into()).or_default();
         while is_done(numbered(base, *ended + 1)) {
             *ended += 1;
         }
-        let mut names = (*ended + 1..).map(|number| numbered(base, number));
-        names
-            .find(|name| !self.used.contains(name))
-            .unwrap_or_default()
+    }
+
+    /// Returns the names that are free for a wait for a key, in their order.
+    pub(super) fn free_names(&self, base: &str) -> impl Iterator<Item = String> {
+        let first = self.ended_waits.get(base).map_or(1, |ended| ended + 1);
+        let names = (first..).map(move |number| numbered(base, number));
+        names.filter(|name| !self.used.contains(name))
+    }
+
+    /// Takes out the open waits for keys, the oldest first, so that they can get other names.
+    pub(super) fn take_waits(&mut self) -> Vec<Leaf> {
+        let mut waits = Vec::new();
+        for (name, leaf) in self.open.extract_if(.., |_, leaf| leaf.origin.is_some()) {
+            self.used.remove(&name);
+            waits.push(*leaf);
+        }
+        waits.sort_by_key(|leaf| leaf.number);
+        waits
+    }
+
+    /// Opens a leaf from [`take_waits`](Self::take_waits) again.
+    pub(super) fn put_back(&mut self, name: String, mut leaf: Leaf) {
+        leaf.id = Id::of(&name);
+        self.renamed.insert(leaf.number, name.clone());
+        self.insert(name, Box::new(leaf));
+    }
+
+    /// Returns the name of a leaf, if that may have changed since it began.
+    pub(super) fn new_name(&self, number: u32) -> Option<String> {
+        self.renamed.get(&number).cloned()
+    }
+
+    fn insert(&mut self, name: String, leaf: Box<Leaf>) {
+        for outer in &leaf.within {
+            let inner = self.inner.entry(outer.clone()).or_default();
+            inner.insert(name.clone());
+        }
+        self.used.insert(name.clone());
+        self.seen.insert(name.clone());
+        self.open.insert(name, leaf);
+    }
+
+    /// Returns whether a wait that begins again needs a new deadline.
+    ///
+    /// In a loop around a `select!`, a sleep or a wait for a signal keeps its deadline unless the handler gives another time. A
+    /// wait for a message has a new one in each round.
+    fn is_renewed(&self, before: &Dropped, goal: &Goal) -> bool {
+        let has_result = self.has_result_since(&before.leaf);
+        let change = goal.time().zip(before.leaf.goal.time());
+        let is_moved = change.is_some_and(|(new, old)| match has_result {
+            true => new.abs_diff(old) > MOVED_BY,
+            false => new.abs_diff(old) > MOVED_FAR + before.leaf.opened_at.elapsed(),
+        });
+        is_moved
+            || match goal {
+                Goal::Signal(..) if goal.is_message() => has_result,
+                Goal::Signal(..) => self.results.of_waits > before.waits_at_drop,
+                _ => false,
+            }
     }
 
     /// Opens a leaf, and returns its number. Its effect has to wait until the log is stored with this `revision`.
@@ -151,12 +228,9 @@ impl Leaves {
         polled: Polled,
         revision: u32,
     ) -> u32 {
-        // A loop around a `select!` keeps the deadline of a signal. A message has a new one in each round.
-        let is_renewed = self.dropped.remove(name).is_some_and(|before| match goal {
-            Goal::Signal(..) if goal.is_message() => self.results.all > before.results_at_start,
-            Goal::Signal(..) => self.results.of_waits > before.waits_at_drop,
-            _ => false,
-        });
+        let before = self.dropped.remove(name);
+        let is_continued = before.is_some();
+        let is_renewed = before.is_some_and(|before| self.is_renewed(&before, &goal));
         self.last += 1;
         self.epoch += 1;
         let leaf = Leaf {
@@ -166,6 +240,9 @@ impl Leaves {
             within,
             phase: Phase::Unread,
             began_at: 0,
+            opened_at: Instant::now(),
+            origin: None,
+            has_rival: false,
             child: None,
             polled,
             waker: None,
@@ -175,28 +252,52 @@ impl Leaves {
             results: self.results.all,
             revision,
             is_renewed,
+            is_continued,
             is_live: false,
         };
-        self.used.insert(name.into());
-        self.seen.insert(name.into());
-        self.open.insert(name.into(), Box::new(leaf));
+        self.insert(name.into(), Box::new(leaf));
         self.last
     }
 
+    /// Makes a leaf that has just begun a wait for a key.
+    pub(super) fn set_origin(&mut self, name: &str, origin: Origin, is_renewed: bool) {
+        let is_rival = |leaf: &&mut Leaf| {
+            leaf.origin
+                .as_ref()
+                .is_some_and(|of| of.base == origin.base)
+        };
+        let mut has_rival = false;
+        for rival in self.all_mut().filter(is_rival) {
+            rival.has_rival = true;
+            has_rival = true;
+        }
+        if let Some(leaf) = self.get_mut(name) {
+            leaf.origin = Some(origin);
+            leaf.has_rival = has_rival;
+            leaf.is_renewed |= is_renewed;
+        }
+    }
+
     /// Closes a leaf whose future is dropped. Returns `None` if it is no longer open.
-    pub(super) fn drop_leaf(&mut self, name: &str, number: u32) -> Option<Box<Leaf>> {
+    pub(super) fn drop_leaf(&mut self, name: &str, number: u32) -> Option<&Leaf> {
         self.get(name).filter(|leaf| leaf.number == number)?;
-        let leaf = self.open.remove(name)?;
+        let mut leaf = self.open.remove(name)?;
         self.used.remove(name);
+        // It is only kept to compare it with a later leaf of its name, so all that may be large can go.
+        leaf.waker = None;
+        leaf.child = None;
+        if !matches!(leaf.phase, Phase::Unread | Phase::Running | Phase::Storing) {
+            leaf.phase = Phase::New;
+        }
         let dropped = Dropped {
             cause: self.cause,
             at: Instant::now(),
             is_loser: matches!(leaf.goal, Goal::Child),
-            results_at_start: leaf.results,
+            leaf,
             waits_at_drop: self.results.of_waits,
         };
         self.dropped.insert(name.into(), dropped);
-        Some(leaf)
+        self.dropped(name)
     }
 
     /// Closes a leaf that is about to return.
@@ -300,5 +401,42 @@ impl Leaves {
             }
         }
         names
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// Lets a sleep lose after a minute, and returns whether it gets a new deadline when it begins again with this time.
+    async fn is_renewed(time: Duration, loses_to_leaf: bool) -> bool {
+        let mut leaves = Leaves::default();
+        let begin = |leaves: &mut Leaves, name, goal| {
+            leaves.begin(name, goal, Vec::new(), Polled::Directly, 0)
+        };
+        let number = begin(&mut leaves, "alarm", Goal::Sleep(HOUR));
+        advance(HOUR / 60).await;
+        if loses_to_leaf {
+            begin(&mut leaves, "other", Goal::Step);
+            let other = leaves.close("other").unwrap();
+            leaves.count_result(&other);
+        }
+        leaves.drop_leaf("alarm", number).unwrap();
+        begin(&mut leaves, "alarm", Goal::Sleep(time));
+        leaves.get("alarm").unwrap().is_renewed
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sleep_that_begins_again_keeps_its_deadline_unless_its_time_has_changed() {
+        for loses_to_leaf in [false, true] {
+            assert!(!is_renewed(HOUR, loses_to_leaf).await);
+            assert!(is_renewed(HOUR * 2, loses_to_leaf).await);
+        }
+        // A loop around a timer that passes the time that is left would otherwise write in each round.
+        assert!(!is_renewed(HOUR - HOUR / 60, false).await);
     }
 }

@@ -16,11 +16,14 @@ use super::{
     work::Work,
 };
 use crate::{
+    context::after,
     driver::Record,
     error::Result,
     step::{
-        KEEP, history,
+        KEEP,
+        history::{self, History},
         index::{Index, index_key},
+        restarts_in,
     },
     store::{Versioned, Write, decode},
     wait::{
@@ -34,7 +37,7 @@ use crate::{
 pub(super) struct Records {
     pub(super) is_loaded: bool,
     pub(super) index: Option<Versioned<Index>>,
-    /// Whether another process has changed the index since it was read.
+    /// Whether the stored index may differ from this one, since another process has changed it or it was never read.
     pub(super) is_outdated: bool,
     /// The names of those that this run has written, or that others may write for it.
     pub(super) may_exist: BTreeSet<String>,
@@ -162,29 +165,51 @@ impl Work<'_> {
             .pop()
             .flatten()
             .map(|record| Versioned::<Index>::decode(&index_key(job), &record));
-        let (index, mut records) = (
-            index.transpose()?,
-            BTreeMap::from_iter(iter::zip(names, records)),
-        );
+        let mut index = index.transpose()?;
+        let mut records = BTreeMap::from_iter(iter::zip(names, records));
+        let restarts = self.cx.envelope().restarts;
+        let history = decode::<History>(&history::key(job), records[history::NAME].as_ref())?;
+        let stored_after = history.as_ref().map(|history| history.restarts);
+        let mut history = history
+            .filter(|history| history.restarts == restarts)
+            .unwrap_or_default();
+        if let Some(index) = index.as_mut().filter(|_| restarts > 0) {
+            let is_former = stored_after.is_some_and(|count| count < restarts);
+            Box::pin(self.delete_former_steps(index, is_former)).await?;
+        }
+        // Where a release makes a copy, the original may be delivered again after the job has started afresh.
+        let names = index.iter().flat_map(|index| &index.value.names);
+        if !self.cx.queue_handle().can_look_up()
+            && names.map(|name| restarts_in(name)).max() > Some(restarts)
+        {
+            let mut state = self.journal.lock();
+            state.is_outdated_copy = true;
+            state.halt = Some(Halt::For(Duration::ZERO));
+            return Ok(());
+        }
         let listed = index.iter().flat_map(|index| &index.value.names);
         let rest = Vec::from_iter(listed.filter(|name| !records.contains_key(*name)).cloned());
         let keys = Vec::from_iter(rest.iter().map(|name| self.key(name)));
         records.extend(iter::zip(rest, store.read_all_shared(keys).await?));
-        let history =
-            decode::<history::History>(&history::key(job), records[history::NAME].as_ref())?;
-        let mut history = history.unwrap_or_default();
-        let mut halt = None;
-        if let Some(due) = history.not_before {
+        let (mut halt, mut retry_at) = (None, None);
+        if history.not_before.is_some() || history.step_retry.is_some() {
             let clock = Box::pin(store.read_clock_shared()).await?;
-            let left = due.checked_sub(clock.time).filter(|left| *left > 0);
-            halt = left.map(|left| Halt::For(Duration::from_millis(left)));
+            let left = |due: u64| {
+                let left = due.checked_sub(clock.time).filter(|left| *left > 0);
+                left.map(Duration::from_millis)
+            };
+            halt = history.not_before.and_then(left).map(Halt::For);
             history.not_before = halt.as_ref().and(history.not_before);
+            let retry_in = history.step_retry.as_ref().and_then(|one| left(one.due));
+            retry_at = retry_in.map(|left| after(clock.answered, left));
         }
         let mut state = self.journal.lock();
         state.records.index = index;
+        state.records.is_outdated = false;
         self.learn(&mut state, &records)?;
-        state.log.load(history);
+        state.log.load(history, retry_at);
         state.records.is_loaded = true;
+        state.rename_waits();
         state.halt = state.halt.take().or(halt);
         for name in Vec::from_iter(state.leaves.named().map(|(name, _)| name.clone())) {
             state.refresh(&name);
@@ -286,14 +311,21 @@ impl Work<'_> {
         let (changes, index) = {
             let mut state = self.journal.lock();
             let state = &mut *state;
-            let pending = state
-                .leaves
-                .all()
-                .filter(|leaf| leaf.goal.is_wait() && leaf.is_inside());
-            if pending.clone().count() > 1 {
+            let ids = |is_wait: bool| {
+                let open = state.leaves.all();
+                let open = open.filter(|leaf| leaf.is_inside() && !leaf.is_given_up());
+                let open = open.filter(|leaf| leaf.goal.is_wait() == is_wait);
+                // A step inside another one has no record that tells so, if the outer one ends first.
+                let open = open.filter(|leaf| is_wait || leaf.within.is_empty());
+                Vec::from_iter(open.map(|leaf| leaf.id))
+            };
+            let (pending, open) = (ids(true), ids(false));
+            if pending.len() > 1 {
                 state.log.note_rivals();
             }
-            let changes = state.log.changes(pending.map(|leaf| leaf.id));
+            let changes = state
+                .log
+                .changes(&pending, &open, self.cx.envelope().restarts);
             let failures = changes
                 .failures
                 .iter()

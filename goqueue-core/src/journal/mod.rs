@@ -1,18 +1,34 @@
 //! The steps and waits of one run of a job. Together they are its *leaves*.
 //!
-//! The rule is that a handler does what it would do if it had never been stopped. Three parts share one [`State`] for that:
+//! The rule is that a handler does what it would do if it had never been stopped. These invariants keep it:
+//!
+//! 1. A leaf has one result. The result is written only if none is stored, and the handler gets it only after that write.
+//! 2. The handler gets one result at a time. It gets them in the order of the history, and after that in the order of their times.
+//! 3. Before a step or a call begins, the history is stored with all that the handler has seen so far: the order of results, the
+//!    errors that it has caught, the leaves that it has dropped, and the answers of `has_step`. A handler that awaits one leaf at a
+//!    time and does none of that has no history.
+//! 4. While a run repeats the history, no step or call begins and no wait is stored. The exception is a step with leaves inside.
+//! 5. A run may leave the order of the history, since a deploy may have added or removed steps. But a leaf that the history shows as
+//!    given up gets no turn. If the handler needs that leaf, or drops one whose result it had got, the job fails (`stop.rs`).
+//! 6. A wait has one deadline, unless the handler drops it and begins it again with another time. Its name does not depend on the
+//!    order in which a `select!` polls its branches (`naming.rs`).
+//! 7. A run that has to end while its job goes on begins no step. What its handler drops because of that is not recorded.
+//!
+//! The [`State`] of a run has three main parts: the open leaves (`leaves.rs`), what the history says (`log/`), and when the run was
+//! last active (`activity.rs`). Three actors share it:
 //!
 //! - The future of a leaf (`leaf.rs`) makes no call. It waits for its turn, to run the code of a step or to return a result.
-//! - The *conductor* (`conduct.rs`) polls the handler. Whenever that is pending, it gives the turn to one leaf (`turns.rs`): first in
-//!   the order of the earlier runs (`log.rs`), and then in the order in which the results came about. If no leaf can have a turn
-//!   and the handler only waits, the conductor ends the run (`idle.rs`).
+//! - The *conductor* (`conduct.rs`) polls the handler. Whenever that is pending, it gives the turn to one leaf (`turns.rs`). If no
+//!   leaf can have a turn and the handler only waits, the conductor ends the run (`idle.rs`).
 //! - A task makes the calls (`work.rs`), together with the tasks of other jobs. So a future that is not polled holds no
 //!   connection, and a value is stored even if its future is dropped.
 //!
-//! A leaf in a layer, a bulk handler or a spawned task is out of the conductor's reach, and needs no turn.
+//! A leaf in a layer, a bulk handler or a spawned task is out of the conductor's reach. It needs no turn, and invariants 2 to 5 do
+//! not apply to it.
 
 mod activity;
 mod api;
+mod attempts;
 mod calls;
 mod conduct;
 mod hooks;
@@ -21,8 +37,11 @@ mod leaf;
 mod leaves;
 mod load;
 mod log;
+mod naming;
 mod phase;
+mod restart;
 mod state;
+mod stop;
 mod summary;
 mod tidy;
 mod turns;
@@ -35,6 +54,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
+pub use self::attempts::StepBuilder;
 use self::{conduct::Wakes, state::State};
 pub(crate) use self::{hooks::Journals, summary::steps_of};
 use crate::{
@@ -96,8 +116,19 @@ impl Attachment for Journal {
         self.lock().activity.timeout_start()
     }
 
+    fn is_replaying(&self) -> Option<bool> {
+        let state = self.lock();
+        state.records.is_loaded.then(|| state.is_replaying())
+    }
+
+    fn will_replay(&self) -> bool {
+        let state = self.lock();
+        state.restart.is_none() && (state.records.is_loaded || state.suspension.is_some())
+    }
+
     fn has_waited(&self) -> bool {
-        self.lock().known.values().any(|known| known.is_resumed)
+        let state = self.lock();
+        state.is_restarted || state.known.values().any(|known| known.is_resumed)
     }
 }
 

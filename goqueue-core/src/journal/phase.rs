@@ -46,6 +46,14 @@ impl Goal {
         matches!(self, Self::Signal(key, _) if inbox::key_of(key).is_some())
     }
 
+    /// Returns the duration or the time that the handler has given.
+    pub(super) fn time(&self) -> Option<Duration> {
+        match self {
+            Self::Sleep(time) | Self::SleepUntil(time) | Self::Signal(_, time) => Some(*time),
+            Self::Step | Self::Child => None,
+        }
+    }
+
     pub(super) fn fits(&self, on: &On) -> bool {
         matches!(
             (self, on),
@@ -56,6 +64,15 @@ impl Goal {
     }
 }
 
+/// What tells a wait for a key from the other waits for that key, besides its timeout.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Origin {
+    /// The name of the first wait for the key.
+    pub(super) base: String,
+    /// A hash of the position of the call in the source code.
+    pub(super) site: u32,
+}
+
 /// How far a leaf has come, in the usual order.
 #[derive(Debug)]
 pub(super) enum Phase {
@@ -63,6 +80,8 @@ pub(super) enum Phase {
     Unread,
     /// The call has a child that is to be [taken up](crate::wait::call::take_up).
     Repair,
+    /// An earlier run has dropped it for good, so it stays pending until the handler drops it again.
+    GivenUp,
     /// The step is to be run, the child to be pushed, or the wait to be stored.
     New,
     Running,
@@ -93,6 +112,11 @@ pub(super) struct Leaf {
     pub(super) phase: Phase,
     /// When the code of its step began, in milliseconds since the Unix epoch.
     pub(super) began_at: u64,
+    pub(super) opened_at: Instant,
+    /// Set for a wait for a signal or a message.
+    pub(super) origin: Option<Origin>,
+    /// Whether another wait for its key has been open beside it.
+    pub(super) has_rival: bool,
     pub(super) child: Option<Box<NewChild>>,
     pub(super) polled: Polled,
     /// `None` if the handler polls it directly, so that the conductor can count the other users of that waker.
@@ -108,6 +132,8 @@ pub(super) struct Leaf {
     pub(super) revision: u32,
     /// Whether it is a wait that was dropped before, and needs a new deadline.
     pub(super) is_renewed: bool,
+    /// Whether the handler has dropped a leaf with its name before.
+    pub(super) is_continued: bool,
     /// Whether this run has stored it, or found it pending.
     pub(super) is_live: bool,
 }
@@ -119,6 +145,10 @@ impl Leaf {
 
     pub(super) fn is_waiting(&self) -> bool {
         matches!(self.phase, Phase::Waiting { .. })
+    }
+
+    pub(super) fn is_given_up(&self) -> bool {
+        matches!(self.phase, Phase::GivenUp)
     }
 
     pub(super) fn wake(&self) {

@@ -5,24 +5,26 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use tokio::task::AbortHandle;
 
 use super::{
     activity::Activity,
     idle::Suspension,
-    leaves::Leaves,
+    leaves::{Cause, Leaves},
     load::Records,
     log::Log,
-    phase::{Goal, Leaf, Phase},
+    naming::Winner,
+    phase::{Goal, Leaf, Origin, Phase},
     turns::Rank,
     work::Task,
 };
 use crate::{
     codec::StoredValue,
-    context::Polled,
+    context::{JobContext, Polled},
     error::Error,
     job::JobError,
-    step::Place,
+    step::{Place, shown},
     system::now_millis,
     wait::{
         ChildError,
@@ -30,6 +32,7 @@ use crate::{
         record::{Ending, On, Stamp, Start},
         summary::StepSummary,
     },
+    worker::knows_of_stop,
 };
 
 /// The records with one name.
@@ -89,10 +92,8 @@ pub(super) struct State {
     pub(super) watchdog: Option<AbortHandle>,
     /// Whether that poll has lasted so long that the set may be an executor, which blocks the conductor.
     pub(super) is_blocked: bool,
-    /// Whether it was woken beside the open leaves of a set, and has not used one of a set or begun one since.
-    pub(super) is_wake_unexplained: bool,
-    /// Whether that has lasted beyond a poll. A future of the set may then have ended, and nothing records when.
-    pub(super) has_unrecorded_order: bool,
+    /// The wait for a key that has returned in the current poll of the handler.
+    pub(super) winner: Option<Winner>,
     /// The signals that the handler has got.
     pub(super) signals: BTreeSet<(String, Option<Stamp>)>,
     pub(super) has_repeated_signal: bool,
@@ -113,6 +114,12 @@ pub(super) struct State {
 
     pub(super) halt: Option<Halt>,
     pub(super) suspension: Option<Suspension>,
+    /// The job as it is to start afresh.
+    pub(super) restart: Option<Bytes>,
+    /// Whether it has done so before this run.
+    pub(super) is_restarted: bool,
+    /// Whether another copy of the job has started afresh since this one was stored.
+    pub(super) is_outdated_copy: bool,
     /// Whether there is a conductor, and so an end of the run to come.
     pub(super) is_conducted: bool,
     pub(super) has_ended: bool,
@@ -123,20 +130,27 @@ impl State {
     pub(super) fn begin(
         &mut self,
         name: &str,
-        goal: Goal,
+        (goal, origin): (Goal, Option<Origin>),
         within: Vec<String>,
         is_in_handler: bool,
     ) -> u32 {
-        match goal.is_wait() {
-            true => self.log.confirm(|_| true),
-            false => self.log.note_step(),
+        let is_effect = goal.needs_turn_to_begin();
+        // An effect that an earlier run has had did not keep that run from retrying the steps that have failed beside a wait.
+        let mut ends_holds = is_effect && self.log.next().is_none();
+        if let Some(hold) = self.log.current_hold().filter(|_| ends_holds) {
+            // The handler is still in its `join!` if a leaf from before the failure is open.
+            ends_holds = self.leaves.all().all(|leaf| leaf.revision >= hold.revision);
+            // Otherwise it may be or not. Only a signal or a message is worth giving up the retry for.
+            if ends_holds && !hold.has_answer {
+                self.halt.get_or_insert(Halt::For(hold.left));
+            }
         }
+        self.log.note_begin(name, goal.is_wait(), ends_holds);
         if is_in_handler {
             self.log.note_inner(&within);
         }
-        self.is_wake_unexplained = false;
         // A loop that drops a wait at each tick of a timer must not keep its job from being suspended.
-        if !self.leaves.is_dropped(name) {
+        if self.leaves.dropped(name).is_none() {
             self.activity.note();
         }
         let polled = match is_in_handler {
@@ -144,24 +158,41 @@ impl State {
             false => Polled::Outside,
         };
         let revision = self.log.revision();
+        // A wait that continues one from another line of code has its own deadline.
+        let is_other_call = |before: &Leaf| before.origin != origin && !self.is_without_site(name);
+        let is_other_call = self.leaves.dropped(name).is_some_and(is_other_call);
         let number = self.leaves.begin(name, goal, within, polled, revision);
+        if let Some(origin) = origin {
+            self.leaves.set_origin(name, origin, is_other_call);
+        }
         self.refresh(name);
         number
     }
 
     /// Returns whether the leaf was still open.
-    pub(super) fn drop_leaf(&mut self, name: &str, number: u32, is_in_handler: bool) -> bool {
+    pub(super) fn drop_leaf(&mut self, cx: &JobContext, name: &str, number: u32) -> bool {
+        let (job, cause) = (cx.running(), self.leaves.cause());
         let Some(leaf) = self.leaves.drop_leaf(name, number) else {
             return false;
         };
-        if is_in_handler {
-            self.log.note_drop(name, &leaf, self.leaves.cause());
+        // The end of the run or a stop has caused this drop, so a later run must not repeat it.
+        if !job.is_in_handler() || (cause == Cause::Other && knows_of_stop(job)) {
+            return true;
+        }
+        let is_repeated = self.log.note_drop(name, leaf, cause, job.started.elapsed());
+        // The handler may have waited long for this drop, and needs time for what follows. A loop that drops a wait at each tick
+        // of a timer must not keep its job from being suspended, though.
+        if is_repeated || !leaf.goal.is_wait() {
+            self.activity.note();
+        }
+        if let Some(winner) = &mut self.winner {
+            winner.note_loser(leaf);
         }
         true
     }
 
     pub(super) fn store_value(&mut self, name: &str, value: StoredValue) {
-        let mut ending = Ending::of(value);
+        let mut ending = Ending::of(value).at(Stamp::new(now_millis()));
         if let Some(leaf) = self.leaves.get(name) {
             ending.place = Some(self.leaves.place_of(leaf));
             ending.ran = Some((leaf.began_at, now_millis()));
@@ -186,6 +217,9 @@ impl State {
     }
 
     fn phase_of(&self, name: &str, leaf: &Leaf) -> Phase {
+        if leaf.is_inside() && self.log.is_given_up(leaf) {
+            return Phase::GivenUp;
+        }
         let listed = self.log.position(leaf.id).map(Rank::Listed);
         match self
             .log
@@ -194,7 +228,7 @@ impl State {
         {
             Some(None) => return Phase::Unread,
             Some(Some(Some(failed))) => {
-                return Phase::Ready(Err(failed.to_error()), listed.unwrap_or(Rank::Stored));
+                return Phase::Ready(Err(failed.to_error()), listed.unwrap_or(Rank::FIRST));
             }
             _ => {}
         }
@@ -210,9 +244,11 @@ impl State {
         }
         // Not by the number of the start, since a `select!` begins its branches in another order in each run.
         let needs_deadline = leaf.is_renewed
+            && listed.is_none()
             && start.is_some_and(|start| start.may_renew && leaf.number > start.place.last);
+        let is_over = |ending: &Ending| ending.is_timeout() || !leaf.goal.has_waiter();
         match (&known.ending, start) {
-            (Some(ending), _) if ending.is_dropped || (needs_deadline && ending.is_timeout()) => {
+            (Some(ending), _) if ending.is_dropped || (needs_deadline && is_over(ending)) => {
                 Phase::New
             }
             (Some(_), _)
@@ -226,7 +262,7 @@ impl State {
             (Some(ending), _) => {
                 let rank = listed.unwrap_or_else(|| match leaf.goal.is_wait() {
                     true => Rank::of(known, leaf, stamp_of(known)),
-                    false => Rank::Stored,
+                    false => Rank::Stored(stamp_of(known)),
                 });
                 let error = ChildError::of(name, ending).map(JobError::permanent);
                 Phase::Ready(
@@ -240,16 +276,16 @@ impl State {
             (None, Some(_)) => {
                 let error = Error::Invalid {
                     what: "step",
-                    given: name.into(),
+                    given: shown(name).into(),
                     allowed: "the same kind of wait as in the earlier runs of the job",
                 };
-                Phase::Ready(Err(super::leaf::cannot_wait(name, &error)), Rank::Stored)
+                Phase::Ready(Err(super::leaf::cannot_wait(name, &error)), Rank::FIRST)
             }
         }
     }
 }
 
-/// Returns when a wait has ended. Earlier releases did not store that, but a deadline is in the start.
+/// Returns when a leaf has ended. Earlier releases did not store that, but a deadline is in the start.
 fn stamp_of(known: &Known) -> Stamp {
     match (&known.ending, known.start.as_ref().map(|start| &start.on)) {
         (Some(Ending { at: Some(at), .. }), _) => *at,
@@ -257,6 +293,7 @@ fn stamp_of(known: &Known) -> Stamp {
         (Some(ending), Some(On::Signal { until, .. })) if ending.is_timeout() => {
             Stamp::deadline(*until)
         }
+        (Some(Ending { ran: Some(ran), .. }), _) => Stamp(ran.1, 0),
         _ => Stamp::default(),
     }
 }

@@ -6,7 +6,10 @@ use super::{
     state::State,
 };
 use crate::{
-    context::RunningJob, job::JobError, step::MAX_STEPS, system::now_millis,
+    context::RunningJob,
+    job::JobError,
+    step::{MAX_STEPS, history::Id},
+    system::now_millis,
     wait::summary::StepSummary,
 };
 
@@ -14,13 +17,23 @@ use crate::{
 pub(crate) fn steps_of(job: &RunningJob) -> Option<Vec<StepSummary>> {
     let state = job.attachments.get::<Journal>()?.lock();
     let stored = state.known.iter().filter_map(|(name, known)| {
-        StepSummary::new(name.clone(), known.start.clone(), known.ending.clone())
+        let step = StepSummary::new(name.clone(), known.start.clone(), known.ending.clone())?;
+        Some(step.dropped_if(state.log.is_lost(Id::of(name))))
     });
     let all = state.failures.iter().cloned().chain(stored);
     state.records.is_loaded.then(|| all.collect())
 }
 
 impl State {
+    /// Returns whether the handler has yet to come to leaves that earlier runs have stored.
+    pub(super) fn is_replaying(&self) -> bool {
+        let is_ahead = |name: &String| {
+            let place = self.known[name].place();
+            place.is_some_and(|place| place.within.is_none()) && !self.leaves.is_seen(name)
+        };
+        !self.activity.has_passed_history() && self.known.keys().any(is_ahead)
+    }
+
     /// Notes that the handler gets the error of a step. `first_at` is when an earlier run has got it.
     pub(super) fn note_error(
         &mut self,

@@ -10,7 +10,7 @@ use super::{
     work::{self, Work},
 };
 use crate::{
-    context::RunningJob,
+    context::{JobContext, RunningJob},
     driver::RecordKey,
     error::Result,
     job::JobId,
@@ -71,7 +71,23 @@ impl State {
         (is_needed && records.kept != Some(names().count())).then(|| names().cloned().collect())
     }
 
-    fn take_remains(&mut self, job: JobId) -> Remains {
+    /// Takes those of the waits to leave for which it is known whether they have a waiter.
+    fn take_left(&mut self, job: JobId) -> Vec<Left> {
+        if self.is_final {
+            return Vec::new();
+        }
+        let is_unknown = |name: &String| {
+            let known = self.known.get(name);
+            known.is_some_and(|known| known.is_waiter_unknown())
+        };
+        let (unknown, names): (Vec<_>, Vec<_>) =
+            self.to_leave.iter().cloned().partition(is_unknown);
+        self.to_leave = unknown;
+        Vec::from_iter(names.iter().filter_map(|name| self.left(job, name)))
+    }
+
+    /// Takes all waits but the calls of children that have not ended, and returns whether there are such calls.
+    fn take_waits(&mut self, job: JobId) -> (Vec<Left>, bool) {
         let is_pending = |known: &Known| {
             known.ending.is_none() && known.start.as_ref().and_then(Start::child).is_some()
         };
@@ -80,6 +96,12 @@ impl State {
             .iter()
             .filter(|(_, known)| known.may_have_waiter() && !is_pending(known));
         let ended = Vec::from_iter(ended.map(|(name, _)| name.clone()));
+        let waits = Vec::from_iter(ended.iter().filter_map(|name| self.left(job, name)));
+        (waits, self.known.values().any(|known| is_pending(known)))
+    }
+
+    fn take_remains(&mut self, job: JobId) -> Remains {
+        let (waits, has_children) = self.take_waits(job);
         let mut names = mem::take(&mut self.records.may_exist);
         names.append(&mut self.records.strays);
         let index = self.records.index.take().map(|index| index.value.names);
@@ -88,8 +110,8 @@ impl State {
         Remains {
             job,
             names,
-            waits: Vec::from_iter(ended.iter().filter_map(|name| self.left(job, name))),
-            has_children: self.known.values().any(|known| is_pending(known)),
+            waits,
+            has_children,
             has_index,
         }
     }
@@ -108,34 +130,42 @@ async fn end_messages(queue: &Queue, job: JobId, waits: &[Left]) -> Result<()> {
     try_join_all(Vec::from_iter(ends)).await.map(drop)
 }
 
-/// Deletes the waiters of the waits that have ended, without delaying the handler.
-pub(super) fn leave(&Work { journal, cx, .. }: &Work<'_>) {
-    let (job, mut state) = (cx.id(), journal.lock());
-    if state.is_final || state.to_leave.is_empty() {
+/// Deletes the waiters of the waits that are over, without delaying the handler. At the end of a run, it waits for that: the next
+/// run may begin a dropped wait again, and must not lose its new waiter.
+pub(super) async fn leave(&Work { journal, cx, .. }: &Work<'_>) {
+    let (waits, is_closing) = {
+        let mut state = journal.lock();
+        (state.take_left(cx.id()), state.is_closing)
+    };
+    if waits.is_empty() {
         return;
     }
-    let is_unknown = |name: &String| {
-        state
-            .known
-            .get(name)
-            .is_some_and(|known| known.is_waiter_unknown())
+    let leave = delete_waiters(cx.queue_handle().clone(), cx.id(), waits);
+    match is_closing {
+        true => Box::pin(leave).await,
+        false => work::spawn(cx, leave),
+    }
+}
+
+async fn delete_waiters(queue: Queue, job: JobId, waits: Vec<Left>) {
+    let delete = async {
+        end_messages(&queue, job, &waits).await?;
+        let waiters = Vec::from_iter(waits.iter().map(|left| left.waiter.clone()));
+        queue.store("waits")?.forget_shared(waiters).await
     };
-    let (unknown, names): (Vec<_>, Vec<_>) = state.to_leave.iter().cloned().partition(is_unknown);
-    state.to_leave = unknown;
-    let waits = Vec::from_iter(names.iter().filter_map(|name| state.left(job, name)));
-    drop(state);
+    if let Err(error) = delete.await {
+        tracing::debug!(%error, "failed to delete waiters; a review does it");
+    }
+}
+
+/// Cancels the children of a job that starts afresh, and deletes its waiters. Its next run deletes the steps.
+pub(super) async fn leave_all(journal: &Journal, cx: &JobContext) {
+    let (waits, has_children) = journal.lock().take_waits(cx.id());
+    if has_children {
+        family::cancel_children(cx.queue_handle(), cx.id()).await;
+    }
     if !waits.is_empty() {
-        let queue = cx.queue_handle().clone();
-        work::spawn(cx, async move {
-            let leave = async {
-                end_messages(&queue, job, &waits).await?;
-                let waiters = Vec::from_iter(waits.iter().map(|left| left.waiter.clone()));
-                queue.store("waits")?.forget_shared(waiters).await
-            };
-            if let Err(error) = leave.await {
-                tracing::debug!(%error, "failed to delete waiters; a review does it");
-            }
-        });
+        delete_waiters(cx.queue_handle().clone(), cx.id(), waits).await;
     }
 }
 

@@ -8,13 +8,14 @@ use super::{
     idle::{LINGER, Steps},
     leaf::Turn,
     leaves::Cause,
+    naming::Winner,
     phase::{Goal, Leaf, Phase},
-    state::{Known, State},
+    state::{Halt, Known, State},
 };
 use crate::{
-    context::{JobContext, after},
+    context::{Interruption, JobContext, after},
     job::JobError,
-    step::history::Event,
+    step::history::{Event, Id},
     system::now_millis,
     wait::{inbox, record::Stamp},
 };
@@ -24,17 +25,20 @@ use crate::{
 pub(super) enum Rank {
     /// An earlier run has got it, at this position of its history.
     Listed(usize),
-    /// An earlier run has stored it, but has not noted when.
-    Stored,
+    /// An earlier run has stored the value of a step that has ended then, but has not listed it.
+    Stored(Stamp),
     /// The result of a wait, and whether that came while no run was there to take it.
     Event(Stamp, bool),
     /// A step of this run has ended then.
-    Step(Instant),
+    Step(Stamp),
 }
 
 impl Rank {
+    /// The rank of an error that comes before all results that the history does not list.
+    pub(super) const FIRST: Self = Self::Stored(Stamp(0, 0));
+
     pub(super) fn now() -> Self {
-        Self::Step(Instant::now())
+        Self::Step(Stamp::new(now_millis()))
     }
 
     pub(super) fn of(known: &Known, leaf: &Leaf, stamp: Stamp) -> Self {
@@ -89,25 +93,32 @@ impl State {
     /// Ends what only holds for one poll of the handler.
     pub(super) fn end_turns(&mut self) {
         self.leaves.end_turns();
-        self.has_unrecorded_order |= mem::take(&mut self.is_wake_unexplained);
+        self.log.note_pending();
+        if let Some(error) = self.winner.take().and_then(|winner| winner.ambiguity()) {
+            self.halt.get_or_insert(Halt::Failed(error));
+        }
         self.is_blocked = false;
         self.watchdog.take().inspect(AbortHandle::abort);
     }
 
     /// `others` is the number of things that the handler may await besides its leaves.
-    pub(super) fn choose(&mut self, others: usize) -> Choice {
+    pub(super) fn choose(&mut self, cx: &JobContext, others: usize) -> Choice {
+        if self.halt.is_none() {
+            self.halt = self.stop_if_astray().map(Halt::Failed);
+        }
         if self.halt.is_some() {
             let broken = self.leaves.named().find(|(_, leaf)| {
                 matches!(leaf.phase, Phase::Broken(_)) && leaf.is_listening && leaf.is_inside()
             });
             return broken.map_or(Choice::None, |(name, _)| Choice::Leaves(vec![name.clone()]));
         }
-        self.choose_as_before(others)
+        self.choose_as_before(cx, others)
             .unwrap_or_else(|| self.choose_new(others))
     }
 
     /// Follows the history. Returns `None` at its end, and if the handler goes another way.
-    fn choose_as_before(&mut self, others: usize) -> Option<Choice> {
+    fn choose_as_before(&mut self, cx: &JobContext, others: usize) -> Option<Choice> {
+        let mut patience = None;
         loop {
             let (event, id) = self.log.next()?;
             if self
@@ -118,17 +129,26 @@ impl State {
                 return Some(Choice::Later(None));
             }
             let Some((name, leaf)) = self.leaves.named().find(|(_, leaf)| leaf.id == id) else {
+                // The handler need not come to a step whose rival had its result at once, or to a leaf in a step that has ended.
+                if event == Event::Outrun || self.is_in_ended_step(id) {
+                    self.log.skip();
+                    continue;
+                }
                 break;
             };
             match (event, &leaf.phase) {
                 (Event::Began, _) if leaf.can_begin() && !leaf.goal.is_wait() => {
                     return Some(Choice::Leaves(vec![name.clone()]));
                 }
-                (Event::Began, _) => self.log.skip(),
+                (Event::Began | Event::Open, _) => self.log.skip(),
                 _ if event.is_result() && leaf.rank().is_some() => {
                     return Some(Choice::Leaves(vec![name.clone()]));
                 }
-                (Event::Dropped, _) => break,
+                _ if event.is_drop() => {
+                    let is_awaited = leaf.is_given_up() || !leaf.goal.is_wait();
+                    patience = is_awaited.then(|| self.patience(cx));
+                    break;
+                }
                 (_, Phase::Ready(..) | Phase::Running | Phase::Storing) if event.is_result() => {
                     break;
                 }
@@ -143,15 +163,33 @@ impl State {
         if !self.leaves.all().any(is_blocked) {
             return Some(Choice::Later(None));
         }
-        let until = self.activity.last()? + LINGER;
+        let until = after(self.activity.last()?, patience.unwrap_or(LINGER));
         if others > 0 && Instant::now() < until {
-            return Some(Choice::Later(Some(until)));
+            return Some(patience.map_or(Choice::Later(Some(until)), |_| Choice::Linger(until)));
         }
         self.log.diverge();
         None
     }
 
+    fn is_in_ended_step(&self, id: Id) -> bool {
+        let known = self.known.iter().find(|(name, _)| Id::of(name) == id);
+        let outer = |known: &Known| self.known.get(known.place()?.within.as_ref()?);
+        let outer = std::iter::successors(known.map(|(_, known)| known), |known| outer(known));
+        // Limited, since a deploy may have swapped two steps.
+        let mut outer = outer.take(self.known.len()).skip(1);
+        outer.any(|step| step.ending.is_some())
+    }
+
     fn choose_new(&mut self, others: usize) -> Choice {
+        // If an earlier run has stored a wait that follows from the results so far, that run has not missed them.
+        let is_stored_follower = |(name, leaf): (&String, &Leaf)| {
+            self.activity.is_follower(leaf.number)
+                && !leaf.is_continued
+                && self.known.get(name).is_some_and(|known| known.is_resumed)
+        };
+        if self.activity.caught_up().is_some() && self.leaves.named().any(is_stored_follower) {
+            self.activity.forget_missed();
+        }
         if let Some(until) = self.still_busy(others) {
             return Choice::Linger(until);
         }
@@ -177,6 +215,7 @@ impl State {
         let (first, is_any_due) = (results().min(), results().any(|(rank, ..)| is_due(rank)));
         let step = results()
             .filter(|(rank, ..)| matches!(rank, Rank::Step(_)))
+            .filter(|(_, number, _)| !is_behind || self.activity.is_follower(*number))
             .min();
         if self.leaves.all().any(Leaf::is_unclear) {
             return step
@@ -238,26 +277,34 @@ impl State {
             return Choice::Leaves(vec![name]);
         };
         let mut until = after(at, Duration::from_millis(stamp.0.saturating_sub(reached.0)));
+        // A running step counts as activity.
+        let is_running = self.running_steps().next().is_some();
+        let active_at = self.activity.last().filter(|_| !is_running);
         match self.steps() {
             Steps::Storing => return Choice::Later(None),
             Steps::Unknown => return Choice::Poll,
-            Steps::Running => {}
+            Steps::Running if self.has_running_follower() => {}
             // Only a result whose leaf was open before can be a rival.
-            Steps::Stalled(_)
+            Steps::Running | Steps::Stalled(_)
                 if self.activity.awaits_more(others)
                     && self
                         .leaves
                         .get(&name)
                         .is_some_and(|leaf| self.leaves.has_result_since(leaf)) =>
             {
-                until = until.min(self.activity.last().unwrap_or(at) + LINGER);
+                until = until.min(active_at.unwrap_or(at) + LINGER);
             }
-            Steps::Stalled(_) => return Choice::Leaves(vec![name]),
+            Steps::Running | Steps::Stalled(_) => return Choice::Leaves(vec![name]),
         }
         match Instant::now() < until {
             true => Choice::Later(Some(until)),
             false => Choice::Leaves(vec![name]),
         }
+    }
+
+    fn has_running_follower(&self) -> bool {
+        let mut steps = self.running_steps();
+        steps.any(|step| self.activity.is_follower(step.number))
     }
 
     /// Gives leaves the turn. Returns false if the task has to store a result first.
@@ -292,12 +339,20 @@ impl State {
         };
         leaf.has_turn = false;
         match &mut leaf.phase {
+            // `cancelled` also resolves when the worker stops or loses the job, and only a real cancellation may lead to a step.
+            Phase::New if leaf.goal.needs_turn_to_begin() && is_cut_short(cx) => {
+                self.halt.get_or_insert(Halt::For(Duration::ZERO));
+                return match leaf.is_inside() {
+                    true => Poll::Pending,
+                    false => Poll::Ready(Err(JobError::snooze(Duration::ZERO))),
+                };
+            }
             Phase::New if leaf.goal.needs_turn_to_begin() => {
                 (leaf.phase, leaf.began_at) = (Phase::Running, now_millis());
                 if self.log.next() == Some((Event::Began, leaf.id)) {
                     self.log.skip();
                 }
-                self.activity.note();
+                self.activity.note_new_work();
                 return Poll::Ready(Ok(Turn::Begin));
             }
             Phase::Found(message, rank) => {
@@ -324,6 +379,7 @@ impl State {
         if leaf.is_inside() {
             let cause = result.as_ref().map_or(Cause::Error, |_| Cause::Value);
             self.leaves.set_cause(cause);
+            self.winner = Winner::of(&leaf);
         }
         Poll::Ready(result.map(Turn::Ended))
     }
@@ -352,7 +408,10 @@ impl State {
             self.log.note_rivals();
         }
         if let Rank::Event(stamp, was_missed) = rank {
-            self.activity.note_event(stamp, was_missed);
+            let outer = leaf.within.iter().filter_map(|name| self.leaves.get(name));
+            let outer = Vec::from_iter(outer.map(|step| step.number));
+            let last = self.leaves.last();
+            self.activity.note_event(stamp, was_missed, last, &outer);
         }
         let stored = self
             .log
@@ -401,4 +460,10 @@ impl State {
             );
         }
     }
+}
+
+/// Returns whether the run has to end although its job goes on.
+fn is_cut_short(cx: &JobContext) -> bool {
+    let interruption = cx.running().interruption();
+    interruption.is_some_and(|reason| reason != Interruption::Cancelled)
 }

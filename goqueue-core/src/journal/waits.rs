@@ -125,24 +125,29 @@ impl Work<'_> {
 
     /// Stores the new sleeps, and waits for signals and messages. Returns the clock if there were any.
     pub(super) async fn start_waits(&self) -> Result<Option<Reading>> {
-        let new =
-            |state: &State| {
-                let new = state.leaves.named().filter(|(_, leaf)| {
-                    matches!(leaf.phase, Phase::New)
-                        && !leaf.goal.needs_turn_to_begin()
-                        && state.serves(leaf)
-                });
-                Vec::from_iter(new.map(|(name, leaf)| {
-                    (name.clone(), leaf.goal.clone(), state.leaves.place_of(leaf))
-                }))
-            };
+        let new = |state: &State| {
+            let new = state.leaves.named().filter(|(_, leaf)| {
+                matches!(leaf.phase, Phase::New)
+                    && !leaf.goal.needs_turn_to_begin()
+                    && state.serves(leaf)
+            });
+            Vec::from_iter(new.map(|(name, leaf)| {
+                let site = leaf.origin.as_ref().map(|origin| origin.site);
+                (
+                    name.clone(),
+                    leaf.goal.clone(),
+                    state.leaves.place_of(leaf),
+                    site,
+                )
+            }))
+        };
         let new = new(&self.journal.lock());
         if new.is_empty() {
             return Ok(None);
         }
         let clock = Journals::clock(self.cx).refresh(self.store).await?;
         let (now, mut writes, mut starts) = (clock.time, Vec::new(), Vec::new());
-        for (name, goal, place) in new {
+        for (name, goal, place, site) in new {
             let on = match goal {
                 Goal::Sleep(time) => On::Time {
                     until: later(now, time),
@@ -156,11 +161,16 @@ impl Work<'_> {
                 },
                 Goal::Step | Goal::Child => continue,
             };
+            let before =
+                |state: &State| Some(state.known.get(&name)?.start.as_ref()?.first_began());
+            let renews = before(&self.journal.lock());
             let (start, at) = (
                 Start {
                     place,
                     since: now,
-                    may_renew: matches!(on, On::Signal { .. }),
+                    may_renew: true,
+                    site,
+                    renews,
                     on,
                 },
                 writes.len(),
@@ -332,7 +342,7 @@ impl Work<'_> {
         let latest = if wait.is_new { u64::MAX } else { until };
         let is_over = clock.is_some_and(|clock| clock.earliest() >= until);
         if let Some(key) = wait.start.inbox() {
-            let message = inbox::first(self.store, key, (self.cx.id(), &wait.name)).await?;
+            let message = inbox::first(self.store, key, Some((self.cx.id(), &wait.name))).await?;
             match message.map(|message| (message.sent(), message)) {
                 Some((sent, message)) if sent.0 <= latest => {
                     return Ok(Finding::Message(Some(Box::new(message)), sent));
@@ -458,6 +468,7 @@ impl State {
             }
             (Finding::Waiting(phase), Some(leaf)) => {
                 (leaf.phase, leaf.is_live) = (phase, true);
+                self.activity.note_waiting();
                 if !wait.is_polled && wait.is_new {
                     self.activity.note();
                 }
@@ -468,6 +479,6 @@ impl State {
 }
 
 /// Adds a duration to a time, up to the largest number that all readers of JSON keep exact.
-fn later(time: u64, by: Duration) -> u64 {
+pub(super) fn later(time: u64, by: Duration) -> u64 {
     time.saturating_add(millis(by)).min(MAX_RANDOM)
 }

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// When a job runs again whose wait could not reach the backend.
-const AFTER_ERROR: Duration = Duration::from_secs(5);
+pub(super) const AFTER_ERROR: Duration = Duration::from_secs(5);
 /// How often to try to store a step. Giving up repeats its effect.
 const TRIES: u32 = 10;
 /// The first pause between two polls for the results of waits. Most runs have ended by then, and need no announcements.
@@ -124,7 +124,7 @@ impl State {
         self.halt.is_none()
             && !self.is_closing
             && !self.has_ended
-            && (self.log.next().is_none() || !leaf.is_inside())
+            && ((self.log.next().is_none() && self.stray().is_none()) || !leaf.is_inside())
     }
 
     /// Returns whether the history has to be stored now, because an effect or the end of the run waits for that.
@@ -329,7 +329,7 @@ impl<'a> Work<'a> {
             } else {
                 self.load().await?;
             }
-            tidy::leave(self);
+            tidy::leave(self).await;
             if self.journal.lock().has_waits() {
                 let served = AssertUnwindSafe(self.serve_waits(polls))
                     .catch_unwind()
@@ -348,7 +348,7 @@ impl<'a> Work<'a> {
         let mut state = self.journal.lock();
         match stored {
             Ok(endings) => {
-                for ((name, _), ending) in values.iter().zip(endings) {
+                for ((name, own), ending) in values.iter().zip(endings) {
                     let is_own = state
                         .leaves
                         .get(name)
@@ -356,9 +356,9 @@ impl<'a> Work<'a> {
                     state.known.entry(name.clone()).or_default().ending = Some(ending.clone());
                     match is_own {
                         true => {
-                            state
-                                .leaves
-                                .set_phase(name, Phase::Ready(Ok(Box::new(ending)), Rank::now()));
+                            let rank = Rank::Step(own.at.unwrap_or_default());
+                            let phase = Phase::Ready(Ok(Box::new(ending)), rank);
+                            state.leaves.set_phase(name, phase);
                         }
                         false => state.refresh(name),
                     }

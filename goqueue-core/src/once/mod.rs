@@ -16,6 +16,7 @@ use crate::{
     driver::{Lifetime, Record, RecordKey},
     error::{Error, Result},
     queue::Queue,
+    step::stored_name,
     store::{Labels, OnMove, Owner, RecordKind, Store},
     telemetry::JobOutcome,
     transaction::{Connection, Transaction},
@@ -101,7 +102,8 @@ impl JobContext {
                 allowed: "1 to 128 bytes without control characters",
             });
         }
-        let key = RECEIPT.key(format!("{}/{name}", self.id()));
+        let stored = stored_name(self.envelope().restarts, &name);
+        let key = RECEIPT.key(format!("{}/{stored}", self.id()));
         let (queue, record) = (self.queue_handle(), Record::new("{}"));
         for place in [Place::Jobs, Place::State] {
             let Some(store) = place.store(queue) else {

@@ -28,13 +28,15 @@ impl JobContext {
 
     /// Reports how far the job has come: `done` of `total` steps, and what it is doing, in up to 1,024 bytes. It
     /// is kept if the job is [`tracked`](crate::queue::Enqueue::tracked); see
-    /// [`JobRef::status`](crate::JobRef::status). Cheap to call often: a worker stores the latest progress of
-    /// all its jobs once a second.
+    /// [`JobRef::progress`](crate::JobRef::progress). Cheap to call often: a worker stores the latest progress of
+    /// all its jobs once a second, and that of one job when it begins to [wait](crate::wait).
     ///
-    /// The status has the progress only while the job runs, and not while it [waits](crate::wait). To show the progress of
-    /// work with waits, make its parts a workflow and show its counts.
+    /// The last value stays during waits and retries. It does not go back while a later run repeats the stored steps.
     pub fn progress(&self, done: u64, total: u64, text: impl Into<String>) {
-        if let Some(tracked) = self.running().tracked() {
+        let mut attachments = self.running().attachments.iter();
+        if let Some(tracked) = self.running().tracked()
+            && !tracked.is_outdated(attachments.find_map(|value| value.is_replaying()))
+        {
             tracked.progress(Progress::new(done, total, text));
         }
     }

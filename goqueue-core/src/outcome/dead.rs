@@ -7,8 +7,12 @@
 
 use std::time::Duration;
 
-use super::{JobRecord, Outcome, outcome_key, recorder::Outcomes};
+use super::{
+    JobRecord, Outcome, outcome_key,
+    recorder::{Outcomes, keep_progress},
+};
 use crate::{
+    context::RunningJob,
     control::DeadLetters,
     driver::{DeadLetterInfo, Record, Selection},
     error::Result,
@@ -29,7 +33,16 @@ type Note = fn(&mut JobRecord, u32) -> bool;
 
 const ANY_DELIVERY: u32 = u32::MAX - 1;
 
+#[async_trait::async_trait]
 impl AtEnd for Outcomes {
+    async fn stays(&self, shared: &Shared, job: &RunningJob, outcome: JobOutcome) {
+        if let JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay) = outcome {
+            shared
+                .unless_aborted(keep_progress(shared, job, delay))
+                .await;
+        }
+    }
+
     fn settled(&self, shared: &Shared, runs: &[Run]) {
         let dead = |run: &Run| {
             let job = &run.running;

@@ -7,7 +7,7 @@ use crate::{
     attempts::{FailedAttempt, failed_attempts},
     codec::DecodeError,
     error::Result,
-    job::QueueName,
+    job::{QueueName, status::Progress},
 };
 
 /// What the state store has about a job, from [`JobRef::details`].
@@ -18,6 +18,8 @@ pub struct JobDetails {
     pub name: Option<String>,
     /// The queue of such a job.
     pub queue: Option<QueueName>,
+    /// The last progress of such a job.
+    pub progress: Option<Progress>,
     /// The output of a tracked job that has succeeded, as JSON.
     pub output: Option<Box<RawValue>>,
     /// Why there is no `output`, although the job has one.
@@ -39,8 +41,9 @@ impl JobRef {
             .map(|output| output.json(self.queue.codecs()))
             .transpose();
         Ok(JobDetails {
-            name: record.name,
-            queue: record.queue,
+            name: record.name.clone(),
+            queue: record.queue.clone(),
+            progress: record.into_progress(self.queue.codecs()),
             unreadable_output: output.as_ref().err().cloned(),
             output: output.unwrap_or_default(),
             errors: failed_attempts(&self.queue, self.id()).await?,

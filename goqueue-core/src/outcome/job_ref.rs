@@ -202,7 +202,7 @@ impl JobRef {
             see(&job);
             return Ok(match job.state {
                 JobState::Running if at_endpoint.is_none() => {
-                    JobStatus::Running(self.progress().await?)
+                    JobStatus::Running(self.stored_progress().await?)
                 }
                 _ if self.is_in_cancelled_batch(&job).await? => JobStatus::Cancelled,
                 _ => at_endpoint.unwrap_or(JobStatus::Waiting),
@@ -278,7 +278,7 @@ impl JobRef {
         }
     }
 
-    async fn progress(&self) -> Result<Option<Progress>> {
+    pub(super) async fn stored_progress(&self) -> Result<Option<Progress>> {
         Ok(self
             .record()
             .await?

@@ -6,6 +6,7 @@ mod context;
 pub(crate) mod dead;
 mod details;
 mod job_ref;
+mod progress;
 pub(crate) mod read_ahead;
 mod record;
 pub(crate) mod recorder;

@@ -26,6 +26,9 @@ const MAX_TEXT: usize = 1024;
 /// How long the progress of a job is kept if its worker reports no more, beyond the time for its outcome.
 const KEEP_PROGRESS: Duration = Duration::from_secs(24 * 3600);
 
+/// For how long a waiting job keeps its progress at most. A longer wait takes several runs.
+const LONGEST_WAIT: Duration = Duration::from_secs(400 * 24 * 3600);
+
 pub(crate) const KIND: RecordKind = RecordKind {
     name: "job",
     owner: Owner::Job,
@@ -86,6 +89,9 @@ pub(crate) struct JobRecord {
     /// Whether the dead letter of this outcome was requeued. Only noted if jobs cannot be looked up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_requeued: bool,
+    /// Whether the next run repeats stored steps before it gets to this progress.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_steps: bool,
 }
 
 impl JobRecord {
@@ -135,6 +141,8 @@ struct Report {
     keeps_outcome: bool,
     /// Whether there is progress that was not stored yet.
     is_new: bool,
+    /// As in [`JobRecord`].
+    has_steps: bool,
     progress: Option<Progress>,
     output: Option<StoredValue>,
     batch: Option<BatchId>,
@@ -162,11 +170,14 @@ impl Tracked {
 
     /// Continues from the record in the store. Returns its outcome.
     pub(crate) fn found(&self, record: Option<Versioned<JobRecord>>) -> Option<Outcome> {
-        let (stored, outcome) = match record {
-            Some(record) => (Some(record.stored), record.value.outcome),
-            None => (None, None),
-        };
+        let (stored, record) = record.map(|one| (one.stored, one.value)).unzip();
+        let outcome = record.as_ref().and_then(|record| record.outcome.clone());
         let mut report = self.report.lock();
+        // This run may report nothing, since the earlier one has done so inside a step.
+        if report.progress.is_none() && outcome.is_none() {
+            report.has_steps = record.as_ref().is_some_and(|record| record.has_steps);
+            report.progress = record.and_then(|record| record.into_progress(&self.codecs));
+        }
         report.stored = stored;
         report.has_outcome = outcome.is_some();
         outcome
@@ -222,6 +233,31 @@ impl Tracked {
         is_new.then(|| self.write(id, None))
     }
 
+    /// Returns whether a value that the handler reports now is older than the stored one. `is_replaying` is `None` until the run
+    /// has read its steps.
+    pub(crate) fn is_outdated(&self, is_replaying: Option<bool>) -> bool {
+        let report = self.report.lock();
+        report.has_steps && is_replaying.unwrap_or(true)
+    }
+
+    /// Returns the write that keeps the progress while the job is in its queue for this long, if there is any.
+    pub(crate) fn keep_progress(
+        &self,
+        id: JobId,
+        delay: Duration,
+        has_steps: bool,
+    ) -> Option<RecordWrite> {
+        let mut report = self.report.lock();
+        report.has_steps = has_steps;
+        report.is_new = false;
+        let is_needed = report.progress.is_some() && !report.has_outcome;
+        drop(report);
+        let mut write = is_needed.then(|| self.write(id, None))?;
+        let keep = |keep: Duration| keep.saturating_add(delay.min(LONGEST_WAIT));
+        write.expires_in = write.expires_in.map(keep);
+        Some(write)
+    }
+
     /// Returns the write of the outcome.
     pub(crate) fn end(&self, id: JobId, outcome: Outcome) -> RecordWrite {
         self.report.lock().has_outcome = true;
@@ -249,6 +285,7 @@ impl Tracked {
             encoded_text = encoded.ok();
         }
         let record = JobRecord {
+            has_steps: report.has_steps && outcome.is_none(),
             output,
             encoded_output,
             outcome,

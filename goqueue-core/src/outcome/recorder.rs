@@ -167,6 +167,36 @@ async fn record_progress(shared: &Shared) {
     }
 }
 
+/// Stores the progress of a job that goes back to its queue for this long. Errors are ignored, since the next run stores it too.
+pub(super) async fn keep_progress(shared: &Shared, job: &RunningJob, delay: Duration) {
+    let (Some(tracked), Some(store)) = (job.tracked(), shared.queue.optional_store()) else {
+        return;
+    };
+    if shared.is_store_away() {
+        return;
+    }
+    let id = job.lease().id;
+    let will_replay = job.attachments.iter().any(|value| value.will_replay());
+    let keep = async {
+        // Once more after a conflict, since the progress of all jobs may have been stored at the same time.
+        for _ in 0..2 {
+            let Some(write) = tracked.keep_progress(id, delay, will_replay) else {
+                break;
+            };
+            if store.write_shared(vec![write.clone()]).await? == [true] {
+                tracked.stored(&write);
+                shared.queue.announce(&outcome_key(id));
+                break;
+            }
+            recorded_outcome(shared, job).await?;
+        }
+        Ok::<_, Error>(())
+    };
+    if let Err(error) = keep.await {
+        tracing::debug!(%error, job = %id, "failed to store progress");
+    }
+}
+
 /// Stores outcomes for as long as it takes. If the worker stops before, the jobs are released.
 async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
     let mut recorded = Vec::with_capacity(group.len());

@@ -33,6 +33,10 @@ use crate::{
 pub struct Updates<T>(BoxStream<'static, Result<T>>);
 
 impl<T> Updates<T> {
+    pub(crate) fn new(updates: impl Stream<Item = Result<T>> + Send + 'static) -> Self {
+        Self(updates.fuse().boxed())
+    }
+
     /// Waits for the next status. Dropping the future loses none.
     pub async fn next(&mut self) -> Option<Result<T>> {
         self.0.next().await
@@ -77,7 +81,7 @@ pub(crate) trait Watched: Clone + Send + Sync + 'static {
             let continues = status.as_ref().is_ok_and(|status| !Self::has_ended(status));
             Some((status, continues.then_some(viewer)))
         });
-        Updates(updates.fuse().boxed())
+        Updates::new(updates)
     }
 }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     driver::{Record, RecordKey},
     error::Result,
-    job::JobId,
+    job::{JobId, is_zero},
     store::{Store, Write, decode},
     system::hash,
 };
@@ -30,12 +30,12 @@ pub(crate) struct Id(u64);
 
 impl Id {
     pub(crate) fn of(name: &str) -> Self {
-        let hash = hash(name.bytes().map(u64::from));
+        let hash = hash(super::shown(name).bytes().map(u64::from));
         Self((hash ^ (hash >> 32)) % (1 << (DIGITS * 4)))
     }
 }
 
-/// What has happened to a step or wait. Each is stored as its letter.
+/// What has happened to a step or wait. Each is stored as its letter, and a release skips the letters that it does not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Event {
@@ -47,8 +47,20 @@ pub(crate) enum Event {
     Caught = b'C',
     /// The wait was pending, or the step has begun others inside it.
     Began = b'B',
+    /// The step was open. A later run has to come to it before it gets new results.
+    Open = b'P',
     /// The handler has dropped it because of something that is not stored, such as a timer of tokio.
     Dropped = b'D',
+    /// Like `Dropped`, but only steps have followed and no wait. It is tried again if the job fails with an error that is not a step's.
+    Left = b'E',
+    /// The handler has dropped the running step because of the result before this event.
+    Outrun = b'O',
+    /// The step has failed beside a wait, and the handler still has the error. It is tried again when its [`StepRetry`] is due.
+    Held = b'H',
+    /// `has_step` has returned false for it.
+    Denied = b'N',
+    /// The wait has lost a race, and has not begun again. Only for those who show the job.
+    Lost = b'L',
     /// It has failed or was dropped, and is to be tried again. From here on, a run may differ from the last one.
     Again = b'A',
     /// The job has died without the result of this call. If the child is dead when the job runs again, it is retried.
@@ -62,7 +74,16 @@ impl Event {
     }
 
     pub(crate) fn is_failure(self) -> bool {
-        matches!(self, Self::Failure | Self::Caught)
+        matches!(self, Self::Failure | Self::Caught | Self::Held)
+    }
+
+    /// Returns whether it only says that the handler has come to the leaf.
+    pub(crate) fn is_start(self) -> bool {
+        matches!(self, Self::Began | Self::Open)
+    }
+
+    pub(crate) fn is_drop(self) -> bool {
+        matches!(self, Self::Dropped | Self::Left | Self::Outrun)
     }
 }
 
@@ -74,20 +95,49 @@ pub(crate) struct History {
     /// For about how many milliseconds the last run has awaited other things beside its steps and waits.
     #[serde(default)]
     pub(crate) busy_for: u64,
+    /// For up to how many milliseconds a run has lasted before it dropped a step or wait. Releases before 0.1.5 do not store it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) dropped_after: Option<u64>,
+    /// How often steps have failed beside a wait and were tried again.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) retries: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) step_retry: Option<StepRetry>,
+    /// How often the job had started afresh when this was stored.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) restarts: u32,
+}
+
+/// The next try of the steps that have failed beside a wait.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct StepRetry {
+    /// When it is due, by the clock of the store.
+    pub(crate) due: u64,
+    /// The error to show on the job.
+    pub(crate) error: String,
 }
 
 impl History {
     pub(crate) fn events(&self) -> impl Iterator<Item = (Event, Id)> {
-        use Event::{Again, Began, Caught, Dropped, Failure, Result, Retry};
+        use Event::*;
+        const ALL: [Event; 13] = [
+            Result, Failure, Caught, Began, Open, Dropped, Left, Outrun, Held, Denied, Lost, Again,
+            Retry,
+        ];
         self.events
             .as_bytes()
             .chunks(1 + DIGITS)
             .filter_map(|text| {
-                let mut all = [Result, Failure, Caught, Began, Dropped, Again, Retry].into_iter();
-                let event = all.find(|event| *event as u8 == text[0])?;
+                let event = ALL.into_iter().find(|event| *event as u8 == text[0])?;
                 let id = u64::from_str_radix(str::from_utf8(&text[1..]).ok()?, 16).ok()?;
                 Some((event, Id(id)))
             })
+    }
+
+    /// Returns the steps and waits that have an event of this kind.
+    pub(crate) fn with(&self, is_meant: impl Fn(Event) -> bool) -> impl Iterator<Item = Id> {
+        self.events()
+            .filter_map(move |(event, id)| is_meant(event).then_some(id))
     }
 
     pub(crate) fn set_events(&mut self, events: impl IntoIterator<Item = (Event, Id)>) {

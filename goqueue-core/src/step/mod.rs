@@ -7,10 +7,23 @@
 //! | returns the error, or another one that contains its text | The job is retried, and the step runs again. |
 //! | catches it, and then waits | Later runs get the same error without running the step, so they take the same branch. |
 //! | catches it, goes on with other steps, and its worker stops or is lost | Likewise. |
-//! | catches it, and returns any error before it has waited | The job is retried, and **the step runs again**. To keep to the branch, let the step return the failure as its value. |
-//! | still holds the error in a `join!` with a pending wait | The job shows the error, and is retried on its schedule. If it has no attempt left, or the error is permanent, it logs a warning and goes on waiting. |
+//! | catches it, and returns any error before it has waited | The job is retried, and **the step runs again**. To keep to the branch, use [`step_with`](crate::JobContext::step_with). |
+//! | still holds the error in a `join!` with a pending wait | The job shows the error and goes on waiting. The step is retried on the job's schedule and as often as the job would be, but spends none of its attempts. If the wait ends first, the handler gets the error. Its next step ends the retries if a signal or a message has come, or if the error is dropped, and otherwise waits for them. |
 //!
 //! A signal or a child does not shorten the delay of a retry.
+//!
+//! # Steps that are given up
+//!
+//! A handler gives up a step by dropping its future, for example in a `select!` or after a `tokio::time::timeout`.
+//!
+//! | afterwards, the handler | what follows |
+//! | --- | --- |
+//! | waits, or goes on with other steps | The step does not run again. In later runs it stays pending until the handler drops it once more. If the handler awaits it instead, the job becomes a dead letter. |
+//! | completes another step, and then returns the error of a step | Likewise. |
+//! | returns any other error before it has waited | The job is retried, and **the step runs again**. |
+//!
+//! A step that the handler drops because it was [told to stop](crate::JobContext::stopping) is not given up. Once
+//! [`cancelled`](crate::JobContext::cancelled) has resolved, further steps only run if the job was really cancelled.
 //!
 //! # Stored steps
 //!
@@ -57,6 +70,30 @@ pub(crate) const STEP: RecordKind = RecordKind {
 
 pub(crate) fn key(job: JobId, name: &str) -> RecordKey {
     STEP.key(format!("{job}/{name}"))
+}
+
+/// Begins the names of the steps of a job that has started afresh. No handler can choose such a name.
+const RESTARTED: char = '\u{80}';
+
+/// Returns the name under which a job stores a step after this many restarts. So it never reads one from before a restart.
+pub(crate) fn stored_name(restarts: u32, name: &str) -> String {
+    match restarts {
+        0 => name.into(),
+        _ => format!("{RESTARTED}{restarts:x}/{name}"),
+    }
+}
+
+/// Reverses [`stored_name`].
+pub(crate) fn shown(name: &str) -> &str {
+    let rest = name.strip_prefix(RESTARTED);
+    let parts = rest.and_then(|rest| rest.split_once('/'));
+    parts.map_or(name, |(_, own)| own)
+}
+
+/// Returns the number of restarts in a [stored name](stored_name).
+pub(crate) fn restarts_in(name: &str) -> u32 {
+    let count = || u32::from_str_radix(name.strip_prefix(RESTARTED)?.split_once('/')?.0, 16).ok();
+    count().unwrap_or(0)
 }
 
 pub(crate) fn is_name(name: &str) -> bool {

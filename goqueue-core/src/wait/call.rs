@@ -77,7 +77,7 @@ impl ChildError {
             Failure::Discarded { reason } => ChildEnd::Discarded(reason),
             Failure::Cancelled | Failure::TimedOut => ChildEnd::Cancelled,
         };
-        let step = step.into();
+        let step = step::shown(step).into();
         Self { step, id, end }
     }
 

@@ -143,6 +143,21 @@ pub(crate) fn cancel_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()>
     })
 }
 
+/// Cancels the children that a job has called before it started afresh for this number of times.
+pub(crate) fn cancel_former_children(
+    queue: &Queue,
+    parent: JobId,
+    restarts: u32,
+) -> BoxFuture<'_, Result<()>> {
+    let abandon = move |caller: Waiter| async move {
+        match step::restarts_in(&caller.step) < restarts {
+            true => abandon(queue, &caller).await,
+            false => Ok(()),
+        }
+    };
+    Box::pin(for_callers(queue, [parent].into(), abandon))
+}
+
 /// Cancels the children of a job that may run once more. The records of its calls stay until it ends. Without them, that run
 /// would enqueue the children again.
 pub(crate) fn stop_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()> {

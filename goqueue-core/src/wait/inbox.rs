@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 
 use super::{
     record::{Ending, START, Stamp, WAITER, Waiters, waiter_prefix},
-    wake::{Sleeper, wake},
+    wake::{REPEAT, Sleeper, Timer, run_now, wake},
 };
 use crate::{
     codec::{Encoded, StoredValue, present},
@@ -19,7 +19,7 @@ use crate::{
     error::Result,
     job::JobId,
     queue::Queue,
-    store::{Labels, OnMove, Owner, Pages, RecordKind, Store, Versioned, Write, decode},
+    store::{Labels, OnMove, Owner, Pages, RecordKind, Store, Versioned, Write, decode, millis},
     system::random_uuid,
 };
 
@@ -46,6 +46,8 @@ pub(crate) const ENTRY: RecordKind = RecordKind {
     labels: Labels::Nowhere,
 };
 
+/// How many jobs a message tries to wake one by one, before it wakes all.
+const MAX_TRIES: usize = 8;
 /// How long an entry that has expired belongs to one worker.
 const HOLD: Duration = Duration::from_secs(300);
 /// The time between two complete searches for such entries.
@@ -133,6 +135,11 @@ pub(super) fn entries(key: &str) -> Waiters<Entry> {
     Waiters::new(ENTRY, waiter_prefix(key))
 }
 
+/// Like [`entries`], but only those that were sent in this millisecond or later.
+pub(super) fn entries_since(key: &str, time: u64) -> Waiters<Entry> {
+    entries(key).after(format!("{}{time:016x}", waiter_prefix(key)))
+}
+
 /// A message that a call may claim.
 #[derive(Clone, Debug)]
 pub(crate) struct Unread {
@@ -144,7 +151,7 @@ pub(crate) struct Unread {
 pub(crate) async fn first(
     store: Store<'_>,
     key: &str,
-    receiver: (JobId, &str),
+    receiver: Option<(JobId, &str)>,
 ) -> Result<Option<Unread>> {
     let mut entries = entries(key);
     while let Some(page) = entries.next(store).await? {
@@ -161,7 +168,7 @@ pub(crate) async fn first(
                     continue;
                 };
                 let is_free = (body.value.receiver.as_ref())
-                    .is_none_or(|(job, name)| (*job, &**name) == receiver);
+                    .is_none_or(|(job, name)| Some((*job, &**name)) == receiver);
                 if is_free && body.value.key == key {
                     found.get_or_insert_with(|| Unread {
                         entry: entry.clone(),
@@ -226,7 +233,7 @@ pub(crate) async fn give_back(queue: &Queue, key: &str, entry: &Entry, job: JobI
         Write::replace(entry.body_key(), Some(stored), &body).expires_in(MESSAGE_KEEP)
     };
     change_claimed(queue.store("messages")?, entry, job, change).await?;
-    wake_receivers(queue, key).await
+    wake_receiver(queue, key).await
 }
 
 async fn change_claimed(
@@ -249,15 +256,48 @@ async fn change_claimed(
     Ok(())
 }
 
-/// Wakes all jobs that wait for a message. Only a run can tell whether its handler takes one or goes another way.
-pub(super) async fn wake_receivers(queue: &Queue, key: &str) -> Result<()> {
+/// Wakes one of the jobs that wait for a message. Only a run can tell whether its handler takes the message or goes another way.
+/// So if there are other jobs, a timer wakes them all unless the message is taken by then.
+pub(super) async fn wake_receiver(queue: &Queue, key: &str) -> Result<()> {
+    let sleepers = receivers(queue, key).await?;
+    if sleepers.iter().all(|one| one.job == sleepers[0].job) || !queue.can_look_up() {
+        return wake(queue, &sleepers).await;
+    }
+    let timer = Timer::of_untaken_messages(key).write(Timer::new_key());
+    queue.store("messages")?.write_one(timer).await?;
+    // From a random one on, since the first ones may be awake already for earlier messages.
+    let first = (random_uuid().as_u128() % sleepers.len() as u128) as usize;
+    let (earlier, later) = sleepers.split_at(first);
+    for sleeper in later.iter().chain(earlier).take(MAX_TRIES) {
+        if run_now(queue, &sleeper.queue, &[sleeper.job]).await? > 0 {
+            return Ok(());
+        }
+    }
+    wake(queue, &sleepers).await
+}
+
+/// Wakes all jobs that wait for a message, if there is one that none has claimed in time.
+pub(super) async fn wake_all_receivers(queue: &Queue, key: &str) -> Result<()> {
+    let store = queue.store("messages")?;
+    let Some(oldest) = first(store, key, None).await? else {
+        return Ok(());
+    };
+    if store.now().await? >= oldest.sent().0 + millis(REPEAT / 2) {
+        return wake(queue, &receivers(queue, key).await?).await;
+    }
+    let timer = Timer::of_untaken_messages(key).write(Timer::new_key());
+    store.write_one(timer).await.map(drop)
+}
+
+async fn receivers(queue: &Queue, key: &str) -> Result<Vec<Sleeper>> {
     let (store, signal) = (queue.store("messages")?, signal_of(key));
     let mut waiters = <Waiters>::new(WAITER, waiter_prefix(&signal));
+    let mut sleepers = Vec::new();
     while let Some(mut page) = waiters.next(store).await? {
         page.retain(|waiter| waiter.signal.as_ref() == Some(&signal));
-        wake(queue, &Vec::from_iter(page.iter().map(Sleeper::from))).await?;
+        sleepers.extend(page.iter().map(Sleeper::from));
     }
-    Ok(())
+    Ok(sleepers)
 }
 
 /// Deletes the entries of messages that have expired.

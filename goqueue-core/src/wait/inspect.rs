@@ -46,6 +46,8 @@ pub struct StepInfo {
     /// When it got its result, if that is known.
     pub ended_at: Option<SystemTime>,
     pub(super) place: Place,
+    /// The name of its records.
+    pub(super) stored_name: String,
 }
 
 /// What a step is. Times are by the clock of the state store.
@@ -106,17 +108,19 @@ pub enum StepState {
     Error(String),
     /// It has a value that was too large to keep with the finished job.
     NotKept,
+    /// The handler has gone on without its result, for example because it has lost a `select!`.
+    Dropped,
 }
 
 impl StepInfo {
     /// Returns the key of the waiter, if this kind of step has one.
     pub(super) fn waiter_key(&self, job: JobId) -> Option<RecordKey> {
         match &self.kind {
-            StepKind::Signal { key, .. } => Some(waiter_key(key, job, &self.name)),
+            StepKind::Signal { key, .. } => Some(waiter_key(key, job, &self.stored_name)),
             StepKind::Message { key, .. } => {
-                Some(waiter_key(&inbox::signal_of(key), job, &self.name))
+                Some(waiter_key(&inbox::signal_of(key), job, &self.stored_name))
             }
-            StepKind::Call { .. } => Some(caller_key(job, &self.name)),
+            StepKind::Call { .. } => Some(caller_key(job, &self.stored_name)),
             _ => None,
         }
     }
@@ -133,30 +137,36 @@ impl Queue {
         Ok(steps.map(|step| step.into_info(self.codecs())).collect())
     }
 
-    /// Gives each scheduled job with steps an error exactly if it waits for a retry.
+    /// Gives each scheduled job with steps an error exactly if it or one of its steps waits for a retry.
     ///
     /// A job that is woken during its retry delay is put back with a delay, and drivers then clear its error. Those of 0.1.4 and
-    /// earlier never did, so that a job which has since gone into a wait still has one.
+    /// earlier never did, so that a job which has since gone into a wait still has one. The error of a step that is retried beside
+    /// a wait is only in the history.
     #[doc(hidden)]
     pub async fn correct_errors(&self, jobs: &mut [JobInfo]) -> Result<()> {
-        let has_failed = |job: &&JobInfo| {
-            job.state == JobState::Scheduled && (job.attempts > 0 || job.last_error.is_some())
-        };
-        let ids = Vec::from_iter(jobs.iter().filter(has_failed).map(|job| job.id));
+        let scheduled = jobs.iter().filter(|job| job.state == JobState::Scheduled);
+        let ids = Vec::from_iter(scheduled.map(|job| job.id));
         let Some(store) = self.optional_store().filter(|_| !ids.is_empty()) else {
             return Ok(());
         };
         let with_steps = index::indexed(store, &ids).await?;
+        let keys = Vec::from_iter(with_steps.iter().copied().map(history::key));
+        let histories = store.get_all::<History>(&keys).await?;
+        let histories = BTreeMap::from_iter(with_steps.into_iter().zip(histories));
         let correct = async |job: &mut JobInfo| {
-            let history = store.get::<History>(&history::key(job.id)).await?;
+            let history = histories[&job.id].as_ref();
+            let step_retry = history.and_then(|history| history.step_retry.as_ref());
             let is_waiting = |step: &StepInfo| matches!(step.state, StepState::Waiting);
             match (
                 history.and_then(|history| history.not_before),
                 &job.last_error,
             ) {
-                (Some(_), None) => {
+                (Some(_), None) if job.attempts > 0 => {
                     let last = failed_attempts(self, job.id).await?.pop();
                     job.last_error = last.map(|failed| failed.error);
+                }
+                (None, _) if step_retry.is_some() => {
+                    job.last_error = step_retry.map(|retry| retry.error.clone());
                 }
                 (None, Some(_)) if self.steps(job.id).await?.iter().any(is_waiting) => {
                     job.last_error = None;
@@ -165,8 +175,12 @@ impl Queue {
             }
             Ok(())
         };
-        let jobs = jobs.iter_mut().filter(|job| with_steps.contains(&job.id));
-        let checks = stream::iter(Vec::from_iter(jobs.map(correct)));
+        let is_meant = |job: &&mut JobInfo| {
+            job.state == JobState::Scheduled && histories.contains_key(&job.id)
+        };
+        let checks = stream::iter(Vec::from_iter(
+            jobs.iter_mut().filter(is_meant).map(correct),
+        ));
         checks.buffered(16).try_collect().await
     }
 
@@ -174,19 +188,29 @@ impl Queue {
         let Some(store) = self.optional_store() else {
             return Ok(Vec::new());
         };
+        let all = index::names(store, job).await?;
+        let history = match all.contains(history::NAME) {
+            true => store.get::<History>(&history::key(job)).await?,
+            false => None,
+        };
+        let history = history.unwrap_or_default();
+        let lost = BTreeSet::from_iter(history.with(|event| event == Event::Lost));
         let (others, names): (Vec<_>, Vec<_>) =
-            (index::names(store, job).await?.into_iter()).partition(|name| name.ends_with(START));
+            all.into_iter().partition(|name| name.ends_with(START));
         let endings = Vec::from_iter(names.iter().map(|name| step::key(job, name)));
         let starts = Vec::from_iter(names.iter().map(|name| start_key(job, name)));
         let (starts, endings) = (
             store.get_all(&starts).await?,
             store.get_all(&endings).await?,
         );
-        let (mut steps, mut failed) = (Vec::new(), failed_steps(store, job, &others).await?);
+        let (mut steps, mut failed) = (
+            Vec::new(),
+            failed_steps(store, job, &others, &history).await?,
+        );
         for ((name, start), ending) in names.into_iter().zip(starts).zip(endings) {
             if let Some(step) = StepSummary::new(name.clone(), start, ending) {
                 failed.remove(&name);
-                steps.push(step);
+                steps.push(step.dropped_if(lost.contains(&Id::of(&name))));
             }
         }
         let failed = failed.into_iter();
@@ -198,15 +222,36 @@ impl Queue {
     }
 
     /// Returns the steps that [`retry_from`](Self::retry_from) would repeat: this one, the later ones, and those that it is inside of.
+    /// For a step that the handler has given up while it ran, that is only the step itself.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the job has no such [step](Self::steps), or the error of the state store.
     pub async fn steps_from(&self, job: JobId, step: &str) -> Result<Vec<StepInfo>> {
-        from_step(self.steps(job).await?, step).ok_or_else(|| Error::Invalid {
-            what: "step",
-            given: step.into(),
-            allowed: "one that the job has stored",
-        })
+        if let Some(steps) = from_step(self.steps(job).await?, step) {
+            return Ok(steps);
+        }
+        // A step that was given up has no record, and the later ones did not depend on its value.
+        let history = match self.optional_store() {
+            Some(store) => store.get::<History>(&history::key(job)).await?,
+            None => None,
+        };
+        let history = history.unwrap_or_default();
+        if !history.with(Event::is_drop).any(|id| id == Id::of(step)) {
+            return Err(Error::Invalid {
+                what: "step",
+                given: step.into(),
+                allowed: "one that the job has stored",
+            });
+        }
+        Ok(vec![StepInfo {
+            name: step.into(),
+            kind: StepKind::Step,
+            state: StepState::Dropped,
+            began_at: None,
+            ended_at: None,
+            place: Place::default(),
+            stored_name: step::stored_name(history.restarts, step),
+        }])
     }
 
     /// Requeues a dead letter, and has it repeat the [steps from this one](Self::steps_from) on. Cancels the children of those
@@ -240,26 +285,30 @@ impl Queue {
         let (given, others): (Vec<_>, _) = forgotten.into_iter().partition(|one| one.name == step);
         // The given step goes last, so that a call that has failed can be repeated.
         for steps in [others, given] {
-            let names = steps
-                .iter()
-                .map(|step| [start_name(&step.name), second_chance_name(&step.name)]);
+            let names = steps.iter().map(|step| {
+                [
+                    start_name(&step.stored_name),
+                    second_chance_name(&step.stored_name),
+                ]
+            });
             let starts = BTreeSet::from_iter(names.flatten());
-            let endings = BTreeSet::from_iter(steps.iter().map(|step| step.name.clone()));
+            let endings = BTreeSet::from_iter(steps.iter().map(|step| step.stored_name.clone()));
             index::delete_steps(store, job, &starts).await?;
             index::delete_steps(store, job, &endings).await?;
         }
         let forget = |history: &mut History| {
-            let again = |(event, id)| {
-                (
-                    if ids.contains(&id) {
-                        Event::Again
-                    } else {
-                        event
-                    },
-                    id,
-                )
-            };
-            history.set_events(Vec::from_iter(history.events().map(again)));
+            let mut events = Vec::from_iter(history.events());
+            let mut follows_result = false;
+            for (event, id) in &mut events {
+                let is_forgotten =
+                    ids.contains(id) && !matches!(event, Event::Denied | Event::Lost);
+                follows_result |= is_forgotten && event.is_result();
+                // The handler may have dropped a step because of a result that is now forgotten.
+                if is_forgotten || (follows_result && event.is_drop()) {
+                    *event = Event::Again;
+                }
+            }
+            history.set_events(events);
         };
         history::edit(store, &[job], forget).await?;
         Ok(inspect
@@ -274,23 +323,16 @@ async fn failed_steps(
     store: Store<'_>,
     job: JobId,
     names: &[String],
+    history: &History,
 ) -> Result<BTreeMap<String, Failed>> {
     let mut names = Vec::from_iter(
         names
             .iter()
             .filter_map(|name| Some((failed_step(name)?, name))),
     );
-    if !names.is_empty() {
-        let history = store
-            .get::<History>(&history::key(job))
-            .await?
-            .unwrap_or_default();
-        let failed = history
-            .events()
-            .filter(|(event, _)| *event == Event::Failure);
-        let failed = BTreeSet::from_iter(failed.map(|(_, id)| id));
-        names.retain(|(step, _)| failed.contains(&Id::of(step)));
-    }
+    let failed = history.with(|event| matches!(event, Event::Failure | Event::Held));
+    let failed = BTreeSet::from_iter(failed);
+    names.retain(|(step, _)| failed.contains(&Id::of(step)));
     let keys = Vec::from_iter(names.iter().map(|(_, name)| step::key(job, name)));
     let found = names.into_iter().zip(store.get_all(&keys).await?);
     Ok(found
@@ -302,7 +344,8 @@ async fn failed_steps(
 fn from_step(mut steps: Vec<StepInfo>, name: &str) -> Option<Vec<StepInfo>> {
     let find = |name: &str| steps.iter().find(|step| step.name == name);
     let (first, most) = (find(name)?, steps.len());
-    let outer = std::iter::successors(Some(first), |step| find(step.place.within.as_ref()?));
+    let around = |step: &&StepInfo| find(step::shown(step.place.within.as_ref()?));
+    let outer = std::iter::successors(Some(first), around);
     let (number, outer) = (
         first.place.number,
         Vec::from_iter(outer.take(most).map(|step| step.name.clone())),

@@ -2,12 +2,13 @@
 
 use std::future::IntoFuture;
 
-use futures_util::future::{BoxFuture, try_join};
+use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::{
-    inbox::{self, Body, Entry, MAX_UNREAD, MESSAGE_KEEP},
+    backlog::{Backlog, collect},
+    inbox::{self, Body, Entry, MESSAGE_KEEP},
     record::{Stamp, waiter_prefix},
     signal::{check_key, encode_value},
     wake::Timer,
@@ -16,7 +17,7 @@ use crate::{
     error::{Error, Result},
     job::to_json,
     queue::Queue,
-    store::{Store, Write, millis},
+    store::Write,
     system::random_uuid,
 };
 
@@ -24,7 +25,7 @@ use crate::{
 ///
 /// # Errors
 /// An invalid key or id, a value of more than [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) bytes as JSON, a key that has
-/// [`MAX_UNREAD`] unread messages, or the error of the state store. After that, the message may have been sent nevertheless. With
+/// [`MAX_UNREAD`](super::MAX_UNREAD) unread messages, or the error of the state store. After that, the message may have been sent nevertheless. With
 /// an id, sending it again is safe.
 #[must_use = "a message is sent when this is awaited"]
 #[derive(Debug)]
@@ -80,18 +81,11 @@ impl Message {
     async fn send(self) -> Result<bool> {
         let (queue, key) = (&self.queue.clone(), &self.key.clone());
         let ((id, body), store) = (self.prepare()?, queue.store("messages")?);
-        let (clock, mut unread) = try_join(store.read_clock(), all_entries(store, key)).await?;
-        unread.retain(|entry| entry.sent.0 + millis(MESSAGE_KEEP) > clock.time);
+        let Backlog { now, last, is_full } = Backlog::of(store, key).await?;
         // Another process may have sent one in the same millisecond.
-        let after_last = unread
-            .last()
-            .map(|Entry { sent, .. }| Stamp(sent.0, sent.1 + 1));
-        let entry = Entry::new(
-            key,
-            id,
-            Stamp::new(clock.time).max(after_last.unwrap_or_default()),
-        );
-        if unread.len() >= MAX_UNREAD {
+        let after_last = last.map(|sent| Stamp(sent.0, sent.1 + 1));
+        let entry = Entry::new(key, id, Stamp::new(now).max(after_last.unwrap_or_default()));
+        if is_full {
             return match store.read_one(&entry.body_key()).await? {
                 Some(_) => Ok(false),
                 None => Err(Error::InvalidSetting {
@@ -115,8 +109,13 @@ impl Message {
         let is_first = store.write_in_order(writes).await?[0];
         let finish = async {
             let mut done = vec![timer];
+            // Of two repeats at the same time, the earlier one keeps its entry.
+            let is_earlier = |other: &Entry| other.body == entry.body && other.key() < entry.key();
             if !is_first
-                && (unread.iter().any(|other| other.body == entry.body)
+                && (collect(store, inbox::entries(key))
+                    .await?
+                    .iter()
+                    .any(is_earlier)
                     || store
                         .get::<Body>(&entry.body_key())
                         .await?
@@ -124,7 +123,7 @@ impl Message {
             {
                 done.push(entry.key());
             }
-            inbox::wake_receivers(queue, key).await?;
+            inbox::wake_receiver(queue, key).await?;
             store.forget(&done).await
         };
         if let Err(error) = finish.await {
@@ -132,14 +131,6 @@ impl Message {
         }
         Ok(is_first)
     }
-}
-
-async fn all_entries(store: Store<'_>, key: &str) -> Result<Vec<Entry>> {
-    let (mut all, mut pages) = (Vec::new(), inbox::entries(key));
-    while let Some(page) = pages.next(store).await? {
-        all.extend(page);
-    }
-    Ok(all)
 }
 
 impl IntoFuture for Message {

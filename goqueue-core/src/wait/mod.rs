@@ -25,7 +25,10 @@
 //! - A wait that has begun keeps its deadline if a deploy changes the duration.
 //! - In a `select!`, events less than 50 ms apart may count in either order.
 //! - In a loop around a `select!`, a sleep, a call or a `wait_for` that has lost continues in the next round, with its first
-//!   deadline and its first child. A `receive` has its whole timeout in each round.
+//!   deadline and its first child. It gets a new deadline if the handler gives another time. A `receive` has its whole timeout in
+//!   each round.
+//! - Waits for one key that are open together are told apart by their timeouts and their lines in the source code. If two waits for a
+//!   signal have both in common and race in a `select!`, the job fails. To name a wait, put it into a step.
 //! - Waiting jobs cost an idle worker nothing, except that one worker a day pages through them to clean up.
 //!
 //! Names, keys and the ids of messages have up to 128 bytes, without control characters.
@@ -39,8 +42,9 @@
 //! | the handler | what happens | instead |
 //! | --- | --- | --- |
 //! | awaits something else beside a wait for more than five seconds, such as a long `tokio::time::timeout` | That future is dropped, and starts again when the wait has ended. Each worker warns once per job type, unless a stream or a `FuturesUnordered` hides it. | Put it into a step, or use `cx.sleep`. |
-//! | waits for more than five seconds in the body of a loop over a stream, while steps in the stream have begun | Nothing polls those steps. They are dropped with a warning, and run again later. | Collect the stream first, or wait inside its items. |
-//! | has a future in `buffer_unordered` or `FuturesUnordered` whose last await is not a step or a wait, and takes its result without a step or a wait | In a later run, the results may come in another order. Each worker warns once per job type. It cannot tell this case from other awaits outside of steps while the stream has open steps or waits, so it warns about those too. | Put the await into a step. |
+//! | waits while it does not poll a step that has begun, as in the body of a loop over a stream | The job lingers until the wait ends. In a drain, in a group, under a limit, or beside 1,000 lingering jobs, it does so for a minute. Then the step counts as [given up](crate::step), with a warning. | Collect the stream first, or wait inside its items. |
+//! | lets awaits outside of steps decide a race, such as two timers of tokio, or the last awaits of the futures in a `FuturesUnordered` | A later run may have another winner. | Put the await into a step. |
+//! | begins two calls of `receive` with the same key and timeout at once in a `select!` | They may swap their messages in a later run. | Put each into a step. |
 //! | spawns tasks whose waits race with each other | Their order may differ between runs. Each worker warns once per job type. | Await them in the handler. |
 //! | looks at the error of a step only after a `join!` with a wait or a call | The step is [retried](crate::step) first, so the handler may never see the error. | Handle the error inside the branch. |
 //! | calls `downcast_ref` on the error of a step, and then waits or is interrupted | Later runs have only the kind and the text of the error, or a `ChildError`. The call returns `None`, with a warning. | Return the cases as the value of the step. |
@@ -60,6 +64,7 @@
 //   runs. So the job's worker settles it, then reads the endings.
 // - A timer repeats the work of a sender that is lost, and makes the job due if its worker is lost before that last read.
 
+pub(crate) mod backlog;
 pub(crate) mod call;
 mod child;
 mod counts;

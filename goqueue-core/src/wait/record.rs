@@ -82,9 +82,20 @@ pub(crate) struct Start {
     /// Whether it gets a new deadline if the handler drops the wait and later begins it again. Not so in earlier releases.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_renew: bool,
+    /// For a signal or a message, a hash of the position of the call in the source code. Releases before 0.1.5 do not store it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) site: Option<u32>,
+    /// For a wait that has got a new deadline, the number of its place and the time when it first began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) renews: Option<(u32, u64)>,
 }
 
 impl Start {
+    /// Returns the number of its place and the time when it first began.
+    pub(crate) fn first_began(&self) -> (u32, u64) {
+        self.renews.unwrap_or((self.place.number, self.since))
+    }
+
     pub(crate) fn child(&self) -> Option<&Child> {
         match &self.on {
             On::Child(child) => Some(child),
@@ -161,7 +172,8 @@ pub(crate) struct Ending {
     /// When the code of a step began and ended, by the clock of its worker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ran: Option<(u64, u64)>,
-    /// When the signal or the message was sent, the child has ended, or the deadline has passed.
+    /// When the signal or the message was sent, the child has ended, or the deadline has passed. For a step, when
+    /// its code has ended, by the clock of its worker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) at: Option<Stamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -329,6 +341,19 @@ impl<T: DeserializeOwned> Waiters<T> {
             next,
             item: PhantomData,
         }
+    }
+
+    /// Skips the records up to this id.
+    pub(crate) fn after(mut self, id: String) -> Self {
+        if let Some(request) = &mut self.next {
+            request.after = Some(id);
+        }
+        self
+    }
+
+    /// Returns whether there may be another page.
+    pub(crate) fn has_more(&self) -> bool {
+        self.next.is_some()
     }
 
     /// Returns `None` after the last page.

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     codec::{Codecs, Encoded, StoredValue},
-    step::Place,
+    step::{Place, shown},
 };
 
 /// How much a finished job keeps of the value or the error of one step, and of those of all its steps, in bytes.
@@ -33,6 +33,9 @@ pub(crate) struct StepSummary {
     pub(crate) ended_at: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     end: Option<End>,
+    /// Whether the handler has dropped it. Not a kind of end, since earlier releases could not read that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_dropped: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -87,6 +90,7 @@ impl StepSummary {
             began_at,
             ended_at,
             end,
+            is_dropped: false,
         })
     }
 
@@ -99,7 +103,12 @@ impl StepSummary {
             began_at: None,
             ended_at: at,
             end: Some(End::Error(error.into())),
+            is_dropped: false,
         }
+    }
+
+    pub(crate) fn dropped_if(self, is_dropped: bool) -> Self {
+        Self { is_dropped, ..self }
     }
 
     pub(crate) fn encoded(&self) -> Option<&Encoded> {
@@ -150,6 +159,7 @@ impl StepSummary {
             json.map_or_else(StepState::Unreadable, StepState::Done)
         };
         let state = match (self.end, &kind) {
+            (None, _) if self.is_dropped => StepState::Dropped,
             (None, _) => StepState::Waiting,
             (Some(End::Value(json)), _) => done(RawValue::from_string(json).ok(), None),
             (Some(End::Encoded(encoded)), _) => done(None, Some(encoded)),
@@ -161,7 +171,8 @@ impl StepSummary {
             (Some(End::Failed(_)), _) => StepState::TimedOut,
         };
         StepInfo {
-            name: self.name,
+            name: shown(&self.name).into(),
+            stored_name: self.name,
             kind,
             state,
             began_at: self.began_at.map(time),

@@ -68,6 +68,9 @@ pub(super) struct Timer {
     /// The key of a message whose receivers may not have been woken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     messages: Option<String>,
+    /// Whether one of them was woken, so that the others only have to run if a message is left.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_one_woken: bool,
     /// The kinds and ids of waiters that may not have been woken.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) waiters: Vec<(String, String)>,
@@ -88,6 +91,13 @@ impl Timer {
         Self {
             messages: Some(key.into()),
             ..Self::default()
+        }
+    }
+
+    pub(super) fn of_untaken_messages(key: &str) -> Self {
+        Self {
+            is_one_woken: true,
+            ..Self::of_messages(key)
         }
     }
 
@@ -188,8 +198,10 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
     if let Some(sent) = timer.signal {
         deliver_late(queue, sent).await?;
     }
-    if let Some(key) = timer.messages {
-        inbox::wake_receivers(queue, &key).await?;
+    match timer.messages {
+        Some(key) if timer.is_one_woken => inbox::wake_all_receivers(queue, &key).await?,
+        Some(key) => inbox::wake_receiver(queue, &key).await?,
+        None => {}
     }
     let mut keys = Vec::from_iter(
         timer

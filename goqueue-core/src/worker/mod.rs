@@ -51,6 +51,7 @@ pub use monitor::{
     stats::{OVERLOADED, WorkerStats},
 };
 pub use run::stopping::StopReason;
+pub(crate) use run::stopping::knows_of_stop;
 pub use signal::{StopSignal, shutdown_signal};
 
 pub(crate) use self::{

@@ -130,7 +130,7 @@ impl Shared {
         job.state::<Weak<Self>>().ok()?.upgrade()
     }
 
-    pub(super) fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.mode.get() == Some(&Mode::Drain)
     }
 

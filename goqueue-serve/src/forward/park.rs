@@ -61,7 +61,7 @@ async fn run_with_callback(target: &Target, cx: &JobContext, public_url: &str) -
     loop {
         round += 1;
         let (step, mut new) = (format!("request {round}"), JobId::new());
-        let is_stored = cx.has_step(&step).await?;
+        let is_stored = cx.is_step_stored(&step).await?;
         if !is_stored && let Some(lost) = cx.lost_request(&step).await? {
             new = lost;
         } else if !is_stored {
@@ -79,7 +79,7 @@ async fn run_with_callback(target: &Target, cx: &JobContext, public_url: &str) -
         }
         let request = cx.step(step, || ready(Ok::<_, JobError>(new))).await?;
         let step = format!("failure {round}");
-        if !cx.has_step(&step).await? {
+        if !cx.is_step_stored(&step).await? {
             let outcome = Box::pin(wait(target, cx, request)).await?;
             Box::pin(cx.release_result(request)).await;
             // Only a run with a lease can count an attempt.

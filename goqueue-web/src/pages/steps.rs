@@ -47,7 +47,7 @@ fn table(steps: &[Step]) -> Markup {
         div.scroll { table.stack {
             tr { th { "Name" } th { "State" } th { "Result" } }
             @for step in steps {
-                @let look = match step.state { "done" => "succeeded", "waiting" => "waiting", "timed out" => "skipped", _ => "dead" };
+                @let look = match step.state { "done" => "succeeded", "waiting" => "waiting", "timed out" | "dropped" => "skipped", _ => "dead" };
                 tr {
                     td.text.name { (plain(&step.name)) }
                     td { span.state.(look) { (mark(look)) " " (step.state) } }

@@ -48,7 +48,7 @@ fn step(step: &Step, is_over: bool, at: Option<u64>, dead: Option<[(&str, &str);
     let (state, (what, name)) = (step.label(is_over), step.title());
     let look = match state {
         "waiting" | "failed" => state,
-        "timed out" | "abandoned" => "skipped",
+        "timed out" | "abandoned" | "dropped" => "skipped",
         _ => "succeeded",
     };
     let title = html! {

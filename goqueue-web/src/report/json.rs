@@ -215,7 +215,7 @@ pub struct Detailed {
     pub run: Option<JobRun>,
     /// The name of the job's type. A tracked job has it also after its end.
     pub name: Option<String>,
-    /// What a running tracked job has last reported.
+    /// What a tracked job that runs or waits has last reported.
     pub progress: Option<Progress>,
     /// The output of a tracked job that has succeeded.
     pub output: Option<Box<RawValue>>,
@@ -242,6 +242,7 @@ impl Detailed {
             name: name.or(details.name),
             progress: match status {
                 JobStatus::Running(progress) => progress.clone(),
+                JobStatus::Waiting => details.progress,
                 _ => None,
             },
             output: details.output,

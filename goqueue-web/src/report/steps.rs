@@ -16,7 +16,7 @@ pub struct Step {
     pub name: String,
     /// `step`, `sleep`, `signal`, `message` or `call`.
     pub kind: &'static str,
-    /// `waiting`, `done`, `timed out` or `failed`.
+    /// `waiting`, `done`, `timed out`, `dropped` or `failed`.
     pub state: &'static str,
     /// Its result.
     pub value: Option<Box<RawValue>>,
@@ -76,6 +76,7 @@ impl From<StepInfo> for Step {
             ),
             StepState::NotKept => ("done", None, None),
             StepState::TimedOut => ("timed out", None, None),
+            StepState::Dropped => ("dropped", None, None),
             StepState::Failed(error) => ("failed", None, Some(error.to_string())),
             StepState::Error(error) => ("failed", None, Some(error)),
             _ => ("waiting", None, None),

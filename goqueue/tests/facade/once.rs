@@ -73,3 +73,38 @@ async fn any_other_queue_refuses_by_name() {
         );
     }
 }
+
+/// Asks twice in each of its three lives.
+#[derive(Serialize, Deserialize, Job)]
+#[job(name = "once.monthly", register = false)]
+struct Monthly(u32);
+
+impl Handler for Monthly {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        let mut db = PgConnection::connect(&url("GOQUEUE_TEST_POSTGRES_URL")).await?;
+        for _ in 0..2 {
+            let mut tx = db.begin().await?;
+            let is_first = cx.once_in(&mut tx, "debit").await?;
+            cx.state::<Answers>()?.send(Ok(is_first))?;
+            tx.commit().await?;
+        }
+        match self.0 {
+            3 => Ok(()),
+            month => cx.restart_with(Self(month + 1)),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_job_that_starts_afresh_has_its_effect_once_more() {
+    let config = patient(&url("GOQUEUE_TEST_POSTGRES_URL"), "");
+    let (queue, name) = (Queue::connect(&config).await.unwrap(), unique());
+    queue.enqueue(Monthly(1)).queue(&name).await.unwrap();
+    let (sender, mut answers) = mpsc::unbounded_channel();
+    let worker = Worker::builder(&queue).only_registered();
+    let worker = worker.register::<Monthly>().queue(&name, 1);
+    let worker = worker.state::<Answers>(sender).build().unwrap();
+    worker.drain().await.unwrap();
+    let answers = Vec::from_iter(std::iter::from_fn(|| answers.try_recv().ok()).flatten());
+    assert_eq!(answers, [true, false].repeat(3));
+}

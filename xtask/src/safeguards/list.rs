@@ -44,7 +44,7 @@ safeguards! {
         "wake-is-repeated": "wake_later(queue, &left).await" => "if OFF { Ok(()) } else { ON }",
         "timer-outlasts-run": "=> is_done = false" => "=> is_done &= OFF",
         "signal-is-delivered-late": "deliver_late(queue, sent).await?;" => SKIP,
-        "receivers-are-woken-late": "inbox::wake_receivers(queue, &key).await?;" => SKIP,
+        "receivers-are-woken-late": "inbox::wake_receiver(queue, &key).await?" => "if OFF { () } else { ON }",
     }
     "wait/child.rs" {
         "ended-child-does-not-run": "job.attempt() > 1 || parent.is_repeated" => NEVER,

@@ -14,6 +14,8 @@ const REPETITIONS: &[&str] = &[
     "runtime batches::keys::a_batch_is_continued_after_a_kill_at_every_point",
     "runtime set_schedules::a_caller_that_is_lost_at_any_call",
     "runtime waits::messages::the_sender_and_the_worker_may_be_lost_at_each_call",
+    "runtime waits::given_up::a_step_that_has_timed_out_does_not_run_after_its_worker_has_ended",
+    "runtime waits::restarts::a_worker_may_be_lost_at_each_call",
     // With many seeds.
     "memory c26_generated::",
     "runtime shares::busy_queues_get_their_weights",
@@ -41,6 +43,7 @@ const REPETITIONS: &[&str] = &[
     "runtime set_schedules::the_calls_of_an_idle_worker",
     "runtime waits::costs::",
     "runtime waits::messages::unread_messages_have_a_bound",
+    "runtime waits::restarts::a_job_that_starts_afresh_handles_each_message",
     "web dashboard::selecting::a_filtered_list_of_batches",
     "web dashboard::work::only_the_members_of_a_batch",
     // On each backend, after it has run in memory.

@@ -47,6 +47,8 @@ pub struct CurrentBatch {
     labels: String,
     /// Those of its tags that its batch lacks.
     tags: Vec<String>,
+    /// How often the job has started afresh.
+    restarts: u32,
 }
 
 /// What one run has added.
@@ -113,6 +115,7 @@ impl JobContext {
             },
             member: Arc::clone(member),
             labels: self.envelope().labels().into(),
+            restarts: self.envelope().restarts,
             tags: Vec::from_iter(
                 self.tags()
                     .iter()
@@ -183,7 +186,10 @@ impl CurrentBatch {
             ),
             _ => return Err(Error::BatchClosed(self.id)),
         };
-        let prefix = format!("{parent:x}-");
+        let prefix = match self.restarts {
+            0 => format!("{parent:x}-"),
+            restarts => format!("{parent:x}.{restarts:x}-"),
+        };
         let fingerprints = jobs.iter().map(Enqueue::fingerprint);
         let keys = added.keys(&prefix, fingerprints, self.queue.codecs(), &self.labels)?;
         let prepare = |job: Enqueue, of| {

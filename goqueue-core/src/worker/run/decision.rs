@@ -70,6 +70,14 @@ impl Decision {
         }
     }
 
+    pub(crate) fn snoozed(delay: Duration) -> Self {
+        Self {
+            verdict: Verdict::Release { delay },
+            outcome: JobOutcome::Snoozed(delay),
+            error: None,
+        }
+    }
+
     pub(crate) fn dead(reason: DeadReason, error: impl Into<String>) -> Self {
         let error = shortened(error.into());
         Self {
@@ -116,11 +124,7 @@ pub(crate) fn decide(
         JobErrorKind::RetryIn(delay) => Decision::retry(delay, error),
         JobErrorKind::Permanent => Decision::dead(DeadReason::Permanent, error.message()),
         JobErrorKind::Undecodable => Decision::dead(DeadReason::Undecodable, error.message()),
-        JobErrorKind::Snooze(delay) => Decision {
-            verdict: Verdict::Release { delay },
-            outcome: JobOutcome::Snoozed(delay),
-            error: None,
-        },
+        JobErrorKind::Snooze(delay) => Decision::snoozed(delay),
         JobErrorKind::Discard => Decision::discarded(error.message()),
     }
 }

@@ -123,3 +123,8 @@ pub(super) fn has_timed_out(job: &RunningJob) -> bool {
     let notice = job.attachments.get::<StopNotice>();
     notice.is_some_and(|notice| notice.timed_out.is_cancelled())
 }
+
+/// Returns whether the handler may have learned that it should stop.
+pub(crate) fn knows_of_stop(job: &RunningJob) -> bool {
+    job.interruption().is_some() || has_yielded_to_shutdown(job) || has_timed_out(job)
+}

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use goqueue_conformance::wrap::FaultyDriver;
+use goqueue_conformance::wrap::{FaultyDriver, Op};
 use goqueue_core::wait::{MAX_UNREAD, MESSAGE_KEEP, StepKind};
 
 use super::*;
@@ -172,4 +172,62 @@ async fn the_sender_and_the_worker_may_be_lost_at_each_call() {
         second.abort();
         assert_eq!(stage.notes(), ["[0, 1, 2]"], "{calls} {of_sender}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_wakes_one_of_many_receivers() {
+    let stage = Stage::new(async |run: Run| {
+        run.note("runs");
+        run.cx.receive::<u32>("work", DAY).await.map(drop)
+    });
+    stage.serve(|worker| worker);
+    for _ in 0..40 {
+        stage.enqueue("").await;
+    }
+    for number in 0..40 {
+        pass(1).await;
+        stage.queue.send("work", number).await.unwrap();
+    }
+    pass(1).await;
+    assert_eq!((stage.notes().len(), stage.live()), (80, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_goes_to_another_receiver_if_the_first_one_cannot_take_it() {
+    let stage = Stage::new(async |run: Run| {
+        let number = run.cx.receive::<u32>("work", DAY).await?;
+        run.step(&format!("{number:?}")).await
+    });
+    stage.serve(|worker| worker.queue("default", 1).queue("stuck", 1));
+    for _ in 0..9 {
+        stage.queue.enqueue(role("")).queue("stuck").await.unwrap();
+    }
+    stage.enqueue("").await;
+    pass(1).await;
+    stage.queue.pause("stuck").await.unwrap();
+    pass(2).await;
+    stage.queue.send("work", 7).await.unwrap();
+    pass(15).await;
+    assert_eq!(stage.notes(), ["Some(7)"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn sending_costs_the_same_beside_any_number_of_unread_messages() {
+    let mut stage = Stage::new(reader);
+    let driver = Arc::clone(stage.queue.driver());
+    let faults = costs::count_calls(&mut stage, driver);
+    let calls = || faults.calls(Op::State) + faults.calls(Op::StateWrite);
+    let mut hundreds = Vec::new();
+    for _ in 0..9 {
+        let before = calls();
+        for number in 0..100 {
+            stage.test.advance(Duration::from_millis(1));
+            stage.queue.send("key", number).await.unwrap();
+        }
+        hundreds.push(calls() - before);
+    }
+    assert!(
+        hundreds[1..].iter().all(|one| *one == hundreds[1]),
+        "{hundreds:?}"
+    );
 }

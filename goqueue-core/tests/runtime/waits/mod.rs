@@ -1,10 +1,14 @@
 //! Sleeps, signals, messages and children on the clock of a test queue. What depends on a driver is in the conformance suite.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod additions;
 mod children;
 pub(crate) mod costs;
+mod given_up;
+mod identity;
 mod messages;
 mod repair;
+mod restarts;
 mod rules;
 mod shapes;
 mod stops;
@@ -21,6 +25,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::task::AbortHandle;
 
+const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -55,7 +60,17 @@ impl Run {
         self.cx.step(name, note).await
     }
 
-    /// Likewise, but the step fails until its name was noted more often than this.
+    /// Likewise, but the step takes this many seconds.
+    async fn slow(&self, name: &str, seconds: u64) -> JobResult {
+        let work = || async {
+            self.note(name);
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            Ok::<_, JobError>(())
+        };
+        self.cx.step(name, work).await
+    }
+
+    /// Like [`step`](Self::step), but the step fails until its name was noted more often than this.
     async fn fails(&self, name: &str, times: usize) -> JobResult {
         let note = || async {
             self.note(name);

@@ -3,7 +3,7 @@
 use futures_util::{
     StreamExt,
     future::{join_all, try_join_all},
-    stream::{self, FuturesUnordered},
+    stream::FuturesUnordered,
 };
 use goqueue_conformance::wrap::Op;
 use goqueue_core::wait::StepState;
@@ -395,36 +395,6 @@ async fn lingering_takes_no_slot_and_no_time_of_the_job() {
     );
     assert_eq!((stage.notes().len(), stage.live()), (50, 50));
     assert_eq!(warned(&warnings, "awaits something else beside a wait"), 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_step_that_is_not_polled_goes_on_after_a_short_wait_and_is_named_before_a_long_one() {
-    for (seconds, steps, lost) in [(1, 2, 0), (3600, 3, 1)] {
-        let stage = Stage::new(move |run: Run| async move {
-            let run = &run;
-            let step = |time: u64| {
-                run.cx.step(time.to_string(), move || async move {
-                    run.note(time);
-                    sleep(Duration::from_millis(time)).await;
-                    Ok::<_, JobError>(time)
-                })
-            };
-            let mut results = stream::iter([10, 500].map(step)).buffer_unordered(2);
-            while let Some(time) = results.next().await {
-                run.cx
-                    .sleep(format!("after {}", time?), Duration::from_secs(seconds))
-                    .await?;
-            }
-            Ok(())
-        });
-        let (warnings, _guard) = Warnings::collect();
-        stage.start("").await;
-        for _ in 0..2 {
-            stage.after(HOUR).await;
-        }
-        assert_eq!((stage.notes().len(), stage.live()), (steps, 0));
-        assert_eq!(warned(&warnings, "dropping a step that has begun"), lost);
-    }
 }
 
 #[tokio::test(start_paused = true)]

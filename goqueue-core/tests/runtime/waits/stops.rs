@@ -1,6 +1,6 @@
 //! Workers that stop or are lost while a handler is between its steps.
 
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::{StreamExt, stream};
 use tokio::time::sleep;
 
 use super::{shapes::warned, *};
@@ -124,26 +124,98 @@ async fn a_new_signal_does_not_hurry_those_that_came_while_no_worker_ran() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_whose_order_is_not_recorded_gets_a_warning() {
-    for (is_in_step, expected) in [(false, 1), (true, 0)] {
+async fn an_await_in_the_body_of_a_loop_over_a_stream_gets_no_warning() {
+    let stage = Stage::new(async |run: Run| {
+        let nap = |hours: u32| run.cx.sleep(format!("nap {hours}"), hours * HOUR);
+        let mut naps = stream::iter([1, 2].map(nap)).buffer_unordered(2);
+        while let Some(slept) = naps.next().await {
+            slept?;
+            sleep(Duration::from_millis(30)).await;
+        }
+        Ok(())
+    });
+    let (warnings, _guard) = Warnings::collect();
+    stage.start("").await;
+    stage.after(HOUR).await;
+    stage.after(HOUR).await;
+    assert_eq!((stage.live(), stage.errors()), (0, vec![]));
+    assert_eq!(*warnings.0.lock(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_is_not_polled_keeps_its_job_in_memory_or_counts_as_given_up() {
+    for (seconds, is_draining) in [(1, true), (3600, false), (3600, true)] {
         let stage = Stage::new(move |run: Run| async move {
-            let cx = &run.cx;
-            let item = |hours: u32| async move {
-                cx.sleep(format!("nap {hours}"), hours * HOUR).await?;
-                let query = || sleep(Duration::from_millis(30)).map(JobResult::Ok);
-                match is_in_step {
-                    true => cx.step(format!("query {hours}"), query).await,
-                    false => query().await,
-                }
-            };
-            let items = stream::iter([1, 2].map(item)).buffer_unordered(2);
-            items.collect::<Vec<_>>().await.into_iter().collect()
+            let run = &run;
+            let step =
+                |time: u64| async move { run.slow(&time.to_string(), time).await.map(|()| time) };
+            let mut results = stream::iter([1, 2].map(step)).buffer_unordered(2);
+            while let Some(time) = results.next().await {
+                let name = format!("after {}", time?);
+                run.cx.sleep(name, SECOND * seconds).await?;
+            }
+            Ok(())
         });
         let (warnings, _guard) = Warnings::collect();
-        stage.start("").await;
-        stage.after(HOUR).await;
-        stage.after(HOUR).await;
-        assert_eq!((stage.live(), stage.errors()), (0, vec![]));
-        assert_eq!(warned(&warnings, "in another order"), expected);
+        stage.enqueue("").await;
+        if is_draining {
+            for _ in 0..3 {
+                stage.after(HOUR).await;
+            }
+        } else {
+            stage.serve(|worker| worker);
+            pass(7_300).await;
+        }
+        let is_cut_off = usize::from(is_draining && seconds > 60);
+        assert_eq!(
+            (stage.notes(), stage.live()),
+            (vec!["1".into(), "2".into()], 0)
+        );
+        assert_eq!(
+            warned(&warnings, "dropping a step that has begun"),
+            is_cut_off
+        );
+        let is_named = |error: &&String| error.contains("given up step `2`");
+        assert_eq!(stage.errors().iter().filter(is_named).count(), is_cut_off);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_is_repeated_after_a_kill_holds_back_no_signal() {
+    for name in ["after a wait", "beside two waits"] {
+        let stage = Stage::new(async |run: Run| {
+            let go = || run.cx.wait_for::<()>("go", DAY);
+            let is_beside = run.role == "beside two waits";
+            if !is_beside {
+                go().await?;
+            }
+            let stop = async {
+                let stop = run.cx.wait_for::<()>("stop", DAY);
+                match is_beside {
+                    true => tokio::join!(go(), stop).1,
+                    false => stop.await,
+                }
+            };
+            tokio::select! {
+                _ = run.slow("export", 3_000) => run.step("exported").await,
+                _ = stop => run.step("stopped").await,
+            }
+        });
+        let first = stage.serve(|worker| worker);
+        stage.enqueue(name).await;
+        pass(1).await;
+        if name == "after a wait" {
+            stage.queue.signal("go", ()).await.unwrap();
+            stage.test.advance(SECOND);
+            pass(1).await;
+        }
+        first.abort();
+        for key in ["go", "stop"] {
+            pass(600).await;
+            stage.queue.signal(key, ()).await.unwrap();
+        }
+        stage.serve(|worker| worker);
+        pass(10).await;
+        assert_eq!(stage.notes().last().unwrap(), "stopped", "{name}");
     }
 }

@@ -134,7 +134,7 @@ pub(crate) struct Job {
     run: JobRun,
     /// The name of the job's type. A tracked job has it also after its end.
     name: Option<String>,
-    /// What a running tracked job last reported.
+    /// What a tracked job that runs or waits has last reported.
     progress: Option<Progress>,
     /// The output of a tracked job that has succeeded.
     output: Value,

@@ -86,7 +86,7 @@ impl Process {
     /// Sends the job once, and waits for its result.
     pub(super) async fn forward(&self, work: Work, cx: &JobContext) -> Result<Waited, JobError> {
         let mut new = JobId::new();
-        let is_stored = cx.has_step(STEP).await?;
+        let is_stored = cx.is_step_stored(STEP).await?;
         if !is_stored && let Some(lost) = cx.lost_request(STEP).await? {
             new = lost;
         } else if !is_stored {

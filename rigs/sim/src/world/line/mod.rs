@@ -211,6 +211,12 @@ impl Driver for Line {
             .await
     }
 
+    async fn restart(&self, lease: &Lease, body: bytes::Bytes) -> Result<LeaseOutcome> {
+        self.process
+            .change(false, &["settle"], self.inner.restart(lease, body))
+            .await
+    }
+
     async fn settle(&self, mut settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
         let world = &self.process.world;
         for Settlement { lease, verdict } in &mut settlements {

@@ -1,0 +1,150 @@
+//! The leaves that a handler has dropped without a result, for example after a timeout of tokio.
+//!
+//! No run can make that timer fire sooner. So a later run keeps the leaf pending until the handler drops it again.
+
+use std::time::Duration;
+
+use super::{Entry, Log, Standing};
+use crate::{
+    journal::{
+        leaves::Cause,
+        phase::{Leaf, Phase},
+    },
+    step::{
+        MAX_STEPS,
+        history::{Event, Id},
+    },
+    store::millis,
+};
+
+/// If a leaf is dropped and begun again in a loop, only this many of its drops are stored. Each later run has to wait for them.
+pub(super) const KEPT_DROPS: usize = 3;
+/// The most drops that a run notes.
+const MAX_DROPS: usize = 2 * MAX_STEPS;
+
+/// A drop that the history does not have, of a leaf that has not run.
+#[derive(Debug)]
+pub(in crate::journal) struct Unexpected {
+    pub(in crate::journal) name: String,
+    pub(in crate::journal) is_step: bool,
+    /// Whether its records were still being read.
+    pub(in crate::journal) was_unread: bool,
+}
+
+impl Log {
+    /// Notes that the handler has dropped a leaf, this long after the start of the run. Returns whether an earlier run has
+    /// done so too.
+    pub(in crate::journal) fn note_drop(
+        &mut self,
+        name: &str,
+        leaf: &Leaf,
+        cause: Cause,
+        after: Duration,
+    ) -> bool {
+        let is_step = !leaf.goal.is_wait();
+        let has_run = is_step && matches!(leaf.phase, Phase::Running | Phase::Storing);
+        if !leaf.goal.needs_turn_to_begin() && cause != Cause::Error {
+            self.lost.insert(leaf.id);
+        }
+        let repeated = self.repeat(leaf.id, Event::is_drop);
+        let repeated = repeated.filter(|event| event.is_drop());
+        let event = match (repeated, cause) {
+            (Some(Event::Outrun), _) => Event::Outrun,
+            (Some(_), _) | (None, Cause::Other) => Event::Dropped,
+            // A later run goes through the code of a step that has leaves inside, and those have their own events.
+            (None, Cause::Value) if has_run && !self.has_inner(name) => Event::Outrun,
+            // A later run gets the same result and drops the leaf again, so no event is needed.
+            (None, _) => {
+                self.forget_surplus_drops(leaf.id);
+                return false;
+            }
+        };
+        if event == Event::Dropped {
+            // Rounded, so that it seldom changes.
+            let after = millis(after).max(1_000).next_power_of_two();
+            self.dropped_after = self.dropped_after.max(Some(after));
+        }
+        if repeated.is_none() && !has_run {
+            self.unexpected.push(Unexpected {
+                name: name.into(),
+                is_step,
+                was_unread: matches!(leaf.phase, Phase::Unread),
+            });
+        }
+        let drops = self.entries.iter().filter(|entry| entry.event.is_drop());
+        if drops.count() < MAX_DROPS {
+            let entry = self.add(event, name, &leaf.within);
+            entry.standing = standing_of(repeated);
+            entry.is_effect = leaf.goal.needs_turn_to_begin();
+        }
+        repeated.is_some()
+    }
+
+    /// Notes that the run ends with a step that has begun, and that the handler has stopped polling.
+    pub(in crate::journal) fn note_cut_off(&mut self, name: &str, leaf: &Leaf) {
+        self.add(Event::Dropped, name, &leaf.within);
+        self.dropped_after = self.dropped_after.or(Some(0));
+        self.is_needed = true;
+    }
+
+    /// Finds the drops in the history that this run has made before it had read that.
+    pub(super) fn match_early_drops(&mut self) {
+        for at in 0..self.entries.len() {
+            let Entry { event, id, .. } = self.entries[at];
+            let repeated = event.is_drop().then(|| self.repeat(id, Event::is_drop));
+            if let Some(repeated) = repeated.flatten().filter(|event| event.is_drop()) {
+                self.entries[at].standing = standing_of(Some(repeated));
+                self.unexpected.retain(|other| Id::of(&other.name) != id);
+            }
+        }
+    }
+
+    /// Keeps only the first drops of a leaf that has gone on.
+    pub(super) fn forget_surplus_drops(&mut self, of: Id) {
+        let mut drops = 0;
+        self.entries.retain(|entry| {
+            let is_own = entry.id == of && entry.event.is_drop();
+            drops += usize::from(is_own);
+            !is_own || drops <= KEPT_DROPS
+        });
+        if self.has_diverged {
+            self.expected
+                .retain(|(event, id, _)| *id != of || !event.is_drop());
+        }
+    }
+
+    /// Returns whether the earlier runs have dropped an open leaf for good, so that it must neither begin nor end.
+    ///
+    /// A loop around a timer may have fewer rounds in this run. So a wait is free once this run has dropped it too.
+    pub(in crate::journal) fn is_given_up(&self, leaf: &Leaf) -> bool {
+        let is_next = |(event, _): (Event, usize)| event.is_drop();
+        let last = || self.expected.iter().rfind(|(_, id, _)| *id == leaf.id);
+        let is_own_drop = |entry: &Entry| entry.id == leaf.id && entry.event.is_drop();
+        self.expected_end(leaf.id).is_some_and(is_next)
+            && last().is_some_and(|(event, ..)| event.is_drop())
+            && (!leaf.goal.is_wait() || !self.entries.iter().any(is_own_drop))
+    }
+
+    /// Returns for how long the handler may need to drop a leaf again. `None` if an earlier release has stored the drop.
+    pub(in crate::journal) fn dropped_after(&self) -> Option<Duration> {
+        self.saved.1.dropped_after.map(Duration::from_millis)
+    }
+
+    /// Returns whether a wait has lost a race, and has not begun again.
+    pub(in crate::journal) fn is_lost(&self, wait: Id) -> bool {
+        self.lost.contains(&wait)
+    }
+
+    pub(in crate::journal) fn unexpected_drops(&self) -> &[Unexpected] {
+        &self.unexpected
+    }
+}
+
+/// Returns the standing of a drop, given its event in the history.
+fn standing_of(repeated: Option<Event>) -> Standing {
+    match repeated {
+        None => Standing::Tentative,
+        Some(Event::Dropped) => Standing::Firm,
+        Some(_) => Standing::Caught,
+    }
+}

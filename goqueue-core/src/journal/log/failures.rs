@@ -1,0 +1,268 @@
+//! The errors that a handler has got from its leaves, and whether a later run gets them again.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Entry, Log, Standing};
+use crate::{
+    context::after,
+    job::{JobError, JobErrorKind},
+    journal::phase::Leaf,
+    step::{
+        MAX_STEPS, Place,
+        history::{Event, Id, StepRetry},
+    },
+    wait::{ChildEnd, ChildError, failure::failure_name},
+};
+
+/// The most bytes of an error that the history has.
+const MAX_SHOWN: usize = 1024;
+
+/// An error that the handler has got.
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) error: JobError,
+    pub(super) place: Place,
+    /// The name of its record, until that is written. A child's failure is in its ending.
+    pub(super) unwritten: Option<String>,
+    /// Whether the step has used up its own attempts.
+    is_spent: bool,
+}
+
+/// The failure of a step beside a wait, whose error the handler still has, and whose retry is not due yet.
+pub(in crate::journal) struct Hold {
+    /// The revision of the log that has added it.
+    pub(in crate::journal) revision: u32,
+    /// The time until the retry.
+    pub(in crate::journal) left: Duration,
+    /// Whether a wait for a signal or a message has ended since.
+    pub(in crate::journal) has_answer: bool,
+}
+
+impl Failure {
+    pub(super) fn new(error: &JobError, place: Place, unwritten: Option<String>) -> Self {
+        Self {
+            error: error.clone(),
+            place,
+            unwritten,
+            is_spent: false,
+        }
+    }
+}
+
+impl Entry {
+    fn error(&self) -> Option<&JobError> {
+        self.failure.as_ref().map(|failure| &failure.error)
+    }
+
+    fn is_among(&self, errors: &[(String, JobError)]) -> bool {
+        self.error()
+            .is_some_and(|own| errors.iter().any(|(_, error)| error.is_clone_of(own)))
+    }
+}
+
+impl Log {
+    /// Returns the name of the record of the failure that an earlier run has got from a leaf.
+    pub(in crate::journal) fn expected_failure(&self, name: &str, id: Id) -> Option<String> {
+        let number = || self.failures.get(name).map_or(1, |count| count + 1);
+        self.expected_end(id)
+            .is_some_and(|(event, _)| event.is_failure())
+            .then(|| failure_name(name, number()))
+    }
+
+    /// Notes that the handler has got an error from a step. It `is_stored` if an earlier run has got it as well.
+    pub(in crate::journal) fn note_failure(
+        &mut self,
+        name: &str,
+        leaf: &Leaf,
+        error: &JobError,
+        place: Place,
+        is_stored: bool,
+    ) {
+        let standing = match self.repeat(leaf.id, Event::is_result) {
+            _ if !is_stored => Standing::Tentative,
+            Some(Event::Failure) => Standing::Firm,
+            Some(Event::Held) => Standing::Held,
+            _ => Standing::Caught,
+        };
+        if self.failures.values().sum::<u32>() as usize >= MAX_STEPS {
+            return;
+        }
+        let number = self.failures.entry(name.into()).or_default();
+        *number += 1;
+        let unwritten = (!is_stored).then(|| failure_name(name, *number));
+        let entry = self.add(Event::Failure, name, &leaf.within);
+        entry.standing = standing;
+        entry.failure = Some(Failure::new(error, place, unwritten));
+    }
+
+    /// Makes some of the drops and failures final.
+    fn confirm(&mut self, is_meant: impl Fn(&Entry) -> bool) {
+        let is_open = |entry: &&mut Entry| entry.standing != Standing::Firm && is_meant(entry);
+        for entry in self.entries.iter_mut().filter(is_open) {
+            entry.standing = Standing::Firm;
+            self.is_needed = true;
+            self.revision += 1;
+        }
+    }
+
+    /// Makes all final but the failures that wait for their retry.
+    pub(in crate::journal) fn confirm_unheld(&mut self) {
+        self.confirm(|entry| entry.standing != Standing::Held);
+    }
+
+    /// Makes the failure of a step final that has used up its own attempts.
+    pub(in crate::journal) fn confirm_failure(&mut self, error: &JobError) {
+        self.confirm(|entry| entry.error().is_some_and(|own| own.is_clone_of(error)));
+        let is_meant = |entry: &&Entry| entry.error().is_some_and(|own| own.is_clone_of(error));
+        let step = self.entries.iter().find(is_meant).map(|entry| entry.id);
+        let attempts = self
+            .entries
+            .iter_mut()
+            .filter(|entry| Some(entry.id) == step);
+        for failure in attempts.filter_map(|entry| entry.failure.as_mut()) {
+            failure.is_spent = true;
+        }
+    }
+
+    pub(in crate::journal) fn current_hold(&self) -> Option<Hold> {
+        let left = self.retry_at? - Instant::now();
+        let held = self.held_failures();
+        let is_held = |entry: &Entry| entry.standing == Standing::Held && entry.is_among(&held);
+        let since = &self.entries[self.entries.iter().position(is_held)?..];
+        Some(Hold {
+            revision: since[0].revision,
+            left,
+            has_answer: since.iter().any(|entry| entry.is_answer),
+        })
+    }
+
+    /// Makes all failures final, and lets the steps that fail later have all their retries.
+    pub(in crate::journal) fn end_holds(&mut self) {
+        self.confirm(|_| true);
+        self.retry_at = None;
+        self.revision += std::mem::take(&mut self.retries).min(1);
+    }
+
+    /// Returns the failures that are not final, and whose errors the handler still has, as a `join!` does until its end.
+    pub(in crate::journal) fn held_failures(&self) -> Vec<(String, JobError)> {
+        let errors = || self.entries.iter().filter_map(Entry::error);
+        let is_held = |error: &JobError| {
+            error.clones() > errors().filter(|own| own.is_clone_of(error)).count()
+        };
+        let open = self.entries.iter();
+        let open = open.filter(|entry| entry.standing != Standing::Firm);
+        let held = open.filter_map(|entry| Some((&entry.name, entry.error()?)));
+        // Collected before the errors are cloned, since their clones are counted.
+        let held = Vec::from_iter(held.filter(|(_, error)| is_held(error)));
+        Vec::from_iter(
+            held.into_iter()
+                .map(|(name, error)| (name.clone(), error.clone())),
+        )
+    }
+
+    /// Returns how often steps were tried again beside a wait, not counting a retry that is still to come.
+    pub(in crate::journal) fn retries(&self) -> u32 {
+        self.retries.saturating_sub(self.retry_at.is_some().into())
+    }
+
+    /// Keeps these failures until their retry, and makes the others final. Returns the time until then, and whether this run has
+    /// set it to `delay`.
+    pub(in crate::journal) fn hold(
+        &mut self,
+        held: &[(String, JobError)],
+        delay: Duration,
+    ) -> (Duration, bool) {
+        self.confirm(|entry| !entry.is_among(held));
+        let mut has_waited = true;
+        for entry in self.entries.iter_mut().filter(|entry| entry.is_among(held)) {
+            has_waited &= entry.standing == Standing::Held;
+            entry.standing = Standing::Held;
+        }
+        if let Some(at) = self.retry_at.filter(|_| has_waited) {
+            return (at - Instant::now(), false);
+        }
+        self.retries = self.retries() + 1;
+        self.retry_at = Some(after(Instant::now(), delay));
+        self.step_retry = None;
+        self.is_needed = true;
+        self.revision += 1;
+        (delay, true)
+    }
+
+    /// Notes when the held failures are tried again, by the clock of the store.
+    pub(in crate::journal) fn set_step_retry(&mut self, due: u64, error: &str) {
+        let error = error[..error.floor_char_boundary(MAX_SHOWN)].into();
+        self.step_retry = Some(StepRetry { due, error });
+    }
+
+    /// Has the next run try again the leaf whose error the handler has returned, perhaps inside another one. If the job `dies`,
+    /// that includes dead children, also those whose errors nothing has followed. `last` is the highest number of a leaf.
+    pub(in crate::journal) fn note_returned(&mut self, answer: &JobError, dies: bool, last: u32) {
+        let errors = || self.entries.iter().rev().filter_map(Entry::error);
+        let is_same = |error: &&JobError| {
+            error
+                .without_context()
+                .is_clone_of(answer.without_context())
+        };
+        // The same text may have another cause, which must not give a step more attempts than it has.
+        let is_wrapped = |failure: &&Failure| {
+            let text = failure.error.message();
+            !text.is_empty() && answer.message().contains(text) && (dies || !failure.is_spent)
+        };
+        let failures = || {
+            self.entries
+                .iter()
+                .rev()
+                .filter_map(|entry| entry.failure.as_ref())
+        };
+        let wrapped = || failures().find(is_wrapped).map(|failure| &failure.error);
+        let returned = errors().find(is_same).or_else(wrapped).cloned();
+        let mut dead = Vec::new();
+        for entry in &mut self.entries {
+            let is_returned = entry
+                .error()
+                .zip(returned.as_ref())
+                .is_some_and(|(error, returned)| returned.is_clone_of(error));
+            if let Some(Failure { error, place, .. }) = &entry.failure
+                && let Some(ChildError {
+                    step,
+                    end: ChildEnd::Dead { .. },
+                    ..
+                }) = error.source_as()
+                && dies
+                && (is_returned || place.last == last)
+            {
+                dead.push(Id::of(step));
+                entry.event = Event::Again;
+            }
+            let is_firm = entry.standing == Standing::Firm;
+            // The returned error belongs to another leaf, so the step that was given up stays given up.
+            let is_beside = entry.is_replaced && returned.is_some();
+            let stays = match entry.event {
+                Event::Failure => is_firm && !is_returned,
+                Event::Dropped => is_firm || is_beside,
+                Event::Outrun => is_beside,
+                _ => is_firm,
+            };
+            entry.standing = match stays {
+                true => Standing::Firm,
+                false => Standing::Tentative,
+            };
+        }
+        if dies {
+            self.retries = 0;
+        }
+        self.retry(dead);
+        self.revision += 1;
+    }
+}
+
+/// Returns whether a job that ends with this error runs again, if it has an attempt left.
+pub(in crate::journal) fn is_retried(error: &JobError, is_last_attempt: bool) -> bool {
+    match error.kind() {
+        JobErrorKind::Retry | JobErrorKind::RetryIn(_) => !is_last_attempt,
+        kind => matches!(kind, JobErrorKind::Snooze(_)),
+    }
+}

@@ -1,0 +1,152 @@
+//! Turns the log into records.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+};
+
+use super::{Log, drops::KEPT_DROPS, failures::Failure};
+use crate::{
+    step::history::{Event, History, Id},
+    wait::failure::Failed,
+};
+
+/// Records of failures, with their names.
+type Failures = Vec<(String, Failed)>;
+
+/// What has to be written for a revision of the log.
+pub(in crate::journal) struct Changes {
+    revision: u32,
+    pub(in crate::journal) history: Option<History>,
+    pub(in crate::journal) failures: Failures,
+}
+
+impl Log {
+    /// Returns whether all that a later run needs of this revision is stored.
+    pub(in crate::journal) fn is_saved(&self, revision: u32) -> bool {
+        let (saved, history) = &self.saved;
+        let is_needed = || {
+            self.is_needed
+                || self.not_before != history.not_before
+                || self.all_denials() != denials_in(history)
+        };
+        *saved >= revision || !is_needed()
+    }
+
+    /// Returns how often `has_step` has returned false for each step, in the run that has asked most often.
+    fn all_denials(&self) -> BTreeMap<Id, usize> {
+        let mut all = denials_in(&self.saved.1);
+        for (id, own) in &self.denials {
+            // Nothing has followed from the new ones yet.
+            let new = self.new_denials.iter().filter(|(other, _)| other == id);
+            let own = own - new.count();
+            if own > 0 {
+                let most = all.entry(*id).or_default();
+                *most = own.max(*most);
+            }
+        }
+        all
+    }
+
+    /// Returns the events of this run that a later one can repeat, and the records of its failures that are still to be written.
+    fn own_events(&self) -> (Vec<(Event, Id)>, Failures) {
+        let (mut events, mut failures) = (Vec::new(), Vec::new());
+        // The steps that have ended, and whether one may run again.
+        let mut closed = BTreeMap::<&String, bool>::new();
+        for entry in self.entries.iter().rev() {
+            let event = entry.stored_event();
+            // A later run skips the code of a step that has ended. If it tries that step again, it needs the drops inside.
+            let skips = |outer| {
+                let may_run = closed.get(outer);
+                may_run.is_some_and(|may_run| !(*may_run && entry.is_effect && event.is_drop()))
+            };
+            if entry.within.iter().any(skips)
+                || (entry.event == Event::Began && closed.remove(&entry.name).is_some())
+            {
+                continue;
+            }
+            events.push((event, entry.id));
+            if !matches!(event, Event::Began | Event::Again) {
+                closed.insert(&entry.name, matches!(event, Event::Caught | Event::Held));
+            }
+            if let Some(Failure {
+                error,
+                place,
+                unwritten: Some(name),
+                ..
+            }) = entry.failure.as_ref().filter(|_| event.is_failure())
+            {
+                failures.push((name.clone(), Failed::new(error, place.clone())));
+            }
+        }
+        events.reverse();
+        (events, failures)
+    }
+
+    /// `pending` are the waits, and `open` the steps, that a later run has to come to before it gets new results.
+    pub(in crate::journal) fn changes(
+        &self,
+        pending: &[Id],
+        open: &[Id],
+        restarts: u32,
+    ) -> Changes {
+        let (mut events, failures) = match self.is_needed {
+            true => self.own_events(),
+            false => Default::default(),
+        };
+        let mut drops = BTreeMap::from_iter(pending.iter().map(|id| (*id, 0)));
+        events.retain(|(event, id)| {
+            let count = drops.get_mut(id).filter(|_| event.is_drop());
+            count.is_none_or(|count| {
+                *count += 1;
+                *count <= KEPT_DROPS
+            })
+        });
+        events.extend(self.expected.iter().map(|(event, id, _)| (*event, *id)));
+        if self.is_needed && self.next().is_none() {
+            events.extend(pending.iter().map(|id| (Event::Began, *id)));
+            events.extend(open.iter().map(|id| (Event::Open, *id)));
+        }
+        let has = |is_it: fn(Event) -> bool| events.iter().any(|(event, _)| is_it(*event));
+        let mut history = History::default();
+        history.not_before = self.not_before;
+        history.busy_for = if self.is_needed { self.busy_for } else { 0 };
+        history.dropped_after = self.dropped_after.filter(|_| has(Event::is_drop));
+        history.retries = self.retries;
+        history.step_retry = (self.step_retry.clone()).filter(|_| has(|one| one == Event::Held));
+        let retries = self.to_retry.iter().map(|id| (Event::Retry, *id));
+        let denials = self.all_denials().into_iter();
+        let denials = denials.flat_map(|(id, count)| iter::repeat_n((Event::Denied, id), count));
+        let lost = self.lost.iter().filter(|_| self.is_needed);
+        let lost = lost.map(|id| (Event::Lost, *id));
+        history.set_events(retries.chain(events).chain(denials).chain(lost));
+        if history != History::default() || self.saved.1 != History::default() {
+            history.restarts = restarts;
+        }
+        Changes {
+            revision: self.revision,
+            history: Some(history).filter(|new| *new != self.saved.1),
+            failures,
+        }
+    }
+
+    pub(in crate::journal) fn note_saved(&mut self, changes: Changes) {
+        self.saved.0 = changes.revision;
+        if let Some(history) = changes.history {
+            self.saved.1 = history;
+        }
+        let written = BTreeSet::from_iter(changes.failures.into_iter().map(|(name, _)| name));
+        let entries = self.entries.iter_mut();
+        for failure in entries.filter_map(|entry| entry.failure.as_mut()) {
+            failure.unwritten.take_if(|name| written.contains(name));
+        }
+    }
+}
+
+fn denials_in(history: &History) -> BTreeMap<Id, usize> {
+    let mut counts = BTreeMap::new();
+    for id in history.with(|event| event == Event::Denied) {
+        *counts.entry(id).or_default() += 1;
+    }
+    counts
+}

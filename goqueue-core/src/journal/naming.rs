@@ -1,0 +1,130 @@
+//! Finds the name of a wait for a signal or a message.
+//!
+//! The waits for one key are numbered. But `select!` polls its branches in a random order, so the order in which two waits begin
+//! may differ between runs. Among waits that were open together, each therefore takes the name whose record has its timeout, or
+//! else its position in the source code. If a deploy has changed both, the order decides. No name depends on a clock, since a later
+//! run is much faster than the first.
+
+use super::{
+    phase::{Goal, Leaf, Origin},
+    state::State,
+    waits::later,
+};
+use crate::{
+    context::Polled,
+    job::JobError,
+    step::shown,
+    wait::record::{Ending, Start},
+};
+
+impl State {
+    fn records_of(&self, name: &str) -> Option<(&Start, Option<&Ending>)> {
+        let known = self.known.get(name)?;
+        Some((known.start.as_ref()?, known.ending.as_ref()))
+    }
+
+    pub(super) fn is_without_site(&self, name: &str) -> bool {
+        let records = self.records_of(name);
+        records.is_some_and(|(start, _)| start.site.is_none())
+    }
+
+    pub(super) fn name_wait(&mut self, origin: &Origin, goal: &Goal) -> String {
+        self.leaves.skip_ended_waits(&origin.base);
+        // Releases before 0.1.5 let any wait continue a dropped one, and their records have no site.
+        let is_of_other_call = |name: &String| {
+            let dropped = self.leaves.dropped(name);
+            dropped.is_some_and(|leaf| leaf.has_rival && !continues(leaf, origin, goal))
+                && !self.is_without_site(name)
+        };
+        let names = self.leaves.free_names(&origin.base);
+        let mut names = names.filter(|name| !is_of_other_call(name));
+        let first = names.next().unwrap_or_default();
+        let likeness = |name: &str| {
+            self.records_of(name).map_or((false, false), |(start, _)| {
+                let until = goal.time().map(|time| later(start.since, time));
+                let has_timeout = start.until() == until;
+                // A deploy can move one call to the former line of another, which must not swap their messages.
+                let has_site =
+                    start.site == Some(origin.site) || (has_timeout && goal.is_message());
+                (has_timeout, has_site)
+            })
+        };
+        // Whether the earlier runs had that wait open at the same time as the first one.
+        let is_beside_first = |name: &String| match (self.records_of(name), self.records_of(&first))
+        {
+            (None, _) => false,
+            (Some((other, _)), Some((start, Some(ending)))) => {
+                let (number, since) = other.first_began();
+                number <= start.place.last || ending.at.is_some_and(|end| since < end.0)
+            }
+            (Some(_), _) => true,
+        };
+        let mut best = (likeness(&first), first.clone());
+        for name in names.take_while(is_beside_first) {
+            if best.0 == (true, true) {
+                break;
+            }
+            if likeness(&name) > best.0 {
+                best = (likeness(&name), name);
+            }
+        }
+        best.1
+    }
+
+    /// Names the waits again that have begun before the records were read.
+    pub(super) fn rename_waits(&mut self) {
+        for leaf in self.leaves.take_waits() {
+            let name = (leaf.origin.as_ref()).map(|origin| self.name_wait(origin, &leaf.goal));
+            self.leaves.put_back(name.unwrap_or_default(), leaf);
+        }
+    }
+}
+
+/// Returns whether a wait is the next round of a dropped one, and not of a wait that was open beside that. The timeout of a loop
+/// may shrink or grow a little in each round.
+fn continues(dropped: &Leaf, origin: &Origin, goal: &Goal) -> bool {
+    let times = dropped.goal.time().zip(goal.time());
+    dropped.origin.as_ref() == Some(origin)
+        && times.is_none_or(|(old, new)| old.max(new) / 2 <= old.min(new))
+}
+
+/// A wait for a signal that has just returned.
+#[derive(Debug)]
+pub(super) struct Winner {
+    origin: Origin,
+    goal: Goal,
+    results: u32,
+    /// How many waits have lost against it that nothing tells from it.
+    twins: u32,
+}
+
+impl Winner {
+    pub(super) fn of(leaf: &Leaf) -> Option<Self> {
+        Some(Self {
+            origin: leaf.origin.clone().filter(|_| !leaf.goal.is_message())?,
+            goal: leaf.goal.clone(),
+            results: leaf.results,
+            twins: 0,
+        })
+    }
+
+    pub(super) fn note_loser(&mut self, loser: &Leaf) {
+        let is_twin = loser.origin.as_ref() == Some(&self.origin)
+            && loser.goal.time() == self.goal.time()
+            && loser.results == self.results
+            && loser.polled == Polled::Directly;
+        self.twins += u32::from(is_twin);
+    }
+
+    /// Returns an error if each run could have another winner. More than two such waits are most likely in a `try_join_all`,
+    /// which polls them in a fixed order.
+    pub(super) fn ambiguity(&self) -> Option<JobError> {
+        (self.twins == 1).then(|| {
+            JobError::permanent(format!(
+                "cannot tell two waits `{}` apart, which race with the same timeout from the same line of code; name each by \
+                 putting it into a step, as in `cx.step(\"name\", || cx.wait_for(key, timeout))`",
+                shown(&self.origin.base)
+            ))
+        })
+    }
+}

@@ -1,0 +1,175 @@
+//! Lets a job start afresh, with another payload and no steps.
+//!
+//! The driver replaces the stored job, and that one call decides. The new envelope counts the restarts, and the count is part of
+//! the names of the job's records. So the former steps are out of use at once, and the next run deletes them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{
+    Journal, Journals, tidy,
+    work::{AFTER_ERROR, Work},
+};
+use crate::{
+    context::JobContext,
+    dead_letter::DeadReason,
+    driver::{LeaseOutcome, Verdict},
+    error::{Error, Result},
+    job::{CODEC, Job, JobError, JobResult, RESTARTED, check_job_name, to_json},
+    step::{history, index::Index, restarts_in},
+    store::Versioned,
+    telemetry::JobOutcome,
+    wait::{family, record::START},
+    worker::{
+        Decision, Shared,
+        hooks::{BeforeRun, Check},
+    },
+};
+
+impl JobContext {
+    /// Lets the job start afresh with this payload. Return the result from the handler.
+    ///
+    /// The job keeps its id, queue, keys, tags, options and progress, and its place in a batch or under a parent. It has no steps
+    /// and all its attempts again, so it can live for ever. Messages that it has not received stay for it, and children that it
+    /// has not waited for are cancelled. Hooks of the queue do not see the new payload, and layers see a snooze.
+    ///
+    /// ```
+    /// # use {goqueue_core::{Job, JobContext, JobResult}, std::time::Duration};
+    /// # #[derive(serde::Serialize, serde::Deserialize)] struct Subscription { month: u32 }
+    /// # impl Job for Subscription { const NAME: &'static str = "subscription"; }
+    /// # async fn bill(month: u32) -> JobResult { Ok(()) }
+    /// async fn handle(job: Subscription, cx: JobContext) -> JobResult {
+    ///     cx.step("bill", || bill(job.month)).await?;
+    ///     cx.sleep("month", Duration::from_secs(30 * 86_400)).await?;
+    ///     cx.restart_with(Subscription { month: job.month + 1 })
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// Always an error, which ends the run. It is permanent if the payload cannot be stored, in a bulk handler, and on an SQS FIFO
+    /// queue.
+    pub fn restart_with(&self, job: impl Job) -> JobResult {
+        let body = self.restarted(job).map_err(JobError::permanent)?;
+        Journal::of(self).lock().restart = Some(body);
+        Err(JobError::snooze(Duration::ZERO))
+    }
+
+    /// Returns the stored form of this job with another payload.
+    fn restarted(&self, job: impl Job) -> Result<Bytes> {
+        let queue = self.queue_handle();
+        let can = queue.capabilities();
+        if self.running().has_own_timeout() {
+            return Err(queue.unsupported("restart_with in a bulk handler"));
+        }
+        if !can.release_without_attempt {
+            return Err(queue.unsupported("restart_with on FIFO queues"));
+        }
+        let mut envelope = (**self.envelope()).clone();
+        envelope.name = job.name_of_variant().into();
+        check_job_name(&envelope.name)?;
+        envelope.payload = to_json(&job).map_err(|source| Error::Encode {
+            name: envelope.name.clone(),
+            source,
+        })?;
+        drop(job);
+        envelope.restarts = envelope.restarts.checked_add(1).unwrap_or(1);
+        envelope
+            .requires
+            .retain(|word| word != CODEC && word != RESTARTED);
+        envelope.requires.push(RESTARTED.into());
+        queue.codecs().seal(&mut envelope)?;
+        let body = envelope.encode();
+        if body.len() > can.max_payload {
+            return Err(Error::PayloadTooLarge {
+                name: envelope.name,
+                driver: can.driver,
+                size: body.len(),
+                limit: can.max_payload,
+            });
+        }
+        Ok(body)
+    }
+}
+
+/// Returns whether the handler has returned the result of `restart_with`, or the run has turned out to be of an outdated copy.
+pub(super) fn applies(journal: &Journal, decision: &Decision) -> bool {
+    let state = journal.lock();
+    let is_returned =
+        state.suspension.is_none() && decision.outcome == JobOutcome::Snoozed(Duration::ZERO);
+    state.is_outdated_copy || (state.restart.is_some() && is_returned)
+}
+
+/// Replaces the job whose handler has asked for that. After an error, the job runs again as it was, and asks again.
+pub(super) async fn finish(journal: &Journal, cx: &JobContext, decision: &mut Decision) {
+    let body = {
+        let state = journal.lock();
+        state.restart.clone().filter(|_| !state.is_outdated_copy)
+    };
+    let Some(body) = body else {
+        // The job itself goes on, so nothing may record an end.
+        *decision = Decision::released();
+        decision.verdict = Verdict::Ack;
+        return;
+    };
+    let queue = cx.queue_handle();
+    let restart = queue.driver().restart(cx.running().lease(), body);
+    match queue.within_deadline("restart a job", restart).await {
+        Ok(LeaseOutcome::Done) if queue.optional_store().is_some() => {
+            tidy::leave_all(journal, cx).await;
+        }
+        Ok(_) => {}
+        Err(error @ Error::Unsupported { .. }) => {
+            *decision = Decision::dead(DeadReason::Permanent, error.to_string());
+        }
+        Err(error) => {
+            tracing::warn!(%error, job = %cx.id(), "failed to restart job; its handler runs again");
+            *decision = Decision::snoozed(AFTER_ERROR);
+        }
+    }
+}
+
+/// Gives each job that has started afresh a journal, so that its former steps are deleted even if it ends without using a step.
+impl BeforeRun for Journals {
+    fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
+        if job.envelope().restarts > 0 && shared.queue.optional_store().is_some() {
+            let mut state = Journal::of(job).lock();
+            state.is_restarted = true;
+            state.records.is_outdated = true;
+        }
+        None
+    }
+}
+
+impl Work<'_> {
+    /// Deletes the records from before the last restart, and takes them out of the index. That includes the history if it
+    /// `is_former`.
+    pub(super) async fn delete_former_steps(
+        &self,
+        index: &mut Versioned<Index>,
+        is_former: bool,
+    ) -> Result<()> {
+        let restarts = self.cx.envelope().restarts;
+        let is_former = |name: &String| match name == history::NAME {
+            true => is_former,
+            false => restarts_in(name) < restarts,
+        };
+        let former = Vec::from_iter(index.value.names.extract_if(.., is_former));
+        if former.is_empty() {
+            return Ok(());
+        }
+        // The worker that has restarted the job may have been lost before it cancelled them.
+        if former.iter().any(|name| name.ends_with(START)) {
+            family::cancel_former_children(self.cx.queue_handle(), self.cx.id(), restarts).await?;
+        }
+        let keys = Vec::from_iter(former.iter().map(|name| self.key(name)));
+        self.store.forget_shared(keys).await?;
+        let write = index.value.write(self.cx.id(), Some(&index.stored));
+        let stored = write.record().cloned();
+        // After a conflict, the next write of the index fails too, and the worker stores it after the run.
+        if let (Some(stored), [true]) = (stored, &*self.store.write_shared(vec![write]).await?) {
+            index.stored = stored;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,282 @@
+//! Steps that a handler has given up, and runs that cannot follow their history.
+
+use std::{
+    pin::pin,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use goqueue_conformance::wrap::{Faults, FaultyDriver, Op};
+use tokio::time::{sleep, timeout};
+
+use super::*;
+use crate::rig::pass;
+
+const NEVER: u64 = 1_000_000;
+
+/// Charges bank B if bank A does not answer in time, and then does what its role says.
+async fn two_banks(run: Run, limit: Duration) -> JobResult {
+    if timeout(limit, run.slow("bank a", NEVER)).await.is_err() {
+        run.step("bank b").await?;
+    }
+    match &*run.role {
+        "waits" => run.cx.sleep("nap", HOUR).await?,
+        "fails" => run.fails("mail", 1).await?,
+        _ => run.slow("ship", 100).await?,
+    }
+    run.step("done").await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_has_timed_out_does_not_run_after_a_wait_or_a_retry() {
+    for seconds in [1, 6, 600, 7_200] {
+        for (name, between) in [("waits", &[][..]), ("fails", &["mail", "mail"])] {
+            let stage = Stage::new(move |run| two_banks(run, SECOND * seconds));
+            // The job's timeout leaves no room to wait for the limit twice.
+            let job = stage.queue.enqueue(role(name)).max_attempts(2);
+            job.timeout(SECOND * (seconds + 1)).await.unwrap();
+            for _ in 0..3 {
+                stage.after(HOUR).await;
+            }
+            let expected = [&["bank a", "bank b"], between, &["done"]].concat();
+            assert_eq!(stage.notes(), expected, "{seconds}");
+            assert_eq!((stage.live(), stage.records().await), (0, vec![]));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_has_timed_out_does_not_run_after_its_worker_has_ended_at_any_call() {
+    let mut ends = Vec::from_iter((1..30).map(Some));
+    ends.push(None);
+    for calls in ends {
+        let mut stage = Stage::new(|run| two_banks(run, SECOND * 6));
+        let whole = stage.queue.clone();
+        let driver = FaultyDriver::new(Arc::clone(whole.driver()));
+        let faults = driver.faults();
+        faults.slow(Op::StateWrite, SECOND / 100);
+        stage.enqueue("ships").await;
+        stage.queue = Queue::new(driver);
+        let worker = stage.worker().shutdown_grace(SECOND).build().unwrap();
+        let first = tokio::spawn(worker.run_until(pass(20)));
+        sleep(SECOND * 6 - SECOND / 100).await;
+        if let Some(calls) = calls {
+            faults.cut_after(calls);
+            pass(5).await;
+            faults.cut().await;
+            first.abort();
+        }
+        let _ = first.await;
+        stage.queue = whole;
+        let before = stage.notes();
+        stage.after(HOUR).await;
+        let after = stage.notes();
+        let has_moved_on = before.iter().any(|note| note == "bank b");
+        assert!(calls.is_some() || has_moved_on);
+        let is_repeated = after.contains(&"bank a".into());
+        assert!(!(has_moved_on && is_repeated), "{calls:?} {after:?}");
+        assert_eq!(after.last().unwrap(), "done", "{calls:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_try_that_has_timed_out_stays_given_up() {
+    let stage = Stage::new(async |run: Run| {
+        for _ in 0..5 {
+            if timeout(SECOND * 7, run.slow("a", NEVER)).await.is_ok() {
+                return Ok(());
+            }
+        }
+        run.step("b").await?;
+        run.cx.sleep("nap", HOUR).await?;
+        run.step("a").await
+    });
+    stage.start("").await;
+    assert_eq!(stage.notes(), ["a", "a", "a", "a", "a", "b"]);
+    stage.after(HOUR).await;
+    assert_eq!((stage.notes(), stage.live()), (vec!["a".into()], 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_fails_because_of_a_timeout_tries_its_step_again() {
+    for name in ["at once", "after the others", "after a sleep has won"] {
+        let stage = Stage::new(async |run: Run| {
+            let slow = run.slow("slow", if run.cx.attempt() == 1 { NEVER } else { 0 });
+            let limit = format!("limit {}", run.cx.attempt());
+            let is_done = match &*run.role {
+                "at once" => timeout(SECOND * 6, slow).await?.is_ok(),
+                "after the others" => timeout(SECOND * 6, slow).await.is_ok(),
+                _ => tokio::select! {
+                    _ = slow => true,
+                    _ = run.cx.sleep(limit, SECOND * 6) => false,
+                },
+            };
+            run.step("other").await?;
+            is_done.then_some(()).ok_or("one has timed out".into())
+        });
+        stage.enqueue(name).await;
+        for _ in 0..2 {
+            stage.after(HOUR).await;
+        }
+        let mut notes = stage.notes();
+        notes.sort();
+        assert_eq!(notes, ["other", "slow", "slow"], "{name}");
+        assert_eq!(stage.live(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_that_needs_a_step_that_was_given_up_stops_and_names_the_remedy() {
+    static IS_DEPLOYED: AtomicBool = AtomicBool::new(false);
+    for name in ["timer", "sleep", "timer and other await"] {
+        IS_DEPLOYED.store(false, Relaxed);
+        let stage = Stage::new(async |run: Run| {
+            let is_new = IS_DEPLOYED.load(Relaxed);
+            let limit = async {
+                match (&*run.role, is_new) {
+                    ("timer and other await", true) => run.cx.cancelled().await,
+                    (_, true) => std::future::pending().await,
+                    ("sleep", false) => run.cx.sleep("limit", SECOND * 6).await.unwrap(),
+                    (_, false) => sleep(SECOND * 6).await,
+                }
+            };
+            tokio::select! {
+                charged = run.slow("bank a", if is_new { 0 } else { NEVER }) => charged?,
+                () = limit => run.step("bank b").await?,
+            }
+            run.cx.sleep("nap", HOUR).await?;
+            run.step("done").await
+        });
+        let id = stage.start(name).await;
+        IS_DEPLOYED.store(true, Relaxed);
+        stage.after(HOUR).await;
+        assert_eq!(stage.notes(), ["bank a", "bank b"], "{name}");
+        let errors = stage.errors();
+        assert!(errors[0].contains("--from-step 'bank a'"), "{errors:?}");
+        let retried = stage.queue.retry_from("default", id, "bank a").await;
+        assert!(retried.unwrap());
+        stage.after(Duration::ZERO).await;
+        assert_eq!(stage.notes(), ["bank a", "done"], "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deploy_may_add_and_remove_steps_around_one_that_was_given_up() {
+    static IS_DEPLOYED: AtomicBool = AtomicBool::new(false);
+    let stage = Stage::new(async |run: Run| {
+        let is_new = IS_DEPLOYED.load(Relaxed);
+        run.step(if is_new { "added" } else { "removed" }).await?;
+        two_banks(run, SECOND * 30).await
+    });
+    stage.start("waits").await;
+    IS_DEPLOYED.store(true, Relaxed);
+    stage.after(HOUR).await;
+    let expected = ["removed", "bank a", "bank b", "added", "done"];
+    assert_eq!(stage.notes(), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_store_does_not_turn_a_stored_step_into_a_timeout() {
+    let mut stage = Stage::new(async |run: Run| {
+        if timeout(SECOND, run.step("bank a")).await.is_err() {
+            run.step("bank b").await?;
+        }
+        run.cx.sleep("nap", HOUR).await?;
+        run.step("done").await
+    });
+    let driver = Arc::clone(stage.queue.driver());
+    let faults = costs::count_calls(&mut stage, driver);
+    let id = stage.enqueue("").await;
+    stage.after(Duration::ZERO).await;
+    faults.slow(Op::State, SECOND * 2);
+    stage.after(HOUR).await;
+    let job = stage.test.queue().job("default", id);
+    let failed = job.details().await.unwrap().errors.remove(0);
+    assert!(
+        failed.error.contains("result of step `bank a`"),
+        "{failed:?}"
+    );
+    faults.slow(Op::State, Duration::ZERO);
+    stage.after(HOUR).await;
+    assert_eq!(stage.notes(), ["bank a", "done"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_of_several_steps_stays_first_after_a_kill() {
+    let stage = Stage::new(async |run: Run| {
+        let run = &run;
+        let bid = |(at, seconds): (usize, u64)| async move {
+            run.slow(&format!("bid {at}"), seconds).await.map(|()| at)
+        };
+        let bids = [3, 2, 1, 20].into_iter().enumerate().map(bid);
+        let order: Vec<_> = FuturesUnordered::from_iter(bids).collect().await;
+        let order: Vec<_> = order.into_iter().collect::<Result<_, _>>()?;
+        run.step(&format!("{order:?}")).await
+    });
+    let first = stage.serve(|worker| worker);
+    stage.enqueue("").await;
+    pass(5).await;
+    first.abort();
+    pass(1).await;
+    stage.notes();
+    stage.after(HOUR).await;
+    assert_eq!(stage.notes(), ["bid 3", "[2, 1, 0, 3]"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pinned_step_that_has_lost_a_race_begins_once() {
+    for seconds in [8, 3_000] {
+        let stage = Stage::new(move |run: Run| async move {
+            if run.role == "child" {
+                return run.slow("child", seconds).await;
+            }
+            let mut export = pin!(run.slow("export", 4));
+            tokio::select! {
+                _ = &mut export => unreachable!(),
+                slept = run.cx.sleep("patience", SECOND) => slept?,
+            }
+            run.cx.call::<()>("notify", role("child")).await?;
+            export.await?;
+            run.step("done").await
+        });
+        stage.serve(|worker| worker.concurrency(1));
+        stage.enqueue("parent").await;
+        pass(seconds + 10).await;
+        assert_eq!(stage.notes(), ["export", "child", "done"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_cancellation_cleans_up() {
+    let stage = Stage::new(async |run: Run| {
+        tokio::select! {
+            done = run.slow("work", 100) => done,
+            () = run.cx.cancelled() => run.step("clean up").await,
+        }
+    });
+    let id = stage.enqueue("").await;
+    let worker = stage.worker().shutdown_grace(SECOND).build().unwrap();
+    worker.run_until(pass(5)).await.unwrap();
+    assert_eq!((stage.notes(), stage.live()), (vec!["work".into()], 1));
+    stage.serve(|worker| worker);
+    pass(5).await;
+    stage.queue.job("default", id).cancel().await.unwrap();
+    pass(10).await;
+    assert_eq!(stage.notes(), ["work", "clean up"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_is_dropped_for_a_shutdown_is_not_given_up() {
+    let stage = Stage::new(async |run: Run| {
+        tokio::select! {
+            done = run.slow("work", 100) => done,
+            _ = run.cx.stopping() => run.step("save").await.and(Err("stopped".into())),
+        }
+    });
+    stage.enqueue("").await;
+    let worker = stage.worker().build().unwrap();
+    worker.run_until(pass(5)).await.unwrap();
+    stage.after(Duration::ZERO).await;
+    assert_eq!(stage.notes(), ["work", "save", "work"]);
+    assert_eq!((stage.live(), stage.errors()), (0, vec![]));
+}

@@ -1,0 +1,220 @@
+//! Jobs that start afresh. What depends on a driver is in the conformance suite.
+
+use goqueue_conformance::wrap::{Faults, FaultyDriver, Op};
+use goqueue_core::{BatchState, wait::StepState};
+
+use super::*;
+use crate::rig::pass;
+
+/// Has a step and a sleep for each number up to 3.
+async fn counter(run: Run) -> JobResult {
+    let number: u32 = run.role.parse()?;
+    if number > 3 {
+        return run.cx.output(&number);
+    }
+    let count = || async {
+        run.note(number);
+        Ok::<_, JobError>(())
+    };
+    run.cx.step("count", count).await?;
+    run.cx.sleep("nap", SECOND * 10).await?;
+    run.cx.restart_with(Role((number + 1).to_string()))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_starts_afresh_keeps_its_id_keys_batch_and_parent() {
+    let stage = Stage::new(async |run: Run| match &*run.role {
+        "parent" => {
+            let child = run.cx.queue_handle().enqueue(role("1"));
+            let child = child.unique_key("u").ordering_key("o").tag("t");
+            let last: u32 = run.cx.call("child", child).await?;
+            run.step(&format!("got {last}")).await
+        }
+        "blocked" => run.step("blocked").await,
+        _ => {
+            assert_eq!(run.cx.tags(), ["t"]);
+            counter(run).await
+        }
+    });
+    let batch = stage.queue.batch("b").enqueue_all([role("parent")]).await;
+    let batch = batch.unwrap();
+    stage.after(Duration::ZERO).await;
+    let twin = || stage.queue.enqueue(role("twin")).unique_key("u");
+    let id = twin().await.unwrap().id();
+    let blocked = stage.queue.enqueue(role("blocked")).ordering_key("o");
+    blocked.await.unwrap();
+    stage.after(SECOND * 10).await;
+    assert_eq!(twin().await.unwrap().id(), id);
+    let steps = stage.queue.steps(id).await.unwrap();
+    let names = Vec::from_iter(steps.iter().map(|step| &step.name));
+    assert_eq!(names, ["count", "nap"]);
+    for _ in 0..2 {
+        stage.after(SECOND * 10).await;
+    }
+    let mut notes = stage.notes();
+    notes[3..].sort();
+    assert_eq!(notes, ["1", "2", "3", "blocked", "got 4"]);
+    assert_eq!(batch.status().await.unwrap().state, BatchState::Succeeded);
+    assert_eq!((stage.live(), stage.records().await), (0, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_gives_back_the_attempts_and_cancels_the_children() {
+    let stage = Stage::new(async |run: Run| {
+        let number: u32 = run.role.parse()?;
+        if run.cx.attempt() == 1 {
+            return Err("once in each life".into());
+        }
+        let child = run.cx.queue_handle().enqueue(role("child")).delay(DAY);
+        tokio::select! {
+            _ = run.cx.call::<()>("child", child) => unreachable!(),
+            _ = run.cx.wait_for::<()>("never", DAY) => unreachable!(),
+            slept = run.cx.sleep("nap", SECOND) => slept?,
+        }
+        match number {
+            5 => run.step("done").await,
+            _ => run.cx.restart_with(Role((number + 1).to_string())),
+        }
+    });
+    let job = stage.queue.enqueue(role("1")).max_attempts(2);
+    job.retry(RetryPolicy::constant(SECOND)).await.unwrap();
+    for _ in 0..11 {
+        stage.after(SECOND).await;
+        assert!(stage.live() <= 2);
+    }
+    assert_eq!(stage.notes(), ["done"]);
+    stage.after(HOUR).await;
+    assert_eq!((stage.live(), stage.records().await), (0, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_that_has_started_afresh_is_retried_from_a_step() {
+    let stage = Stage::new(async |run: Run| {
+        run.step("first").await?;
+        run.cx.step("outer", || run.step("inner")).await?;
+        match &*run.role {
+            "young" => run.cx.restart_with(role("old")),
+            _ => Err(JobError::permanent("broken")),
+        }
+    });
+    let id = stage.start("young").await;
+    assert_eq!(stage.notes(), ["first", "inner", "first", "inner"]);
+    let retried = stage.queue.retry_from("default", id, "inner").await;
+    assert!(retried.unwrap());
+    stage.after(Duration::ZERO).await;
+    assert_eq!(stage.notes(), ["inner"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_may_be_lost_at_each_call_of_a_restart() {
+    for calls in 1..40 {
+        let mut stage = Stage::new(counter);
+        let whole = stage.queue.clone();
+        stage.start("2").await;
+        let driver = FaultyDriver::new(Arc::clone(whole.driver()));
+        let faults = driver.faults();
+        stage.test.advance(SECOND * 10);
+        faults.cut_after(calls);
+        stage.queue = Queue::new(driver);
+        let first = stage.serve(|worker| worker);
+        pass(1).await;
+        faults.cut().await;
+        first.abort();
+        stage.queue = whole;
+        for _ in 0..3 {
+            stage.after(HOUR).await;
+        }
+        // The step of the last life runs twice if the worker is lost before it has stored that.
+        let notes = stage.notes();
+        assert!(
+            notes == ["2", "3"] || notes == ["2", "3", "3"],
+            "{calls}: {notes:?}"
+        );
+        assert_eq!((stage.live(), stage.errors()), (0, vec![]), "{calls}");
+    }
+}
+
+/// `GOQUEUE_TEST_MESSAGES` sets another number of messages.
+#[tokio::test(start_paused = true)]
+async fn a_job_that_starts_afresh_handles_each_message_at_the_same_cost() {
+    const LIFE: u64 = 250;
+    let mut stage = Stage::new(async |run: Run| {
+        let mut next: u64 = run.role.parse()?;
+        for _ in 0..LIFE {
+            assert_eq!(run.cx.receive("events", DAY).await?, Some(next));
+            next += 1;
+        }
+        run.note(next);
+        run.cx.restart_with(Role(next.to_string()))
+    });
+    let driver = Arc::clone(stage.queue.driver());
+    let faults = costs::count_calls(&mut stage, driver);
+    let calls = || {
+        [Op::State, Op::StateWrite]
+            .map(|op| faults.calls(op))
+            .iter()
+            .sum()
+    };
+    let messages = std::env::var("GOQUEUE_TEST_MESSAGES");
+    let lives = messages.map_or(2_000, |text| text.parse().unwrap()) / LIFE;
+    stage.start("0").await;
+    let mut costs = Vec::<(usize, usize)>::new();
+    for life in 0..lives {
+        let before: usize = calls();
+        for number in life * LIFE..(life + 1) * LIFE {
+            stage.test.queue().send("events", number).await.unwrap();
+        }
+        stage.after(SECOND * 5).await;
+        assert_eq!(stage.notes(), [((life + 1) * LIFE).to_string()]);
+        costs.push((calls() - before, stage.records().await.len()));
+    }
+    let (first, last) = (costs[1], costs[costs.len() - 1]);
+    println!("calls and records of the second life: {first:?}, and of life {lives}: {last:?}");
+    assert!(last.0 <= first.0 + 20 && last.1 <= first.1, "{costs:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_waits_for_the_handler_to_return_it_and_leaves_no_history() {
+    let stage = Stage::new(async |run: Run| {
+        if run.role == "old" {
+            return run.cx.sleep("long", DAY).await;
+        }
+        let restart = run.cx.restart_with(role("old"));
+        tokio::select! {
+            _ = run.cx.sleep("long", DAY) => unreachable!(),
+            slept = run.cx.sleep("short", HOUR) => slept?,
+        }
+        run.step("after").await?;
+        restart
+    });
+    let id = stage.start("young").await;
+    stage.after(HOUR).await;
+    assert_eq!(stage.notes(), ["after"]);
+    let steps = stage.queue.steps(id).await.unwrap();
+    assert!(
+        matches!(&steps[..], [one] if matches!(one.state, StepState::Waiting)),
+        "{steps:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_starts_afresh_may_add_the_same_job_again() {
+    let stage = Stage::new(async |run: Run| {
+        let Ok(life) = run.role.parse::<u32>() else {
+            return run.step("added").await;
+        };
+        run.cx.batch()?.enqueue(role("same")).await?;
+        match life {
+            3 => Ok(()),
+            _ => run.cx.restart_with(Role((life + 1).to_string())),
+        }
+    });
+    stage
+        .queue
+        .batch("b")
+        .enqueue_all([role("1")])
+        .await
+        .unwrap();
+    stage.after(Duration::ZERO).await;
+    assert_eq!(stage.notes(), ["added"; 3]);
+}
