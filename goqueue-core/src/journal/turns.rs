@@ -407,6 +407,10 @@ impl State {
         {
             self.log.note_rivals();
         }
+        // A step that does not follow from a missed result ends in the present, so all missed results have come before it.
+        if matches!(rank, Rank::Step(_)) && !self.activity.is_follower(leaf.number) {
+            self.activity.forget_missed();
+        }
         if let Rank::Event(stamp, was_missed) = rank {
             let outer = leaf.within.iter().filter_map(|name| self.leaves.get(name));
             let outer = Vec::from_iter(outer.map(|step| step.number));

@@ -23,7 +23,7 @@ async fn two_waits_for_one_key_keep_their_results_in_any_order_of_polling() {
                         _ => cx.wait_for("approved", left).await,
                     }
                 };
-                let answer = tokio::select! {
+                tokio::select! {
                     answer = approval => answer?.ok_or("expired")?,
                     early = wait(SECOND * 2) => match early? {
                         Some(answer) => answer,
@@ -33,9 +33,9 @@ async fn two_waits_for_one_key_keep_their_results_in_any_order_of_polling() {
                             continue;
                         }
                     },
-                };
+                }
                 run.note(format!("paid after {round}"));
-                return Ok(answer);
+                break;
             }
             Ok(())
         });
