@@ -20,15 +20,19 @@
 
 use std::{
     process::{Child, Command, ExitCode},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
-use futures_util::StreamExt;
 use goqueue::{
-    Config, Result,
-    log::{GroupName, Log, NewMessage, StartFrom, SubscriptionConfig, TopicName},
+    Config, JobResult, Result,
+    log::{Consumer, GroupName, Log, MessageContext, NewMessage, TopicName},
 };
-use tokio::{runtime::Runtime, time::sleep};
+use serde::Deserialize;
+use tokio::{runtime::Runtime, sync::Notify, time::sleep};
 
 const TOPIC: &str = "orders";
 const GROUPS: [(&str, Duration); 2] = [
@@ -38,10 +42,15 @@ const GROUPS: [(&str, Duration); 2] = [
 const CONSUMERS: usize = 3;
 const ORDERS: usize = 12;
 const EVENTS: usize = 30;
-/// The consumer that is killed while it has a message, and how many it has acked by then.
+/// The consumer that is killed while it has a message, and how many it has begun before.
 const VICTIM: (&str, usize) = ("billing-1", 25);
 /// The log that all consumers in this process share.
 const MEMORY: &str = "memory://log-groups";
+
+#[derive(Deserialize)]
+struct Event {
+    number: usize,
+}
 
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
@@ -73,7 +82,8 @@ async fn show(url: &str) -> Result<()> {
     let events = (0..EVENTS).flat_map(|event| (0..ORDERS).map(move |order| (order, event)));
     let messages = events.map(|(order, event)| {
         let id = format!("{}-{order}-{event}", std::process::id());
-        NewMessage::new(id, format!("event {event}"), format!("order-{order}"))
+        let payload = format!(r#"{{"number": {event}}}"#);
+        NewMessage::new(id, payload, format!("order-{order}"))
     });
     let published = log.publish(TOPIC, messages).await?.len();
     println!("published {published} events of {ORDERS} orders");
@@ -81,7 +91,7 @@ async fn show(url: &str) -> Result<()> {
     let names = GROUPS.map(|(group, _)| (1..=CONSUMERS).map(move |number| (group, number)));
     let mut consumers = Vec::new();
     for (group, number) in names.into_iter().flatten() {
-        consumers.push(Consumer::start(url, group, format!("{group}-{number}")));
+        consumers.push(Member::start(url, group, format!("{group}-{number}")));
         // A group exists from its first subscription on.
         while log.admin().lag(&topic, None).await?.is_empty() {
             sleep(Duration::from_millis(20)).await;
@@ -118,37 +128,43 @@ async fn watch(log: &Log, topic: &TopicName) -> Result<()> {
 async fn consume(url: &str, group: &str, name: &str) -> Result<()> {
     let work = GROUPS.iter().find(|(known, _)| *known == group);
     let work = work.map(|(_, work)| *work).unwrap_or_default();
-    let mut config = SubscriptionConfig::new(name, group);
-    // Short times, so that others take over quickly from the killed consumer.
-    config.lease_duration = Duration::from_secs(2);
-    config.lease_renewal_interval = Duration::from_millis(500);
-    config.partition_discovery_interval = Duration::from_millis(200);
-    config.visibility_timeout = Duration::from_secs(3);
-    config.start_from = StartFrom::Beginning;
-    let mut deliveries = connect(url).await?.subscribe(TOPIC, config).await?;
-    let mut acked = 0;
-    while let Some(delivery) = deliveries.next().await {
-        if delivery.attempt() > 1 {
-            let message = delivery.message();
-            println!(
-                "{name} gets {}, {} again",
-                message.partition,
-                text(&message.payload)
-            );
+    let begun = Arc::new(AtomicUsize::new(0));
+    let kill = Arc::new(Notify::new());
+    let killed = Arc::clone(&kill);
+    let own_name = name.to_owned();
+    let handler = async move |event: Event, cx: MessageContext| {
+        if cx.attempt() > 1 {
+            let order = &cx.message().partition;
+            println!("{own_name} gets {order}, event {} again", event.number);
         }
-        sleep(work).await;
-        if (name, acked) == VICTIM {
-            println!("{name} is killed");
-            // As in a crash, it gives back neither its messages nor its partitions.
-            std::mem::forget((delivery, deliveries));
-            break;
+        let is_killed = (&*own_name, begun.fetch_add(1, Ordering::Relaxed)) == VICTIM;
+        sleep(work * 2).await;
+        if is_killed {
+            kill.notify_one();
+            std::future::pending::<()>().await;
         }
-        acked += 1;
-        if let Err(error) = delivery.ack().await {
-            // The message was delivered to another consumer meanwhile.
-            println!("{name}: {error}");
-        }
+        JobResult::Ok(())
+    };
+    let consumer = Consumer::builder(&connect(url).await?, TOPIC, group)
+        .handle(handler)
+        .concurrency(2)
+        .configure(|config| {
+            config.subscriber = name.into();
+            // Short times, so that others take over quickly from the killed consumer.
+            config.lease_duration = Duration::from_secs(2);
+            config.lease_renewal_interval = Duration::from_millis(500);
+            config.partition_discovery_interval = Duration::from_millis(200);
+            config.visibility_timeout = Duration::from_secs(3);
+        })
+        .build()?;
+    // A service would pass `shutdown_signal()`.
+    let mut running = Box::pin(consumer.run_until(std::future::pending()));
+    tokio::select! {
+        ended = &mut running => return ended.map(drop),
+        () = killed.notified() => println!("{name} is killed"),
     }
+    // As in a crash, it gives back neither its messages nor its partitions before its runtime ends.
+    std::mem::forget(running);
     Ok(())
 }
 
@@ -156,14 +172,10 @@ async fn connect(url: &str) -> Result<Log> {
     Log::connect(&Config::default().with_driver(url)).await
 }
 
-fn text(payload: &[u8]) -> String {
-    String::from_utf8_lossy(payload).into_owned()
-}
-
 /// A consumer, with its process if it has one. Dropping it ends that process.
-struct Consumer(Option<Child>);
+struct Member(Option<Child>);
 
-impl Consumer {
+impl Member {
     fn start(url: &str, group: &'static str, name: String) -> Self {
         if url == MEMORY {
             std::thread::spawn(move || {
@@ -182,7 +194,7 @@ impl Consumer {
     }
 }
 
-impl Drop for Consumer {
+impl Drop for Member {
     fn drop(&mut self) {
         if let Some(child) = &mut self.0 {
             // It may have exited already.

@@ -1,6 +1,9 @@
 //! Administrative calls.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
 
 use super::{
     backend::Backend,
@@ -9,7 +12,8 @@ use super::{
     names::{GroupName, MessageId, PartitionKey, TopicName},
     observe::StoreKind,
     store::{
-        DeliveryState, GroupLag, GroupOffsets, GroupPartition, LeaseInfo, TopicInfo, TopicSize,
+        DeliveryState, GroupLag, GroupOffsets, GroupPartition, LeaseInfo, PartitionOffsets,
+        TopicInfo, TopicSize,
     },
 };
 use goqueue_core::{
@@ -17,8 +21,8 @@ use goqueue_core::{
     error::{Error, Result},
 };
 
-/// How many dead letters one step of a requeue reads.
-const STEP: usize = 500;
+/// How many messages or partitions one call covers.
+pub(crate) const STEP: usize = 500;
 
 /// Inspects and administers a log. Dead letters are ordinary messages in a topic of their own, so
 /// the calls for topics work on them too.
@@ -124,14 +128,51 @@ impl LogAdmin {
         offset: u64,
     ) -> Result<bool> {
         let call = self.0.inner.transactions().delete(topic, partition, offset);
-        self.0.timed(StoreKind::Transactions, "delete", call).await
+        let existed = self
+            .0
+            .timed(StoreKind::Transactions, "delete", call)
+            .await?;
+        if existed {
+            self.empty_buffers(topic, Some(partition)).await?;
+        }
+        Ok(existed)
     }
 
     /// Deletes every message of a topic for every group, read or not. Groups and offsets are kept.
     /// Returns the number removed.
     pub async fn purge_topic(&self, topic: &TopicName) -> Result<u64> {
         let call = self.0.inner.transactions().purge(topic);
-        self.0.timed(StoreKind::Transactions, "purge", call).await
+        let removed = self.0.timed(StoreKind::Transactions, "purge", call).await?;
+        self.empty_buffers(topic, None).await?;
+        Ok(removed)
+    }
+
+    /// Revokes the leases on one partition of a topic, or on all. A subscriber notices that within a
+    /// poll, and then delivers none of the messages that it has fetched ahead.
+    async fn empty_buffers(&self, topic: &TopicName, only: Option<&PartitionKey>) -> Result<()> {
+        let mut held = BTreeMap::<_, Vec<_>>::new();
+        for LeaseInfo { at, subscriber, .. } in self.leases(Some(topic), None).await? {
+            if only.is_none_or(|key| *key == at.partition) {
+                let keys = held.entry((at.group, subscriber)).or_default();
+                keys.push(at.partition);
+            }
+        }
+        for ((group, subscriber), keys) in &held {
+            if !self.has_subscribers(topic, group).await? {
+                continue;
+            }
+            for keys in keys.chunks(STEP) {
+                let call = self
+                    .0
+                    .inner
+                    .leases()
+                    .release(topic, group, subscriber, keys);
+                self.0
+                    .timed(StoreKind::PartitionLeases, "release", call)
+                    .await?;
+            }
+        }
+        Ok(())
     }
 
     /// Keeps the messages of a topic for at least `keep` after every group has acked them, so that
@@ -237,9 +278,7 @@ impl LogAdmin {
     /// # Errors
     /// [`Error::Invalid`] if the group has a running subscriber, which would register it again.
     pub async fn delete_group(&self, topic: &TopicName, group: &GroupName) -> Result<bool> {
-        let call = self.0.inner.heartbeats().list(topic, group);
-        let listed = self.0.timed(StoreKind::SubscriberHeartbeats, "list", call);
-        if listed.await?.iter().any(|heartbeat| heartbeat.is_alive) {
+        if self.has_subscribers(topic, group).await? {
             return Err(Error::Invalid {
                 what: "consumer group",
                 given: group.to_string(),
@@ -250,6 +289,12 @@ impl LogAdmin {
         self.0
             .timed(StoreKind::Transactions, "delete_group", call)
             .await
+    }
+
+    async fn has_subscribers(&self, topic: &TopicName, group: &GroupName) -> Result<bool> {
+        let call = self.0.inner.heartbeats().list(topic, group);
+        let listed = self.0.timed(StoreKind::SubscriberHeartbeats, "list", call);
+        Ok(listed.await?.iter().any(|heartbeat| heartbeat.is_alive))
     }
 
     /// Returns the lag of one group, or of all, per partition, ordered by group and partition.
@@ -274,13 +319,30 @@ impl LogAdmin {
         Ok(rows)
     }
 
+    /// Returns how many messages a group has not acked in each of these partitions, which are from
+    /// [`lag`](LogAdmin::lag). Unlike the distance between offsets, this leaves out delayed messages and the
+    /// acked ones behind them.
+    pub async fn unacked(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        partitions: &[PartitionOffsets],
+    ) -> Result<Vec<GroupLag>> {
+        self.0.lags(topic, group, partitions).await
+    }
+
     /// Sets a group's offset in a partition as close to `to` as the log allows; reading resumes at
     /// the next offset. In-flight deliveries are lost. Returns the new offset, or `None` if the
     /// partition or group does not exist. If the new offset is above `to`, the messages between
     /// the two are gone; see [`set_keep_acked`](LogAdmin::set_keep_acked).
     pub async fn reset_offset(&self, at: &GroupPartition, to: u64) -> Result<Option<u64>> {
         let call = self.0.inner.transactions().reset(at, to);
-        self.0.timed(StoreKind::Transactions, "reset", call).await
+        let set = self.0.timed(StoreKind::Transactions, "reset", call).await?;
+        if set.is_some() && self.has_subscribers(&at.topic, &at.group).await? {
+            // So that the subscriber delivers none of the messages that it has fetched ahead.
+            self.release_lease(at).await?;
+        }
+        Ok(set)
     }
 
     /// Lists the leases of a topic and group, or all leases.

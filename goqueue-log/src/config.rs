@@ -66,6 +66,9 @@ pub struct SubscriptionConfig {
     /// How long unread messages are kept: older ones are removed, with a warning in the log.
     /// `None`, the default, keeps them until every group has acked them.
     pub retention: Option<Duration>,
+    /// How long the offsets of a partition key without messages are kept after its last ack. If the
+    /// key is used again later, its offsets start at 1. `None`, the default, keeps them for good.
+    pub key_retention: Option<Duration>,
 }
 
 /// When and how often a failed message is redelivered.
@@ -118,6 +121,7 @@ impl SubscriptionConfig {
             dead_letters: DeadLetterTopicConfig::default(),
             start_from: StartFrom::default(),
             retention: None,
+            key_retention: None,
         }
     }
 
@@ -169,16 +173,16 @@ impl SubscriptionConfig {
         let is_allowed = (Duration::from_millis(10)..=self.lease_duration / 2).contains(&renewal);
         let allowed = "10ms to half of `lease_duration`";
         require(is_allowed, "lease_renewal_interval", renewal, allowed)?;
-        let Some(retention) = self.retention else {
-            return Ok(());
-        };
-        let is_allowed = (Duration::from_secs(1)..=LONGEST * 100).contains(&retention);
-        require(
-            is_allowed,
-            "retention",
-            retention,
-            "1s to 36500 days, or none",
-        )
+        let retentions = [
+            ("retention", self.retention),
+            ("key_retention", self.key_retention),
+        ];
+        for (setting, given) in retentions {
+            let Some(given) = given else { continue };
+            let is_allowed = (Duration::from_secs(1)..=LONGEST * 100).contains(&given);
+            require(is_allowed, setting, given, "1s to 36500 days, or none")?;
+        }
+        Ok(())
     }
 }
 
@@ -242,6 +246,17 @@ impl Default for DeadLetterTopicConfig {
     }
 }
 
+/// When the next message of a partition is delivered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    /// As soon as the program asks for it.
+    Stream,
+    /// When the settlement of the previous one is stored.
+    AfterSettling,
+    /// When the previous one is acked or dead.
+    AfterEnding,
+}
+
 /// Validated settings for one topic.
 #[derive(Clone, Debug)]
 pub(crate) struct Checked {
@@ -251,6 +266,7 @@ pub(crate) struct Checked {
     /// The dead-letter topic, if enabled.
     pub(crate) dead_letters: Option<TopicName>,
     pub(crate) config: SubscriptionConfig,
+    pub(crate) order: Order,
 }
 
 impl Checked {
@@ -286,7 +302,13 @@ impl Checked {
             topic,
             dead_letters,
             config,
+            order: Order::Stream,
         })
+    }
+
+    /// Returns whether the backend has to keep messages from overtaking a delivered one.
+    pub(crate) fn is_serial(&self) -> bool {
+        self.config.batch_size == 1 || self.order == Order::AfterEnding
     }
 }
 
@@ -369,6 +391,7 @@ mod tests {
                 refused(|c| c.lease_duration = c.lease_renewal_interval),
             ),
             ("retention", refused(|c| c.retention = Some(zero))),
+            ("key_retention", refused(|c| c.key_retention = Some(zero))),
             ("retry.max_attempts", refused(|c| c.retry.max_attempts = 0)),
             ("retry.multiplier", refused(|c| c.retry.multiplier = 0.5)),
             (

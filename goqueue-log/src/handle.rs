@@ -7,7 +7,7 @@ use super::{
     connect,
     message::{NewMessage, Published},
     observe::{LogObserver, Observers},
-    publisher::Publisher,
+    publisher::{PublishHook, Publisher},
     store::{LogBackend, LogCapabilities},
     subscription::{Subscriber, Subscription},
 };
@@ -36,10 +36,11 @@ use goqueue_core::{
 #[derive(Clone, Debug)]
 pub struct Log(Arc<Inner>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Inner {
     pub(crate) backend: Backend,
     pub(crate) config: Config,
+    pub(crate) hooks: Vec<Arc<dyn PublishHook>>,
 }
 
 impl Inner {
@@ -82,6 +83,7 @@ impl Log {
         Self(Arc::new(Inner {
             backend,
             config: Config::default(),
+            hooks: Vec::new(),
         }))
     }
 
@@ -89,21 +91,27 @@ impl Log {
     /// ignored.
     #[must_use]
     pub fn with_config(&self, config: Config) -> Self {
-        let backend = self.0.backend.clone();
-        Self(Arc::new(Inner { backend, config }))
+        self.changed(|log| log.config = config)
     }
 
     /// Returns a handle to the same backend with one more observer. The observer sees only calls
     /// made through that handle and everything created from it.
     #[must_use]
     pub fn with_observer(&self, observer: impl LogObserver) -> Self {
-        let Backend { inner, observers } = &self.0.backend;
-        let backend = Backend {
-            inner: Arc::clone(inner),
-            observers: observers.with(observer),
-        };
-        let config = self.0.config.clone();
-        Self(Arc::new(Inner { backend, config }))
+        self.changed(|log| log.backend.observers = log.backend.observers.with(observer))
+    }
+
+    /// Returns a handle to the same backend with one more hook. The hook sees only the messages that
+    /// are published through that handle and everything created from it.
+    #[must_use]
+    pub fn with_hook(&self, hook: impl PublishHook) -> Self {
+        self.changed(|log| log.hooks.push(Arc::new(hook)))
+    }
+
+    fn changed(&self, change: impl FnOnce(&mut Inner)) -> Self {
+        let mut log = Inner::clone(&self.0);
+        change(&mut log);
+        Self(Arc::new(log))
     }
 
     /// Publishes messages. See [`Publisher::publish`].

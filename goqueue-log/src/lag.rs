@@ -1,7 +1,5 @@
 //! Measures how far a group is behind.
 
-use std::time::Duration;
-
 use goqueue_core::error::{Error, Result};
 
 use crate::{
@@ -11,8 +9,8 @@ use crate::{
     store::{GroupLag, PartitionOffsets},
 };
 
-/// The most partitions whose ages one call reads.
-const AGES_AT_ONCE: usize = 500;
+/// The most partitions whose lags one call reads.
+const PARTITIONS_AT_ONCE: usize = 500;
 
 impl Backend {
     /// Returns the lag of a group over all partitions.
@@ -27,30 +25,62 @@ impl Backend {
     }
 
     async fn add_up(&self, topic: &TopicName, group: &GroupName) -> Result<GroupLag> {
-        let mut behind = self.inner.offsets().partitions(topic, group).await?;
-        behind.retain(|offsets| offsets.lag() > 0);
-        let ages = self.ages(topic, &behind).await?;
-        Ok(GroupLag {
-            lag: behind.iter().map(PartitionOffsets::lag).sum(),
-            partitions: behind.len() as u64,
-            age: ages.into_iter().max().unwrap_or_default(),
-        })
+        let partitions = self.inner.offsets().partitions(topic, group).await?;
+        let lags = self.lags(topic, group, &partitions).await?;
+        Ok(GroupLag::sum(lags))
     }
 
-    /// Returns the age of the first unacked message of each partition.
-    pub(crate) async fn ages(
+    /// Returns the lag of a group in each of these partitions.
+    pub(crate) async fn lags(
         &self,
         topic: &TopicName,
+        group: &GroupName,
         partitions: &[PartitionOffsets],
-    ) -> Result<Vec<Duration>> {
-        let mut ages = Vec::new();
-        for chunk in partitions.chunks(AGES_AT_ONCE) {
-            let places = chunk.iter().map(|o| (o.partition.clone(), o.watermark));
-            let places: Vec<_> = places.collect();
-            let call = self.inner.messages().ages(topic, &places);
+    ) -> Result<Vec<GroupLag>> {
+        let mut lags = vec![GroupLag::default(); partitions.len()];
+        let behind = partitions.iter().enumerate().filter(|(_, o)| o.lag() > 0);
+        for chunk in Vec::from_iter(behind).chunks(PARTITIONS_AT_ONCE) {
+            let keys = Vec::from_iter(chunk.iter().map(|(_, o)| o.partition.clone()));
+            let call = async {
+                match self.inner.transactions().lags(topic, group, &keys).await {
+                    Err(Error::Unsupported { .. }) => {
+                        let offsets = Vec::from_iter(chunk.iter().map(|(_, o)| *o));
+                        self.lags_from_watermarks(topic, &offsets).await
+                    }
+                    found => found,
+                }
+            };
+            // Released metrics have this label for the call that measures partitions.
             let found = self.timed(StoreKind::Messages, "ages", call).await?;
-            ages.extend(found.into_iter().map(Option::unwrap_or_default));
+            for ((index, _), lag) in chunk.iter().zip(found) {
+                lags[*index] = lag;
+            }
         }
-        Ok(ages)
+        Ok(lags)
+    }
+
+    async fn lags_from_watermarks(
+        &self,
+        topic: &TopicName,
+        behind: &[&PartitionOffsets],
+    ) -> Result<Vec<GroupLag>> {
+        let places = Vec::from_iter(behind.iter().map(|o| (o.partition.clone(), o.watermark)));
+        let ages = self.inner.messages().ages(topic, &places).await?;
+        let lags = behind.iter().zip(ages).map(|(offsets, age)| GroupLag {
+            lag: offsets.lag(),
+            partitions: 1,
+            age: age.unwrap_or_default(),
+        });
+        Ok(lags.collect())
+    }
+}
+
+impl GroupLag {
+    pub(crate) fn sum(lags: impl IntoIterator<Item = Self>) -> Self {
+        lags.into_iter().fold(Self::default(), |sum, one| Self {
+            lag: sum.lag + one.lag,
+            partitions: sum.partitions + one.partitions,
+            age: sum.age.max(one.age),
+        })
     }
 }

@@ -3,11 +3,17 @@
 //! A job queue deletes a job once it is done; the log keeps a message until every consumer group
 //! has acked it. Messages with the same partition key stay in order. Each group reads all messages,
 //! at least once, and its subscribers share the partitions.
+//!
+//! [`Log`] publishes messages, and a [`Consumer`] runs a handler for each. [`Subscription`] is the stream of
+//! deliveries below the consumer.
+
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod admin;
 mod backend;
 pub mod config;
 mod connect;
+mod consumer;
 mod handle;
 mod lag;
 pub mod marks;
@@ -18,6 +24,7 @@ mod metrics;
 mod names;
 mod observe;
 mod publisher;
+mod replay;
 mod short_ids;
 pub mod store;
 mod subscription;
@@ -26,6 +33,7 @@ pub mod telemetry;
 pub use admin::{Letters, LogAdmin, MessageDetails, TopicStats};
 pub use config::{DeadLetterTopicConfig, RetryConfig, StartFrom, SubscriptionConfig};
 pub use connect::{LogConnectFuture, LogEntry};
+pub use consumer::{Consumer, ConsumerBuilder, FromMessage, MessageContext, MessageService};
 pub use handle::Log;
 pub use marks::DeadLetterFacts;
 pub use memory::MemoryLog;
@@ -39,7 +47,7 @@ pub use names::{
     PartitionKey, SubscriberName, TopicName,
 };
 pub use observe::{EventKind, LogObserver, PartitionEvent, PartitionFigures, StoreCall, StoreKind};
-pub use publisher::Publisher;
+pub use publisher::{PublishHook, Publisher};
 pub use store::{LogBackend, LogCapabilities};
 pub use subscription::{
     Delivery, Subscriber, Subscription, SubscriptionHandle, SubscriptionReport,

@@ -143,7 +143,7 @@ pub struct PartitionFigures<'a> {
     pub group: &'a GroupName,
     /// The partition.
     pub partition: &'a PartitionKey,
-    /// The number of offsets between the watermark and the head.
+    /// The number of messages that the group has not acked, as in [`GroupLag::lag`].
     pub lag: u64,
     /// The age of the first message that is not acked; zero if there is none.
     pub age: Duration,

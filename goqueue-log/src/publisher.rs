@@ -1,17 +1,23 @@
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use tokio::time::timeout;
 use tracing::Instrument;
 
 use super::{
     handle::Inner,
-    message::{NewMessage, Outgoing, Published},
+    message::{Metadata, NewMessage, Outgoing, Published},
     names::TopicName,
     observe::{EventKind, StoreKind},
     store::PublishRequest,
 };
 use crate::telemetry::{span, target};
 use goqueue_core::error::{Error, Result};
+
+/// Adds metadata to messages, such as the context of a trace. See [`Log::with_hook`](crate::Log::with_hook).
+pub trait PublishHook: fmt::Debug + Send + Sync + 'static {
+    /// Called in the publisher's task for each message, before the message is validated.
+    fn before(&self, topic: &TopicName, metadata: &mut Metadata);
+}
 
 /// Appends messages to topics. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -71,7 +77,10 @@ impl Publisher {
     ) -> Result<PublishRequest> {
         let topic = TopicName::new(topic)?;
         let limit = self.0.backend.inner.capabilities().max_payload;
-        let check = |message: NewMessage| {
+        let check = |mut message: NewMessage| {
+            for hook in &self.0.hooks {
+                hook.before(&topic, &mut message.metadata);
+            }
             let message = message.check()?;
             let size = message.size();
             if size > limit {

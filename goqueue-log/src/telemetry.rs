@@ -4,6 +4,8 @@
 pub mod span {
     /// Publishing messages.
     pub const PUBLISH: &str = "goqueue.log.publish";
+    /// Creating one message. Its context travels in the metadata of the message.
+    pub const CREATE: &str = "goqueue.log.create";
     /// Processing one delivery; see [`Delivery::span`](crate::Delivery::span).
     pub const PROCESS: &str = "goqueue.log.process";
     /// One call to a store.
@@ -37,8 +39,7 @@ pub mod metric {
     pub const STORE_DURATION: &str = "goqueue_log_store_seconds";
     /// Counter: events of messages, by topic, group, partition and event.
     pub const MESSAGES: &str = "goqueue_log_messages_total";
-    /// Gauge: offsets between what a group has acknowledged and the head, by topic, group and
-    /// partition.
+    /// Gauge: messages that a group has not acknowledged, by topic, group and partition.
     pub const LAG: &str = "goqueue_log_lag";
     /// Gauge: age of the oldest unacknowledged message, by topic, group and partition.
     pub const AGE: &str = "goqueue_log_age_seconds";

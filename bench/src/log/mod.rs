@@ -1,5 +1,6 @@
 //! The benchmark of the partitioned log on MySQL, compared with bare statements on the same server.
 
+mod consumer;
 mod keys;
 
 use std::{ops::Range, time::Duration};
@@ -34,6 +35,8 @@ pub(crate) enum Part {
     Publish,
     /// Consuming by partitions and subscribers
     Consume,
+    /// A consumer on 1,000 keys: the use of its slots, and its rate beside the stream
+    Consumer,
     /// A backlog with a key per message
     Keys,
     /// An idle subscriber beside finished keys
@@ -54,7 +57,10 @@ pub(crate) async fn run(
     only: &[Part],
 ) -> Outcome {
     println!("log on MySQL, messages of 100 bytes, {messages} messages, median of {rounds}\n");
-    // First, since it reads the peak memory of the process.
+    // These two come first, since they read the peak memory of the process.
+    if is_in(Part::Consumer, only) {
+        consumer::run(url, messages, rounds).await?;
+    }
     if is_in(Part::Keys, only) {
         keys::backlog(url, keys / 5, rounds).await?;
     }

@@ -40,6 +40,11 @@ macro_rules! for_each_log_case {
                 a_serial_partition_waits_for_a_retry,
                 a_new_holder_keeps_the_serial_order,
             }
+            S3 s03_consumer {
+                a_consumer_keeps_the_order_of_keys_with_slow_and_failing_messages,
+                a_failed_message_holds_its_key_for_the_next_consumer,
+                released_messages_are_not_overtaken_by_ones_that_timed_out,
+            }
             S3 s03_takeover {
                 only_the_message_that_crashes_its_consumer_spends_attempts,
                 later_messages_wait_for_those_of_a_crashed_reader,
@@ -78,6 +83,12 @@ macro_rules! for_each_log_case {
                 a_subscription_collects_automatically,
                 a_gap_does_not_stop_the_watermark,
             }
+            S7 s07_leftovers {
+                acked_messages_behind_a_delayed_one_are_removed_and_not_counted,
+                retention_removes_unread_messages_behind_a_delayed_one,
+                finished_keys_expire_and_can_be_used_again,
+                retention_applies_if_subscribers_live_briefly,
+            }
             S8 s08_fair_share {
                 shares_settle_even,
                 shares_settle_odd,
@@ -110,6 +121,11 @@ macro_rules! for_each_log_case {
                 a_deleted_group_no_longer_keeps_messages,
                 a_running_subscriber_registers_its_lost_group_again,
                 lag_is_reported_per_group,
+            }
+            S10 s10_replay {
+                a_reset_or_a_purge_empties_the_buffers,
+                a_replay_delivers_the_messages_since_its_time,
+                a_tail_returns_new_messages_and_changes_nothing,
             }
             L1 l1_commit_order {
                 a_slow_transaction_loses_nothing,
@@ -147,6 +163,11 @@ macro_rules! for_each_log_case {
                 a_new_group_starts_at_its_configured_position,
                 a_new_group_holds_back_collection,
                 an_abandoned_group_does_not_prevent_collection,
+            }
+            L8 l8_turns {
+                the_key_that_has_waited_longest_goes_first,
+                keys_that_were_not_served_keep_their_place,
+                an_idle_subscriber_takes_the_backlog_of_a_busy_one,
             }
             L8 l8_discovery {
                 discovery_does_not_read_messages: real_time,

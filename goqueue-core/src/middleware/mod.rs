@@ -14,9 +14,12 @@
 //! use `BoxError` as its error, and convert with `error.into().into_boxed()`.
 
 mod from_fn;
+mod layered;
 mod request;
 mod service;
 
 pub use from_fn::{FromFn, FromFnLayer, Next, from_fn};
+#[doc(hidden)]
+pub use layered::Layered;
 pub use request::JobRequest;
 pub use service::JobService;

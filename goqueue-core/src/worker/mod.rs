@@ -53,6 +53,9 @@ pub use monitor::{
 pub use run::stopping::StopReason;
 pub(crate) use run::stopping::knows_of_stop;
 pub use signal::{StopSignal, shutdown_signal};
+// For the consumer of the log; not part of the public API.
+#[doc(hidden)]
+pub use {run::handler::panic_message, signal::second_signal};
 
 pub(crate) use self::{
     alarm::TIMER_INTERVAL,
@@ -64,7 +67,6 @@ pub(crate) use self::{
         Ready,
         admission::{ask_store, check_in_turn},
         decision::Decision,
-        handler::panic_message,
         suspects::is_suspect,
     },
     settings::Settings,

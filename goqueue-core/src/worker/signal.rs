@@ -39,7 +39,7 @@ pub fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
 }
 
 /// Waits for the second signal.
-pub(super) async fn second_signal() {
+pub async fn second_signal() {
     SECOND.cancelled().await;
 }
 

@@ -29,7 +29,7 @@ impl State {
         };
         let mut count = 0;
         for (key, partition) in &mut topic.partitions {
-            count += partition.clear();
+            count += partition.clear(self.now);
             for readers in topic.groups.values_mut() {
                 readers
                     .entry(key.clone())

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use crate::{
     GroupName, LogBackend, LogCapabilities, PartitionKey, Published, TopicName,
     store::{
@@ -106,6 +108,23 @@ impl LogTransactions for MemoryLog {
 
     async fn lag(&self, topic: &TopicName, group: &GroupName) -> Result<GroupLag> {
         self.call(|state| state.lag(topic, group).unwrap_or_default())
+    }
+
+    async fn lags(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        partitions: &[PartitionKey],
+    ) -> Result<Vec<GroupLag>> {
+        self.call(|state| {
+            let lag = |key| state.lag_in(topic, group, key).unwrap_or_default();
+            partitions.iter().map(lag).collect()
+        })
+    }
+
+    async fn forget_keys(&self, topic: &TopicName, idle_for: Duration) -> Result<bool> {
+        self.call(|state| state.forget_keys(topic, idle_for))?;
+        Ok(false)
     }
 
     async fn delete_group(&self, topic: &TopicName, group: &GroupName) -> Result<bool> {

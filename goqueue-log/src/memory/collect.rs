@@ -1,7 +1,10 @@
-use std::time::Duration;
+use std::{
+    collections::{BTreeSet, HashSet},
+    time::Duration,
+};
 
 use crate::{
-    GroupName, PartitionKey,
+    GroupName, PartitionKey, TopicName,
     store::{CollectRequest, Collected, Expired},
 };
 
@@ -32,11 +35,32 @@ impl State {
                 return collected;
             };
             topic.collect(&entry.1, request.retention, now, &mut room, &mut collected);
+            topic.sweep(&entry.1, request.retention, now, &mut room, &mut collected);
             if collected.has_more {
                 return collected;
             }
             topic.collected_to = Some(entry);
         }
+    }
+
+    pub(super) fn forget_keys(&mut self, name: &TopicName, idle_for: Duration) {
+        let Some(topic) = self.topics.get_mut(name) else {
+            return;
+        };
+        let leases = self.leases.iter();
+        let leases = leases.filter(|(at, lease)| at.topic == *name && lease.until > self.now);
+        let leased = HashSet::<_>::from_iter(leases.map(|(at, _)| &at.partition));
+        topic.partitions.retain(|key, partition| {
+            let stays = partition.tail < partition.head
+                || partition.emptied_at.saturating_add(idle_for) > self.now
+                || leased.contains(key);
+            if !stays {
+                for readers in topic.groups.values_mut() {
+                    readers.remove(key);
+                }
+            }
+            stays
+        });
     }
 }
 
@@ -84,7 +108,7 @@ impl Topic {
         collected.has_more |= !is_done;
         let tail = partition.tail;
         if tail == partition.head {
-            partition.clear();
+            partition.clear(now);
             self.stored.set(key, None);
         }
         if messages > 0 {
@@ -97,6 +121,70 @@ impl Topic {
             for readers in self.groups.values_mut() {
                 readers.entry(key.clone()).or_default().skip_to(tail);
             }
+            self.set_pending_for_all(key, now);
+        }
+    }
+
+    /// Removes up to `room` acked or expired messages behind one that stays.
+    fn sweep(
+        &mut self,
+        key: &PartitionKey,
+        retention: Option<Duration>,
+        now: Duration,
+        room: &mut usize,
+        collected: &mut Collected,
+    ) {
+        let Some(partition) = self.partitions.get_mut(key) else {
+            return;
+        };
+        let cursors = self
+            .groups
+            .values()
+            .map(|readers| readers.get(key).map_or(0, |r| r.cursor));
+        let read = cursors
+            .min()
+            .filter(|_| self.keep_acked.is_zero())
+            .unwrap_or_default();
+        let is_old = |time: Duration| retention.is_some_and(|r| time.saturating_add(r) < now);
+        let mut gone = Vec::new();
+        let mut unread_by = BTreeSet::new();
+        let mut unread = 0;
+        for (offset, stored) in &partition.messages {
+            if *offset > read && !is_old(stored.published) {
+                break;
+            }
+            let groups = self.groups.iter();
+            let behind = groups
+                .filter(|(_, readers)| !readers.get(key).is_some_and(|r| r.has_acked(*offset)));
+            let behind = Vec::from_iter(behind.map(|(group, _)| group.clone()));
+            let is_acked = behind.is_empty() && !self.groups.is_empty();
+            if !(is_old(stored.visible) || (is_acked && *offset <= read)) {
+                continue;
+            }
+            if gone.len() == *room {
+                collected.has_more = true;
+                break;
+            }
+            gone.push(*offset);
+            unread += u64::from(!is_acked);
+            unread_by.extend(behind);
+        }
+        for offset in &gone {
+            partition.remove(*offset);
+            let readers = self
+                .groups
+                .values_mut()
+                .filter_map(|readers| readers.get_mut(key));
+            readers.for_each(|reader| drop(reader.take(*offset)));
+        }
+        *room -= gone.len();
+        collected.acked += gone.len() as u64 - unread;
+        if unread > 0 {
+            collected.expired.push(Expired {
+                partition: key.clone(),
+                messages: unread,
+                groups: Vec::from_iter(unread_by),
+            });
             self.set_pending_for_all(key, now);
         }
     }

@@ -81,7 +81,7 @@ impl State {
         let offsets = if reader.is_held() || (is_takeover && reader.has_in_flight()) {
             Vec::new()
         } else if request.is_serial {
-            choose_one(reader, partition, now).into_iter().collect()
+            choose_serially(reader, partition, now, request.max)
         } else {
             choose(reader, partition, now, request.max, counting)
         };
@@ -155,7 +155,7 @@ fn choose(
     max: usize,
     counting: Counting,
 ) -> Vec<u64> {
-    let mut chosen = due(reader, partition, max);
+    let mut chosen = due(reader, partition, |reader| reader.due(max));
     // A message whose delivery timed out may have crashed its consumer, so it is fetched alone.
     if counting == Counting::AtOnce
         && let Some(before) = chosen.iter().position(|offset| reader.is_lost(*offset))
@@ -167,23 +167,24 @@ fn choose(
     chosen
 }
 
-/// Returns the next message to deliver when no other may be in flight.
-fn choose_one(reader: &mut Reader, partition: &Partition, now: Duration) -> Option<u64> {
-    loop {
-        match reader.first_in_line() {
-            Some((offset, _)) if !partition.messages.contains_key(&offset) => {
-                reader.take(offset);
-            }
-            Some((offset, is_due)) => return is_due.then_some(offset),
-            None => return choose(reader, partition, now, 1, Counting::AtOnce).pop(),
-        }
+/// Returns the next messages to deliver when none may overtake a delivered one.
+fn choose_serially(
+    reader: &mut Reader,
+    partition: &Partition,
+    now: Duration,
+    max: usize,
+) -> Vec<u64> {
+    match reader.first_in_line() {
+        Some((_, true)) => due(reader, partition, |reader| reader.due_again(max)),
+        Some((_, false)) => Vec::new(),
+        None => choose(reader, partition, now, max, Counting::WhenConfirmed),
     }
 }
 
-/// Returns up to `max` visible open messages. Drops those whose message was deleted.
-fn due(reader: &mut Reader, partition: &Partition, max: usize) -> Vec<u64> {
+/// Returns the open messages that `find` chooses. Drops those whose message was deleted.
+fn due(reader: &mut Reader, partition: &Partition, find: impl Fn(&Reader) -> Vec<u64>) -> Vec<u64> {
     loop {
-        let mut due = reader.due(max);
+        let mut due = find(reader);
         let before = due.len();
         due.retain(|offset| {
             let is_there = partition.messages.contains_key(offset);

@@ -1,4 +1,7 @@
-use std::{ops::Bound, time::Duration};
+use std::{
+    ops::{Bound, Range},
+    time::Duration,
+};
 
 use crate::{
     Message, MessageId, PartitionKey, TopicName,
@@ -83,7 +86,21 @@ impl State {
         size
     }
 
-    pub(super) fn age(&self, partition: &Partition, behind: u64) -> Option<Duration> {
+    fn ranges(&self, topic: &TopicName, since: Option<u64>) -> Vec<(PartitionKey, Range<u64>)> {
+        let Some(topic) = self.topics.get(topic) else {
+            return Vec::new();
+        };
+        let range = |key: &PartitionKey| {
+            let partition = topic.partitions.get(key)?;
+            let mut messages = partition.messages.values().map(|stored| &stored.message);
+            let before = since.and_then(|since| messages.rfind(|m| m.published_at < since));
+            let before = before.map_or(partition.tail, |message| message.offset);
+            Some((key.clone(), before + 1..partition.head + 1))
+        };
+        topic.stored.keys().filter_map(range).collect()
+    }
+
+    fn age(&self, partition: &Partition, behind: u64) -> Option<Duration> {
         let range = (Bound::Excluded(behind), Bound::Unbounded);
         let (_, stored) = partition.messages.range(range).next()?;
         Some(self.now.saturating_sub(stored.published))
@@ -100,6 +117,31 @@ impl MessageStore for MemoryLog {
     ) -> Result<Page<Message>> {
         let after = page.after.as_deref().map(Place::parse).transpose()?;
         self.call(|state| state.page(topic, partition, page.limit, after.as_ref()))
+    }
+
+    async fn list_from(
+        &self,
+        topic: &TopicName,
+        partition: &PartitionKey,
+        offset: u64,
+        limit: usize,
+    ) -> Result<Vec<Message>> {
+        self.call(|state| {
+            let partition = state.partition(topic, partition).into_iter();
+            let stored = partition.flat_map(|partition| partition.messages.range(offset..));
+            stored
+                .take(limit)
+                .map(|(_, stored)| stored.message.clone())
+                .collect()
+        })
+    }
+
+    async fn ranges(
+        &self,
+        topic: &TopicName,
+        since: Option<u64>,
+    ) -> Result<Vec<(PartitionKey, Range<u64>)>> {
+        self.call(|state| state.ranges(topic, since))
     }
 
     async fn find(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<Message>> {

@@ -31,7 +31,9 @@ impl State {
         topic.groups.insert(group.clone(), readers);
         topic.pending.insert(group.clone(), Timeline::default());
         for key in Vec::from_iter(topic.stored.keys().cloned()) {
-            topic.set_pending(group, &key, now);
+            let first = topic.partitions[&key].messages.values().next();
+            let since = first.map_or(now, |stored| stored.published);
+            topic.set_pending(group, &key, since);
         }
         true
     }

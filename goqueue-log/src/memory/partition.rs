@@ -13,6 +13,8 @@ pub(super) struct Partition {
     /// Every group had acked up to this offset at the time `kept_since`.
     pub(super) kept: u64,
     pub(super) kept_since: Duration,
+    /// When its last message was removed.
+    pub(super) emptied_at: Duration,
     pub(super) messages: BTreeMap<u64, Stored>,
     ids: HashMap<MessageId, u64>,
 }
@@ -69,7 +71,8 @@ impl Partition {
         Some(stored)
     }
 
-    pub(super) fn clear(&mut self) -> u64 {
+    pub(super) fn clear(&mut self, now: Duration) -> u64 {
+        self.emptied_at = now;
         let count = self.messages.len() as u64;
         self.messages.clear();
         self.ids = HashMap::new();

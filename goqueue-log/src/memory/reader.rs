@@ -23,6 +23,7 @@ pub(super) struct Reader {
 #[derive(Debug)]
 pub(super) struct Open {
     pub(super) attempt: u32,
+    /// When it becomes visible; zero if it was released.
     pub(super) until: Duration,
     pub(super) receipt: Option<Receipt>,
     /// Whether the message was prefetched under `receipt`, and not confirmed.
@@ -125,6 +126,30 @@ impl Reader {
         self.visible.iter().copied().take(max).collect()
     }
 
+    /// Does the same, but leaves out delayed messages that were never fetched.
+    pub(super) fn due_again(&self, max: usize) -> Vec<u64> {
+        let is_known =
+            |offset: &u64| self.begun.contains(offset) || self.open[offset].until.is_zero();
+        self.visible
+            .iter()
+            .copied()
+            .filter(is_known)
+            .take(max)
+            .collect()
+    }
+
+    /// Returns the offsets of the open messages, except for delayed ones that are not visible yet.
+    pub(super) fn unacked(&self, now: Duration) -> impl Iterator<Item = u64> {
+        let open = self.open.iter();
+        let open =
+            open.filter(move |(offset, open)| open.until <= now || self.begun.contains(offset));
+        open.map(|(offset, _)| *offset)
+    }
+
+    pub(super) fn has_acked(&self, offset: u64) -> bool {
+        offset <= self.cursor && !self.open.contains_key(&offset)
+    }
+
     /// Returns the message that must go first in a serial partition, if any, and whether it may be
     /// delivered now.
     pub(super) fn first_in_line(&self) -> Option<(u64, bool)> {
@@ -140,7 +165,7 @@ impl Reader {
     pub(super) fn put(&mut self, offset: u64, now: Duration, change: impl FnOnce(&mut Open)) {
         let mut open = self.take(offset).unwrap_or(Open {
             attempt: 0,
-            until: now,
+            until: Duration::ZERO,
             receipt: None,
             is_unconfirmed: false,
             timeouts: 0,

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use crate::{
     GroupName, PartitionKey, TopicName, marks,
     store::{Dead, Settled, Settlement, Verdict},
@@ -38,7 +40,7 @@ impl State {
             }),
             Verdict::Release => reader.put(item.offset, now, |open| {
                 open.attempt = open.attempt.saturating_sub(1);
-                open.until = now;
+                open.until = Duration::ZERO;
                 open.receipt = None;
             }),
             Verdict::Dead(dead) => {
@@ -46,7 +48,14 @@ impl State {
                 self.dead_letter(topic, group, &item.partition, item.offset, dead);
             }
         }
-        self.topic(topic).set_pending(group, &item.partition, now);
+        let topic = self.topic(topic);
+        match topic.pending.get_mut(group) {
+            // The partition has not been served, so it keeps its place in the line.
+            Some(pending) if item.verdict == Verdict::Release => {
+                pending.lower(&item.partition, now);
+            }
+            _ => topic.set_pending(group, &item.partition, now),
+        }
         Settled::Done
     }
 

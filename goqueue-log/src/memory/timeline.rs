@@ -36,6 +36,10 @@ impl Timeline {
         }
     }
 
+    pub(super) fn time(&self, key: &PartitionKey) -> Option<Duration> {
+        self.times.get(key).copied()
+    }
+
     pub(super) fn keys(&self) -> impl Iterator<Item = &PartitionKey> {
         self.times.keys()
     }

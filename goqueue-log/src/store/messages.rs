@@ -1,7 +1,8 @@
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use async_trait::async_trait;
 
+use super::transactions::unsupported;
 use crate::{
     message::Message,
     names::{MessageId, PartitionKey, TopicName},
@@ -26,6 +27,34 @@ pub trait MessageStore: Send + Sync {
         partition: Option<&PartitionKey>,
         page: PageRequest,
     ) -> Result<Page<Message>>;
+
+    /// Lists up to `limit` messages of a partition from an offset on, including those not yet visible.
+    ///
+    /// The default returns [`Error::Unsupported`](goqueue_core::Error::Unsupported).
+    async fn list_from(
+        &self,
+        topic: &TopicName,
+        partition: &PartitionKey,
+        offset: u64,
+        limit: usize,
+    ) -> Result<Vec<Message>> {
+        let _ = (topic, partition, offset, limit);
+        Err(unsupported::<Self>("listing messages from an offset"))
+    }
+
+    /// Returns the offsets from the tail to the head of each partition with messages. With `since`, in
+    /// milliseconds since the Unix epoch, a range starts after the last message that was published
+    /// before that time. The cost must not grow with the partitions without messages.
+    ///
+    /// The default returns [`Error::Unsupported`](goqueue_core::Error::Unsupported).
+    async fn ranges(
+        &self,
+        topic: &TopicName,
+        since: Option<u64>,
+    ) -> Result<Vec<(PartitionKey, Range<u64>)>> {
+        let _ = (topic, since);
+        Err(unsupported::<Self>("finding messages by time"))
+    }
 
     /// Returns every message of a topic with this id, at most one per partition.
     async fn find(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<Message>>;

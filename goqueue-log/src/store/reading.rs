@@ -67,7 +67,7 @@ impl From<&FetchRequest> for PrefetchRequest {
             subscriber: request.subscriber.clone(),
             partitions: vec![PrefetchPartition {
                 partition: request.at.partition.clone(),
-                max: request.max,
+                max: request.most(),
                 is_takeover: false,
             }],
             max_messages: usize::MAX,
@@ -134,19 +134,22 @@ pub struct Discovered {
     pub waiting: Vec<PartitionKey>,
     /// The number of valid leases that the group's other subscribers hold.
     pub leased_by_others: usize,
+    /// How many of those partitions have messages to fetch or in flight.
+    pub busy_at_others: usize,
     /// Whether the backend has not examined all new messages yet, so that the call should be
     /// repeated at once.
     pub is_partial: bool,
 }
 
-/// How far a group is behind, over all partitions of a topic.
+/// How far a group is behind, in all partitions of a topic or in one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupLag {
-    /// The sum of the [lags](super::PartitionOffsets::lag) of the partitions.
+    /// The number of messages that the group has not acked. A delayed message is left out from when a
+    /// subscriber has seen it until it becomes visible.
     pub lag: u64,
     /// The number of partitions with a lag.
     pub partitions: u64,
-    /// The age of the oldest message that is not acked; zero if there is none.
+    /// For how long the oldest of these messages has waited; zero if there is none.
     pub age: Duration,
 }

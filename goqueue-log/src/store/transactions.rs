@@ -52,9 +52,11 @@ pub trait LogTransactions: Send + Sync {
     /// Fetches from several partitions. Returns results for the first partitions of the request,
     /// in order: for at least one, and for as many as the limits allow.
     ///
-    /// The rules of [`fetch`](LogTransactions::fetch) apply, with two differences. A message that
-    /// times out has spent its attempt only if it was [confirmed](LogTransactions::confirm). And
-    /// such a message need not be fetched alone.
+    /// The rules of [`fetch`](LogTransactions::fetch) apply, with three differences. A message that
+    /// times out has spent its attempt only if it was [confirmed](LogTransactions::confirm). Such a
+    /// message need not be fetched alone. And a serial fetch may return several messages of a
+    /// partition: none while a fetched or failed one is invisible, and while one of those is open,
+    /// only those and the released ones.
     ///
     /// The default calls `fetch` for the first partition. So it counts attempts at once, and
     /// ignores `max_bytes` and `is_takeover`.
@@ -62,7 +64,8 @@ pub trait LogTransactions: Send + Sync {
         let Some(first) = request.partitions.first() else {
             return Ok(Vec::new());
         };
-        let first = request.single(first);
+        let mut first = request.single(first);
+        first.max = first.most();
         Ok(vec![Prefetched::of(self.fetch(&first).await?, first.max)])
     }
 
@@ -83,8 +86,9 @@ pub trait LogTransactions: Send + Sync {
     /// Finds up to `limit` partitions that wait for a reader, or returns `None` if the group is not
     /// registered. The cost must not grow with the partitions that the group has finished.
     ///
-    /// A settlement moves its partition behind the others that wait. After a fetch that found
-    /// nothing, the partition is left out until it changes or one of its messages becomes visible.
+    /// A partition waits from when its message is published. A settlement other than a release moves it
+    /// behind the others that wait. After a fetch that found nothing, the partition is left out until
+    /// it changes or one of its messages becomes visible.
     ///
     /// The default returns [`Error::Unsupported`], and subscriptions then call
     /// [`active`](LogTransactions::active).
@@ -105,6 +109,28 @@ pub trait LogTransactions: Send + Sync {
     async fn lag(&self, topic: &TopicName, group: &GroupName) -> Result<GroupLag> {
         let _ = (topic, group);
         Err(unsupported::<Self>("the lag of a group"))
+    }
+
+    /// Returns the lag of a group in each of these partitions, in order.
+    ///
+    /// The default returns [`Error::Unsupported`], and callers then count from the watermark.
+    async fn lags(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        partitions: &[PartitionKey],
+    ) -> Result<Vec<GroupLag>> {
+        let _ = (topic, group, partitions);
+        Err(unsupported::<Self>("the lag of partitions"))
+    }
+
+    /// Deletes the offsets of partitions without messages and leases, in which no group has acked for
+    /// `idle_for`. A call may examine only some partitions. Returns whether to call again at once.
+    ///
+    /// The default returns [`Error::Unsupported`].
+    async fn forget_keys(&self, topic: &TopicName, idle_for: Duration) -> Result<bool> {
+        let _ = (topic, idle_for);
+        Err(unsupported::<Self>("`key_retention`"))
     }
 
     /// Deletes a group with its offsets, delivery state, leases and heartbeats. Returns whether it
@@ -153,6 +179,9 @@ pub trait LogTransactions: Send + Sync {
     /// oldest first, about `max` at most. A topic that no group has ever read keeps its messages,
     /// apart from those that retention expires. Acked messages stay for the time that
     /// [`set_keep_acked`](super::OffsetStore::set_keep_acked) has stored.
+    ///
+    /// A message that stays does not keep later ones: those go when they have expired, or when they are
+    /// acked and the topic keeps no acked messages. That leaves gaps in the offsets.
     async fn collect(&self, request: &CollectRequest) -> Result<Collected>;
 
     /// Deletes one message for every group. Returns whether it existed.
@@ -220,6 +249,16 @@ pub struct FetchRequest {
     pub is_serial: bool,
     /// The receipt to settle them with.
     pub receipt: Receipt,
+}
+
+impl FetchRequest {
+    /// Returns `max`, or 1 for a serial fetch.
+    pub(super) fn most(&self) -> usize {
+        match self.is_serial {
+            true => 1,
+            false => self.max,
+        }
+    }
 }
 
 /// A request for the partitions with something to fetch.
@@ -318,8 +357,7 @@ pub struct CollectRequest {
     /// The topic.
     pub topic: TopicName,
     /// Messages that have been visible for longer than this are removed even if groups have not
-    /// read them, provided that everything before them in their partition is removed too. `None`
-    /// keeps them.
+    /// read them. `None` keeps them.
     pub retention: Option<Duration>,
     /// About how many messages to remove at most.
     pub max: usize,

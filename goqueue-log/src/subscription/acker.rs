@@ -10,14 +10,17 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{buffer::Buffer, counts::Counts};
+use super::{
+    buffer::{Buffer, Ready},
+    counts::Counts,
+};
 use crate::telemetry::target::SUBSCRIBER;
 use crate::{
     backend::Backend,
     config::Checked,
     names::PartitionKey,
     observe::{EventKind, StoreKind},
-    store::{Settled, Settlement},
+    store::{Settled, Settlement, Verdict},
 };
 use goqueue_core::{
     error::{Error, Result},
@@ -42,6 +45,25 @@ pub(super) struct Answer {
     pub(super) reply: Option<oneshot::Sender<Result<()>>>,
 }
 
+impl Answer {
+    /// Creates the settlement of a message that the program has not received.
+    pub(super) fn undelivered(
+        ready: &Ready,
+        verdict: Verdict,
+        kind: EventKind,
+        given_up: Option<Box<GivenUp>>,
+    ) -> Self {
+        Self {
+            settlement: ready.settlement(verdict),
+            kind,
+            given_up,
+            number: None,
+            good_until: ready.good_until,
+            reply: None,
+        }
+    }
+}
+
 /// What is logged about a message that failed for good, once its settlement is stored.
 #[derive(Debug)]
 pub(super) struct GivenUp {
@@ -56,7 +78,34 @@ pub(super) struct GivenUp {
 #[derive(Clone, Debug)]
 pub(super) struct Answers(mpsc::UnboundedSender<Answer>);
 
+/// The same queue for the buffer, which the acker owns and which must not keep the acker running.
+#[derive(Debug)]
+pub(super) struct WeakAnswers(mpsc::WeakUnboundedSender<Answer>);
+
+impl WeakAnswers {
+    pub(super) fn upgrade(&self) -> Option<Answers> {
+        self.0.upgrade().map(Answers)
+    }
+}
+
 impl Answers {
+    pub(super) fn channel() -> (Self, mpsc::UnboundedReceiver<Answer>) {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        (Self(sender), receiver)
+    }
+
+    pub(super) fn weak(&self) -> WeakAnswers {
+        WeakAnswers(self.0.downgrade())
+    }
+
+    /// Queues the release of undelivered messages.
+    pub(super) fn release(&self, undelivered: Vec<Ready>) {
+        for ready in undelivered {
+            let kind = EventKind::Released;
+            self.leave(Answer::undelivered(&ready, Verdict::Release, kind, None));
+        }
+    }
+
     /// Queues a settlement at once, and waits for the backend's result.
     pub(super) fn settle(
         &self,
@@ -101,15 +150,13 @@ pub(super) struct Acker {
 }
 
 impl Acker {
-    pub(super) fn start(self) -> Answers {
-        let (sender, mut receiver) = mpsc::unbounded_channel();
+    pub(super) fn start(self, mut receiver: mpsc::UnboundedReceiver<Answer>) {
         tokio::spawn(async move {
             let mut group = Vec::new();
             while receiver.recv_many(&mut group, MAX_GROUP).await > 0 {
                 self.settle(&mut group).await;
             }
         });
-        Answers(sender)
     }
 
     /// Settles one batch, retrying until the visibility timeout of its messages.
@@ -167,11 +214,13 @@ impl Acker {
         let now = Instant::now();
         let mut counts = BTreeMap::<(PartitionKey, &'static str), (EventKind, u64)>::new();
         let mut replies = Vec::with_capacity(group.len());
+        let mut stored = Vec::with_capacity(group.len());
         for (answer, outcome) in group.iter_mut().zip(outcomes) {
             // A first attempt whose reply was lost may have taken effect; the message was still
             // ours then.
             let acted_before = is_repeated && now < answer.good_until;
             let is_done = *outcome == Settled::Done || acted_before;
+            stored.push(is_done);
             if is_done && let Some(given_up) = &answer.given_up {
                 self.log_given_up(&answer.settlement, given_up);
             }
@@ -197,7 +246,7 @@ impl Acker {
             self.backend
                 .happened(topic, Some(group), &partition, kind, count);
         }
-        self.resume(group);
+        self.resume(group, stored);
         group.clear();
         // Last, so that the caller's delivery is already counted.
         for (reply, outcome) in replies {
@@ -245,16 +294,16 @@ impl Acker {
         }
     }
 
-    /// Resumes what has waited for these settlements.
-    fn resume(&self, group: &[Answer]) {
+    /// Resumes what has waited for these settlements. `stored` says of each whether it took effect.
+    fn resume(&self, group: &[Answer], stored: impl IntoIterator<Item = bool>) {
         let mut buffer = self.buffer.lock();
-        for answer in group {
-            buffer.settled(&answer.settlement, answer.number);
+        for (answer, is_stored) in group.iter().zip(stored) {
+            buffer.settled(&answer.settlement, answer.number, is_stored);
         }
     }
 
     fn fail(&self, group: &mut Vec<Answer>, error: Error) {
-        self.resume(group);
+        self.resume(group, std::iter::repeat(false));
         self.log(
             &error,
             group.len(),

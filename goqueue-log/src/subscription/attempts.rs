@@ -33,7 +33,12 @@ pub(super) async fn confirm_before(shared: Arc<Shared>) {
 pub(super) async fn confirm_after(shared: Arc<Shared>) {
     let confirm_later = || async {
         sleep(GRACE).await;
-        confirm_delivered(&shared).await
+        confirm_delivered(&shared).await?;
+        // Last attempts beside other deliveries are confirmed later.
+        if shared.buffer.lock().has_unconfirmed() {
+            shared.wakers.confirm_soon.notify_one();
+        }
+        Ok(())
     };
     on_each(&shared, &shared.wakers.confirm_soon, confirm_later).await;
 }

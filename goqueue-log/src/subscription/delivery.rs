@@ -142,13 +142,31 @@ impl Delivery {
     /// # Errors
     /// As for [`ack`](Delivery::ack).
     pub async fn postpone(self, delay: Duration) -> Result<()> {
-        let shared = Arc::clone(&self.shared);
-        // Until the settlement is stored; the acker resumes the partition.
-        let fetched = shared.buffer.lock().hold(&self.open.partition);
-        // First, so that all of them are visible when it resumes.
-        shared.release(fetched);
-        self.settle(Verdict::Postpone { delay }, EventKind::Postponed, None)
+        self.give_back(Verdict::Postpone { delay }, EventKind::Postponed)
             .await
+    }
+
+    /// Makes the message visible at once, without counting an attempt.
+    pub(crate) async fn release(self) -> Result<()> {
+        self.give_back(Verdict::Release, EventKind::Released).await
+    }
+
+    async fn give_back(self, verdict: Verdict, kind: EventKind) -> Result<()> {
+        // Until the settlement is stored; the acker resumes the partition. The buffered messages are
+        // released first, so that all of them are visible by then.
+        self.shared.buffer.lock().hold(&self.open.partition);
+        self.settle(verdict, kind, None).await
+    }
+
+    /// Returns until when no other consumer receives the message, by this program's clock.
+    pub(crate) fn good_until(&self) -> Instant {
+        let good_until = self.shared.buffer.lock().good_until(self.number);
+        good_until.unwrap_or_else(Instant::now)
+    }
+
+    /// Logs that an extension has failed and will be retried.
+    pub(crate) fn warn_not_extended(&self, error: &Error) {
+        self.shared.warn("extend a delivery", error);
     }
 
     /// Rejects the message without further attempts: it becomes a dead letter with the reason, or

@@ -149,7 +149,7 @@ impl Shared {
                 .map(|o| o.partition)
                 .collect(),
             leased_by_others: leases.iter().filter(|l| l.subscriber != self.me).count(),
-            is_partial: false,
+            ..Discovered::default()
         })
     }
 

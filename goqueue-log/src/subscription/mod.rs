@@ -29,7 +29,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    acker::Acker,
+    acker::{Acker, Answers},
     buffer::Buffer,
     shared::{Failures, Shared},
     supervisor::Supervisor,
@@ -41,7 +41,7 @@ use super::{
     store::SubscriberId,
 };
 use crate::telemetry::target::SUBSCRIBER;
-use goqueue_core::error::Result;
+use goqueue_core::error::{Error, Result};
 
 pub use counts::SubscriptionReport;
 pub use delivery::Delivery;
@@ -67,7 +67,11 @@ impl Subscriber {
         topic: impl AsRef<str>,
         config: SubscriptionConfig,
     ) -> Result<Subscription> {
-        let checked = Arc::new(Checked::new(topic.as_ref(), config)?);
+        self.start(Arc::new(Checked::new(topic.as_ref(), config)?))
+            .await
+    }
+
+    pub(crate) async fn start(&self, checked: Arc<Checked>) -> Result<Subscription> {
         let backend = self.0.backend.clone();
         let store = backend.inner.offsets();
         let call = store.register(&checked.topic, &checked.group, checked.config.start_from);
@@ -83,7 +87,8 @@ impl Subscriber {
             instance: random(),
         };
         let (wakers, counts) = (Arc::default(), Arc::default());
-        let buffer = Buffer::new(Arc::clone(&checked), Arc::clone(&wakers));
+        let (answers, to_settle) = Answers::channel();
+        let buffer = Buffer::new(Arc::clone(&checked), Arc::clone(&wakers), answers.weak());
         let buffer = Arc::new(Mutex::new(buffer));
         let stopping = CancellationToken::new();
         let acker = Acker {
@@ -93,8 +98,9 @@ impl Subscriber {
             buffer: Arc::clone(&buffer),
             stopping: stopping.clone(),
         };
+        acker.start(to_settle);
         let shared = Arc::new(Shared {
-            answers: acker.start(),
+            answers,
             backend,
             checked,
             me,
@@ -106,6 +112,7 @@ impl Subscriber {
             counts,
             stopping,
             failures: Failures::default(),
+            error: Mutex::default(),
         });
         Ok(Subscription::start(shared))
     }
@@ -142,6 +149,7 @@ impl Subscription {
                 subscriber_name = %told.me.name, ?report, failed = error.is_some(),
                 "subscription closed"
             );
+            *told.error.lock() = error;
             end.send_replace(true);
         });
         let handle = SubscriptionHandle {
@@ -182,6 +190,16 @@ impl SubscriptionHandle {
     /// Starts closing the subscription without waiting.
     pub fn begin_close(&self) {
         self.shared.stopping.cancel();
+    }
+
+    /// Waits until the subscription starts to close.
+    pub(crate) async fn closing(&self) {
+        self.shared.stopping.cancelled().await;
+    }
+
+    /// Takes the error that has ended the subscription.
+    pub(crate) fn take_error(&self) -> Option<Error> {
+        self.shared.error.lock().take()
     }
 
     /// Waits until the subscription has ended, and returns its counters.

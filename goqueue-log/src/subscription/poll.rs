@@ -1,5 +1,5 @@
-//! Tasks for all partitions of a subscription: polling for messages to fetch, and extending
-//! buffered messages.
+//! Tasks for all partitions of a subscription: polling for messages to fetch and for revoked leases, and
+//! extending buffered messages.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -28,7 +28,7 @@ pub(super) async fn find_messages(shared: Arc<Shared>) {
         topic: checked.topic.clone(),
         group: checked.group.clone(),
         subscriber: shared.me.clone(),
-        is_serial: checked.config.batch_size == 1,
+        is_serial: checked.is_serial(),
     };
     let mut backoff = TransientBackoff::new();
     let mut pause = checked.config.poll_interval;
@@ -55,6 +55,38 @@ pub(super) async fn find_messages(shared: Arc<Shared>) {
             Err(error) => {
                 shared.warn("find partitions with messages", &error);
                 pause = pause.max(backoff.next_pause());
+            }
+        }
+    }
+}
+
+/// Finds revoked leases while messages are buffered, until the subscription is closed. A reset or a purge
+/// revokes the leases of its partitions, whose buffered messages must not be delivered any more.
+pub(super) async fn watch_leases(shared: Arc<Shared>) {
+    let (backend, checked) = (&shared.backend, &shared.checked);
+    let mut pause = checked.config.poll_interval;
+    while shared.goes_on_after(pause).await {
+        pause = checked.config.poll_interval;
+        let Some(before) = shared.buffer.lock().leases_if_filled() else {
+            continue;
+        };
+        let asked = Instant::now();
+        let leases = backend.inner.leases();
+        let call = leases.count(&checked.topic, &checked.group, &shared.me);
+        match backend
+            .timed(StoreKind::PartitionLeases, "count", call)
+            .await
+        {
+            Ok(count) => {
+                let after = shared.buffer.lock().leases_if_filled();
+                if count < before.min(after.unwrap_or_default()) {
+                    shared.wakers.renew.notify_one();
+                }
+                pause = pause.max(asked.elapsed() * REST);
+            }
+            Err(error) => {
+                shared.warn("count leases", &error);
+                pause = pause.max(checked.config.partition_discovery_interval);
             }
         }
     }

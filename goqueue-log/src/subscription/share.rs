@@ -95,12 +95,14 @@ impl Sharer {
             return plan;
         };
         let mut free = self.remember(view, config, now);
-        let mut kept = keep(view.mine, config, now, &mut plan);
+        let mut kept = keep(view, config, now, &mut plan);
         let mut wanted = free.len();
         if view.found.waiting.len() <= config.max_partitions {
             let subscribers = view.roster.len();
             let all = view.found.leased_by_others + view.mine.len() - plan.leave.len() + free.len();
-            let cap = cap(all, subscribers, rank);
+            // Another subscriber gains nothing from the last partition of one that is still working on it.
+            let is_working = kept.iter().any(|leased| leased.held > 0);
+            let cap = cap(all, subscribers, rank).max(is_working.into());
             let mut finishing: Vec<_> = view.mine.iter().filter(|l| l.is_finishing).collect();
             finishing.sort_unstable_by_key(|leased| (leased.held, &leased.key));
             let excess = (kept.len() + finishing.len()).saturating_sub(cap + self.adopted.len());
@@ -176,12 +178,16 @@ impl Sharer {
 /// Plans to release the partitions that are drained. Returns the others that are being read, those
 /// that are cheapest to give up first.
 fn keep<'v>(
-    mine: &'v [Leased],
+    view: &View<'v>,
     config: &SubscriptionConfig,
     now: Instant,
     plan: &mut Plan,
 ) -> Vec<&'v Leased> {
-    let mut kept: Vec<_> = mine.iter().filter(|leased| !leased.is_given_up).collect();
+    let mut kept: Vec<_> = view
+        .mine
+        .iter()
+        .filter(|leased| !leased.is_given_up)
+        .collect();
     kept.sort_unstable_by_key(|l| {
         (
             l.idle_since.is_none(),
@@ -194,8 +200,21 @@ fn keep<'v>(
     let used_once = kept.partition_point(|l| l.idle_since.is_some() && !l.is_recurring);
     let surplus = kept.drain(..used_once.saturating_sub(MOST_USED_ONCE));
     plan.leave.extend(surplus.map(|leased| leased.key.clone()));
-    let is_old = |since: Instant| since + config.lease_duration * IDLE_AFTER <= now;
-    let old = kept.extract_if(.., |leased| leased.idle_since.is_some_and(is_old));
+    let is_idle_for = |leased: &Leased, time| leased.idle_since.is_some_and(|at| at + time <= now);
+    let is_drained = |leased: &Leased| match leased.is_recurring {
+        true => is_idle_for(leased, config.partition_discovery_interval),
+        false => leased.idle_since.is_some(),
+    };
+    // Drained partitions count towards a share. So they make room if the other subscribers have more to do.
+    let busy = view
+        .mine
+        .iter()
+        .filter(|leased| !is_drained(leased))
+        .count();
+    let has_less = view.found.busy_at_others > (view.roster.len() - 1) * (busy + 1);
+    let old = kept.extract_if(.., |leased| {
+        (has_less && is_drained(leased)) || is_idle_for(leased, config.lease_duration * IDLE_AFTER)
+    });
     plan.leave.extend(old.map(|leased| leased.key.clone()));
     kept
 }

@@ -72,7 +72,7 @@ impl Group {
             let found = Discovered {
                 waiting: free.take(self.config.max_partitions + 1).cloned().collect(),
                 leased_by_others: leases.len() - mine.len(),
-                is_partial: false,
+                ..Discovered::default()
             };
             let view = View {
                 found: &found,

@@ -45,6 +45,8 @@ pub(super) struct Shared {
     pub(super) counts: Arc<Counts>,
     pub(super) stopping: CancellationToken,
     pub(super) failures: Failures,
+    /// The error that has ended the subscription.
+    pub(super) error: Mutex<Option<Error>>,
 }
 
 /// When each kind of failure was last logged, and how often it has happened since.
@@ -100,9 +102,7 @@ impl Shared {
 
     /// Returns undelivered messages to the backend; their attempts do not count.
     pub(super) fn release(&self, undelivered: Vec<Ready>) {
-        for ready in undelivered {
-            self.settle_undelivered(&ready, Verdict::Release, EventKind::Released, None);
-        }
+        self.answers.release(undelivered);
     }
 
     pub(super) fn settle_undelivered(
@@ -112,14 +112,8 @@ impl Shared {
         kind: EventKind,
         given_up: Option<Box<GivenUp>>,
     ) {
-        self.answers.leave(Answer {
-            settlement: ready.settlement(verdict),
-            kind,
-            given_up,
-            number: None,
-            good_until: ready.good_until,
-            reply: None,
-        });
+        self.answers
+            .leave(Answer::undelivered(ready, verdict, kind, given_up));
     }
 
     /// Logs a failure that will be retried, unless one of its kind was logged recently.

@@ -67,12 +67,14 @@ impl Supervisor {
         self.tracker.spawn(poll::keep_waiting(Arc::clone(&shared)));
         self.tracker
             .spawn(upkeep::collect_regularly(Arc::clone(&shared)));
+        self.spawn(poll::watch_leases);
         self.spawn(upkeep::report_regularly);
         let error = loop {
             let (doing, done) = select! {
                 biased;
                 () = shared.stopping.cancelled() => break None,
                 _ = renew.tick() => ("renew leases", self.renew().await),
+                () = shared.wakers.renew.notified() => ("renew leases", self.renew().await),
                 _ = discover.tick() => ("rebalance partitions", self.rebalance().await),
                 () = shared.wakers.supervisor.notified() => {
                     ("rebalance partitions", self.rebalance().await)
@@ -193,7 +195,10 @@ impl Supervisor {
             // A call that failed may have taken effect.
             let acquired = acquired.inspect_err(|_| self.to_release.extend_from_slice(claim))?;
             has_all &= acquired.len() == claim.len();
-            self.shared.buffer.lock().add(acquired);
+            // In the order of the claim, so that the partition that has waited longest is served first.
+            let acquired = HashSet::<_>::from_iter(acquired);
+            let in_order = claim.iter().filter(|key| acquired.contains(*key));
+            self.shared.buffer.lock().add(in_order);
         }
         Ok(has_all)
     }
@@ -241,6 +246,7 @@ impl Supervisor {
             let mut buffer = self.shared.buffer.lock();
             self.shared.release(buffer.leave(&lost));
             buffer.remove(&lost);
+            self.shared.wakers.supervisor.notify_one();
         }
         Ok(())
     }

@@ -35,9 +35,18 @@ const REST: u32 = 10;
 pub(super) async fn collect_regularly(shared: Arc<Shared>) {
     let config = &shared.checked.config;
     // Earlier subscribers may have been killed before they collected, and may still count as the
-    // first. Retention waits, so that this one can read old messages.
+    // first. Retention waits a moment, so that this one can read old messages.
     if !shared.is_new_group {
         collect(&shared, None).await;
+        let has_retention = config.retention.or(config.key_retention).is_some();
+        if has_retention
+            && shared
+                .goes_on_after(config.partition_discovery_interval)
+                .await
+        {
+            collect(&shared, config.retention).await;
+            forget_keys(&shared).await;
+        }
     }
     let pause = config.partition_discovery_interval * EVERY;
     let mut collected_at = Instant::now();
@@ -48,7 +57,28 @@ pub(super) async fn collect_regularly(shared: Arc<Shared>) {
             continue;
         }
         collect(&shared, config.retention).await;
+        forget_keys(&shared).await;
         collected_at = Instant::now();
+    }
+}
+
+/// Removes the offsets of keys that have been finished for `key_retention`.
+async fn forget_keys(shared: &Shared) {
+    let (backend, checked) = (&shared.backend, &shared.checked);
+    let Some(idle_for) = checked.config.key_retention else {
+        return;
+    };
+    while !shared.stopping.is_cancelled() {
+        let transactions = backend.inner.transactions();
+        let call = transactions.forget_keys(&checked.topic, idle_for);
+        match backend
+            .timed(StoreKind::Transactions, "forget_keys", call)
+            .await
+        {
+            Ok(true) => {}
+            Ok(false) => break,
+            Err(error) => return shared.warn("remove finished keys", &error),
+        }
     }
 }
 
@@ -172,12 +202,8 @@ impl Reporter<'_> {
             let found = backend
                 .timed(StoreKind::Offsets, "partitions", call)
                 .await?;
-            let (behind, drained): (Vec<_>, _) = found.into_iter().partition(|o| o.lag() > 0);
-            for (offsets, age) in behind.iter().zip(backend.ages(topic, &behind).await?) {
-                self.tell(&offsets.partition, offsets.lag(), age);
-            }
-            for offsets in drained {
-                self.tell(&offsets.partition, 0, Duration::ZERO);
+            for (offsets, lag) in found.iter().zip(backend.lags(topic, group, &found).await?) {
+                self.tell(&offsets.partition, lag.lag, lag.age);
             }
         }
         if self.has_group {

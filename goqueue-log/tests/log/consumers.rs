@@ -5,7 +5,10 @@
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt};
-use goqueue_log::{Delivery, Log, MemoryLog, NewMessage, Subscription, SubscriptionConfig};
+use goqueue_core::driver::PageRequest;
+use goqueue_log::{
+    Delivery, Log, MemoryLog, NewMessage, Subscription, SubscriptionConfig, TopicName,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -35,7 +38,7 @@ async fn before_the_last_attempts() -> Subscription {
 #[tokio::test(start_paused = true)]
 async fn a_message_that_may_have_crashed_its_consumer_has_its_last_attempt_alone() {
     let mut deliveries = before_the_last_attempts().await;
-    for _ in 0..5 {
+    for _ in 0..3 {
         let alone = deliveries.next().await.unwrap();
         assert!(alone.is_last_attempt());
         assert!(timeout(SECOND * 5, deliveries.next()).await.is_err());
@@ -138,4 +141,62 @@ async fn last_attempts_that_go_alone_leave_time_for_other_keys() {
         500
     );
     assert!(attempts.contains(&3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrency_returns_after_a_few_last_attempts_have_succeeded() {
+    let mut deliveries = subscribe(&orders(150).await, "s").await;
+    deliveries.by_ref().take(300).count().await;
+    sleep(SECOND * 61).await;
+    let handled = deliveries.map(async |delivery| {
+        sleep(SECOND / 2).await;
+        assert!(delivery.is_last_attempt());
+        delivery.ack().await.unwrap();
+    });
+    let handled = handled.buffer_unordered(100).take_until(sleep(SECOND * 7));
+    assert_eq!(handled.count().await, 150);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_message_that_crashes_its_consumer_dies_among_many_last_attempts() {
+    let backend = format!("memory://{}", line!());
+    let log = Log::connect_url(&backend).await.unwrap();
+    let messages = (100..250).map(|n| NewMessage::new(n.to_string(), "{}", n.to_string()));
+    log.publish("orders", messages).await.unwrap();
+    subscribe(&log, "s").await.take(300).count().await;
+    let mut crashes = 0;
+    loop {
+        sleep(SECOND * 100).await;
+        let own = Log::connect_url(&backend).await.unwrap();
+        let handled = subscribe(&own, "s").await.map(async |delivery| {
+            sleep(SECOND / 2).await;
+            match delivery.message().id.as_str() {
+                // Nothing of this consumer reaches the backend any more.
+                "240" => own.close().await.is_ok(),
+                _ => delivery.ack().await.is_err(),
+            }
+        });
+        let mut handled = Box::pin(
+            handled
+                .buffer_unordered(100)
+                .take_until(sleep(SECOND * 100)),
+        );
+        if !handled.as_mut().any(async |has_crashed| has_crashed).await {
+            break;
+        }
+        crashes += 1;
+    }
+    let letters = TopicName::new("orders_dlq").unwrap();
+    let dead = log
+        .admin()
+        .messages(&letters, None, PageRequest::first(200))
+        .await;
+    let dead = Vec::from_iter(
+        dead.unwrap()
+            .items
+            .into_iter()
+            .map(|m| m.partition.to_string()),
+    );
+    assert_eq!(dead, ["240"]);
+    assert!(crashes <= 8, "{crashes}");
 }

@@ -5,6 +5,7 @@ mod conformance;
 mod consumers;
 mod dead_letters;
 mod defaults;
+mod handlers;
 #[cfg(feature = "metrics")]
 mod metrics;
 mod runtime;

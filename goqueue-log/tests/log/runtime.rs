@@ -40,10 +40,10 @@ pub(crate) struct Faulty {
     /// How many fetches to block.
     stuck: AtomicUsize,
     /// How many calls of `settle` to block.
-    stuck_settles: AtomicUsize,
+    pub(crate) stuck_settles: AtomicUsize,
     /// How many collections to block.
     pub(crate) stuck_collections: AtomicUsize,
-    let_go: Semaphore,
+    pub(crate) let_go: Semaphore,
     /// How many polls to fail.
     failing: AtomicUsize,
 }

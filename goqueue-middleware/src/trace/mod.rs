@@ -40,9 +40,15 @@
 //! handler. `traceparent` is always sent, and is used if the propagator finds no parent.
 //!
 //! All jobs and callbacks of a batch or workflow belong to one trace, under the span `goqueue.batch` or `goqueue.workflow`.
+//!
+//! # The message log
+//!
+//! Both also work for the log. Add [`TraceHook`] with `Log::with_hook`, and [`TraceLayer`] to a `Consumer`. The spans are
+//! `goqueue.log.create` for each message and `goqueue.log.process` for each attempt. The context travels in the metadata.
 
 mod hook;
 mod layer;
+mod log;
 #[cfg(feature = "opentelemetry")]
 mod otel;
 

@@ -281,3 +281,34 @@ async fn the_propagator_of_the_program_is_used() {
         assert_eq!(is_link, !is_parent);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_publisher_is_the_parent_of_every_attempt_of_a_message() {
+    use goqueue_log::{Consumer, Log, MemoryLog, NewMessage};
+
+    let exported = Exported::start();
+    let log = Log::new(MemoryLog::new()).with_hook(TraceHook::new());
+    let publish = log.publish("orders", [NewMessage::new("paid", "7", "order-1")]);
+    let request = tracing::info_span!("request");
+    publish.instrument(request).await.unwrap();
+    let consumer = Consumer::builder(&log, "orders", "billing")
+        .layer(TraceLayer::new())
+        .handle(async |_: u32, cx| match cx.attempt() {
+            1 => Err("declined"),
+            _ => Ok(()),
+        });
+    let stop = tokio::time::sleep(std::time::Duration::from_secs(10));
+    consumer.build().unwrap().run_until(stop).await.unwrap();
+
+    let created = exported.only("create orders");
+    let request = exported.only("request").span_context;
+    assert_eq!(created.parent_span_id, request.span_id());
+    let attempts = exported.named("process orders");
+    let statuses = Vec::from_iter(attempts.iter().map(|span| span.status.clone()));
+    assert_eq!(statuses, [Status::error("declined"), Status::Unset]);
+    for attempt in attempts {
+        assert_eq!(attempt.span_context.trace_id(), request.trace_id());
+        assert_eq!(attempt.parent_span_id, created.span_context.span_id());
+        assert_eq!(attempt.span_kind, SpanKind::Consumer);
+    }
+}

@@ -1,5 +1,7 @@
 //! Implements the backend's transactions.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use goqueue_core::Result;
 use goqueue_core::driver::Driver as _;
@@ -101,6 +103,21 @@ impl LogTransactions for MysqlLog {
         self.0
             .call_in_background("measure the lag", self.0.lag(topic, group))
             .await
+    }
+
+    async fn lags(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        partitions: &[PartitionKey],
+    ) -> Result<Vec<GroupLag>> {
+        let measure = self.0.lags(topic, group, partitions);
+        self.0.call_in_background("measure the lag", measure).await
+    }
+
+    async fn forget_keys(&self, topic: &TopicName, idle_for: Duration) -> Result<bool> {
+        let forget = self.0.forget_keys(topic, idle_for);
+        self.0.call("remove finished keys", forget).await
     }
 
     async fn delete_group(&self, topic: &TopicName, group: &GroupName) -> Result<bool> {

@@ -79,7 +79,7 @@ pub(super) struct Part<'a> {
     pub(super) look: &'a Look,
     /// The most messages to choose; 0 if the partition has none to fetch now.
     pub(super) limit: usize,
-    /// Whether only messages that were delivered before may be chosen.
+    /// Whether only messages that were fetched before may be chosen.
     pub(super) is_blocked: bool,
     /// Visible open messages, and visible ones after the cursor, both by offset.
     pub(super) due: Vec<Candidate>,
@@ -105,7 +105,7 @@ impl<'a> Part<'a> {
             look.cursor
         };
         let most = usize::try_from(look.head.saturating_sub(first)).unwrap_or(max);
-        let max = if is_serial { 1 } else { max.min(most) };
+        let max = max.min(most);
         Self {
             partition,
             look,
@@ -130,7 +130,9 @@ impl<'a> Part<'a> {
         if self.limit == 0 {
             return;
         }
-        let has_all_due = self.due.len() < self.limit;
+        // Otherwise an empty fetch would follow, and cost the partition its place in the line for a reader.
+        let open = self.look.cursor.saturating_sub(self.look.watermark);
+        let has_all_due = self.due.len() < self.limit || self.due.len() as u64 == open;
         let has_all_unread = self.unread.len() < self.limit;
         let due = std::mem::take(&mut self.due).into_iter();
         for candidate in due.chain(std::mem::take(&mut self.unread)) {

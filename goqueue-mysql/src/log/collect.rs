@@ -22,6 +22,7 @@ use super::{
     Inner,
     pages::{OWN, Scan, Stored, by_row, locked, row_id},
     sql::{self, Word, key, keys},
+    sweep::Sweep,
 };
 use crate::{
     clock,
@@ -35,20 +36,27 @@ use crate::{
 /// seconds to plan it.
 const EXPIRED_AT_ONCE: usize = 100;
 
+/// The watermark of each group in a partition, and the cursor of each.
+type Positions = (Vec<u64>, Vec<u64>);
+
 /// What a collection does with a partition.
-struct Place<'a> {
-    stored: &'a Stored,
+pub(super) struct Place<'a> {
+    pub(super) stored: &'a Stored,
     /// The watermark of each group, and the lowest of them.
-    watermarks: Vec<u64>,
+    pub(super) watermarks: Vec<u64>,
     floor: u64,
+    /// The cursor of each group.
+    pub(super) cursors: Vec<u64>,
     /// The offset up to which messages are removed.
-    end: u64,
+    pub(super) end: u64,
+    /// Whether the first message was published before the retention, but has not expired because it was delayed.
+    pub(super) is_behind_delayed: bool,
     /// Whether the time for which the messages up to `floor` are kept begins now.
     is_kept_from_now: bool,
 }
 
 impl<'a> Place<'a> {
-    fn new(stored: &'a Stored, watermarks: Vec<u64>, keep: u64, now: u64) -> Self {
+    fn new(stored: &'a Stored, (watermarks, cursors): Positions, keep: u64, now: u64) -> Self {
         let floor = watermarks.iter().min().copied().unwrap_or_default();
         let floor = floor.clamp(stored.tail, stored.head);
         let is_kept = stored.kept > stored.tail && stored.kept_since + keep > now;
@@ -62,12 +70,14 @@ impl<'a> Place<'a> {
             stored,
             watermarks,
             floor,
+            cursors,
             end,
+            is_behind_delayed: false,
             is_kept_from_now,
         }
     }
 
-    fn key(&self) -> &'a PartitionKey {
+    pub(super) fn key(&self) -> &'a PartitionKey {
         &self.stored.partition
     }
 }
@@ -88,7 +98,11 @@ impl Inner {
 
     /// Opens a transaction that locks the topic's gate. Returns `false`, without an open
     /// transaction, if the gate is already locked.
-    async fn enter(&self, session: &mut Session<'_>, topic: &TopicName) -> Result<bool, Fault> {
+    pub(super) async fn enter(
+        &self,
+        session: &mut Session<'_>,
+        topic: &TopicName,
+    ) -> Result<bool, Fault> {
         let topic = Word::from(topic);
         for _ in 0..2 {
             let mut text = Text::new();
@@ -125,8 +139,8 @@ impl Inner {
         let mut text = Text::new();
         self.put_page(&mut text, topic, self.scans.position(&scan), until);
         let page = Stored::page(&session.open(text).await?[0])?;
-        let watermarks = self.watermarks(session, topic, &groups, &page).await?;
-        let places = page.iter().zip(watermarks);
+        let positions = self.positions(session, topic, &groups, &page).await?;
+        let places = page.iter().zip(positions);
         let mut places: Vec<_> = places
             .map(|(stored, marks)| Place::new(stored, marks, keep, now))
             .collect();
@@ -134,7 +148,15 @@ impl Inner {
             self.plan_expired(session, request, retention, &mut places)
                 .await?;
         }
-        places.retain(|place| place.end > place.stored.tail || place.is_kept_from_now);
+        let sweep = Sweep {
+            topic,
+            groups: &groups,
+            removes_acked: keep == 0,
+            retention,
+        };
+        places.retain(|place| {
+            place.end > place.stored.tail || place.is_kept_from_now || sweep.covers(place)
+        });
         self.lock_tails(session, topic, &mut places).await?;
 
         let mut left = request.max as u64;
@@ -144,24 +166,24 @@ impl Inner {
             place.end = place.stored.tail + count;
             left -= count;
         }
+        let mut collected = self.sweep(session, &sweep, &places, left).await?;
         let expired = self.given_up(session, topic, &groups, &places).await?;
         let removed = self.remove(session, topic, &groups, &places).await?;
         let given_up: u64 = expired.iter().map(|expired| expired.messages).sum();
-        Ok(Collected {
-            acked: removed.saturating_sub(given_up),
-            expired,
-            has_more: left == 0 || self.scans.advance(scan, &page),
-        })
+        collected.acked += removed.saturating_sub(given_up);
+        collected.expired.extend(expired);
+        collected.has_more = collected.has_more || left == 0 || self.scans.advance(scan, &page);
+        Ok(collected)
     }
 
-    /// Returns the watermarks of all groups for each partition.
-    async fn watermarks(
+    /// Returns the positions of all groups for each partition.
+    async fn positions(
         &self,
         session: &mut Session<'_>,
         topic: &TopicName,
         groups: &[GroupName],
         page: &[Stored],
-    ) -> Result<Vec<Vec<u64>>, Fault> {
+    ) -> Result<Vec<Positions>, Fault> {
         if page.is_empty() {
             return Ok(Vec::new());
         }
@@ -174,14 +196,14 @@ impl Inner {
         );
         let answers = session.open(Text::of(&query)).await?;
         let acked = by_row(&answers[0], "done_offset")?;
+        let read = by_row(&answers[0], "last_offset")?;
         let of = |stored: &Stored| {
-            let marks = groups
-                .iter()
-                .map(|g| acked.get(&row_id(g.as_str(), &stored.partition)));
-            // A group without its own row has not acked anything yet.
-            marks
-                .map(|mark| mark.copied().unwrap_or_default())
-                .collect()
+            let ids = groups.iter().map(|g| row_id(g.as_str(), &stored.partition));
+            // A group without its own row has not read anything yet.
+            let offset =
+                |column: &HashMap<_, u64>, id| column.get(&id).copied().unwrap_or_default();
+            ids.map(|id| (offset(&acked, id), offset(&read, id)))
+                .unzip()
         };
         Ok(page.iter().map(of).collect())
     }
@@ -232,6 +254,7 @@ impl Inner {
             for found in &session.open(Text::of(&query)).await?[0].rows {
                 if let Some(place) = old.get_mut(row::get::<u32>(found, "n")? as usize) {
                     place.end = row::get(found, "cut")?;
+                    place.is_behind_delayed = place.end == place.stored.tail;
                     left = left.saturating_sub(place.end - place.stored.tail);
                 }
             }

@@ -5,11 +5,11 @@
 //! `pending` lists the heads that are not announced, and for each group the partitions in which it
 //! is behind. So no query reads a partition that its group has finished.
 
-use std::fmt::Write;
+use std::{collections::HashMap, fmt::Write};
 
 use goqueue_log::{
     GroupName, PartitionKey, TopicName,
-    store::{Discovered, GroupLag, SubscriberId},
+    store::{Discovered, SubscriberId},
 };
 
 use super::{
@@ -18,7 +18,6 @@ use super::{
     sql::{self, Word, key, keys_or_null},
 };
 use crate::{
-    clock,
     error::Fault,
     row,
     sql::{BEGIN, COMMIT, Message as Text, joined, sql},
@@ -56,6 +55,7 @@ impl Inner {
             .map(sql::partition)
             .collect::<Result<_, _>>()?;
         found.leased_by_others = row::get::<u32>(sql::only(&answers[1])?, "leases")? as usize;
+        found.busy_at_others = row::get::<u32>(sql::only(&answers[1])?, "busy")? as usize;
         found.is_partial = is_partial;
         Ok(Some(found))
     }
@@ -89,7 +89,7 @@ impl Inner {
         let is_done = page.is_empty()
             || self
                 .shared
-                .transact(|| self.announce(topic, group, &page))
+                .transact(|| self.announce(topic, group, is_new_group, &page))
                 .await?;
         if is_new_group && !is_done {
             return Ok(Some(false));
@@ -112,6 +112,7 @@ impl Inner {
         &self,
         topic: &TopicName,
         group: &GroupName,
+        is_new_group: bool,
         page: &[Stored],
     ) -> Result<bool, Fault> {
         let word = Word::from(topic);
@@ -139,7 +140,26 @@ impl Inner {
             groups = names,
             partitions = partitions
         ));
+        // A partition waits from when the first of its new messages was published.
+        let firsts = page.iter().map(|stored| {
+            let known = if is_new_group { 0 } else { stored.announced };
+            let first = known.max(stored.tail) + 1;
+            (&stored.partition, first, first)
+        });
+        let times = text.add(sql!(
+            "log/messages/times",
+            self.prefix(),
+            topic = word,
+            ranges = sql::ranges(firsts)
+        ));
         let answers = session.open(text).await?;
+        let mut published = HashMap::new();
+        for found in &answers[times].rows {
+            published.insert(
+                sql::partition(found)?,
+                row::get::<u64>(found, "published_at")?,
+            );
+        }
         let (mine, told) = (
             locked(&answers[mine])?,
             by_row(&answers[told], "announced_offset")?,
@@ -149,6 +169,9 @@ impl Inner {
         let (mut rows, mut heads, mut is_done) = (Vec::new(), Vec::new(), true);
         for stored in page {
             let mut is_announced = own.contains(&row_id("", &stored.partition));
+            let since = published
+                .get(&stored.partition)
+                .map_or(now, |at| now.min(*at));
             for other in &groups {
                 let id = row_id(other.as_str(), &stored.partition);
                 match told.get(&id) {
@@ -157,7 +180,7 @@ impl Inner {
                         is_announced = false;
                         is_done &= other != group || *told >= stored.announced;
                     }
-                    _ => rows.push((other, &stored.partition, stored.tail, stored.head)),
+                    _ => rows.push((other, &stored.partition, stored.head, since)),
                 }
             }
             if is_announced {
@@ -165,7 +188,7 @@ impl Inner {
             }
         }
         let mut text = Text::new();
-        self.put_places(&mut text, topic, rows, now);
+        self.put_places(&mut text, topic, rows);
         self.put_updates(&mut text, topic, OWN, heads, |head| {
             format!("announced_offset = GREATEST(announced_offset, {head})")
         });
@@ -174,52 +197,22 @@ impl Inner {
         Ok(is_done)
     }
 
-    /// Adds statements that tell groups the tail and the head of partitions, and create their rows.
+    /// Adds statements that tell groups the head of partitions and since when they wait, and create their rows.
     pub(super) fn put_places(
         &self,
         text: &mut Text,
         topic: &TopicName,
         mut rows: Vec<(&GroupName, &PartitionKey, u64, u64)>,
-        now: u64,
     ) {
         let topic = Word::from(topic);
         // Always in the same order, to avoid deadlocks.
         rows.sort_unstable();
         for rows in rows.chunks(ROWS_AT_ONCE) {
-            let rows = joined(rows, ",", |text, (group, partition, tail, head)| {
+            let rows = joined(rows, ",", |text, (group, partition, head, since)| {
                 let (group, key) = (Word::from(*group), key(partition));
-                write!(text, "({topic},{group},{key},{tail},{tail},{head},{now})")
+                write!(text, "({topic},{group},{key},0,0,{head},{since})")
             });
             text.add(sql!("log/offsets/announce", self.prefix(), rows = rows));
         }
-    }
-
-    pub(super) async fn lag(
-        &self,
-        topic: &TopicName,
-        group: &GroupName,
-    ) -> Result<GroupLag, Fault> {
-        let mut text = Text::new();
-        self.put_is_known(&mut text, topic, group);
-        let mut lag = GroupLag::default();
-        let is_announced = match self.ask(text).await?[0].rows.first() {
-            Some(registration) => row::get::<u64>(registration, "is_announced")? != 0,
-            None => return Ok(lag),
-        };
-        let mut text = Text::new();
-        text.add(sql!(
-            "log/across/lag",
-            self.prefix(),
-            by_pending = self.by_pending(),
-            topic = Word::from(topic),
-            group = Word::from(group),
-            at = if is_announced { 0 } else { u64::MAX }
-        ));
-        let answers = self.ask(text).await?;
-        let sum = sql::only(&answers[0])?;
-        lag.lag = row::get(sum, "offsets")?;
-        lag.partitions = row::get(sum, "behind")?;
-        lag.age = clock::duration(row::get::<Option<i64>>(sum, "age")?.unwrap_or_default());
-        Ok(lag)
     }
 }

@@ -153,7 +153,7 @@ impl Inner {
                     at = now,
                     inline = inline,
                     limit = part.limit,
-                    limit_new = if part.is_blocked { 0 } else { part.limit }
+                    new_at = if part.is_blocked { 0 } else { now }
                 ))
             }));
             let Some((first, last)) = part.range() else {

@@ -34,7 +34,8 @@ pub(super) struct Look {
     /// When the first open message of each kind becomes visible: never delivered, delivered,
     /// postponed.
     first: [Option<u64>; 3],
-    /// Until when a postponed message or an earlier reader blocks the partition.
+    /// Until when a postponed message or an earlier reader blocks the partition. For a serial fetch, every
+    /// message that was fetched before does.
     held_until: Option<u64>,
 }
 
@@ -53,8 +54,9 @@ impl Inner {
             && let Some((key, look)) = looks.iter().find(|(_, look)| look.head > 0)
         {
             // This also creates the row if the partition was leased before it was announced.
-            let (mut text, row) = (Text::new(), (&request.group, key, look.tail, look.head));
-            self.put_places(&mut text, &request.topic, vec![row], look.now);
+            let mut text = Text::new();
+            let row = (&request.group, key, look.head, look.now);
+            self.put_places(&mut text, &request.topic, vec![row]);
             looks = self.lock(text, session, request).await?;
         }
         let has_open = |look: &Look| look.is_locked && look.cursor > look.watermark;
@@ -66,13 +68,15 @@ impl Inner {
         if partitions.is_empty() {
             return Ok(looks);
         }
+        let takeovers = open.filter(|wanted| wanted.is_takeover || request.is_serial);
         let query = sql!(
             "log/across/look_open",
             self.prefix(),
             topic = Word::from(&request.topic),
             group = Word::from(&request.group),
             partitions = partitions,
-            takeovers = keys_or_null(open.filter(|w| w.is_takeover).map(|w| &w.partition))
+            takeovers = keys_or_null(takeovers.map(|w| &w.partition)),
+            is_serial = u8::from(request.is_serial)
         );
         for found in &session.open(Text::of(&query)).await?[0].rows {
             let time = |column| row::get::<Option<u64>>(found, column);

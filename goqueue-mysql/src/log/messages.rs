@@ -1,6 +1,6 @@
 //! The store for `queue_messages`.
 
-use std::{fmt::Write, time::Duration};
+use std::{fmt::Write, ops::Range, time::Duration};
 
 use async_trait::async_trait;
 use goqueue_core::{
@@ -36,6 +36,52 @@ impl MessageStore for MysqlLog {
     ) -> Result<Page<Message>> {
         let list = self.0.list_messages(topic, partition, &page);
         self.0.call("list messages", list).await
+    }
+
+    async fn list_from(
+        &self,
+        topic: &TopicName,
+        partition: &PartitionKey,
+        offset: u64,
+        limit: usize,
+    ) -> Result<Vec<Message>> {
+        let query = sql!(
+            "log/messages/list",
+            self.0.prefix(),
+            topic = Word::from(topic),
+            which = format!("AND partition_key = {}", key(partition)),
+            after = format!("AND `offset` >= {offset}"),
+            limit = limit
+        );
+        let list = async {
+            let answers = self.0.ask(Text::of(&query)).await?;
+            answers[0].rows.iter().map(sql::message).collect()
+        };
+        self.0.call("list messages", list).await
+    }
+
+    async fn ranges(
+        &self,
+        topic: &TopicName,
+        since: Option<u64>,
+    ) -> Result<Vec<(PartitionKey, Range<u64>)>> {
+        let query = sql!(
+            "log/across/ranges",
+            self.0.prefix(),
+            by_pending = self.0.by_pending(),
+            topic = Word::from(topic),
+            at = since.unwrap_or_default()
+        );
+        let find = async {
+            let mut ranges = Vec::new();
+            for found in &self.0.ask(Text::of(&query)).await?[0].rows {
+                let earlier: u64 = row::get(found, "earlier")?;
+                let head: u64 = row::get(found, "last_offset")?;
+                ranges.push((sql::partition(found)?, earlier + 1..head + 1));
+            }
+            Ok(ranges)
+        };
+        self.0.call("find messages by time", find).await
     }
 
     async fn find(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<Message>> {

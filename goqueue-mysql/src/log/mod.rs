@@ -26,7 +26,9 @@ mod costs;
 mod deliveries;
 mod discover;
 mod fetch;
+mod forget;
 mod heartbeats;
+mod lag;
 mod leases;
 mod look;
 mod messages;
@@ -38,6 +40,7 @@ mod portions;
 mod publish;
 mod settle;
 mod sql;
+mod sweep;
 mod transaction;
 
 use std::{fmt, future::Future, pin::pin, sync::Arc, time::Duration};

@@ -67,6 +67,7 @@ impl Stored {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) enum Scan {
     Collect(TopicName),
+    Forget(TopicName),
     Announce(TopicName),
     /// For a group that was registered at this time.
     AnnounceAll(TopicName, GroupName, u64),
@@ -83,11 +84,17 @@ impl Scans {
 
     /// Moves a pass beyond a page. Returns whether it has a further one.
     pub(super) fn advance(&self, scan: Scan, page: &[Stored]) -> bool {
-        match Stored::next(page) {
+        self.move_to(scan, Stored::next(page))
+    }
+
+    /// Sets where a pass continues, or ends it. Returns whether it continues.
+    pub(super) fn move_to(&self, scan: Scan, next: Option<Position>) -> bool {
+        let continues = next.is_some();
+        match next {
             Some(next) => self.0.lock().insert(scan, next),
             None => self.0.lock().remove(&scan),
         };
-        page.len() == PAGE
+        continues
     }
 }
 

@@ -33,7 +33,7 @@ const VALUES: &[(&str, &str)] = &[
     ("changes", "last_offset = 7"),
     ("at", "1700000000000"),
     ("limit", "100"),
-    ("limit_new", "100"),
+    ("new_at", "1700000000000"),
     ("receipt", "9"),
     ("visibility", "60000"),
     ("duration", "60000"),
@@ -136,8 +136,14 @@ impl Tables {
 
     /// Requires that every table is read through one of `keys`, without a sort or a scan.
     async fn uses(&mut self, name: &str, keys: &[&str]) {
-        let file = format!("{}/src/sql/log/{name}.sql", env!("CARGO_MANIFEST_DIR"));
-        let mut statements = without_comments(std::fs::read_to_string(file).unwrap());
+        let read = |name: &str| {
+            let file = format!("{}/src/sql/log/{name}.sql", env!("CARGO_MANIFEST_DIR"));
+            without_comments(std::fs::read_to_string(file).unwrap())
+        };
+        let mut statements = read(name)
+            .replace("{unacked}", &read("across/lag_unacked"))
+            .replace("{oldest}", &read("across/lag_oldest"))
+            .replace("{is_open}", &read("across/is_open"));
         for (slot, value) in VALUES {
             statements = statements.replace(&format!("{{{slot}}}"), value);
         }
@@ -187,7 +193,16 @@ async fn every_statement_uses_its_index(variable: &str) {
         ("across/look_open", &["PRIMARY", "due"][..]),
         ("across/waiting", &["PRIMARY", "pending"][..]),
         ("across/lag", &["PRIMARY", "pending"][..]),
+        ("across/lags", primary),
         ("across/oldest", primary),
+        ("across/acked_behind", primary),
+        ("across/expired_behind", primary),
+        ("across/in_use", primary),
+        ("offsets/forget", primary),
+        ("offsets/finished", &["pending"][..]),
+        ("across/ranges", &["PRIMARY", "pending"][..]),
+        ("messages/times", primary),
+        ("leases/count", primary),
         ("across/delete_places", primary),
         ("across/due", &["PRIMARY", "due"][..]),
         ("across/unread", primary),

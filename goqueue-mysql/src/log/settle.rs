@@ -89,13 +89,24 @@ impl Inner {
     }
 
     fn put_watermarks(&self, text: &mut Text, ends: &Ends<'_>) {
-        text.add(sql!(
-            "log/across/move_watermarks",
-            self.prefix(),
-            topic = Word::from(ends.topic),
-            group = Word::from(ends.group),
-            partitions = keys(ends.partitions())
-        ));
+        let settlements = ends.settlements.iter();
+        let served = settlements.filter(|end| end.verdict != Verdict::Release);
+        let served = BTreeSet::from_iter(served.map(|end| &end.partition));
+        // A partition whose messages are only released keeps its place in the line for a reader.
+        let released = &ends.partitions() - &served;
+        let released = released.into_iter().map(|partition| (partition, 0));
+        self.put_updates(text, ends.topic, Word::from(ends.group), released, |_| {
+            format!("since = LEAST(since, {})", clock::NOW)
+        });
+        if !served.is_empty() {
+            text.add(sql!(
+                "log/across/move_watermarks",
+                self.prefix(),
+                topic = Word::from(ends.topic),
+                group = Word::from(ends.group),
+                partitions = keys(served)
+            ));
+        }
         text.add(COMMIT);
     }
 

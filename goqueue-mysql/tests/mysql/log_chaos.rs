@@ -1,10 +1,12 @@
 //! Kills subscriber processes and the server, and checks that no message is lost, partitions stay
 //! in order and no state is left behind. One run has a key per message, a message that crashes its
-//! consumer, and a consumer that hangs.
+//! consumer, and a consumer that hangs. Another has handlers in place of the stream.
 //!
 //! `GOQUEUE_TEST_LOG_MESSAGES` sets the number of messages: 100000 for the long run.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod handlers;
 
 use crate::support;
 use std::{
@@ -36,6 +38,8 @@ const URL: &str = "GOQUEUE_TEST_LOG_CHAOS_URL";
 const LEDGER: &str = "GOQUEUE_TEST_LOG_CHAOS_LEDGER";
 /// Makes a subscriber process hang in its first delivery.
 const HANGS: &str = "GOQUEUE_TEST_LOG_CHAOS_HANGS";
+/// Makes a subscriber process run a `Consumer`.
+const HAS_HANDLERS: &str = "GOQUEUE_TEST_LOG_CHAOS_HANDLERS";
 /// The message that ends its consumer's process, if it has a key of its own.
 const POISON: u32 = 1_234;
 /// A message spends an attempt each time a process dies while it has it. The poison message has to
@@ -71,6 +75,9 @@ async fn consume(url: &str, ledger: &Path) {
     config.partition_discovery_interval = Duration::from_millis(200);
     config.visibility_timeout = Duration::from_secs(5);
     config.retry.max_attempts = ATTEMPTS;
+    if std::env::var_os(HAS_HANDLERS).is_some() {
+        return handlers::consume(&log, config, ledger).await;
+    }
     let mut deliveries = loop {
         match log.subscribe(TOPIC, config.clone()).await {
             Ok(deliveries) => break deliveries,
@@ -118,7 +125,7 @@ async fn consume(url: &str, ledger: &Path) {
     log.close().await.unwrap();
 }
 
-fn start(url: &str, ledger: &Path, hangs: bool) -> Child {
+fn start(url: &str, ledger: &Path, variable: Option<&str>) -> Child {
     Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
@@ -126,7 +133,7 @@ fn start(url: &str, ledger: &Path, hangs: bool) -> Child {
             "--nocapture",
         ])
         .env(URL, url)
-        .envs(hangs.then_some((HANGS, "1")))
+        .envs(variable.map(|name| (name, "1")))
         .env(LEDGER, ledger)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
@@ -160,7 +167,7 @@ async fn a_subscriber_process_reads_a_message() {
     let log = connect(&database.url()).await;
     publish(&log, 0..1, PARTITIONS).await;
     let ledger = ledger("one");
-    let mut child = start(&database.url(), &ledger, false);
+    let mut child = start(&database.url(), &ledger, None);
     let patience = Instant::now() + Duration::from_secs(120);
     while deliveries(&ledger).is_empty() || lag(&log).await != Some(0) {
         assert!(Instant::now() < patience, "the message was not read");
@@ -220,15 +227,29 @@ async fn nothing_is_left(database: &Database) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_lost_when_subscribers_and_server_are_killed() {
-    run(false).await;
+    run(Scenario::Stream).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_lost_with_a_key_per_message_a_poison_message_and_a_hung_consumer() {
-    run(true).await;
+    run(Scenario::KeyPerMessage).await;
 }
 
-async fn run(has_key_per_message: bool) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_effect_of_a_consumer_is_lost_or_out_of_order() {
+    run(Scenario::Handlers).await;
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Scenario {
+    Stream,
+    KeyPerMessage,
+    Handlers,
+}
+
+async fn run(scenario: Scenario) {
+    let has_key_per_message = scenario == Scenario::KeyPerMessage;
+    let has_handlers = scenario == Scenario::Handlers;
     let messages = std::env::var("GOQUEUE_TEST_LOG_MESSAGES").map_or(MESSAGES, |given| {
         let allowed = "expected a number of messages, such as 100000";
         given
@@ -252,9 +273,16 @@ async fn run(has_key_per_message: bool) {
         .unwrap();
 
     let mut ledgers = Vec::new();
-    let mut start_one = |hangs| {
-        let ledger = ledger(&format!("{partitions}-{}", ledgers.len()));
-        let child = start(&url, &ledger, hangs);
+    let mut start_one = |hangs: bool| {
+        // Handlers share one ledger, which so has the order of their effects.
+        let ledger = match has_handlers {
+            true => ledger("effects"),
+            false => ledger(&format!("{partitions}-{}", ledgers.len())),
+        };
+        let variable = hangs
+            .then_some(HANGS)
+            .or(has_handlers.then_some(HAS_HANDLERS));
+        let child = start(&url, &ledger, variable);
         ledgers.push(ledger);
         child
     };
@@ -298,7 +326,8 @@ async fn run(has_key_per_message: bool) {
             since.elapsed() < Duration::from_secs(600),
             "not done: {left:?}"
         );
-        if kills < 6 || next(3) == 0 {
+        // The keys of a killed consumer wait so long that it would never catch up with further kills.
+        if kills < 6 || (!has_handlers && next(3) == 0) {
             let victim = next(SUBSCRIBERS as u32) as usize;
             killed.push(subscribers[victim].id());
             subscribers[victim].kill().unwrap();
@@ -351,7 +380,10 @@ async fn run(has_key_per_message: bool) {
         dead,
         Vec::from_iter((partitions > POISON).then_some(POISON))
     );
-    let runs = check(&ledgers, messages, partitions);
+    let runs = match has_handlers {
+        true => handlers::check(&ledgers[0], messages),
+        false => check(&ledgers, messages, partitions),
+    };
     println!(
         "{runs} deliveries of {messages} messages in {partitions} partitions in {:.0?}; {kills} \
          subscribers and {restarts} server killed",

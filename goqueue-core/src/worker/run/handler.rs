@@ -143,7 +143,8 @@ fn answer_of(ended: Result<Result<(), crate::error::BoxError>, Box<dyn Any + Sen
     }
 }
 
-pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
+/// Returns the text of a panic.
+pub fn panic_message(panic: &(dyn Any + Send)) -> &str {
     if let Some(text) = panic.downcast_ref::<&'static str>() {
         text
     } else if let Some(text) = panic.downcast_ref::<String>() {

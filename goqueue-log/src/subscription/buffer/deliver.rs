@@ -6,41 +6,36 @@
 //! crash in between is not counted, but the second one makes the message a suspect.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     task::{Context, Poll, Waker},
-    time::Duration,
 };
 
 use tokio::time::Instant;
 
 use super::{
     Buffer,
+    last_attempts::Protection,
     partition::{More, Ready},
 };
 use crate::{
+    config::Order,
     names::PartitionKey,
     store::{OpenMessage, Settled, Settlement, Verdict},
 };
-
-/// The longest time for which an unsettled delivery delays others, so that a suspect has its last
-/// attempt alone. Without a limit, a program that collects deliveries before it acks would hang.
-const ALONE_FOR: Duration = Duration::from_secs(10);
 
 /// The program that reads the stream.
 #[derive(Debug)]
 pub(super) struct Consumer {
     /// Its deliveries by number, until they are dropped or their settlement is stored.
-    held: BTreeMap<u64, Held>,
+    pub(super) held: BTreeMap<u64, Held>,
     next_number: u64,
     /// Its deliveries that are neither confirmed nor settled, including dropped ones.
     unconfirmed: BTreeMap<u64, OpenMessage>,
     next: Next,
     /// The partition whose timed-out message it received last.
     suspect: Option<PartitionKey>,
-    /// Since when a message that goes alone holds up the others. Afterwards they go first for as
-    /// long, until `shared_until`.
-    alone_since: Option<Instant>,
-    shared_until: Instant,
+    /// How many protected deliveries it has received.
+    pub(super) last_attempts: usize,
     /// Set while it waits for a message.
     waker: Option<Waker>,
     /// When it was last woken, asked for a message or ended a delivery.
@@ -50,11 +45,11 @@ pub(super) struct Consumer {
 }
 
 #[derive(Debug)]
-struct Held {
+pub(super) struct Held {
     partition: PartitionKey,
-    since: Instant,
-    good_until: Instant,
-    is_alone: bool,
+    pub(super) since: Instant,
+    pub(super) good_until: Instant,
+    pub(super) protection: Protection,
     is_settling: bool,
 }
 
@@ -74,13 +69,22 @@ impl Consumer {
             unconfirmed: BTreeMap::new(),
             next: Next::None,
             suspect: None,
-            alone_since: None,
-            shared_until: Instant::now(),
+            last_attempts: 0,
             waker: None,
             active_at: Instant::now(),
             is_stalled: false,
             is_closed: false,
         }
+    }
+
+    /// Returns the partition of each of its deliveries among these, and whether it settles that delivery.
+    pub(super) fn deliveries_of(&self, keys: &HashSet<&PartitionKey>) -> Vec<(PartitionKey, bool)> {
+        let held = self
+            .held
+            .values()
+            .filter(|held| keys.contains(&held.partition));
+        held.map(|held| (held.partition.clone(), held.is_settling))
+            .collect()
     }
 
     fn wake(&mut self) {
@@ -112,12 +116,12 @@ impl Buffer {
     }
 
     fn deliver(&mut self, now: Instant) -> Option<(Ready, u64)> {
-        let (config, consumer) = (&self.checked.config, &mut self.consumer);
-        if now < consumer.shared_until && consumer.next == Next::None {
-            let most = config.retry.max_attempts;
-            let is_plain = |key| !self.partitions[key].ready()[0].goes_alone(most);
-            let plain = self.to_deliver.iter().position(is_plain);
-            self.to_deliver.rotate_left(plain.unwrap_or_default());
+        // Another subscriber may have fetched some of the expired messages, and the others would overtake those.
+        while self.checked.order != Order::Stream
+            && let Some(key) = self.to_deliver.front().cloned()
+            && self.partitions.get(&key)?.ready().front()?.good_until <= now
+        {
+            self.give_back(&key);
         }
         let key = self.to_deliver.front()?.clone();
         let partition = self.partitions.get(&key)?;
@@ -127,23 +131,18 @@ impl Buffer {
             // The fetch may return this message again, and later ones must not overtake it.
             return None;
         }
-        let is_alone = first.goes_alone(config.retry.max_attempts);
-        if is_alone {
-            consumer.alone_since.get_or_insert(now);
-        } else if consumer.held.is_empty() {
-            consumer.alone_since = None;
-        }
-        if let Some(oldest) = consumer.held.values().find(|held| held.good_until > now)
-            && (is_alone || oldest.is_alone)
-            && now < oldest.since + ALONE_FOR.min(config.visibility_timeout / 4)
-        {
-            return None;
-        }
+        let protection = self.protection(first, now)?;
+        let consumer = &mut self.consumer;
+        let is_confirmed_first = match protection {
+            Protection::None => consumer.held.is_empty() || first.is_suspect() || is_expired,
+            Protection::Alone => true,
+            Protection::OnTrial => false,
+        };
         let (open, number) = (first.open(), consumer.next_number);
         match &consumer.next {
             Next::Confirming(_) => return None,
             Next::Confirmed(confirmed) if *confirmed == open => consumer.next = Next::None,
-            _ if consumer.held.is_empty() || first.is_suspect() || is_alone || is_expired => {
+            _ if is_confirmed_first => {
                 consumer.next = Next::Confirming(open);
                 self.wakers.confirm_now.notify_one();
                 return None;
@@ -158,11 +157,12 @@ impl Buffer {
             partition: key.clone(),
             since: now,
             good_until: first.good_until,
-            is_alone,
+            protection,
             is_settling: false,
         };
         consumer.held.insert(number, held);
         consumer.next_number += 1;
+        consumer.last_attempts += usize::from(protection != Protection::None);
         consumer.suspect = (first.timeouts > 0).then(|| key.clone());
         self.to_deliver.rotate_left(1);
         let ready = self.change(&key, |partition| {
@@ -192,20 +192,35 @@ impl Buffer {
         if outcome == Settled::Lost {
             self.consumer.next = Next::None;
             self.change(&open.partition, |p| p.retain(|ready| ready.open() != *open));
+            self.note_gap(&open.partition);
         }
         self.wake_program();
     }
 
     /// Returns up to `limit` deliveries that have to be confirmed, and their numbers.
     pub(crate) fn to_confirm(&self, limit: usize) -> (Vec<OpenMessage>, Vec<u64>) {
-        let first = self.consumer.unconfirmed.iter().take(limit);
+        let now = Instant::now();
+        let is_due = |(number, _): &(&u64, _)| {
+            let held = self.consumer.held.get(number);
+            held.is_none_or(|held| self.protection_of(held, now) != Protection::OnTrial)
+        };
+        let first = self.consumer.unconfirmed.iter().filter(is_due).take(limit);
         first.map(|(number, open)| (open.clone(), *number)).unzip()
+    }
+
+    pub(crate) fn has_unconfirmed(&self) -> bool {
+        !self.consumer.unconfirmed.is_empty()
     }
 
     pub(crate) fn confirmed(&mut self, numbers: &[u64]) {
         for number in numbers {
             self.consumer.unconfirmed.remove(number);
         }
+    }
+
+    /// Returns the timeout of a delivery.
+    pub(crate) fn good_until(&self, number: u64) -> Option<Instant> {
+        Some(self.consumer.held.get(&number)?.good_until)
     }
 
     /// Records the new timeout of a delivery.
@@ -225,24 +240,31 @@ impl Buffer {
         Some(good_until)
     }
 
-    /// Stops delivery of a partition until a postponement is stored. Returns its buffered messages,
-    /// which the caller has to release.
-    pub(crate) fn hold(&mut self, key: &PartitionKey) -> Vec<Ready> {
-        let withdrawn = self.change(key, |partition| {
-            partition.returning += 1;
-            partition.withdraw()
-        });
-        withdrawn.unwrap_or_default()
+    /// Releases the buffered messages of a partition, and stops its delivery until a postponement or a
+    /// release is stored.
+    pub(crate) fn hold(&mut self, key: &PartitionKey) {
+        self.change(key, |partition| partition.returning += 1);
+        self.give_back(key);
     }
 
     /// Records that a settlement is stored or has failed. `number` is that of its delivery, if the
     /// program had the message.
-    pub(crate) fn settled(&mut self, settlement: &Settlement, number: Option<u64>) {
+    pub(crate) fn settled(
+        &mut self,
+        settlement: &Settlement,
+        number: Option<u64>,
+        is_stored: bool,
+    ) {
+        let holds_key = self.checked.order == Order::AfterEnding
+            && matches!(settlement.verdict, Verdict::Retry { .. });
+        if number.is_some() && (holds_key || !is_stored) {
+            self.note_gap(&settlement.partition);
+        }
         let is_returned = matches!(
             settlement.verdict,
             Verdict::Release | Verdict::Postpone { .. }
         );
-        if is_returned || self.checked.config.batch_size == 1 {
+        if is_returned || self.checked.is_serial() {
             self.change(&settlement.partition, |partition| {
                 partition.returning = partition.returning.saturating_sub(is_returned.into());
                 if is_returned || number.is_none() || partition.more == More::AfterSettling {
@@ -257,23 +279,17 @@ impl Buffer {
 
     /// Records that the program has dropped a delivery, with or without settling it.
     pub(crate) fn dropped(&mut self, number: u64) {
-        if self
-            .consumer
-            .held
-            .get(&number)
-            .is_some_and(|held| !held.is_settling)
+        if let Some(held) = self.consumer.held.get(&number)
+            && !held.is_settling
         {
+            self.note_gap(&held.partition.clone());
             self.end_delivery(number);
         }
     }
 
     fn end_delivery(&mut self, number: u64) {
         if let Some(held) = self.consumer.held.remove(&number) {
-            let now = Instant::now();
-            self.consumer.active_at = now;
-            if let Some(since) = self.consumer.alone_since.take_if(|_| held.is_alone) {
-                self.consumer.shared_until = now + (now - since).min(ALONE_FOR * 2);
-            }
+            self.consumer.active_at = Instant::now();
             self.change(&held.partition, |partition| {
                 partition.held = partition.held.saturating_sub(1);
                 partition.settling = partition.settling.saturating_sub(held.is_settling.into());

@@ -53,7 +53,7 @@ impl Buffer {
                 break;
             }
             partition.is_queued = false;
-            let Some(max) = partition.room(config.batch_size) else {
+            let Some(max) = partition.room(&self.checked) else {
                 continue;
             };
             partition.more = More::No;
@@ -80,7 +80,7 @@ impl Buffer {
             max_messages,
             max_bytes,
             visibility: config.visibility_timeout,
-            is_serial: config.batch_size == 1,
+            is_serial: self.checked.is_serial(),
             receipt,
         })
     }
@@ -118,7 +118,7 @@ impl Buffer {
     ) -> Vec<Ready> {
         let more = match has_more {
             false => More::No,
-            true if self.checked.config.batch_size == 1 && !ready.is_empty() => More::AfterSettling,
+            true if self.checked.is_serial() && !ready.is_empty() => More::AfterSettling,
             true => More::Now,
         };
         self.end_fetch(key, receipt, |partition| {
@@ -188,7 +188,8 @@ impl Buffer {
     pub(crate) fn extended(&mut self, waited: &[OpenMessage], still: &[Settled], until: Instant) {
         let outcomes: HashMap<_, _> = waited.iter().zip(still).collect();
         for same in waited.chunk_by(|a, b| a.partition == b.partition) {
-            self.change(&same[0].partition, |partition| {
+            let lost = self.change(&same[0].partition, |partition| {
+                let before = partition.ready().len();
                 partition.retain(|ready| {
                     let outcome = outcomes.get(&ready.open());
                     if outcome == Some(&&Settled::Done) {
@@ -199,7 +200,11 @@ impl Buffer {
                 if partition.suspect_until.is_some() {
                     partition.suspect_until = partition.ready().back().map(|r| r.good_until);
                 }
+                before - partition.ready().len()
             });
+            if lost > Some(0) {
+                self.note_gap(&same[0].partition);
+            }
         }
     }
 }

@@ -2,14 +2,15 @@
 //! the deliveries that the program has. Does no I/O.
 //!
 //! This file adds and removes partitions. `fill.rs` decides what to fetch, and `deliver.rs` what to
-//! give to the program.
+//! give to the program. `last_attempts.rs` protects messages from the crashes of others.
 
 mod deliver;
 mod fill;
+mod last_attempts;
 mod partition;
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{HashMap, HashSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -20,8 +21,11 @@ use self::{
     deliver::Consumer,
     partition::{Partition, Phase},
 };
-use super::share::Leased;
-use crate::{config::Checked, names::PartitionKey};
+use super::{acker::WeakAnswers, share::Leased};
+use crate::{
+    config::{Checked, Order},
+    names::PartitionKey,
+};
 pub(super) use partition::Ready;
 
 /// How long a partition that is given up keeps its lease for a call that hangs.
@@ -32,6 +36,8 @@ pub(super) const STOP_WAIT: Duration = Duration::from_secs(30);
 pub(super) struct Wakers {
     pub(super) supervisor: Notify,
     pub(super) fetcher: Notify,
+    /// A lease may have been revoked.
+    pub(super) renew: Notify,
     /// The program waits until the attempt of its next message is stored.
     pub(super) confirm_now: Notify,
     /// The program has a delivery whose attempt is not stored.
@@ -42,10 +48,11 @@ pub(super) struct Wakers {
 pub(super) struct Buffer {
     checked: Arc<Checked>,
     wakers: Arc<Wakers>,
+    answers: WeakAnswers,
     partitions: HashMap<PartitionKey, Partition>,
     /// The partitions with room for a fetch, the next one first.
     to_fetch: VecDeque<PartitionKey>,
-    /// The partitions with buffered messages, the next one first.
+    /// The partitions with a message that may be delivered now, the next one first.
     to_deliver: VecDeque<PartitionKey>,
     /// The size of the buffered messages, and of what the fetches in flight may return.
     bytes: usize,
@@ -60,10 +67,11 @@ pub(super) struct Buffer {
 }
 
 impl Buffer {
-    pub(super) fn new(checked: Arc<Checked>, wakers: Arc<Wakers>) -> Self {
+    pub(super) fn new(checked: Arc<Checked>, wakers: Arc<Wakers>, answers: WeakAnswers) -> Self {
         Self {
             checked,
             wakers,
+            answers,
             partitions: HashMap::new(),
             to_fetch: VecDeque::new(),
             to_deliver: VecDeque::new(),
@@ -86,20 +94,21 @@ impl Buffer {
         let partition = self.partitions.get_mut(key)?;
         let (was_empty, was_leaving) = (partition.ready().is_empty(), is_leaving(partition));
         let (was_idle, was_active) = (partition.is_idle(), !was_empty || partition.held > 0);
+        let could_deliver = partition.may_deliver(self.checked.order);
         self.bytes -= partition.bytes();
         let changed = change(partition);
         self.bytes += partition.bytes();
 
-        match (was_empty, partition.ready().is_empty()) {
-            (true, false) => self.to_deliver.push_back(key.clone()),
-            (false, true) => {
+        match (could_deliver, partition.may_deliver(self.checked.order)) {
+            (false, true) => self.to_deliver.push_back(key.clone()),
+            (true, false) => {
                 if let Some(place) = self.to_deliver.iter().rposition(|other| other == key) {
                     self.to_deliver.remove(place);
                 }
             }
             _ => {}
         }
-        if !partition.is_queued && partition.room(self.checked.config.batch_size).is_some() {
+        if !partition.is_queued && partition.room(&self.checked).is_some() {
             partition.is_queued = true;
             self.to_fetch.push_back(key.clone());
         }
@@ -121,14 +130,45 @@ impl Buffer {
     }
 
     /// Starts to read partitions.
-    pub(super) fn add(&mut self, keys: Vec<PartitionKey>) {
+    pub(super) fn add<'a>(&mut self, keys: impl Iterator<Item = &'a PartitionKey>) {
+        let mut new = HashSet::new();
         for key in keys {
-            if !self.partitions.contains_key(&key) {
+            if !self.partitions.contains_key(key) {
                 self.partitions.insert(key.clone(), Partition::new());
                 self.busy += 1;
-                self.change(&key, |_| ());
+                self.change(key, |_| ());
+                new.insert(key);
             }
         }
+        // The program may still have deliveries from an earlier lease of these partitions.
+        for (key, is_settling) in self.consumer.deliveries_of(&new) {
+            self.change(&key, |partition| {
+                partition.held += 1;
+                partition.settling += usize::from(is_settling);
+            });
+        }
+    }
+
+    /// Releases the buffered messages of a partition, so that it is fetched again.
+    fn give_back(&mut self, key: &PartitionKey) {
+        let withdrawn = self.change(key, Partition::withdraw).unwrap_or_default();
+        if let Some(answers) = self.answers.upgrade() {
+            answers.release(withdrawn);
+        }
+    }
+
+    /// Records that a message of a partition may come again. Where messages go one at a time, the
+    /// buffered ones must not overtake it.
+    fn note_gap(&mut self, key: &PartitionKey) {
+        if self.checked.order != Order::Stream {
+            self.give_back(key);
+        }
+    }
+
+    /// Returns the number of leased partitions, if a message is buffered.
+    pub(super) fn leases_if_filled(&self) -> Option<usize> {
+        let is_filled = self.partitions.values().any(|p| !p.ready().is_empty());
+        is_filled.then_some(self.partitions.len())
     }
 
     /// Wakes the supervisor when half of the busy partitions have become idle.

@@ -4,7 +4,10 @@ use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
-use crate::store::{Delivered, OpenMessage, Receipt, Settlement, Verdict};
+use crate::{
+    config::{Checked, Order},
+    store::{Delivered, OpenMessage, Receipt, Settlement, Verdict},
+};
 
 /// About how much memory a buffered message takes besides its texts, and how much more its map of
 /// metadata takes, with each entry.
@@ -30,7 +33,7 @@ impl Ready {
     }
 
     /// Returns whether the crash of another message would make it a dead letter.
-    pub(super) fn goes_alone(&self, max_attempts: u32) -> bool {
+    pub(super) fn needs_protection(&self, max_attempts: u32) -> bool {
         let attempt = self.delivered.attempt;
         attempt >= max_attempts && (self.is_suspect() || (self.timeouts > 0 && attempt > 1))
     }
@@ -80,7 +83,7 @@ pub(super) enum Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum More {
     No,
-    /// Once the message in flight is settled, since the batch size is 1.
+    /// Once the message in flight is settled, since fetches are serial.
     AfterSettling,
     Now,
 }
@@ -187,8 +190,17 @@ impl Partition {
         std::mem::take(&mut self.ready).into()
     }
 
+    pub(super) fn may_deliver(&self, order: Order) -> bool {
+        !self.ready.is_empty() && (order == Order::Stream || self.held == 0)
+    }
+
     /// Returns how many messages to fetch now, if any.
-    pub(super) fn room(&self, batch: usize) -> Option<usize> {
+    pub(super) fn room(&self, checked: &Checked) -> Option<usize> {
+        if checked.order == Order::AfterEnding && self.ready.len() + self.held > 0 {
+            // A serial fetch would return nothing.
+            return None;
+        }
+        let batch = checked.config.batch_size;
         let room = batch.saturating_sub(self.ready.len());
         let may_fetch = self.phase == Phase::Reading
             && self.more == More::Now

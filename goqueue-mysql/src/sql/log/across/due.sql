@@ -1,6 +1,7 @@
 -- Returns visible open messages, the first of each kind, with the columns of unread.sql. Scans ranges
 -- of `due` in order, with one lookup in the messages' primary key per row.
 -- The index breaks ties by offset, the rest of the primary key. MySQL sorts if the statement names it.
+-- `new_at`: the same as `at`, or 0 to leave out delayed messages that were never fetched.
 SELECT due.`offset`, due.attempt - (due.unconfirmed <=> due.receipt) AS attempt, due.receipt,
     due.timeouts + (due.receipt <> 0) AS timeouts,
     message.partition_key, id, published_at, LENGTH(payload) + COALESCE(LENGTH(metadata), 0) AS size,
@@ -10,7 +11,7 @@ FROM (
     SELECT `offset`, attempt, receipt, unconfirmed, timeouts FROM (
         (SELECT `offset`, attempt, receipt, unconfirmed, timeouts FROM {prefix}_queue_delivery_state FORCE INDEX (due)
             WHERE topic = {topic} AND partition_key = {partition} AND consumer_group = {group}
-            AND kind = 0 AND visible_after <= {at} ORDER BY visible_after LIMIT {limit_new})
+            AND kind = 0 AND visible_after <= {new_at} ORDER BY visible_after LIMIT {limit})
         UNION ALL
         (SELECT `offset`, attempt, receipt, unconfirmed, timeouts FROM {prefix}_queue_delivery_state FORCE INDEX (due)
             WHERE topic = {topic} AND partition_key = {partition} AND consumer_group = {group}

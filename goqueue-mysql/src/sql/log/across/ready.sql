@@ -13,7 +13,8 @@ WHERE lease.topic = {topic} AND lease.consumer_group = {group} AND lease.subscri
     AND own.last_offset > GREATEST(own.done_offset, COALESCE(place.done_offset, start.done_offset))
     AND NOT EXISTS (SELECT 1 FROM {prefix}_queue_delivery_state held
         WHERE held.topic = {topic} AND held.partition_key = lease.partition_key
-        AND held.consumer_group = {group} AND held.kind = 2 AND held.visible_after > {now})
+        AND held.consumer_group = {group} AND held.kind IN (2, IF({is_serial}, 1, 2))
+        AND held.visible_after > {now})
     AND (EXISTS (SELECT 1 FROM {prefix}_queue_delivery_state due
             WHERE due.topic = {topic} AND due.partition_key = lease.partition_key
             AND due.consumer_group = {group} AND due.kind IN (1, 2) AND due.visible_after <= {now})

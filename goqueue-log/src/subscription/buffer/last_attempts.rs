@@ -1,0 +1,70 @@
+//! Keeps a message that has timed out from dying in the crash that another message causes.
+//!
+//! The first last attempts of such messages go alone, so a crash has one culprit. Once the program has survived
+//! some, the timeouts probably had another cause, such as an outage. Further ones then run beside other
+//! deliveries, but *on trial*: they are confirmed so late that a crash does not count. Their number grows with
+//! each survivor. So after a crash the culprit is nearer to the front, and after a few it goes alone.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{
+    Buffer,
+    deliver::{Consumer, Held},
+    partition::Ready,
+};
+
+/// The longest time for which an unsettled delivery is protected. Without a limit, a program that collects
+/// deliveries before it acks would hang.
+const PROTECTED_FOR: Duration = Duration::from_secs(10);
+/// How many last attempts of a subscription go alone.
+const ALONE: usize = 3;
+
+/// How a delivery is protected from crashes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Protection {
+    None,
+    Alone,
+    OnTrial,
+}
+
+impl Buffer {
+    /// Returns how to deliver a message, or `None` if it has to wait for other deliveries.
+    pub(super) fn protection(&self, ready: &Ready, now: Instant) -> Option<Protection> {
+        let Consumer {
+            held,
+            last_attempts,
+            ..
+        } = &self.consumer;
+        let mut protection = Protection::None;
+        if ready.needs_protection(self.checked.config.retry.max_attempts) {
+            let is_open = |held: &&Held| self.protection_of(held, now) != Protection::None;
+            let open = held.values().filter(is_open).count();
+            protection = match (last_attempts - open).checked_sub(ALONE) {
+                Some(more) if open > more => return None,
+                // Only a confirmation shows whether an expired message may still be delivered.
+                Some(_) if ready.good_until > now => Protection::OnTrial,
+                _ => Protection::Alone,
+            };
+        }
+        let oldest = held.values().find(|held| held.good_until > now);
+        let has_to_wait = oldest.is_some_and(|oldest| {
+            [protection, oldest.protection].contains(&Protection::Alone)
+                && self.is_young(oldest, now)
+        });
+        (!has_to_wait).then_some(protection)
+    }
+
+    /// Returns how a delivery is protected at this time.
+    pub(super) fn protection_of(&self, held: &Held, now: Instant) -> Protection {
+        match self.is_young(held, now) {
+            true => held.protection,
+            false => Protection::None,
+        }
+    }
+
+    fn is_young(&self, held: &Held, now: Instant) -> bool {
+        now < held.since + PROTECTED_FOR.min(self.checked.config.visibility_timeout / 4)
+    }
+}

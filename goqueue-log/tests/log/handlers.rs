@@ -1,0 +1,260 @@
+//! What a consumer does with the results of its handler, and how it stops.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::{
+    future::pending,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use goqueue_core::{Error, JobError, JobResult, driver::PageRequest};
+use goqueue_log::{
+    Consumer, ConsumerBuilder, Log, LogBackend, MemoryLog, Message, MessageContext, NewMessage,
+    SubscriptionReport, TopicName,
+};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+use tower::{limit::RateLimitLayer, timeout::TimeoutLayer};
+
+use crate::runtime::Faulty;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// What handlers have noted, each with the whole seconds since the start.
+#[derive(Clone)]
+struct Notes(Instant, Arc<Mutex<Vec<String>>>);
+
+impl Notes {
+    fn new() -> Self {
+        Self(Instant::now(), Arc::default())
+    }
+
+    fn add(&self, cx: &MessageContext) {
+        let (id, attempt) = (&cx.message().id, cx.attempt());
+        self.1
+            .lock()
+            .push(format!("{id}#{attempt} at {}", self.0.elapsed().as_secs()));
+    }
+
+    fn all(&self) -> Vec<String> {
+        self.1.lock().clone()
+    }
+}
+
+/// Publishes messages whose key is the first letter of their id.
+async fn publish(log: &Log, ids: &[&str]) {
+    let messages = ids.iter().map(|id| NewMessage::new(*id, "7", &id[..1]));
+    log.publish("orders", messages).await.unwrap();
+}
+
+async fn orders(ids: &[&str]) -> Log {
+    let log = Log::new(MemoryLog::new());
+    publish(&log, ids).await;
+    log
+}
+
+fn billing(log: &Log) -> ConsumerBuilder {
+    Consumer::builder(log, "orders", "billing")
+}
+
+/// Returns a consumer whose handler notes each attempt, and then takes this long.
+fn noting(log: &Log, notes: &Notes, time: Duration) -> ConsumerBuilder {
+    let notes = notes.clone();
+    billing(log).handle(async move |_: u32, cx| {
+        notes.add(&cx);
+        sleep(time).await;
+        JobResult::Ok(())
+    })
+}
+
+async fn run_for(consumer: ConsumerBuilder, seconds: u32) -> SubscriptionReport {
+    let consumer = consumer.build().unwrap();
+    consumer.run_until(sleep(SECOND * seconds)).await.unwrap()
+}
+
+async fn dead_letters(log: &Log) -> Vec<String> {
+    let (admin, topic) = (log.admin(), TopicName::new("orders_dlq").unwrap());
+    let page = admin.messages(&topic, None, PageRequest::first(100)).await;
+    let facts = page
+        .unwrap()
+        .items
+        .into_iter()
+        .map(|m| m.dead_letter().unwrap());
+    Vec::from_iter(
+        facts.map(|f| format!("{} x{}: {}", f.original_id, f.failure_count, f.last_error)),
+    )
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_run_in_parallel_up_to_the_concurrency_and_each_in_order() {
+    let log = orders(&["a1", "a2", "b1", "b2", "c1"]).await;
+    let notes = Notes::new();
+    let report = run_for(noting(&log, &notes, SECOND).concurrency(2), 10).await;
+    let expected = [
+        "a1#1 at 0",
+        "b1#1 at 0",
+        "c1#1 at 1",
+        "a2#1 at 1",
+        "b2#1 at 2",
+    ];
+    assert_eq!(notes.all(), expected);
+    assert_eq!((report.delivered, report.acked), (5, 5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_result_a_panic_or_a_timeout_decides() {
+    let log = orders(&["error", "permanent", "discard", "timeout", "bug"]).await;
+    let invalid = NewMessage::new("invalid", "{", "i");
+    log.publish("orders", [invalid]).await.unwrap();
+    let handler = async |_: u32, cx: MessageContext| match cx.message().id.as_str() {
+        "error" => Err(format!("last: {}", cx.is_last_attempt()).into()),
+        "permanent" => Err(JobError::permanent("no such order")),
+        "discard" => Err(JobError::discard("not ours")),
+        "timeout" => pending().await,
+        _ => panic!("oh"),
+    };
+    let report = run_for(billing(&log).handle(handler).timeout(SECOND), 60).await;
+    let expected = [
+        "bug x3: panicked: oh",
+        "error x3: last: true",
+        "invalid x1: failed to deserialize payload as `u32`: invalid type: map, expected u32 at line 1 column 0",
+        "permanent x1: no such order",
+        "timeout x3: timed out after 1s",
+    ];
+    assert_eq!(dead_letters(&log).await, expected);
+    assert_eq!(report.acked, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_message_holds_its_key_unless_that_is_turned_off() {
+    let holding = ["a1#1 at 0", "a1#2 at 5", "a2#1 at 5"];
+    let overtaking = ["a1#1 at 0", "a2#1 at 0", "a1#2 at 5"];
+    for (holds, expected) in [(true, holding), (false, overtaking)] {
+        let log = orders(&["a1", "a2"]).await;
+        let notes = Notes::new();
+        let own = notes.clone();
+        let consumer = billing(&log).handle(async move |message: Message, cx| {
+            own.add(&cx);
+            match (message.offset, cx.attempt()) {
+                (1, 1) => Err(JobError::retry_in(SECOND * 5, "busy")),
+                _ => Ok(()),
+            }
+        });
+        run_for(consumer.hold_key_on_failure(holds), 20).await;
+        assert_eq!(notes.all(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_handler_keeps_its_message_and_its_key_when_the_partition_moves() {
+    let log = orders(&["a1", "a2"]).await;
+    let notes = Notes::new();
+    let first = noting(&log, &notes, SECOND * 500).shutdown_grace(SECOND * 600);
+    let second = async {
+        sleep(SECOND * 5).await;
+        run_for(noting(&log, &notes, SECOND), 600).await
+    };
+    let (first, second) = tokio::join!(run_for(first, 10), second);
+    assert_eq!(notes.all(), ["a1#1 at 0", "a2#1 at 500"]);
+    assert_eq!((first.acked, second.acked), (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_outlasts_the_grace_period_or_the_future_spends_no_attempt() {
+    let log = orders(&["a1", "a2"]).await;
+    let notes = Notes::new();
+    run_for(noting(&log, &notes, Duration::MAX), 10).await;
+    let dropped = noting(&log, &notes, Duration::MAX).build().unwrap();
+    timeout(SECOND * 10, dropped.run_until(pending()))
+        .await
+        .unwrap_err();
+    sleep(SECOND).await;
+    run_for(noting(&log, &notes, Duration::ZERO), 10).await;
+    assert_eq!(
+        notes.all(),
+        ["a1#1 at 0", "a1#1 at 40", "a1#1 at 51", "a2#1 at 51"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_hears_of_the_shutdown() {
+    let log = orders(&["a1"]).await;
+    let since = Instant::now();
+    let consumer = billing(&log).handle(async |_: u32, cx| {
+        cx.stopping().await;
+        Err(JobError::snooze(Duration::ZERO))
+    });
+    assert_eq!(run_for(consumer, 10).await.postponed, 1);
+    assert_eq!(since.elapsed().as_secs(), 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_message_waits_until_the_ack_is_stored() {
+    let backend = Faulty::new();
+    let log = Log::from_shared(Arc::clone(&backend) as Arc<dyn LogBackend>);
+    publish(&log, &["a1", "a2"]).await;
+    backend.stuck_settles.store(1, Ordering::SeqCst);
+    let notes = Notes::new();
+    let store = async {
+        sleep(SECOND * 7).await;
+        backend.let_go.add_permits(1);
+    };
+    tokio::join!(run_for(noting(&log, &notes, Duration::ZERO), 20), store);
+    assert_eq!(notes.all(), ["a1#1 at 0", "a2#1 at 7"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closed_log_ends_the_consumer_and_its_handler_before_a_redelivery() {
+    let log = orders(&["a1"]).await;
+    let since = Instant::now();
+    let consumer = noting(&log, &Notes::new(), Duration::MAX).shutdown_grace(SECOND * 600);
+    let close = async {
+        sleep(SECOND * 5).await;
+        log.close().await.unwrap();
+    };
+    let (ended, ()) = tokio::join!(consumer.build().unwrap().run_until(pending()), close);
+    assert!(matches!(ended, Err(Error::Closed { .. })), "{ended:?}");
+    assert_eq!(since.elapsed().as_secs(), 60);
+}
+
+#[tokio::test(start_paused = true)]
+async fn layers_of_tower_are_shared_and_the_first_is_the_outermost() {
+    let log = orders(&["a1", "b1", "c1"]).await;
+    let notes = Notes::new();
+    let consumer = noting(&log, &notes, SECOND)
+        .layer(RateLimitLayer::new(1, SECOND * 10))
+        .layer(TimeoutLayer::new(SECOND * 2));
+    assert_eq!(run_for(consumer, 60).await.acked, 3);
+    let times = notes.all().into_iter().map(|note| note[2..].to_owned());
+    assert_eq!(Vec::from_iter(times), ["#1 at 0", "#1 at 10", "#1 at 20"]);
+}
+
+#[tokio::test]
+async fn invalid_settings_are_named() {
+    let log = orders(&[]).await;
+    let valid = || noting(&log, &Notes::new(), SECOND);
+    for (consumer, expected) in [
+        (billing(&log), "`handle`: expected one handler"),
+        (
+            valid().handle(async |_: u32, _| JobResult::Ok(())),
+            "got 2 handlers",
+        ),
+        (
+            valid().concurrency(0),
+            "`concurrency`: expected at least 1, got 0",
+        ),
+        (valid().timeout(Duration::ZERO), "`timeout`"),
+        (
+            valid().configure(|config| config.batch_size = 0),
+            "`batch_size`",
+        ),
+        (
+            Consumer::builder(&log, "no topic", "billing"),
+            "topic `no topic`",
+        ),
+    ] {
+        let error = consumer.build().unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
