@@ -5,10 +5,11 @@ use std::{
 };
 
 use goqueue_core::{Config, Error, Queue, QueueName, driver::Finding};
+use goqueue_log::Log;
 use maud::Markup;
 use serde::Serialize;
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, OnceCell},
     time::{Instant, timeout},
 };
 
@@ -27,6 +28,8 @@ pub(crate) struct Shared {
     pub(crate) queue: Queue,
     pub(crate) access: Access,
     pub(crate) hides_payloads: bool,
+    /// Given by the program, or connected when its page is first shown.
+    pub(crate) log: OnceCell<Log>,
     pub(crate) sampler: Arc<Sampler>,
     /// Starts the periodic samples with the first request.
     start: Once,
@@ -55,6 +58,7 @@ impl Shared {
             queue,
             access,
             hides_payloads: false,
+            log: OnceCell::new(),
             start: Once::new(),
             causes: Mutex::default(),
             findings: Mutex::default(),
@@ -126,6 +130,11 @@ impl Shared {
         let default = Config::default().driver;
         self.queue.config().driver != default
             || self.queue.capabilities().driver == default.scheme()
+    }
+
+    /// Returns whether there is a message log to show.
+    pub(crate) fn has_log(&self) -> bool {
+        self.log.initialized() || self.queue.config().driver.scheme() == "mysql"
     }
 
     /// Forgets all counts, because many were changed.

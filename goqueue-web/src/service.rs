@@ -80,6 +80,7 @@ pub(crate) static FILES_HASH: LazyLock<String> = LazyLock::new(|| {
 /// | Batches, Workflows | 5,000 for a filter, and goes on by itself until it has a match. "Older than" skips the newer ones without reading them |
 /// | a batch | why its first 20 dead and 20 pending jobs are not done. To find its dead jobs, it goes through the dead letters of all queues |
 /// | a workflow | up to 200 jobs, and draws up to 100 with 400 dependencies. `goqueue workflow show` prints all |
+/// | Log | one row for each partition key and group, and all dead letters of the 50 topics that it shows. It lists 20 dead letters of each |
 ///
 /// A change of all matches goes in steps of 1,000 jobs, and can be stopped. It leaves alone jobs that are enqueued after
 /// the button was pressed, or die after the page was loaded. "Run all now" takes only the first 10,000.
@@ -109,8 +110,21 @@ impl Dashboard {
     /// keys, headers and errors stay visible.
     #[must_use]
     pub fn hide_payloads(self) -> Self {
+        self.changed(|shared| shared.hides_payloads = true)
+    }
+
+    /// Shows this message log on the page Log. Without this call, the page shows the log in the queue's database, if the
+    /// queue was connected to MySQL by a URL.
+    #[must_use]
+    pub fn with_log(self, log: &goqueue_log::Log) -> Self {
+        self.changed(|shared| shared.log = log.clone().into())
+    }
+
+    fn changed(&self, change: impl FnOnce(&mut Shared)) -> Self {
         let mut shared = Shared::new(self.0.queue.clone(), self.0.access.clone());
-        shared.hides_payloads = true;
+        shared.hides_payloads = self.0.hides_payloads;
+        shared.log = self.0.log.clone();
+        change(&mut shared);
         Self(Arc::new(shared))
     }
 }

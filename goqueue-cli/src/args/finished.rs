@@ -7,7 +7,7 @@ use goqueue::{JobId, QueueName, finished::FinishedOutcome};
 
 use super::{
     Confirm, Output,
-    values::{duration, expected, job_id, queue_name, some_text},
+    values::{expected, job_id, queue_name, some_text, time},
 };
 
 pub(super) const EXAMPLES: &str = "Examples:
@@ -91,18 +91,4 @@ pub(crate) struct Erase {
 
 fn outcome(text: &str) -> Result<FinishedOutcome, String> {
     text.parse().map_err(expected)
-}
-
-fn time(text: &str) -> Result<SystemTime, String> {
-    let ago = || {
-        Some(
-            SystemTime::now()
-                .checked_sub(duration(text).ok()?)
-                .unwrap_or(SystemTime::UNIX_EPOCH),
-        )
-    };
-    let time = humantime::parse_rfc3339_weak(text).ok().or_else(ago);
-    time.ok_or_else(|| {
-        "expected a duration such as 2h, or a time in UTC such as 2026-12-24T18:00:00Z".into()
-    })
 }

@@ -1,6 +1,6 @@
 //! Parsers of argument values: clap reports their errors as an invalid command line.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use goqueue::{
     Error, JobId, QueueName,
@@ -98,4 +98,18 @@ pub(super) fn header(text: &str) -> Result<(String, String), String> {
         Some((name, value)) => Ok((name.into(), value.into())),
         None => Err("expected NAME=VALUE".into()),
     }
+}
+
+pub(super) fn time(text: &str) -> Result<SystemTime, String> {
+    let ago = || {
+        Some(
+            SystemTime::now()
+                .checked_sub(duration(text).ok()?)
+                .unwrap_or(SystemTime::UNIX_EPOCH),
+        )
+    };
+    let time = humantime::parse_rfc3339_weak(text).ok().or_else(ago);
+    time.ok_or_else(|| {
+        "expected a duration such as 2h, or a time in UTC such as 2026-12-24T18:00:00Z".into()
+    })
 }

@@ -19,7 +19,9 @@ pub(crate) fn json(value: &impl Serialize) -> Result {
 
 /// Writes an object on one line and flushes it.
 pub(crate) fn json_line(value: &impl Serialize) -> Result {
-    write_json(&serde_json::to_string(value).map_err(io::Error::from)?)
+    let json = serde_json::to_string(value).map_err(io::Error::from)?;
+    // A payload is copied as it is stored, and may have line breaks between its tokens.
+    write_json(&json.replace(['\n', '\r'], " "))
 }
 
 /// Escapes the control characters that JSON allows in strings, which does not change their value.

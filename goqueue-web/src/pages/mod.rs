@@ -15,6 +15,7 @@ mod history;
 mod job;
 mod jobs;
 mod limits;
+mod log;
 pub(crate) mod parts;
 mod queue;
 mod queues;
@@ -49,6 +50,7 @@ const VIEWS: &[(&str, &str)] = &[
     ("groups", "Groups"),
     ("limits", "Limits"),
     ("history", "History"),
+    ("log", "Log"),
     ("workers", "Workers"),
     ("backend", "Backend"),
 ];
@@ -69,12 +71,13 @@ pub(crate) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         (None, _, Some("groups")) => groups::show(cx).await,
         (None, _, Some("limits")) => limits::show(cx).await,
         (None, _, Some("history")) => history::show(cx).await,
+        (None, _, Some("log")) => log::show(cx).await,
         (None, _, Some("workers")) => workers::show(cx).await,
         (None, _, Some("backend")) => backend::show(cx).await,
         (None, _, view) => Err(invalid(
             "view",
             view,
-            "`failures`, `retries`, `finished`, `search`, `schedules`, `batches`, `workflows`, `groups`, `limits`, `history`, `workers` or `backend`",
+            "`failures`, `retries`, `finished`, `search`, `schedules`, `batches`, `workflows`, `groups`, `limits`, `history`, `log`, `workers` or `backend`",
         )),
     }
 }
@@ -120,7 +123,7 @@ pub(crate) fn layout(
                     } }
                 }
                 nav {
-                    @for &(name, label) in VIEWS {
+                    @for &(name, label) in VIEWS.iter().filter(|(name, _)| *name != "log" || cx.shared.has_log()) {
                         a href=(if name.is_empty() { "?".into() } else { link(&[("view", name)]) })
                             aria-current=[is_current(name).then_some("page")] {
                             (label)

@@ -10,6 +10,7 @@ mod groups;
 mod guards;
 mod hidden;
 mod job_page;
+mod log;
 mod retries;
 mod schedules;
 mod search;

@@ -24,7 +24,7 @@ const RULES: &[Rule] = &[
     ("goqueue-sqlite", &["goqueue-core"]),
     ("goqueue-sqs", &["goqueue-core"]),
     ("goqueue-middleware", &["goqueue-core", "goqueue-log"]),
-    ("goqueue-web", &["goqueue-core"]),
+    ("goqueue-web", &["goqueue-core", "goqueue-log"]),
     (
         "goqueue-serve",
         &["goqueue-core", "goqueue-middleware", "goqueue-web"],

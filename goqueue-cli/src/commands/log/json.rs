@@ -50,7 +50,7 @@ pub(super) struct Stats {
 pub(super) struct GroupLag {
     /// The name of the group.
     pub(super) group: String,
-    /// Its unacked offsets over all partitions.
+    /// Its unacked messages over all partitions.
     pub(super) lag: u64,
 }
 
@@ -106,6 +106,20 @@ impl MessageLine {
             payload,
         }
     }
+}
+
+#[derive(Serialize)]
+pub(super) struct Published {
+    /// The topic.
+    pub(super) topic: String,
+    /// The partition key of the message.
+    pub(super) partition: String,
+    /// Its id.
+    pub(super) id: String,
+    /// Its offset in the partition.
+    pub(super) offset: u64,
+    /// Whether the partition already had a message with this id, so that nothing was stored.
+    pub(super) duplicate: bool,
 }
 
 #[derive(Serialize)]
@@ -295,7 +309,7 @@ pub(super) struct Groups {
 pub(super) struct GroupLine {
     /// The name of the group.
     pub(super) group: String,
-    /// Its unacked offsets over all partitions.
+    /// Its unacked messages over all partitions.
     pub(super) lag: u64,
     /// The number of partitions with a lag.
     pub(super) partitions: u64,

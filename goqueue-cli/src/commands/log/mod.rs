@@ -6,6 +6,8 @@ mod json;
 mod leases;
 mod messages;
 mod offsets;
+mod publish;
+mod tail;
 mod topics;
 
 use goqueue::log::{Log, LogAdmin, TopicName};
@@ -21,7 +23,7 @@ use crate::{
 
 pub(super) async fn run(global: &Global, args: Args) -> Result {
     let log = connect(global).await?;
-    let done = on_log(&log.admin(), args).await;
+    let done = on_log(&log, args).await;
     // The command has ended, so an error changes nothing.
     let _ = log.close().await;
     done
@@ -42,8 +44,12 @@ async fn connect(global: &Global) -> Result<Log> {
     Ok(log)
 }
 
-async fn on_log(admin: &LogAdmin, args: Args) -> Result {
+async fn on_log(log: &Log, args: Args) -> Result {
+    let admin = &log.admin();
     match args {
+        Args::Publish(args) => publish::run(log, args).await,
+        Args::Tail(args) => tail::run(admin, &args).await,
+        Args::Replay(args) => offsets::replay(admin, &args).await,
         Args::Topics(output) => topics::list(admin, output).await,
         Args::Stats(args) => topics::stats(admin, &args).await,
         Args::Purge(args) => topics::purge(admin, &args).await,

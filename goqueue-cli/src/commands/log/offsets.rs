@@ -5,7 +5,7 @@ use goqueue::log::{
 
 use super::{json, note_unknown};
 use crate::{
-    args::log::{OfGroup, Reset},
+    args::log::{OfGroup, Replay, Reset},
     backend::Guess,
     confirm::confirm,
     failure::{Failure, Result},
@@ -16,7 +16,8 @@ use crate::{
     },
 };
 
-async fn rows(admin: &LogAdmin, args: &OfGroup) -> Result<Vec<GroupOffsets>> {
+/// Returns the offsets of each group in each partition, with the number of unacked messages.
+async fn rows(admin: &LogAdmin, args: &OfGroup) -> Result<Vec<(GroupOffsets, u64)>> {
     let rows = admin.lag(&args.topic, args.group.as_ref()).await?;
     if rows.is_empty() && !args.output.json {
         note_unknown(admin, &args.topic, Guess::Nearest).await?;
@@ -25,18 +26,26 @@ async fn rows(admin: &LogAdmin, args: &OfGroup) -> Result<Vec<GroupOffsets>> {
             None => say!("note: no group reads topic `{}`", args.topic),
         }
     }
-    Ok(rows)
+    let mut lags = Vec::new();
+    for own in rows.chunk_by(|a, b| a.group == b.group) {
+        let offsets = Vec::from_iter(own.iter().map(|row| row.offsets.clone()));
+        lags.extend(admin.unacked(&args.topic, &own[0].group, &offsets).await?);
+    }
+    Ok(rows
+        .into_iter()
+        .zip(lags.iter().map(|lag| lag.lag))
+        .collect())
 }
 
-fn in_json(args: &OfGroup, rows: &[GroupOffsets]) -> Result {
-    let line = |GroupOffsets { group, offsets }: &GroupOffsets| json::OffsetLine {
+fn in_json(args: &OfGroup, rows: &[(GroupOffsets, u64)]) -> Result {
+    let line = |(GroupOffsets { group, offsets }, lag): &(GroupOffsets, u64)| json::OffsetLine {
         group: group.to_string(),
         partition: offsets.partition.to_string(),
         acked: offsets.watermark,
         read: offsets.cursor,
         latest: offsets.head,
         collected: offsets.tail,
-        lag: offsets.lag(),
+        lag: *lag,
     };
     output::json(&json::Offsets {
         topic: args.topic.to_string(),
@@ -50,8 +59,7 @@ pub(super) async fn lag(admin: &LogAdmin, args: &OfGroup) -> Result {
         return in_json(args, &rows);
     }
     let mut table = Table::new(&["GROUP", "PARTITION", ">ACKED", ">LATEST", ">LAG"]);
-    for GroupOffsets { group, offsets } in &rows {
-        let lag = offsets.lag();
+    for (GroupOffsets { group, offsets }, lag) in rows {
         let look = if lag > 0 { Look::Bad } else { Look::Plain };
         table.row(&[
             (group.as_str(), Look::Plain),
@@ -77,7 +85,7 @@ pub(super) async fn list(admin: &LogAdmin, args: &OfGroup) -> Result {
         ">READ",
         ">LATEST",
     ]);
-    for GroupOffsets { group, offsets } in &rows {
+    for (GroupOffsets { group, offsets }, _) in &rows {
         table.plain_row(&[
             group.as_str(),
             offsets.partition.as_str(),
@@ -154,6 +162,42 @@ pub(super) async fn reset(admin: &LogAdmin, args: &Reset) -> Result {
         );
     }
     printed
+}
+
+pub(super) async fn replay(admin: &LogAdmin, args: &Replay) -> Result {
+    let (topic, group) = (&args.topic, &args.group);
+    if !admin
+        .groups(topic)
+        .await?
+        .iter()
+        .any(|(known, _)| known == group)
+    {
+        note_unknown(admin, topic, Guess::Nothing).await?;
+        return Err(not_read(topic, group, None));
+    }
+    let since = humantime::format_rfc3339_seconds(args.since);
+    let what = format!(
+        "this delivers the messages of topic `{topic}` since {since} to group `{group}` again"
+    );
+    confirm(&what, args.confirm.yes)?;
+    let done = admin.replay_since(topic, group, args.since).await?;
+    if admin.keep_acked(topic).await? < args.since.elapsed().unwrap_or_default() {
+        say!(
+            "warning: the topic does not keep acked messages for that long, so some may be gone; \
+             `goqueue log keep {topic} 7d` keeps them from now on"
+        );
+    }
+    if args.output.json {
+        return output::json(&json::Done {
+            topic: topic.to_string(),
+            done,
+            interrupted: false,
+        });
+    }
+    output::text(&format!(
+        "group `{group}` gets {} again\n",
+        counted(done, "message")
+    ))
 }
 
 fn not_read(topic: &TopicName, group: &GroupName, partition: Option<&PartitionKey>) -> Failure {

@@ -2,6 +2,7 @@
 
 mod administration;
 mod listing;
+mod messages;
 
 use std::time::Duration;
 

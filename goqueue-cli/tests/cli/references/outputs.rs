@@ -53,6 +53,8 @@ pub(super) const COMMANDS: &[(&str, &str, &str)] = &[
     ("log stats", LOG, "Stats"),
     ("log messages", LOG, "Messages"),
     ("log show", LOG, "Shown"),
+    ("log publish", LOG, "Published"),
+    ("log tail", LOG, "MessageLine"),
     ("log lag", LOG, "Offsets"),
     ("log dead list", LOG, "DeadLetters"),
     ("log leases list", LOG, "Leases"),
@@ -104,6 +106,7 @@ pub(super) const NOTES: &[(&str, &str)] = &[
         "dead retry",
         "`goqueue cancel`, `run-now`, `dead delete` and `dead purge` print the same fields.",
     ),
+    ("log tail", "It prints one such object per line."),
     (
         "log lag",
         "`goqueue log offsets list` prints the same fields.",
@@ -118,7 +121,7 @@ pub(super) const NOTES: &[(&str, &str)] = &[
     ),
     (
         "log purge",
-        "`goqueue log delete`, `dead requeue`, `dead purge`, `groups delete` and `leases release` print the same fields.",
+        "`goqueue log delete`, `replay`, `dead requeue`, `dead purge`, `groups delete` and `leases release` print the same fields.",
     ),
     ("Step", "A field is null where it does not apply."),
     (

@@ -1,13 +1,16 @@
 //! `goqueue log …`
 
-use std::time::Duration;
+mod progress;
+
+use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use goqueue::log::{GroupName, MessageId, PartitionKey, TopicName};
 
+pub(crate) use self::progress::*;
 use super::{
     Confirm, Output, PageArgs,
-    values::{duration, group, message_id, partition, topic},
+    values::{duration, group, header, message_id, partition, time, topic},
 };
 
 pub(super) const EXAMPLES: &str = "Examples:
@@ -26,9 +29,12 @@ pub(crate) enum Log {
     Stats(Stats),
     Messages(Messages),
     Show(Show),
+    Publish(Publish),
+    Tail(Tail),
     Delete(Delete),
     Purge(Purge),
     Keep(Keep),
+    Replay(Replay),
     Lag(OfGroup),
     /// List and delete the consumer groups of a topic
     #[command(
@@ -116,6 +122,81 @@ pub(crate) struct Show {
     pub(crate) output: Output,
 }
 
+/// Publish one message
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  goqueue log publish orders '{\"cents\": 1200}' --partition order-17 --id order-17/paid
+  goqueue log publish images - --partition image-3 --metadata content-type=image/png < logo.png")]
+pub(crate) struct Publish {
+    /// Name of the topic
+    #[arg(value_parser = topic)]
+    pub(crate) topic: TopicName,
+    /// The payload, which is stored unchanged; `-` reads it from standard input
+    pub(crate) payload: String,
+    /// Partition key of the message
+    #[arg(long, value_name = "KEY", value_parser = partition)]
+    pub(crate) partition: PartitionKey,
+    /// ID of the message, so that repeating the command stores no second one; random by default
+    #[arg(long)]
+    pub(crate) id: Option<String>,
+    /// An entry of the metadata; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = header)]
+    pub(crate) metadata: Vec<(String, String)>,
+    /// Make the message visible only after this time
+    #[arg(long, value_parser = duration)]
+    pub(crate) delay: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) output: Output,
+}
+
+/// Print the messages of a topic as they are published, until Ctrl-C
+///
+/// This joins no group and acks nothing. Messages that all groups ack at once may be removed before they are printed, unless the topic keeps acked messages.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  goqueue log tail orders
+  goqueue log tail orders --since 10m --partition order-17
+  goqueue log tail orders --json | jq .payload")]
+pub(crate) struct Tail {
+    /// Name of the topic
+    #[arg(value_parser = topic)]
+    pub(crate) topic: TopicName,
+    /// Start with the stored messages since this time: a duration such as 2h, or a time in UTC
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub(crate) since: Option<SystemTime>,
+    /// Only messages of this partition
+    #[arg(long, value_name = "KEY", value_parser = partition)]
+    pub(crate) partition: Option<PartitionKey>,
+    /// Exit after this many messages
+    #[arg(long, value_name = "N")]
+    pub(crate) count: Option<u64>,
+    #[command(flatten)]
+    pub(crate) output: Output,
+}
+
+/// Deliver the messages since a time to a group again, in all partitions
+///
+/// Only messages that the log still has can come again; `goqueue log keep` keeps acked ones. No unread message is skipped.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  goqueue log replay orders --group billing --since 2h
+  goqueue log replay orders --group billing --since 2026-12-24T18:00:00Z --yes")]
+pub(crate) struct Replay {
+    /// Name of the topic
+    #[arg(value_parser = topic)]
+    pub(crate) topic: TopicName,
+    /// Name of the group
+    #[arg(long, value_parser = group)]
+    pub(crate) group: GroupName,
+    /// A duration such as 2h, or a time in UTC
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub(crate) since: SystemTime,
+    #[command(flatten)]
+    pub(crate) confirm: Confirm,
+    #[command(flatten)]
+    pub(crate) output: Output,
+}
+
 /// Remove a message for all groups, whether they have read it or not
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -154,7 +235,7 @@ pub(crate) struct Purge {
 
 /// Show or set how long a topic keeps messages after all groups have acked them
 ///
-/// Kept messages can be delivered again with `goqueue log offsets reset`.
+/// Kept messages can be delivered again with `goqueue log replay`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue log keep orders
@@ -231,166 +312,4 @@ pub(crate) struct Suffix {
     /// Suffix of the dead-letter topic
     #[arg(long, default_value = "_dlq")]
     pub(crate) suffix: String,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum Dead {
-    List(DeadList),
-    Requeue(Requeue),
-    Purge(DeadPurge),
-}
-
-/// List the dead letters of a topic
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  goqueue log dead list orders
-  goqueue log dead list orders --suffix .failed --json")]
-pub(crate) struct DeadList {
-    /// Topic that the dead letters come from
-    #[arg(value_parser = topic)]
-    pub(crate) topic: TopicName,
-    #[command(flatten)]
-    pub(crate) suffix: Suffix,
-    #[command(flatten)]
-    pub(crate) page: PageArgs,
-    #[command(flatten)]
-    pub(crate) output: Output,
-}
-
-/// Publish dead letters back to their topic, for the group that failed to process them
-///
-/// Safe to repeat: after an interruption, run it again to requeue the rest.
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  goqueue log dead requeue orders 'order-17/paid@billing:1'
-  goqueue log dead requeue orders --all")]
-pub(crate) struct Requeue {
-    /// Topic that the dead letters come from
-    #[arg(value_parser = topic)]
-    pub(crate) topic: TopicName,
-    /// IDs of the dead letters, as shown by `dead list`
-    #[arg(value_name = "ID", value_parser = message_id, conflicts_with = "all", required_unless_present = "all")]
-    pub(crate) ids: Vec<MessageId>,
-    /// All dead letters of the topic
-    #[arg(long)]
-    pub(crate) all: bool,
-    #[command(flatten)]
-    pub(crate) suffix: Suffix,
-    #[command(flatten)]
-    pub(crate) output: Output,
-}
-
-/// Delete all dead letters of a topic permanently
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  goqueue log dead purge orders
-  goqueue log dead purge orders --suffix .failed --yes")]
-pub(crate) struct DeadPurge {
-    /// Topic that the dead letters come from
-    #[arg(value_parser = topic)]
-    pub(crate) topic: TopicName,
-    #[command(flatten)]
-    pub(crate) suffix: Suffix,
-    #[command(flatten)]
-    pub(crate) confirm: Confirm,
-    #[command(flatten)]
-    pub(crate) output: Output,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum Offsets {
-    /// List the offsets of each group on each partition
-    #[command(after_help = "Examples:
-  goqueue log offsets list orders
-  goqueue log offsets list orders --group billing --json")]
-    List(OfGroup),
-    Reset(Reset),
-}
-
-/// Reset the offset of a group: it continues with the next message
-///
-/// Open deliveries can no longer be acked, and messages after the new offset are delivered again. If the log does
-/// not reach to the given offset, the nearest possible one is set.
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  goqueue log offsets reset orders --group billing --partition customer-3 --to 0
-  goqueue log offsets reset orders --group billing --all-partitions --to 0 --yes")]
-pub(crate) struct Reset {
-    /// Name of the topic
-    #[arg(value_parser = topic)]
-    pub(crate) topic: TopicName,
-    /// Name of the group
-    #[arg(long, value_parser = group)]
-    pub(crate) group: GroupName,
-    /// Only this partition
-    #[arg(long, value_name = "KEY", value_parser = partition, conflicts_with = "all_partitions")]
-    #[arg(required_unless_present = "all_partitions")]
-    pub(crate) partition: Option<PartitionKey>,
-    /// All partitions of the topic
-    #[arg(long)]
-    pub(crate) all_partitions: bool,
-    /// Last offset that counts as acked; 0 starts from the beginning
-    #[arg(long, value_name = "OFFSET")]
-    pub(crate) to: u64,
-    #[command(flatten)]
-    pub(crate) confirm: Confirm,
-    #[command(flatten)]
-    pub(crate) output: Output,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum Leases {
-    List(LeaseList),
-    Stale(Stale),
-    Release(Release),
-}
-
-/// List the leases: which subscriber reads which partition
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  goqueue log leases list
-  goqueue log leases list --topic orders --group billing --json")]
-pub(crate) struct LeaseList {
-    /// Only leases of this topic
-    #[arg(long, value_parser = topic)]
-    pub(crate) topic: Option<TopicName>,
-    /// Only leases of this group
-    #[arg(long, value_parser = group)]
-    pub(crate) group: Option<GroupName>,
-    #[command(flatten)]
-    pub(crate) output: Output,
-}
-
-/// List expired leases that no subscriber has taken over
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  goqueue log leases stale
-  goqueue log leases stale --threshold 5m --json")]
-pub(crate) struct Stale {
-    /// Only leases that expired at least this long ago
-    #[arg(long, default_value = "1m", value_parser = duration)]
-    pub(crate) threshold: Duration,
-    #[command(flatten)]
-    pub(crate) output: Output,
-}
-
-/// Release the lease on a partition, so that another subscriber of the group can take over
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  goqueue log leases release orders --group billing --partition customer-3
-  goqueue log leases release orders --group billing --partition customer-3 --yes")]
-pub(crate) struct Release {
-    /// Name of the topic
-    #[arg(value_parser = topic)]
-    pub(crate) topic: TopicName,
-    /// Name of the group
-    #[arg(long, value_parser = group)]
-    pub(crate) group: GroupName,
-    /// Key of the partition
-    #[arg(long, value_name = "KEY", value_parser = partition)]
-    pub(crate) partition: PartitionKey,
-    #[command(flatten)]
-    pub(crate) confirm: Confirm,
-    #[command(flatten)]
-    pub(crate) output: Output,
 }

@@ -1,0 +1,98 @@
+//! Publishing, watching and replaying messages.
+
+use std::{io::Write, process::Stdio};
+
+use serde_json::{Value, json};
+
+use super::some_read;
+use crate::places::{Kind, Place};
+
+#[tokio::test]
+async fn published_messages_are_tailed_unchanged() {
+    let place = Place::new(Kind::Mysql).await;
+    let run = |args: &[&str]| place.run(&[&["log"], args].concat());
+    let publish = [
+        "publish",
+        "orders",
+        "{\n\"cents\": 12}",
+        "--partition",
+        "order-1",
+        "--id",
+        "paid",
+    ];
+    assert_eq!(
+        run(&publish).out(),
+        "published message `paid` at offset 1 of partition `order-1`\n"
+    );
+    assert_eq!(
+        run(&[&publish[..], &["--json"]].concat()).json()["duplicate"],
+        true
+    );
+    let reserved = run(&[&publish[..], &["--metadata", "goqueue.x=1"]].concat());
+    assert!(reserved.stderr.contains("metadata name"), "{reserved:?}");
+
+    let mut tail = place.command(&[
+        "log", "tail", "orders", "--since", "1h", "--count", "2", "--json",
+    ]);
+    let tail = tail.stdout(Stdio::piped()).spawn().unwrap();
+    let mut binary = place.command(&[
+        "log",
+        "publish",
+        "orders",
+        "-",
+        "--partition",
+        "order-1",
+        "--metadata",
+        "a=b=c",
+    ]);
+    let mut binary = binary
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    binary
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(&[0xff, 0xfe, b'\n'])
+        .unwrap();
+    assert!(binary.wait().unwrap().success());
+    let printed = String::from_utf8(tail.wait_with_output().unwrap().stdout).unwrap();
+    let lines = Vec::from_iter(
+        printed
+            .lines()
+            .map(|line| serde_json::from_str::<Value>(line).unwrap()),
+    );
+    assert_eq!(lines[0]["payload"], json!({"cents": 12}));
+    assert_eq!(lines[1]["hex"], "fffe0a");
+    assert_eq!(lines[1]["metadata"], json!({"a": "b=c"}));
+    assert_eq!(run(&["topics", "--json"]).json()["topics"][0]["groups"], 0);
+    place.leave().await;
+}
+
+#[tokio::test]
+async fn a_replay_is_confirmed_and_warns_of_removed_messages() {
+    let place = Place::new(Kind::Mysql).await;
+    some_read(&place).await;
+    let replay =
+        |more: &[&str]| place.run(&[&["log", "replay", "orders", "--since", "1h"], more].concat());
+    let lag = || {
+        place
+            .run(&["log", "groups", "list", "orders", "--json"])
+            .json()["groups"][0]["lag"]
+            .take()
+    };
+    assert_eq!(replay(&["--group", "billing"]).code, Some(2));
+    let unknown = replay(&["--group", "biling", "--yes"]);
+    assert!(
+        unknown.stderr.contains("group `biling` does not read"),
+        "{unknown:?}"
+    );
+    assert_eq!(lag(), 2);
+
+    let done = replay(&["--group", "billing", "--yes"]);
+    assert_eq!(done.stdout, "group `billing` gets 3 messages again\n");
+    assert!(done.stderr.contains("some may be gone"), "{done:?}");
+    assert_eq!(lag(), 4);
+    place.leave().await;
+}
