@@ -30,11 +30,11 @@ const HEADLINES: [(&str, &str); 6] = [
     ),
     (
         "drain with prefetch",
-        "the same when each queue fetches as far ahead as suits it",
+        "the same with prefetching, at the best setting of each library",
     ),
     (
         "drain, outcomes kept",
-        "jobs a second when goqueue keeps each outcome, beside the queues that keep theirs",
+        "jobs a second that a worker runs if it stores the outcome of each",
     ),
     (
         "pick-up",
@@ -53,15 +53,15 @@ pub(super) fn summary(results: &Results) -> String {
         for (part, section) in contests() {
             let figures = records(section).filter_map(as_figure);
             for figure in figures.filter(|figure| figure.name == name) {
-                let cell = format!("**{}**{}", rounded(figure.value), peer_line(figure));
+                let cell = format!("goqueue: {}{}", rounded(figure.value), peer_line(figure));
                 table.cells.push((row.into(), part.title().into(), cell));
             }
         }
     }
     let settings = distinct(contests().map(|(_, section)| section.setting.as_str()));
     let mut text = format!(
-        "The jobs do nothing. goqueue's figure is bold, and the best of the other Rust queues is below it. By default\n\
-         goqueue deletes a finished job, while River and apalis keep it. The row with outcomes compares equal work.\n\n\
+        "The jobs do nothing. Each cell shows goqueue and the best of the other Rust libraries. By default goqueue deletes a\n\
+         finished job, while River and apalis keep it. So the fifth row has only libraries that store outcomes, and goqueue stores them too.\n\n\
          {}\nMeasured on {}.\n",
         table.markdown(),
         settings.join(", and on "),
