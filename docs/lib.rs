@@ -155,6 +155,6 @@ mod guides {
     #[doc = include_str!("src/formats.md")]
     mod formats {}
 
-    #[doc = include_str!("src/earlier-releases.md")]
-    mod earlier_releases {}
+    #[doc = include_str!("src/exceptions.md")]
+    mod exceptions {}
 }
