@@ -22,11 +22,11 @@ fn the_readme_quotes_the_strongest_peer_also_where_it_wins() {
     });
     let text = page::summary(&results(figures.into()));
     assert!(
-        text.contains("100 jobs at a time | **200**<br>high: 400 |"),
+        text.contains("100 jobs at a time | goqueue: 200<br>high: 400 |"),
         "{text}"
     );
     assert!(
-        text.contains("(less is better) | **200**<br>low: 50 |"),
+        text.contains("(less is better) | goqueue: 200<br>low: 50 |"),
         "{text}"
     );
 }
