@@ -12,7 +12,7 @@ use Basis::{Stated, TimingOnly};
 enum Basis {
     /// The right thing happens, but later.
     TimingOnly,
-    /// `docs/src/guarantees.md` has these words.
+    /// `docs/src/exceptions.md` or `docs/src/guarantees.md` has these words.
     Stated(&'static str),
 }
 
@@ -63,15 +63,15 @@ exceptions! {
     /// The stored end of a job is not the one that workers have reported, since a fault has hit one of them.
     EndUnreported: Stated("A worker that is lost or cut off may have stored the end of a job without reporting it."),
     /// A finished job is missing or old, and a fault has hit the process that ended it.
-    FinishedEntryLost: Stated("The list of finished jobs may lack an end that happens while its store cannot be reached."),
+    FinishedEntryLost: Stated("A job may be missing from the finished jobs if their store is unreachable when it ends."),
     /// The finished job of a removal that a fault has hit has no payload.
-    FinishedWithoutPayload: Stated("If the caller that removes a job is lost, the finished job has no payload."),
+    FinishedWithoutPayload: Stated("If a process crashes while it removes a job, the entry among the finished jobs has no payload."),
     /// A delivery that does not reach its handler uses a start.
-    DroppedJobUsesRate: Stated("A job that a worker reserves and then does not run, for example because it has expired, may use a start of its rate."),
+    DroppedJobUsesRate: Stated("A job that a worker reserves and then does not run, for example because it has expired, may still count towards a rate limit."),
     /// Starts of a rate stay unused, since a fault has hit the worker that had them.
-    StartsLost: Stated("The starts that a lost worker has taken count as used."),
+    StartsLost: Stated("If a lost worker had reserved a part of a rate limit, that part counts as used."),
     /// A rate is exceeded across a move.
-    RateMoved: Stated("A rate may start over when its jobs move to another backend."),
+    RateMoved: Stated("A rate limit may count from zero again after a move."),
     /// A job from an outbox or a move was sent twice.
     MovedTwice: Stated("If a mover is interrupted, a job may arrive twice, and each copy runs, is retried and is cancelled by itself."),
     /// The job of a schedule was sent twice.
@@ -91,7 +91,7 @@ exceptions! {
     /// A caller is told that its job is a duplicate of itself.
     OwnDuplicate: Stated("If a driver repeats a push whose reply was lost, the job may be reported as a duplicate of itself, and runs."),
     /// A requeued job keeps a key after its end.
-    HoldInherited: Stated("A requeued dead letter takes over what is left of the `unique_for` of another job with its key."),
+    HoldInherited: Stated("If a dead letter is retried while the `unique_for` of another job with its key is running, the key stays taken for the rest of that time."),
     /// A requeued job is not replaced, or is dropped as replaced.
     RequeuedWithoutKey: Stated("A job that was replaced while it ran, and then became a dead letter, is requeued without its unique key."),
     /// A replaced job runs, and a fault has hit a call for its key.
@@ -99,9 +99,9 @@ exceptions! {
     /// A replaced job runs again, and a job with its key has another ordering key.
     ReplacedWithOtherOrder: Stated("A running job may be retried although it was replaced, if the calls for its key use different ordering keys."),
     /// A job of a batch never runs, another one may have had its key, and a fault has hit its push.
-    DuplicateUnanswered: Stated("A job of a batch is left out if another job has its unique key, also if a fault keeps the enqueue hooks from seeing that."),
+    DuplicateUnanswered: Stated("A job of a batch is left out if another job has its unique key. After a fault, the enqueue hooks may not be told of this."),
     /// A member never runs, and a member with its key came while its batch was incomplete.
-    MemberDisplaced: Stated("While a batch is being created, a member of another batch with the same unique key may take the place of its member."),
+    MemberDisplaced: Stated("While a batch is being created, one of its members may be replaced by a member of another batch with the same unique key."),
     /// A member starts after `cancel` with the id of a call that was repeated.
     IdOfLostCall: Stated("If the creation of a batch is repeated, cancel it with the id from the call that succeeded, or by its key."),
     /// A member runs after the jobs that waited for its end.
@@ -109,27 +109,27 @@ exceptions! {
     /// A job of a cancelled batch is dead without a permanent error of its own.
     DeadInCancelledBatch: Stated("Such a job, or a retried dead letter, becomes a dead letter again if its batch is cancelled."),
     /// A call of a requeued job to its batch fails.
-    RetriedAfterKeep: Stated("A retried dead letter cannot use its batch once that is no longer kept."),
+    RetriedAfterKeep: Stated("A retried dead letter cannot use `cx.batch()` after its batch was deleted."),
     /// The payload of a job that a fault has touched stays after its success.
     PayloadStays: Stated("After a fault, the payload of a callback or of a job of a workflow may stay until its batch is deleted."),
     /// A batch expires although a member has had a short planned wait.
-    ShortWaitUnnoted: Stated("A planned wait may leave the deadline as it is, if it would move it by at most a sixteenth and at most a minute."),
+    ShortWaitUnnoted: Stated("Delays and retries of its jobs extend the deadline of a batch, but an extension may be skipped if it is at most a minute and at most a sixteenth of the `deadline`."),
     /// A batch expires, and no worker knows one of its members.
     ExpiresWithoutHandler: Stated("The deadline of a batch runs on while no worker has the handler of a member."),
     /// A step or wait is repeated by a job that had ended.
-    StepsDeletedAtEnd: Stated("A job that a fault brings back after its end repeats its steps and waits, since they were deleted."),
+    StepsDeletedAtEnd: Stated("If a fault brings back a job that had ended, the job repeats its steps and waits, since their values were deleted."),
     /// A job that a fault or a move has touched leaves its steps.
-    StepsStay: Stated("After a fault or a move, the steps of a removed job may stay until a review finds them, about a month later."),
+    StepsStay: Stated("After a fault or a move, the steps of a removed job may stay for about a month, until a worker cleans them up."),
     /// A wait times out, and the sender of its signal had a fault.
-    SignalLate: Stated("If the sender of a signal has a fault, a signal that is only kept briefly may expire before it is delivered."),
+    SignalLate: Stated("A signal with a short `keep` may expire before it is delivered, if a fault interrupts its sender."),
     /// A signal, a message or a cancellation does not arrive across a move.
-    WaitMoved: Stated("While jobs move to another backend, a wait may miss its signal or message, and a child the cancellation of its parent."),
+    WaitMoved: Stated("While jobs move to another backend, a wait may miss its signal or message, and a child may go on although its parent is cancelled."),
     /// An effect with `once_in` happens twice.
     ReceiptExpired: Stated("The receipt of `once_in` expires if its job is overdue for a year."),
     /// Two times of a schedule overlap after a fault.
-    OverlapAfterFault: Stated("After a fault, two times of a schedule may overlap in spite of `Overlap::Skip`."),
+    OverlapAfterFault: Stated("After a fault, two jobs of a schedule may overlap in spite of `Overlap::Skip`."),
     /// A schedule leaves out a time during a move.
-    ScheduleMoved: Stated("A schedule may leave out the times during a move."),
+    ScheduleMoved: Stated("A schedule may skip the runs that are due during a move."),
     /// A job that a fault has touched is delivered twice.
     CopyOnSqs: Stated("a standard queue may deliver twice; a late acknowledgement may go unnoticed"),
     /// A job is dead before it has failed in all its attempts.
@@ -145,11 +145,11 @@ exceptions! {
     /// A deleted dead letter leaves its steps.
     StepsStayOnSqs: Stated("The steps of a deleted dead letter stay until they expire."),
     /// A purge ends the call of a child that it has not removed.
-    PurgeOnSqs: Stated("A purge ends the calls of all children in its queue, also if they go on."),
+    PurgeOnSqs: Stated("After a purge, `cx.call` reports every child in that queue as cancelled, even a child that still runs."),
     /// A batch expires, and one of its members has an ordering key.
     ExpiresBlockedOnSqs: Stated("The deadline of a batch runs on while an unrelated job blocks a member by an ordering key."),
     /// A time of a schedule overlaps one that is a day old.
-    OverlapOnSqs: Stated("`Overlap::Skip` waits for the job of an earlier time for at most a day."),
+    OverlapOnSqs: Stated("`Overlap::Skip` waits at most a day for the previous job of a schedule."),
 }
 
 impl Model<'_> {
@@ -217,7 +217,10 @@ mod tests {
 
     #[test]
     fn the_guarantees_state_each_exception_that_is_not_only_about_timing() {
-        let page = include_str!("../../../../docs/src/guarantees.md");
+        let page = concat!(
+            include_str!("../../../../docs/src/guarantees.md"),
+            include_str!("../../../../docs/src/exceptions.md"),
+        );
         let page = Vec::from_iter(page.split_whitespace()).join(" ");
         for (exception, basis) in ALL {
             if let Stated(words) = basis {
