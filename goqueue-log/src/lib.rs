@@ -6,6 +6,35 @@
 //!
 //! [`Log`] publishes messages, and a [`Consumer`] runs a handler for each. [`Subscription`] is the stream of
 //! deliveries below the consumer.
+//!
+//! ```
+//! # use goqueue_core::{JobResult, shutdown_signal};
+//! # use goqueue_log::{Consumer, Log, NewMessage};
+//! #[derive(serde::Deserialize)]
+//! struct SignedUp { user: u64 }
+//!
+//! # async fn example() -> goqueue_core::Result<()> {
+//! let log = Log::connect_url("mysql://app@localhost/shop").await?;
+//!
+//! // A message has an id, a payload and a partition key.
+//! let message = NewMessage::new("user-7/signed-up", r#"{"user":7}"#, "user-7");
+//! log.publish("users", [message]).await?;
+//!
+//! // Reads the topic `users` as a member of the consumer group `newsletter`.
+//! Consumer::builder(&log, "users", "newsletter")
+//!     .handle(|event: SignedUp, _cx| async move {
+//!         println!("subscribing user {}", event.user);
+//!         JobResult::Ok(())
+//!     })
+//!     .build()?
+//!     .run_until(shutdown_signal())
+//!     .await?;
+//! # Ok(()) }
+//! ```
+//!
+//! The log is stored on MySQL or in memory. `LogMetrics` needs the Cargo feature `metrics`.
+//!
+//! Guide: `docs/src/log.md`.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

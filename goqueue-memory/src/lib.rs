@@ -29,6 +29,8 @@
 //! # Ok(()) }
 //! ```
 //!
+//! Guides: `docs/src/backends.md` and `docs/src/testing-your-jobs.md`.
+//!
 //! # Order
 //!
 //! Jobs run in the order in which they became due. A released job returns to its previous position, and so

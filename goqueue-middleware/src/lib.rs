@@ -29,6 +29,15 @@
 //! (`deadline`).
 //!
 //! [`default_stack`] adds the layers that need no settings.
+//!
+//! ```
+//! # fn example(queue: &goqueue_core::Queue) -> goqueue_core::Result<()> {
+//! # use {goqueue_core::Worker, goqueue_middleware::default_stack};
+//! let worker = default_stack(Worker::builder(queue)).build()?;
+//! # Ok(()) }
+//! ```
+//!
+//! Guide: `docs/src/middleware.md`.
 
 #[cfg(any(feature = "concurrency-limit", feature = "rate-limit"))]
 mod backlog;

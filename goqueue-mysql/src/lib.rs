@@ -1,14 +1,27 @@
-//! The MySQL and MariaDB driver of goqueue.
-//!
-//! Each job is a row. Delayed, retrying and running jobs are rows that are not visible yet, so one
-//! number per job, `visible_after`, holds its whole state. Workers reserve visible rows with
-//! `FOR UPDATE SKIP LOCKED` and never wait for each other. Supports MySQL 8.0 and later, and
-//! MariaDB 10.11 and later.
+//! The MySQL and MariaDB driver of goqueue, for MySQL 8.0 and later, and MariaDB 10.11 and later.
 //!
 //! Programs use it through the facade crate `goqueue` with the feature `mysql` and a URL such as
 //! `mysql://user:password@host:3306/database`. It can enqueue in your own [transaction](goqueue_core::transaction);
 //! [`MysqlDriver::with_pool`] connects to the database of your pool; [`MysqlDeadLetters`] stores the dead letters of any
 //! driver. The module `log` stores the message log.
+//!
+//! ```no_run
+//! # use goqueue_core::{Config, Queue, Result};
+//! # use goqueue_mysql::MysqlDriver;
+//! # async fn example() -> Result<()> {
+//! let queue = Queue::connect_url("mysql://app@localhost/shop").await?;
+//!
+//! // Or create the driver yourself:
+//! let config = Config::default().with_driver("mysql://app@localhost/shop");
+//! let queue = Queue::new(MysqlDriver::connect(&config).await?);
+//! # Ok(()) }
+//! ```
+//!
+//! Guides: `README.md` of the crate `goqueue-mysql`, and `docs/src/transactional-enqueue.md`.
+
+// Each job is a row. Delayed, retrying and running jobs are rows that are not visible yet, so one
+// number per job, `visible_after`, holds its whole state. Workers reserve visible rows with
+// `FOR UPDATE SKIP LOCKED` and never wait for each other.
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

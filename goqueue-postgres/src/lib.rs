@@ -1,11 +1,25 @@
-//! The PostgreSQL driver of goqueue.
-//!
-//! Each job is a row, and one timestamp per job, `visible_after`, determines its state. So no row
-//! changes when a job becomes due or a lease expires, and every call is a single statement.
+//! The PostgreSQL driver of goqueue: jobs in the same database as your own data.
 //!
 //! Programs use it through the facade crate `goqueue` with the feature `postgres` and a URL such as
 //! `postgres://user@localhost/shop`. It can enqueue in your own [transaction](goqueue_core::transaction);
 //! [`PostgresDeadLetters`] stores the dead letters of any driver.
+//!
+//! ```no_run
+//! # use goqueue_core::{Config, Queue, Result};
+//! # use goqueue_postgres::PostgresDriver;
+//! # async fn example() -> Result<()> {
+//! let queue = Queue::connect_url("postgres://app@localhost/shop").await?;
+//!
+//! // Or create the driver yourself:
+//! let config = Config::default().with_driver("postgres://app@localhost/shop");
+//! let queue = Queue::new(PostgresDriver::connect(&config).await?);
+//! # Ok(()) }
+//! ```
+//!
+//! Guides: `README.md` of the crate `goqueue-postgres`, and `docs/src/transactional-enqueue.md`.
+
+// Each job is a row, and one timestamp per job, `visible_after`, determines its state. So no row
+// changes when a job becomes due or a lease expires, and every call is a single statement.
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -1,9 +1,5 @@
 //! The Redis driver of goqueue, for Redis 6.2 and later, Valkey, and Redis Cluster.
 //!
-//! Every operation is one call of a Lua script per queue and batch, and uses the server's clock.
-//! All keys of a queue share the hash tag `{queue}`, so a queue is in one slot of a cluster.
-//! `README.md` of this crate describes the keys and how to run the server.
-//!
 //! Applications enable the feature `redis` of the crate `goqueue` and set the URL. Use this crate
 //! directly to create the driver yourself:
 //!
@@ -16,6 +12,11 @@
 //! let queue = Queue::new(RedisDriver::connect(&config).await?);
 //! # Ok(()) }
 //! ```
+//!
+//! Guide: `README.md` of the crate `goqueue-redis`, which describes the keys and how to run the server.
+
+// Every operation is one call of a Lua script per queue and batch, and uses the server's clock.
+// All keys of a queue share the hash tag `{queue}`, so a queue is in one slot of a cluster.
 
 mod announcements;
 mod blocking;

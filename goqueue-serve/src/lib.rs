@@ -12,6 +12,8 @@
 //! Router::new().route_service("/v1/{*path}", api)
 //! # }
 //! ```
+//!
+//! Guides: `docs/src/http-api.md`, `docs/src/other-languages.md`, and `docs/src/containers.md` for the probes.
 
 mod api;
 mod body;

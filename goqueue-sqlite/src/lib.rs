@@ -1,13 +1,28 @@
 //! The SQLite driver of goqueue: durable jobs in a file, without a server.
 //!
-//! Each job is a row. Delayed, retrying and running jobs are rows that are not visible yet, so one
-//! number per job, `visible_after`, holds its whole state. One thread owns the connection that
-//! writes. It runs all pending calls in one transaction, so that they share the cost of the commit.
 //! Several processes of a machine can use the same file.
 //!
 //! Programs use it through the facade crate `goqueue` with the feature `sqlite` and a URL such as
 //! `sqlite://jobs.db`. [`EnqueueIn`] enqueues jobs in your own transaction; [`SqliteDeadLetters`]
 //! stores the dead letters of any driver.
+//!
+//! ```no_run
+//! # use goqueue_core::{Config, Queue, Result};
+//! # use goqueue_sqlite::SqliteDriver;
+//! # async fn example() -> Result<()> {
+//! let queue = Queue::connect_url("sqlite://jobs.db").await?;
+//!
+//! // Or create the driver yourself:
+//! let config = Config::default().with_driver("sqlite://jobs.db");
+//! let queue = Queue::new(SqliteDriver::connect(&config).await?);
+//! # Ok(()) }
+//! ```
+//!
+//! Guides: `README.md` of the crate `goqueue-sqlite`, and `docs/src/transactional-enqueue.md`.
+
+// Each job is a row. Delayed, retrying and running jobs are rows that are not visible yet, so one
+// number per job, `visible_after`, holds its whole state. One thread owns the connection that
+// writes. It runs all pending calls in one transaction, so that they share the cost of the commit.
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

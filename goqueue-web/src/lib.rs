@@ -14,6 +14,8 @@
 //! ```
 //!
 //! It works under any path and behind any proxy without a setting, as long as the proxy passes the query.
+//!
+//! Guide: `docs/src/dashboard.md`.
 
 mod access;
 mod causes;

@@ -1,5 +1,8 @@
 //! Layers around every job: the included ones, and the types to write your own.
 //!
+//! The included layers need the Cargo feature `middleware`, which is on by default. Those for metrics need the feature
+//! `metrics`. `default_stack` adds the layers that need no settings. The first layer that you add is the outermost.
+//!
 //! ```
 //! # use goqueue::prelude::*;
 //! use goqueue::middleware::{JobRequest, Next, from_fn};
@@ -16,6 +19,8 @@
 //! # drop(builder);
 //! # }
 //! ```
+//!
+//! Guide: `docs/src/middleware.md`.
 
 #[doc(inline)]
 pub use goqueue_core::middleware::*;

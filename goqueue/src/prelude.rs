@@ -1,6 +1,17 @@
 //! The imports for most programs: `use goqueue::prelude::*;`.
 //!
 //! It does not contain `Result` and `Error`, so it does not shadow yours.
+//!
+//! ```
+//! use goqueue::prelude::*;
+//!
+//! async fn work(queue: &Queue) -> goqueue::Result<()> {
+//!     Worker::builder(queue).build()?.run_until(shutdown_signal()).await?;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! Guide: `docs/src/getting-started.md`.
 
 #[doc(no_inline)]
 pub use crate::{

@@ -1,10 +1,24 @@
-//! What the jobs of a queue wait for.
+//! Why jobs are waiting, and whether more workers would help.
+//!
+//! ```
+//! # use goqueue_core::{JobId, Queue, Result};
+//! # async fn example(queue: Queue, id: JobId) -> Result<()> {
+//! let backlog = queue.backlog("mail").await?;
+//! println!("more workers could start {} jobs", backlog.startable);
+//!
+//! for reason in queue.why_waiting("mail", id).await?.unwrap_or_default() {
+//!     println!("{reason}");
+//! }
+//! # Ok(()) }
+//! ```
 //!
 //! | question | call |
 //! | --- | --- |
 //! | Would more workers help? | [`Queue::backlog`](crate::Queue::backlog) |
 //! | Whose jobs are these? | [`Queue::groups`](crate::Queue::groups) |
 //! | Why does this job not run? | [`Queue::why_waiting`](crate::Queue::why_waiting) |
+//!
+//! Guides: `docs/src/troubleshooting.md` and `docs/src/operating.md`.
 
 mod counts;
 mod groups;

@@ -1,4 +1,23 @@
-//! Batches: any number of jobs, and callbacks that run when they have ended. See [`Queue::batch`](crate::Queue::batch).
+//! Batches: run many jobs, and then another job when they have ended.
+//!
+//! The jobs of a batch are its *members*. A *callback* is an ordinary job that the batch enqueues for you. Start with
+//! [`Queue::batch`](crate::Queue::batch):
+//!
+//! ```
+//! # use goqueue_core::{Job, Queue, Result};
+//! # async fn example(queue: Queue, pages: Vec<impl Job>, publish: impl Job, alert: impl Job) -> Result<()> {
+//! let batch = queue.batch("import 7")
+//!     .on_success(publish) // runs when all pages have succeeded
+//!     .on_first_failure(alert) // runs when the first page becomes a dead letter
+//!     .enqueue_all(pages)
+//!     .await?;
+//!
+//! let status = batch.status().await?;
+//! println!("{} of {} pages imported", status.succeeded, status.total);
+//! # Ok(()) }
+//! ```
+//!
+//! Guide: `docs/src/batches-and-workflows.md`.
 //!
 //! A [workflow](crate::workflow) is a batch whose jobs wait for each other, so both have the same ids and status.
 //!

@@ -1,7 +1,28 @@
-//! Handlers that get many jobs in one call.
+//! Bulk handlers: handle many jobs in one call, for example with a single `INSERT`.
 //!
-//! Each job is reserved, passes the middleware and is settled by itself. Only the call of the handler is shared.
-//! So leases, batches, outcomes and layers need no second path for these jobs.
+//! Derive the job type with `#[job(bulk = 500)]`, and implement [`BulkHandler`] instead of `Handler`. You still enqueue
+//! the jobs one by one, and each has its own attempts and its own result.
+//!
+//! ```
+//! # use goqueue_core::{BulkHandler, Job, JobResult, Jobs};
+//! # #[derive(serde::Serialize, serde::Deserialize)]
+//! # struct PageView { path: String }
+//! # impl Job for PageView { const NAME: &'static str = "page.view"; }
+//! # async fn insert_views(paths: Vec<String>) -> std::io::Result<()> { Ok(()) }
+//! impl BulkHandler for PageView {
+//!     async fn handle_all(views: Jobs<Self>) -> JobResult {
+//!         let paths: Vec<String> = views.into_iter().map(|view| view.path).collect();
+//!         insert_views(paths).await?;
+//!         Ok(())
+//!     }
+//! }
+//! ```
+//!
+//! Guide: `docs/src/limits.md`.
+//!
+//! # Calls
+//!
+//! Each job passes the middleware by itself.
 //!
 //! A call has jobs of one queue, and at most `group_concurrency` of one group. It begins without waiting for more if it has
 //! all jobs that a limit allows, or a job that has to [run alone](crate::WorkerBuilder::max_lost_workers). A worker runs up
@@ -13,6 +34,9 @@
 //!
 //! A step on the [context](Jobs::context) of a job skips what an earlier call has done for that job. A bulk handler cannot
 //! [wait](crate::wait): the job would become a dead letter.
+
+// Each job is reserved, passes the middleware and is settled by itself. Only the call of the handler is shared.
+// So leases, batches, outcomes and layers need no second path for these jobs.
 
 mod call;
 mod gather;

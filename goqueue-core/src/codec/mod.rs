@@ -1,12 +1,27 @@
-//! Codecs: encryption and compression of the values that jobs store.
+//! Encryption and compression of payloads, and of the other values that jobs store.
+//!
+//! A *codec* encodes each value before it is stored, and decodes it when it is read. Add one with
+//! [`Queue::with_codec`](crate::Queue::with_codec). The Cargo feature `encryption` adds the codec `Keys`, and the feature
+//! `compression` adds `Compression`. For your own, implement [`PayloadCodec`].
+//!
+//! ```
+//! # #[cfg(feature = "encryption")]
+//! # async fn example(queue: goqueue_core::Queue, job: impl goqueue_core::Job) -> Result<(), goqueue_core::BoxError> {
+//! # use goqueue_core::codec::Keys;
+//! let key = Keys::read("/run/secrets/jobs")?;
+//! let queue = queue.with_codec(Keys::new("first", key));
+//! queue.enqueue(job).await?; // the backend stores an encrypted payload
+//! # Ok(()) }
+//! ```
+//!
+//! Guide: `docs/src/encryption.md`.
+//!
+//! # What is encoded
 //!
 //! A codec applies to payloads, outputs, progress texts, the values of steps, signals and messages, and the jobs that
 //! schedules, batches and workflows keep. That includes dead letters and finished jobs. All names and keys stay readable,
 //! and so do tags, headers, errors, reasons, logs, times, counts, the size of each value, and the messages of the message
 //! log.
-//!
-//! Add one with [`Queue::with_codec`](crate::Queue::with_codec). The feature `encryption` has `Keys`, and the feature
-//! `compression` has `Compression`.
 //!
 //! An encrypted value is a third larger, plus about 100 bytes, and the size limit of the backend applies to that form. If a
 //! payload or an output does not fit its type, the error says what was expected and where, without the value.

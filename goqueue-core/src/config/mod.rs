@@ -1,4 +1,24 @@
-//! Configuration from a TOML file and `GOQUEUE_*` variables.
+//! Settings for queues and workers, from a TOML file and `GOQUEUE_*` environment variables.
+//!
+//! [`Config::load`] reads `goqueue.toml`, and then the variables, which override the file. Workers use the settings of
+//! the queue that they are built from.
+//!
+//! ```toml
+//! driver = "postgres://app@db.example/shop"
+//!
+//! [worker]
+//! concurrency = 64 # or GOQUEUE_WORKER__CONCURRENCY=64
+//! ```
+//!
+//! ```
+//! # use goqueue_core::{Config, Queue, Result};
+//! # async fn example() -> Result<()> {
+//! let config = Config::load()?;
+//! let queue = Queue::connect(&config).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! Guide: `docs/src/configuration.md`. `docs/src/settings.md` lists every key.
 
 mod encryption;
 mod finished;

@@ -1,4 +1,20 @@
-//! The context of a running job.
+//! What a handler can use while it runs: the job's id, attempt and headers, shared state, and the queue.
+//!
+//! Every handler gets a [`JobContext`]. To share a value such as a connection pool, pass it to
+//! [`WorkerBuilder::state`](crate::WorkerBuilder::state), and get it by its type:
+//!
+//! ```
+//! # use goqueue_core::{JobContext, JobResult};
+//! struct Mailer { sender: String }
+//!
+//! async fn send(cx: JobContext) -> JobResult {
+//!     let mailer = cx.state::<Mailer>()?;
+//!     println!("job {}, attempt {}: sending as {}", cx.id(), cx.attempt(), mailer.sender);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! Guides: `docs/src/getting-started.md` and `docs/src/results.md`.
 
 mod attachment;
 mod blocking;

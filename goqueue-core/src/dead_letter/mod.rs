@@ -1,4 +1,20 @@
 //! Dead letters: jobs that failed for good.
+//!
+//! A job becomes a dead letter when it has used all its attempts, or when its handler returns a permanent error.
+//! [`DeadReason`] lists all causes. By default the backend keeps dead letters, so you can fix the cause and retry them:
+//!
+//! ```
+//! # use goqueue_core::{Queue, Result, select::State};
+//! # async fn example(queue: Queue) -> Result<()> {
+//! let retried = queue.jobs().queue("mail").state(State::Dead).retry().await?;
+//! println!("{} jobs are back in the queue", retried.done);
+//! # Ok(()) }
+//! ```
+//!
+//! To store them elsewhere, pass a [`sink_fn()`] or your own [`DeadLetters`] to
+//! [`WorkerBuilder::dead_letters`](crate::WorkerBuilder::dead_letters).
+//!
+//! Guides: `docs/src/retries-and-dead-letters.md` and `docs/src/fixing-failing-jobs.md`.
 
 mod sink_fn;
 

@@ -1,4 +1,19 @@
-//! The driver interface that backends implement.
+//! The traits that connect goqueue to a backend. You need them to write a driver, or to wrap one.
+//!
+//! Most programs only choose a driver by its URL. [`Capabilities`] tells them what it supports:
+//!
+//! ```
+//! # fn example(queue: &goqueue_core::Queue) {
+//! let capabilities = queue.capabilities();
+//! if !capabilities.durable {
+//!     println!("driver `{}` does not keep jobs over a restart", capabilities.driver);
+//! }
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/writing-a-driver.md`, which has a complete [`Driver`]. `docs/src/backends.md` compares the included ones.
+//!
+//! # What a driver does
 //!
 //! A driver stores bytes, reserves them under leases and counts deliveries. It makes no decisions:
 //! the worker decides whether and when a job is retried or dead-lettered, and the driver records

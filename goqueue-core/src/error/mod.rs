@@ -1,4 +1,21 @@
-//! The error type of goqueue.
+//! The errors of calls to goqueue, such as connecting and enqueueing.
+//!
+//! [`Error::is_transient`] tells whether the same call may succeed later. Handlers return another type,
+//! [`JobError`](crate::JobError).
+//!
+//! ```
+//! # use goqueue_core::{Error, Job, Queue};
+//! # async fn example(queue: Queue, job: impl Job) {
+//! match queue.enqueue(job).await {
+//!     Ok(enqueued) => println!("enqueued job {}", enqueued.id()),
+//!     Err(Error::PayloadTooLarge { limit, .. }) => println!("a job may have {limit} bytes"),
+//!     Err(error) if error.is_transient() => println!("try again later: {error}"),
+//!     Err(error) => println!("failed to enqueue: {error}"),
+//! }
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/troubleshooting.md`.
 
 pub(crate) mod bulk;
 pub(crate) mod chain;

@@ -3,6 +3,24 @@
 //! With `finished.keep` in the configuration, workers store each run of each job. [`Queue::finished`](crate::Queue::finished)
 //! finds them by id, tag, name, queue, outcome and time.
 //!
+//! ```
+//! # use goqueue_core::{Job, Queue, Result};
+//! # async fn example(queue: Queue, ship: impl Job) -> Result<()> {
+//! queue.enqueue(ship).tag("order:4711").await?;
+//!
+//! // Later, in any process:
+//! for job in queue.finished().tag("order:4711").await?.items {
+//!     println!("{}: {} after {} attempts", job.name, job.outcome, job.attempts.len());
+//! }
+//! # Ok(()) }
+//! ```
+//!
+//! To keep what handlers log, use `JobLogs`, which needs the Cargo feature `job-logs`.
+//!
+//! Guide: `docs/src/finished-jobs.md`.
+//!
+//! # What is stored
+//!
 //! Workers delete old entries, at most 1,000 at a time. Without `finished.keep`, they delete none.
 //!
 //! These leave no entry:

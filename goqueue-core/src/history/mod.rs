@@ -1,12 +1,27 @@
-//! What ran in the last hour, day and 30 days. See [`Queue::history`](crate::Queue::history).
+//! How many jobs ran and failed in the last hour, day or 30 days, and how long they waited and took.
 //!
-//! Each worker counts its runs in memory, and adds them to the state store after five seconds, then every 15,
-//! and when it stops. Such a report takes three calls, and more if it collides with another one. An idle
-//! worker makes none.
+//! Workers record these numbers without any setup. Read them with [`Queue::history`](crate::Queue::history):
 //!
-//! There is one record of at most 64 KiB for each step, so at most 138 records and 9 MB. A record holds about
-//! 150 busy job names. Beyond that, the rarest names of the step are counted as `(other)`, and so are jobs
-//! without a handler.
+//! ```
+//! # use goqueue_core::{Queue, Result, history::Period};
+//! # async fn example(queue: Queue) -> Result<()> {
+//! let history = queue.history(Period::Day).queue("mail").await?;
+//! println!("{} runs succeeded, {} failed", history.total.succeeded, history.total.failed());
+//! # Ok(()) }
+//! ```
+//!
+//! A worker reports every 15 seconds, so the latest runs may be missing. The history takes at most 9 MB in the state
+//! store. Each point in time has room for about 150 job names. Rarer names, and jobs without a handler, count as `(other)`.
+//!
+//! Guide: `docs/src/dashboard.md`.
+
+// Each worker counts its runs in memory, and adds them to the state store after five seconds, then every 15,
+// and when it stops. Such a report takes three calls, and more if it collides with another one. An idle
+// worker makes none.
+//
+// There is one record of at most 64 KiB for each step, so at most 138 records and 9 MB. A record holds about
+// 150 busy job names. Beyond that, the rarest names of the step are counted as `(other)`, and so are jobs
+// without a handler.
 
 mod histogram;
 mod period;

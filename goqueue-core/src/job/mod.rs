@@ -1,4 +1,30 @@
-//! Jobs, their stored form, and the results of handlers.
+//! Job types, their handlers, and the results that a handler can return.
+//!
+//! A [`Job`] is a serializable type with a name, usually from `#[derive(Job)]`. Its [`Handler`] does the work. An error
+//! leads to a retry, unless a [`JobError`] asks for something else.
+//!
+//! ```
+//! # use goqueue_core::{Handler, Job, JobContext, JobError, JobResult};
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct SendInvoice { address: String }
+//!
+//! // Or derive `Job`, with `#[job(name = "invoice.send")]`.
+//! impl Job for SendInvoice {
+//!     const NAME: &'static str = "invoice.send";
+//! }
+//!
+//! impl Handler for SendInvoice {
+//!     async fn handle(self, _cx: JobContext) -> JobResult {
+//!         if !self.address.contains('@') {
+//!             return Err(JobError::permanent("invalid address")); // no retry
+//!         }
+//!         println!("sending the invoice to {}", self.address);
+//!         Ok(())
+//!     }
+//! }
+//! ```
+//!
+//! Guide: `docs/src/getting-started.md`. `docs/src/envelope.md` describes the [`Envelope`], the stored form of a job.
 
 pub(crate) mod batch_status;
 pub(crate) mod duration;

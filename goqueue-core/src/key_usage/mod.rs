@@ -1,4 +1,21 @@
-//! Counts what is stored under each key of a [codec](crate::codec), to know when a key can be removed.
+//! Which encryption keys are still in use.
+//!
+//! Before you remove an old key from a [codec](crate::codec), check that nothing is stored with it:
+//!
+//! ```
+//! # use {goqueue_core::{Queue, Result}, std::time::Duration};
+//! # async fn example(queue: Queue) -> Result<()> {
+//! let usage = queue.key_usage(Duration::from_secs(60)).await?;
+//! for (label, uses) in &usage.labels {
+//!     println!("{label}: {} jobs, {} dead letters, {} other values", uses.jobs, uses.dead_letters, uses.values);
+//! }
+//! if !usage.is_complete {
+//!     println!("not everything was read, so other keys may be in use too");
+//! }
+//! # Ok(()) }
+//! ```
+//!
+//! Guide: `docs/src/encryption.md`.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,4 +1,17 @@
-//! Concurrency and rate limits over all workers.
+//! Concurrency and rate limits over all workers, for example to stay within the quota of an API.
+//!
+//! ```
+//! # use goqueue_core::{Queue, Result, limit::Limit};
+//! # async fn example(queue: Queue) -> Result<()> {
+//! // At most 4 jobs of the queue `sms` run at once, and at most 50 start in any 10 seconds.
+//! let limit = Limit::new(["sms"]).concurrency(4).rate("50/10s".parse()?);
+//! queue.set_limit("sms-provider", limit).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! Guide: `docs/src/limits.md`.
+//!
+//! # How jobs are counted
 //!
 //! A [`Limit`] names queues, and says how many of their jobs may run at once and start in a window. It comes from the
 //! configuration (`[limits.NAME]`) or from [`Queue::set_limit`](crate::Queue::set_limit). A worker takes *permits* in the state

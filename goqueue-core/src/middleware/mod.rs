@@ -6,6 +6,20 @@
 //! the worker shares one service per layer, so a rate limit applies to all jobs of the worker. For
 //! simple cases, use [`from_fn`].
 //!
+//! ```
+//! # use goqueue_core::{JobResult, Queue, Worker, middleware::{JobRequest, Next, from_fn}};
+//! async fn announce(request: JobRequest, next: Next) -> JobResult {
+//!     println!("starting {}", request.name());
+//!     next.run(request).await
+//! }
+//!
+//! # fn example(queue: &Queue) {
+//! let builder = Worker::builder(queue).layer(from_fn(announce));
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/middleware.md`.
+//!
 //! A job that waits in one of tower's layers occupies a slot, and the wait counts towards its
 //! timeout. A job that such a layer rejects spends an attempt. Layers that call a service several
 //! times do not work, since a [`JobRequest`] cannot be cloned.

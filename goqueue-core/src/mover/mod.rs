@@ -3,6 +3,20 @@
 //! A [`Mover`] reads a page of jobs, stores them in the target, and then deletes them from the
 //! source. So it can be killed at any moment, and started again.
 //!
+//! ```
+//! # use goqueue_core::{Queue, Result, mover::Mover};
+//! # async fn example() -> Result<()> {
+//! let old = Queue::connect_url("redis://localhost").await?;
+//! let new = Queue::connect_url("postgres://app@localhost/shop").await?;
+//! let report = Mover::new(&old, &new).run().await?;
+//! println!("moved {} jobs and {} dead letters", report.jobs, report.dead_letters);
+//! # Ok(()) }
+//! ```
+//!
+//! An *outbox* is a queue in your own database whose jobs are passed on to another backend. [`Mover::forward_until`] runs one.
+//!
+//! Guide: `docs/src/moving-jobs.md`.
+//!
 //! # Jobs
 //!
 //! | what | how it moves |

@@ -1,4 +1,19 @@
-//! Enqueuing jobs.
+//! Enqueueing jobs: now or later, one or many.
+//!
+//! A [`Queue`] is your connection to the backend. Connect once, and clone it wherever you enqueue. [`Queue::enqueue`]
+//! returns an [`Enqueue`], which takes options and stores the job when you await it.
+//!
+//! ```
+//! # use {goqueue_core::{Job, Queue, Result}, std::time::Duration};
+//! # async fn example(welcome: impl Job, reminder: impl Job, invoices: Vec<impl Job>) -> Result<()> {
+//! let queue = Queue::connect_url("sqlite://jobs.db").await?;
+//! queue.enqueue(welcome).header("tenant", "acme").await?;
+//! queue.enqueue(reminder).delay(Duration::from_secs(3600)).await?;
+//! queue.enqueue_all(invoices).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! Guides: `docs/src/getting-started.md`, and `docs/src/keys.md` for unique and ordering keys.
 
 mod bulk;
 mod codec;

@@ -1,4 +1,27 @@
-//! The job types of a worker.
+//! How a worker finds the handler of a job.
+//!
+//! A worker knows every type with `#[derive(Job)]` in its program, unless the type has `register = false`. Add other
+//! types with [`WorkerBuilder::register`](crate::WorkerBuilder::register). For jobs that have no Rust type, implement
+//! [`RawHandler`]:
+//!
+//! ```
+//! # use goqueue_core::{JobContext, JobResult, Queue, Result, Worker, async_trait, registry::RawHandler};
+//! struct Print;
+//!
+//! #[async_trait]
+//! impl RawHandler for Print {
+//!     async fn handle(&self, cx: JobContext) -> JobResult {
+//!         println!("{}: {}", cx.name(), cx.payload().get());
+//!         Ok(())
+//!     }
+//! }
+//!
+//! # fn example(queue: Queue) -> Result<()> {
+//! let worker = Worker::builder(&queue).queue("audit", 1).register_raw("audit.*", Print).build()?;
+//! # Ok(()) }
+//! ```
+//!
+//! Guide: `docs/src/existing-applications.md`.
 
 pub(crate) mod endpoint;
 mod raw;

@@ -1,4 +1,19 @@
-//! Retry policies for jobs and driver calls.
+//! How often a failed job is retried, and after which delays.
+//!
+//! By default a job gets 25 attempts, with delays that double from two seconds up to six hours. Change that for all
+//! jobs with `[retry]` in the configuration, for a type with the attributes of `#[derive(Job)]`, or for one job with a
+//! [`RetryPolicy`]:
+//!
+//! ```
+//! # use {goqueue_core::{Job, Queue, Result, RetryPolicy}, std::time::Duration};
+//! # async fn example(queue: Queue, job: impl Job) -> Result<()> {
+//! // Retries after 10, 20 and 40 seconds. If the fourth attempt fails, the job becomes a dead letter.
+//! let policy = RetryPolicy::exponential(Duration::from_secs(10)).max_attempts(4);
+//! queue.enqueue(job).retry(policy).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! Guide: `docs/src/retries-and-dead-letters.md`.
 
 mod jitter;
 pub(crate) mod millis;

@@ -1,13 +1,34 @@
-//! Jobs that are enqueued at regular times.
+//! Schedules: enqueue a job at regular times, by a cron expression or an interval.
+//!
+//! | to create a schedule | use |
+//! | --- | --- |
+//! | on a job type | `#[job(cron = "0 3 * * *")]` |
+//! | on a worker | [`WorkerBuilder::schedule`](crate::WorkerBuilder::schedule) |
+//! | at run time, for example for each user | [`Queue::set_schedule`] |
+//!
+//! ```
+//! # use goqueue_core::{Job, Queue, Result, Schedule};
+//! # async fn example(queue: Queue, report: impl Job) -> Result<()> {
+//! let working_days = Schedule::cron("0 9 * * MON-FRI").timezone("America/New_York");
+//! queue.set_schedule("report:acme", working_days, report).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! Running workers enqueue the jobs, so you need no separate scheduler. [`CatchUp`] decides what happens after downtime,
+//! and [`Overlap`] what happens if the previous job has not ended.
+//!
+//! Guide: `docs/src/schedules.md`.
+//!
+//! # Failures
 //!
 //! There is no leader. The backend passes a due schedule to one worker, and if that worker is lost, to another one ten
 //! seconds later. In rare cases, the second one enqueues the job again.
 //!
-//! Up to 250 due schedules share their calls to the backend. One needs calls of its own if its job has a key or a
-//! delay, as with [`Overlap::Queue`], if its last job has not succeeded, or after downtime.
-//!
 //! A declared schedule that a worker cannot read is logged, and left to other workers. After you delete it, workers
 //! store their own again.
+
+// Up to 250 due schedules share their calls to the backend. One needs calls of its own if its job has a key or a
+// delay, as with [`Overlap::Queue`], if its last job has not succeeded, or after downtime.
 
 mod admin;
 #[cfg(test)]

@@ -18,6 +18,8 @@
 //! }
 //! ```
 //!
+//! Guide: `docs/src/managing-jobs.md`.
+//!
 //! # Cost
 //!
 //! [`ids`](JobSelection::ids) and [`unique_keys`](JobSelection::unique_keys) use an index. With any other condition, all jobs of the

@@ -1,5 +1,25 @@
-//! What processes share besides jobs: paused queues, cancelled jobs, outcomes and schedules. All of it is
-//! stored as records of a [`StateStore`](crate::driver::StateStore), which is the backend itself, or another one (`state.url`).
+//! The status, progress and result of a job, and pausing and cancelling, from any process.
+//!
+//! [`Queue::job`](crate::Queue::job) returns a [`JobRef`] for one job. To read its result after it has ended, enqueue it as
+//! `tracked`:
+//!
+//! ```
+//! # use {goqueue_core::{BoxError, Job, Queue}, std::time::Duration};
+//! # async fn example(queue: Queue, export: impl Job) -> Result<(), BoxError> {
+//! let keep = Duration::from_secs(3600);
+//! let id = queue.enqueue(export).queue("exports").tracked(keep).await?.id();
+//!
+//! let job = queue.job("exports", id);
+//! println!("{}", job.status().await?);
+//! // Waits up to a minute for the value that the handler passes to `cx.output`.
+//! let file: String = job.result(Duration::from_secs(60)).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! Results, pauses, cancellations and schedules are kept in the [state store](crate::driver::StateStore). That is the
+//! backend itself, unless the setting `state.url` names another one.
+//!
+//! Guides: `docs/src/results.md` and `docs/src/pausing-and-cancelling.md`.
 
 pub use crate::{
     attempts::FailedAttempt,

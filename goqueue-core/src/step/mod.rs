@@ -1,4 +1,23 @@
-//! Steps: parts of a handler that a retry skips. See [`JobContext::step`](crate::JobContext::step).
+//! Steps: parts of a handler that a retry skips.
+//!
+//! [`JobContext::step`](crate::JobContext::step) runs a closure and stores its value. When the job runs again, the step
+//! returns that value without running the closure.
+//!
+//! ```
+//! # use goqueue_core::{JobContext, JobResult};
+//! # async fn book_seat() -> std::io::Result<u64> { Ok(7) }
+//! # async fn send_ticket(seat: u64) -> std::io::Result<()> { Ok(()) }
+//! async fn handle(cx: JobContext) -> JobResult {
+//!     let seat = cx.step("book", || book_seat()).await?;
+//!     // If this fails, the retry does not book a second seat.
+//!     cx.step("ticket", || send_ticket(seat)).await?;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! A step runs again if its worker is killed before the value is stored, so keep it idempotent.
+//!
+//! Guide: `docs/src/waits.md`.
 //!
 //! # Errors of steps
 //!

@@ -1,4 +1,17 @@
-//! Names of spans, fields, targets and metrics, and the metrics of finished jobs.
+//! Monitoring: the outcome and duration of each run, and the names of goqueue's spans, log targets and metrics.
+//!
+//! A worker passes [`JobMetrics`] to your callback after each run:
+//!
+//! ```
+//! # use goqueue_core::{Queue, Result, Worker};
+//! # fn example(queue: Queue) -> Result<()> {
+//! let worker = Worker::builder(&queue)
+//!     .on_job_complete(|run| println!("job {}: {} after {:?}", run.id, run.outcome.as_str(), run.duration))
+//!     .build()?;
+//! # Ok(()) }
+//! ```
+//!
+//! Guides: `docs/src/metrics.md`, and `docs/src/middleware.md` for traces.
 
 mod job_metrics;
 

@@ -12,6 +12,8 @@
 //! # Ok(()) }
 //! ```
 //!
+//! Guide: `docs/src/transactional-enqueue.md`.
+//!
 //! Any isolation level works. If a job's unique key is taken, the call returns `Enqueued::Duplicate`, and
 //! the transaction continues. The job that has the key then sees your changes if it is still waiting, since
 //! it does not start before the transaction ends. One that a worker has already claimed may miss them, unless

@@ -17,6 +17,8 @@
 //! # Ok(()) }
 //! ```
 //!
+//! Guide: `docs/src/waits.md`.
+//!
 //! # Waiting jobs
 //!
 //! - A waiting job counts as scheduled, and middleware sees a snooze. It does not count towards a limit or its group. The

@@ -1,13 +1,31 @@
-//! Workers, which reserve, run and settle jobs.
+//! Workers: take jobs from their queues and run the handlers.
 //!
-//! A job passes three stages. `fetch` reserves a job for each free slot, `run` admits it and calls its
-//! handler, and `settle` sends the verdicts to the backend in batches. Beside them, `lease` extends the leases
-//! of running jobs, `upkeep` runs the maintenance of the driver, `poll` reads shared state, and `monitor` reports on the
-//! worker. The worker names no feature: they reach it through `hooks`.
+//! Build a [`Worker`] from a queue, and run it until the program is told to stop. Any number of workers, in any number of
+//! processes, can serve the same queues.
 //!
-//! A worker runs in its own task, which [`Worker::run_until`] only controls. So if that future is dropped, the worker still
-//! shuts down in order: it waits for the reservation in progress and releases its jobs. That counts as no attempt, since a
-//! deploy is not a failure of the job.
+//! ```
+//! # use goqueue_core::{Queue, Result, Worker, shutdown_signal};
+//! # async fn example(queue: Queue) -> Result<()> {
+//! let worker = Worker::builder(&queue)
+//!     .concurrency(16) // at most 16 jobs at once
+//!     .build()?;
+//! worker.run_until(shutdown_signal()).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! On shutdown, running jobs have `worker.shutdown_grace` to finish. Those that take longer return to their queues.
+//! [`WorkerBuilder`] has all options, and a [`WorkerHandle`] controls a running worker and reports its health.
+//!
+//! Guides: `docs/src/getting-started.md` and `docs/src/operating.md`.
+
+// A job passes three stages. `fetch` reserves a job for each free slot, `run` admits it and calls its
+// handler, and `settle` sends the verdicts to the backend in batches. Beside them, `lease` extends the leases
+// of running jobs, `upkeep` runs the maintenance of the driver, `poll` reads shared state, and `monitor` reports on the
+// worker. The worker names no feature: they reach it through `hooks`.
+//
+// A worker runs in its own task, which [`Worker::run_until`] only controls. So if that future is dropped, the worker still
+// shuts down in order: it waits for the reservation in progress and releases its jobs. That counts as no attempt, since a
+// deploy is not a failure of the job.
 
 mod alarm;
 mod builder;

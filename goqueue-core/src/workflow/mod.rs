@@ -1,14 +1,35 @@
-//! Workflows: jobs that wait for other jobs. See [`Queue::workflow`](crate::Queue::workflow).
+//! Workflows: jobs that start when other jobs have succeeded.
+//!
+//! Start with [`Queue::workflow`](crate::Queue::workflow), add the jobs, and say which ones each waits for. A job reads the
+//! output of an earlier one with [`JobContext::output_of`](crate::JobContext::output_of).
+//!
+//! ```
+//! # use goqueue_core::{Job, Queue, Result};
+//! # async fn example(queue: Queue, encode: impl Job, caption: impl Job, publish: impl Job) -> Result<()> {
+//! let mut flow = queue.workflow("video 7");
+//! // These two can run at the same time.
+//! let encoded = flow.add("encode", encode).id();
+//! let captioned = flow.add("caption", caption).id();
+//! flow.add("publish", publish).after(encoded).after(captioned);
+//! let workflow = flow.enqueue().await?;
+//! println!("started workflow {}", workflow.id());
+//! # Ok(()) }
+//! ```
+//!
+//! Guide: `docs/src/batches-and-workflows.md`.
 //!
 //! A workflow has the same kind of id and status as a [batch](crate::batch).
 //!
 //! While a job waits for others, it is in no queue, but can be cancelled by its id. Its delay and
 //! its keys apply from the moment it is enqueued.
 //!
-//! The state of a workflow is one record, with a byte for each job, and is written whole. So while
-//! more than 200 of its jobs are in queues, a worker collects their ends for one write: for 0.1 s
-//! with 1,000 jobs, and for a second with 10,000. It runs other jobs meanwhile. It does not collect
-//! jobs with a group, or those of a workflow with unique or ordering keys.
+//! While more than 200 jobs of a workflow are in queues, the jobs that wait for them may start a little later: by 0.1 s
+//! with 1,000 jobs, and by a second with 10,000.
+
+// The state of a workflow is one record, with a byte for each job, and is written whole. So while
+// more than 200 of its jobs are in queues, a worker collects their ends for one write: for 0.1 s
+// with 1,000 jobs, and for a second with 10,000. It runs other jobs meanwhile. It does not collect
+// jobs with a group, or those of a workflow with unique or ordering keys.
 
 mod builder;
 mod context;

@@ -33,6 +33,8 @@
 //! assert!(test.dead_letters().is_empty());
 //! # Ok(()) }
 //! ```
+//!
+//! Guide: `docs/src/testing-your-jobs.md`.
 
 mod any;
 mod time;

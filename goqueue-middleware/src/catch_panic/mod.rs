@@ -2,6 +2,15 @@
 //!
 //! A worker survives panics without this layer: each is a failure whose error is the panic message.
 //! This layer adds the location and logs the backtrace.
+//!
+//! ```
+//! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::CatchPanicLayer};
+//! # fn example(queue: &Queue) {
+//! let builder = Worker::builder(queue).layer(CatchPanicLayer::new());
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/middleware.md`.
 
 mod error;
 mod frames;

@@ -1,4 +1,14 @@
 //! Pauses jobs after consecutive failures.
+//!
+//! ```
+//! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::CircuitBreakerLayer, std::time::Duration};
+//! # fn example(queue: &Queue) {
+//! // After 5 failures in a row, jobs with that name wait for a minute.
+//! let builder = Worker::builder(queue).layer(CircuitBreakerLayer::new(5, Duration::from_secs(60)));
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/middleware.md`.
 
 mod circuit;
 mod circuits;

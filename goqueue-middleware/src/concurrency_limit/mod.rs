@@ -1,4 +1,14 @@
 //! Limits how many jobs of a key run at once.
+//!
+//! ```
+//! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::ConcurrencyLimitLayer};
+//! # fn example(queue: &Queue) {
+//! // This worker runs at most 2 jobs with the same name at once.
+//! let builder = Worker::builder(queue).layer(ConcurrencyLimitLayer::new(2));
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/middleware.md`.
 
 mod layer;
 mod line;

@@ -2,6 +2,15 @@
 //!
 //! The header [`EXPIRES_AT`] has the latest time at which a job may start. [`ExpireExt`] sets it on one
 //! job, [`ExpiryHook`] on all jobs of a queue handle, and [`DeadlineLayer`] applies it.
+//!
+//! ```
+//! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::DeadlineLayer};
+//! # fn example(queue: &Queue) {
+//! let builder = Worker::builder(queue).layer(DeadlineLayer::new());
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/middleware.md`.
 
 mod expire;
 mod layer;

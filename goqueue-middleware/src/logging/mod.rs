@@ -1,5 +1,14 @@
 //! Logs every run.
 //!
+//! ```
+//! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::LogLayer};
+//! # fn example(queue: &Queue) {
+//! let builder = Worker::builder(queue).layer(LogLayer::new());
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/middleware.md`.
+//!
 //! | line | level | fields |
 //! | --- | --- | --- |
 //! | `job started` | `DEBUG` | `job`, `name`, `queue`, `attempt` |

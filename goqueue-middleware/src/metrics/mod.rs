@@ -1,8 +1,17 @@
-//! Counters, gauges and histograms through the `metrics` facade.
+//! Counters, gauges and histograms through the `metrics` facade. Needs the Cargo feature `metrics`.
 //!
 //! They work with any recorder, such as that of `metrics-exporter-prometheus`. Install it before the
 //! worker runs. The names are constants of [`goqueue_core::telemetry::metric`]; durations are in
 //! seconds.
+//!
+//! ```
+//! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::metrics::with_metrics};
+//! # fn example(queue: &Queue) {
+//! let builder = with_metrics(Worker::builder(queue));
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/metrics.md`.
 //!
 //! | name | kind | labels | from |
 //! | --- | --- | --- | --- |

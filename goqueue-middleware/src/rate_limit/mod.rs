@@ -1,4 +1,14 @@
 //! Limits how many jobs of a key start per period.
+//!
+//! ```
+//! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::RateLimitLayer, std::time::Duration};
+//! # fn example(queue: &Queue) {
+//! // This worker starts at most 20 jobs with the same name each second.
+//! let builder = Worker::builder(queue).layer(RateLimitLayer::new(20, Duration::from_secs(1)));
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/middleware.md`.
 
 mod layer;
 mod window;

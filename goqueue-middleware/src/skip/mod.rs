@@ -1,4 +1,14 @@
 //! Skips jobs that match a condition.
+//!
+//! ```
+//! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::SkipLayer};
+//! # fn example(queue: &Queue) {
+//! let skip = SkipLayer::when(|job| job.queue() == "fax", "we no longer send faxes");
+//! let builder = Worker::builder(queue).layer(skip);
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/middleware.md`.
 
 mod layer;
 

@@ -1,4 +1,13 @@
 //! Limits how long the inner layers and the handler may take.
+//!
+//! ```
+//! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::TimeoutLayer, std::time::Duration};
+//! # fn example(queue: &Queue) {
+//! let builder = Worker::builder(queue).layer(TimeoutLayer::new(Duration::from_secs(30)));
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/middleware.md`.
 
 mod error;
 mod layer;

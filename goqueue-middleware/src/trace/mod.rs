@@ -5,6 +5,15 @@
 //! every enqueued job. Their fields follow the OpenTelemetry semantic conventions for messaging; the
 //! names are constants of [`goqueue_core::telemetry::field`].
 //!
+//! ```
+//! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::TraceLayer};
+//! # fn example(queue: &Queue) {
+//! let builder = Worker::builder(queue).layer(TraceLayer::new());
+//! # }
+//! ```
+//!
+//! Guide: `docs/src/middleware.md`.
+//!
 //! | field | value |
 //! | --- | --- |
 //! | `messaging.operation.name` | `process`, or `enqueue` |

@@ -15,6 +15,8 @@
 //! log.publish("orders", [NewMessage::new("17/paid", "{}", "customer-3")]).await?;
 //! # Ok(()) }
 //! ```
+//!
+//! Guide: `docs/src/log.md`.
 
 mod administer;
 mod backend;

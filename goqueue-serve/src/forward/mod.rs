@@ -23,6 +23,8 @@
 //!
 //! HTTPS uses the rustls provider that the program has installed, or else that of the drivers. For another transport, use
 //! `WorkerBuilder::register_raw`.
+//!
+//! Guide: `docs/src/other-languages.md`.
 
 mod callback;
 mod client;
