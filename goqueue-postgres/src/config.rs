@@ -34,7 +34,7 @@ pub struct PostgresConfig {
     /// The size of the connection pool: 1 to 10,000. A process may open up to two more: one for notifications if it
     /// runs a worker, and one while it waits for results. Default: `10`.
     pub max_connections: u32,
-    /// How often an idle worker polls: 10 ms to 1 minute. Notifications wake it earlier, except for jobs that were
+    /// How often an idle worker polls: 10 ms to 1 minute. Notifications wake it earlier, also for jobs that were
     /// enqueued in a transaction. Default: `"500ms"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub poll_interval: Duration,
