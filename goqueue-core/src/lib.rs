@@ -6,6 +6,8 @@
 //! inside the [`middleware`] stack. The result and the [`RetryPolicy`] determine a
 //! [`Verdict`](driver::Verdict), which the driver stores.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 mod attempts;
 pub mod backlog;
 pub mod batch;

@@ -39,6 +39,8 @@
 //!
 //! Guide: `docs/src/middleware.md`.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 #[cfg(any(feature = "concurrency-limit", feature = "rate-limit"))]
 mod backlog;
 #[cfg(any(feature = "circuit-breaker", feature = "rate-limit"))]

@@ -19,6 +19,8 @@
 //!
 //! Guides: `README.md` of the crate `goqueue-mysql`, and `docs/src/transactional-enqueue.md`.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 // Each job is a row. Delayed, retrying and running jobs are rows that are not visible yet, so one
 // number per job, `visible_after`, holds its whole state. Workers reserve visible rows with
 // `FOR UPDATE SKIP LOCKED` and never wait for each other.

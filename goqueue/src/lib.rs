@@ -44,19 +44,36 @@
 //! - **One retry schedule** on every backend: see [`RetryPolicy`].
 //! - **No ignored settings.** What a backend does not support returns [`Error::Unsupported`].
 //!
-//! # Drivers
+//! # Cargo features
 //!
-//! | URL | Cargo feature |
-//! | --- | --- |
-//! | `memory://` | `memory` (default) |
-//! | `redis://`, `rediss://`, `redis+unix://`, `redis-cluster://`, `rediss-cluster://`, `redis-sentinel://`, `rediss-sentinel://` | `redis` |
-//! | `mysql://` | `mysql` |
-//! | `postgres://`, `postgresql://` | `postgres` |
-//! | `sqlite://` | `sqlite` |
-//! | `sqs://` | `sqs`, or `sqs-profiles` to add AWS profiles with SSO or `credential_process` |
+//! Each driver is a feature. The URL that you connect to selects the driver.
+//!
+//! | feature | backend | URL |
+//! | --- | --- | --- |
+//! | `memory` (default) | the memory of the process; also adds the module `testing` | `memory://` |
+//! | `postgres` | PostgreSQL | `postgres://`, `postgresql://` |
+//! | `mysql` | MySQL and MariaDB | `mysql://` |
+//! | `sqlite` | SQLite | `sqlite://` |
+//! | `redis` | Redis, Valkey and Redis Cluster | `redis://`, `rediss://`, `redis+unix://`, `redis-cluster://`, `rediss-cluster://`, `redis-sentinel://`, `rediss-sentinel://` |
+//! | `sqs` | Amazon SQS | `sqs://` |
+//! | `sqs-profiles` | Amazon SQS, with AWS profiles that use SSO or `credential_process` | `sqs://` |
 //!
 //! If a driver is not compiled in, connecting to its URL returns an error that names the feature.
 //! [`Queue::new`] accepts your own driver.
+//!
+//! | feature | what it adds |
+//! | --- | --- |
+//! | `middleware` (default) | the included layers in [`middleware`]: logs, traces, timeouts, rate limits and more |
+//! | `metrics` | metrics through the `metrics` crate; enables `middleware` |
+//! | `opentelemetry` | OpenTelemetry traces from the enqueue to the run; enables `middleware` |
+//! | `web` | the module `web`: the dashboard, as a tower service |
+//! | `serve` | the module `serve`: the HTTP API, handlers in other languages, and probes; enables `web` |
+//! | `encryption` | `codec::Keys`, which encrypts payloads, and the settings in `[encryption]` |
+//! | `compression` | `codec::Compression`, which compresses payloads |
+//! | `job-logs` | `JobLogs`, which keeps what a handler logs with its finished job |
+//! | `anyhow` | `?` converts a [`JobError`] into an `anyhow::Error` |
+//! | `eyre` | `?` converts a [`JobError`] into an `eyre::Report` |
+//! | `log` | nothing: the message log is always included |
 //!
 //! TLS uses rustls with aws-lc. For ring instead, build with `RUSTFLAGS="--cfg goqueue_ring"`.
 //!
@@ -81,11 +98,47 @@
 //! - [`middleware`]: layers around every job.
 //! - [`driver`]: the traits that a backend implements.
 #![cfg_attr(feature = "memory", doc = "- [`testing`]: tests of your jobs.")]
+#![cfg_attr(feature = "web", doc = "- [`web`]: the dashboard.")]
 #![cfg_attr(
     feature = "serve",
     doc = "- [`serve`]: the HTTP API, handlers in other languages, and probes."
 )]
 //! - [`log`]: the message log, with partitions and consumer groups.
+//!
+//! Most examples on the pages of the modules hide their imports. Where one imports from `goqueue_core`, write `goqueue`
+//! instead. Likewise, `goqueue_redis` is `goqueue::redis`, and so on.
+//!
+//! # Guides
+//!
+//! The guides are in the directory `docs/src` of the repository. `SUMMARY.md` there lists all of them.
+//!
+//! | topic | pages in `docs/src` |
+//! | --- | --- |
+//! | first steps | `getting-started.md`, `concepts.md` |
+//! | adding goqueue to a program | `web-applications.md`, `existing-applications.md` |
+//! | choosing a backend | `backends.md`, `guarantees.md` |
+//! | retries and dead letters | `retries-and-dead-letters.md` |
+//! | status, results and progress | `results.md` |
+//! | enqueueing in a transaction | `transactional-enqueue.md` |
+//! | an effect that happens exactly once | `exactly-once.md` |
+//! | unique and ordering keys | `keys.md` |
+//! | schedules | `schedules.md` |
+//! | batches and workflows | `batches-and-workflows.md` |
+//! | steps and waits | `waits.md` |
+//! | limits, priorities and bulk handlers | `limits.md` |
+//! | middleware and metrics | `middleware.md`, `metrics.md` |
+//! | tests | `testing-your-jobs.md` |
+//! | configuration | `configuration.md`, `settings.md` |
+//! | encryption and compression | `encryption.md` |
+//! | production | `going-live.md`, `operating.md`, `troubleshooting.md` |
+//! | finding, cancelling and retrying jobs | `managing-jobs.md`, `pausing-and-cancelling.md`, `finished-jobs.md` |
+//! | the dashboard and the command | `dashboard.md`, `the-command.md` |
+//! | other languages | `http-api.md`, `other-languages.md` |
+//! | an outbox, or changing the backend | `moving-jobs.md` |
+//! | the message log | `log.md` |
+//! | your own backend | `writing-a-driver.md` |
+
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod drivers;
 pub mod middleware;
@@ -129,44 +182,55 @@ pub use goqueue_core::{Erased, finished};
 pub use goqueue_core::{codec, key_usage};
 
 /// The message log: publish and subscribe with partitions and consumer groups.
+///
 #[doc(inline)]
 pub use goqueue_log as log;
 
-/// The in-process driver.
+/// The in-process driver. Needs the Cargo feature `memory`, which is on by default.
+///
 #[cfg(feature = "memory")]
 #[doc(inline)]
 pub use goqueue_memory as memory;
+/// Tests of your jobs. Needs the Cargo feature `memory`, which is on by default.
+///
 #[cfg(feature = "memory")]
 #[doc(inline)]
 pub use goqueue_memory::testing;
 
-/// The dashboard.
+/// The dashboard. Needs the Cargo feature `web`.
+///
 #[cfg(feature = "web")]
 #[doc(inline)]
 pub use goqueue_web as web;
 
-/// Forwarding, the HTTP API and the probes.
+/// The HTTP API, handlers in other languages, and probes. Needs the Cargo feature `serve`.
+///
 #[cfg(feature = "serve")]
 #[doc(inline)]
 pub use goqueue_serve as serve;
 
-/// The MySQL and MariaDB driver.
+/// The MySQL and MariaDB driver. Needs the Cargo feature `mysql`.
+///
 #[cfg(feature = "mysql")]
 #[doc(inline)]
 pub use goqueue_mysql as mysql;
-/// The PostgreSQL driver.
+/// The PostgreSQL driver. Needs the Cargo feature `postgres`.
+///
 #[cfg(feature = "postgres")]
 #[doc(inline)]
 pub use goqueue_postgres as postgres;
-/// The Redis driver.
+/// The Redis driver. Needs the Cargo feature `redis`.
+///
 #[cfg(feature = "redis")]
 #[doc(inline)]
 pub use goqueue_redis as redis;
-/// The SQLite driver.
+/// The SQLite driver. Needs the Cargo feature `sqlite`.
+///
 #[cfg(feature = "sqlite")]
 #[doc(inline)]
 pub use goqueue_sqlite as sqlite;
-/// The Amazon SQS driver.
+/// The Amazon SQS driver. Needs the Cargo feature `sqs`.
+///
 #[cfg(feature = "sqs")]
 #[doc(inline)]
 pub use goqueue_sqs as sqs;

@@ -14,6 +14,7 @@ const LEVEL: u8 = 6;
 pub(super) static DEFAULT: Compression = Compression::new();
 
 /// A [codec](super) that compresses large values with zlib. It leaves those that would not get smaller.
+/// Needs the Cargo feature `compression`.
 ///
 /// Every program with the feature `compression` reads such values, also without this codec.
 ///

@@ -21,6 +21,7 @@ pub(crate) fn is_key_name(name: &str) -> bool {
 }
 
 /// A [codec](super) that encrypts with XChaCha20-Poly1305. It writes with one key, and reads with all.
+/// Needs the Cargo feature `encryption`.
 ///
 /// A payload only decrypts for a job with the name that it was enqueued with.
 ///

@@ -25,6 +25,7 @@ use crate::system::now_millis;
 const MAX_LINE: usize = 4 * 1024;
 
 /// A layer for `tracing_subscriber` that keeps what a handler logs with its [finished job](crate::finished).
+/// Needs the Cargo feature `job-logs`.
 ///
 /// It keeps the first and the last 8 KiB of each attempt. A task that a handler spawns is included if it runs in a span
 /// that the handler has created. The log of a bulk handler belongs to no single job, and is not kept.
