@@ -14,7 +14,7 @@ use super::{
 use crate::{
     context::JobContext,
     dead_letter::DeadReason,
-    driver::{LeaseOutcome, Verdict},
+    driver::LeaseOutcome,
     error::{Error, Result},
     job::{CODEC, Job, JobError, JobResult, RESTARTED, check_job_name, to_json},
     step::{history, index::Index, restarts_in},
@@ -107,9 +107,7 @@ pub(super) async fn finish(journal: &Journal, cx: &JobContext, decision: &mut De
         state.restart.clone().filter(|_| !state.is_outdated_copy)
     };
     let Some(body) = body else {
-        // The job itself goes on, so nothing may record an end.
-        *decision = Decision::released();
-        decision.verdict = Verdict::Ack;
+        *decision = Decision::outdated_copy();
         return;
     };
     let queue = cx.queue_handle();

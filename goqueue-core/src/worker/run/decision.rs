@@ -56,6 +56,14 @@ impl Decision {
         }
     }
 
+    /// Removes a copy of a job that has since started afresh. The job itself goes on, so the outcome is not an end.
+    pub(crate) fn outdated_copy() -> Self {
+        Self {
+            verdict: Verdict::Ack,
+            ..Self::released()
+        }
+    }
+
     /// Releases the job to run again at once.
     pub(crate) fn released() -> Self {
         Self::released_for(Duration::ZERO)
