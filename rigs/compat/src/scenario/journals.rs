@@ -34,7 +34,11 @@ use super::{
 pub async fn write(settings: &str) -> Result {
     let [plain, encrypted] = Side::connect(settings, "writer").await?;
     let write = async |side: &Side| {
-        tokio::try_join!(write_journal(side), write_long_job(side), write_keys(side))
+        tokio::try_join!(
+            Box::pin(write_journal(side)),
+            Box::pin(write_long_job(side)),
+            Box::pin(write_keys(side))
+        )
     };
     tokio::try_join!(write(&plain), write(&encrypted))?;
     if plain.queue.capabilities().driver == "mysql" {
@@ -55,12 +59,13 @@ pub async fn write(settings: &str) -> Result {
 /// If anything is missing, runs twice, or has another result than in the writer's run.
 pub async fn read(settings: &str) -> Result {
     let [plain, encrypted] = Side::connect(settings, "reader").await?;
+    // On the heap: in a debug build, eight workers side by side overflow the stack of a test.
     let read = async |side: &Side| {
         tokio::try_join!(
-            read_journal(side),
-            read_long_job(side),
-            read_keys(side),
-            read_intention(side)
+            Box::pin(read_journal(side)),
+            Box::pin(read_long_job(side)),
+            Box::pin(read_keys(side)),
+            Box::pin(read_intention(side))
         )
     };
     assert_eq!(records(&plain, "place").await?.len(), 2);
