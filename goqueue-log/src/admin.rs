@@ -1,9 +1,6 @@
 //! Administrative calls.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
 use super::{
     backend::Backend,
@@ -133,7 +130,7 @@ impl LogAdmin {
             .timed(StoreKind::Transactions, "delete", call)
             .await?;
         if existed {
-            self.empty_buffers(topic, Some(partition)).await?;
+            self.revise_all(topic).await?;
         }
         Ok(existed)
     }
@@ -143,34 +140,20 @@ impl LogAdmin {
     pub async fn purge_topic(&self, topic: &TopicName) -> Result<u64> {
         let call = self.0.inner.transactions().purge(topic);
         let removed = self.0.timed(StoreKind::Transactions, "purge", call).await?;
-        self.empty_buffers(topic, None).await?;
+        self.revise_all(topic).await?;
         Ok(removed)
     }
 
-    /// Revokes the leases on one partition of a topic, or on all. A subscriber notices that within a
-    /// poll, and then delivers none of the messages that it has fetched ahead.
-    async fn empty_buffers(&self, topic: &TopicName, only: Option<&PartitionKey>) -> Result<()> {
-        let mut held = BTreeMap::<_, Vec<_>>::new();
-        for LeaseInfo { at, subscriber, .. } in self.leases(Some(topic), None).await? {
-            if only.is_none_or(|key| *key == at.partition) {
-                let keys = held.entry((at.group, subscriber)).or_default();
-                keys.push(at.partition);
-            }
-        }
-        for ((group, subscriber), keys) in &held {
-            if !self.has_subscribers(topic, group).await? {
-                continue;
-            }
-            for keys in keys.chunks(STEP) {
-                let call = self
-                    .0
-                    .inner
-                    .leases()
-                    .release(topic, group, subscriber, keys);
-                self.0
-                    .timed(StoreKind::PartitionLeases, "release", call)
-                    .await?;
-            }
+    /// Tells the subscribers of a group to drop the messages that they have fetched ahead.
+    pub(crate) async fn revise(&self, topic: &TopicName, group: &GroupName) -> Result<()> {
+        let call = self.0.inner.offsets().revise(topic, group);
+        self.0.timed(StoreKind::Offsets, "revise", call).await
+    }
+
+    async fn revise_all(&self, topic: &TopicName) -> Result<()> {
+        let call = self.0.inner.offsets().groups(topic);
+        for group in self.0.timed(StoreKind::Offsets, "groups", call).await? {
+            self.revise(topic, &group).await?;
         }
         Ok(())
     }
@@ -278,7 +261,9 @@ impl LogAdmin {
     /// # Errors
     /// [`Error::Invalid`] if the group has a running subscriber, which would register it again.
     pub async fn delete_group(&self, topic: &TopicName, group: &GroupName) -> Result<bool> {
-        if self.has_subscribers(topic, group).await? {
+        let call = self.0.inner.heartbeats().list(topic, group);
+        let listed = self.0.timed(StoreKind::SubscriberHeartbeats, "list", call);
+        if listed.await?.iter().any(|heartbeat| heartbeat.is_alive) {
             return Err(Error::Invalid {
                 what: "consumer group",
                 given: group.to_string(),
@@ -289,12 +274,6 @@ impl LogAdmin {
         self.0
             .timed(StoreKind::Transactions, "delete_group", call)
             .await
-    }
-
-    async fn has_subscribers(&self, topic: &TopicName, group: &GroupName) -> Result<bool> {
-        let call = self.0.inner.heartbeats().list(topic, group);
-        let listed = self.0.timed(StoreKind::SubscriberHeartbeats, "list", call);
-        Ok(listed.await?.iter().any(|heartbeat| heartbeat.is_alive))
     }
 
     /// Returns the lag of one group, or of all, per partition, ordered by group and partition.
@@ -338,9 +317,8 @@ impl LogAdmin {
     pub async fn reset_offset(&self, at: &GroupPartition, to: u64) -> Result<Option<u64>> {
         let call = self.0.inner.transactions().reset(at, to);
         let set = self.0.timed(StoreKind::Transactions, "reset", call).await?;
-        if set.is_some() && self.has_subscribers(&at.topic, &at.group).await? {
-            // So that the subscriber delivers none of the messages that it has fetched ahead.
-            self.release_lease(at).await?;
+        if set.is_some() {
+            self.revise(&at.topic, &at.group).await?;
         }
         Ok(set)
     }

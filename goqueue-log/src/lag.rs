@@ -50,7 +50,7 @@ impl Backend {
                     found => found,
                 }
             };
-            // Released metrics have this label for the call that measures partitions.
+            // Since 0.1.0, metrics have had this label for the call that measures partitions.
             let found = self.timed(StoreKind::Messages, "ages", call).await?;
             for ((index, _), lag) in chunk.iter().zip(found) {
                 lags[*index] = lag;

@@ -75,11 +75,12 @@ impl LogAdmin {
                     group: group.clone(),
                     partition: read.partition,
                 };
-                let set = self
-                    .reset_offset(&at, read.watermark.min(start - 1))
-                    .await?;
+                let to = read.watermark.min(start - 1);
+                let call = self.0.inner.transactions().reset(&at, to);
+                let set = self.0.timed(StoreKind::Transactions, "reset", call).await?;
                 messages += set.map_or(0, |set| read.cursor.saturating_sub(set));
             }
+            self.revise(topic, group).await?;
         }
         Ok(messages)
     }

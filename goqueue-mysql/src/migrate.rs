@@ -78,8 +78,6 @@ pub struct Migrated {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Server {
     pub(crate) max_packet: usize,
-    /// Whether INSERT supports RETURNING.
-    pub(crate) has_returning: bool,
     /// Whether the index `pending` existed when the driver connected.
     pub(crate) has_log_index: bool,
 }

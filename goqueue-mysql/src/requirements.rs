@@ -119,7 +119,6 @@ pub(crate) async fn check_server(connection: &mut MySqlConnection) -> Result<Ser
     let max_packet = usize::try_from(max_packet).unwrap_or(usize::MAX);
     Ok(Server {
         max_packet,
-        has_returning: is_mariadb(&version),
         has_log_index: true,
     })
 }

@@ -105,7 +105,9 @@ pub(super) fn time(text: &str) -> Result<SystemTime, String> {
         Some(
             SystemTime::now()
                 .checked_sub(duration(text).ok()?)
-                .unwrap_or(SystemTime::UNIX_EPOCH),
+                .map_or(SystemTime::UNIX_EPOCH, |time| {
+                    time.max(SystemTime::UNIX_EPOCH)
+                }),
         )
     };
     let time = humantime::parse_rfc3339_weak(text).ok().or_else(ago);

@@ -88,6 +88,9 @@ macro_rules! for_each_log_case {
                 retention_removes_unread_messages_behind_a_delayed_one,
                 finished_keys_expire_and_can_be_used_again,
                 retention_applies_if_subscribers_live_briefly,
+                acked_messages_behind_many_delayed_ones_are_removed,
+                an_expired_message_behind_a_delayed_one_frees_its_key,
+                a_key_with_a_dead_letter_keeps_its_offsets,
             }
             S8 s08_fair_share {
                 shares_settle_even,

@@ -129,6 +129,8 @@ impl ConsumerBuilder {
     /// [`Error::Invalid`] and [`Error::InvalidSetting`] name an invalid name or setting, also a missing handler.
     pub fn build(mut self) -> Result<Consumer> {
         let mut checked = Checked::new(&self.topic, self.config)?;
+        // Each running handler keeps its partition, so with fewer partitions slots would stay empty.
+        checked.config.max_partitions = checked.config.max_partitions.max(self.concurrency);
         checked.order = self.order;
         require(
             self.concurrency > 0,

@@ -140,11 +140,14 @@ impl Consumer {
             JobErrorKind::RetryIn(delay) => delay.max(Duration::from_millis(1)),
             _ => Duration::ZERO,
         };
-        tracing::debug!(
-            target: SUBSCRIBER,
-            %topic, consumer_group = %group, %partition, %id, attempt = delivery.attempt(), %error,
-            "handler failed"
-        );
+        // The subscription logs the failure of the last attempt.
+        if !delivery.is_last_attempt() {
+            tracing::warn!(
+                target: SUBSCRIBER,
+                %topic, consumer_group = %group, %partition, %id, attempt = delivery.attempt(), %error,
+                "handler failed; retrying the message"
+            );
+        }
         delivery.nack_because(delay, error).await
     }
 }

@@ -44,6 +44,11 @@ impl State {
     }
 
     pub(super) fn forget_keys(&mut self, name: &TopicName, idle_for: Duration) {
+        let letters = self.topics.range(name.clone()..).skip(1);
+        let letters = letters.take_while(|(other, _)| other.as_str().starts_with(name.as_str()));
+        let letters = letters.flat_map(|(_, topic)| &topic.partitions);
+        let letters = letters.filter(|(_, partition)| !partition.messages.is_empty());
+        let with_letters = HashSet::<_>::from_iter(letters.map(|(key, _)| key.clone()));
         let Some(topic) = self.topics.get_mut(name) else {
             return;
         };
@@ -53,7 +58,8 @@ impl State {
         topic.partitions.retain(|key, partition| {
             let stays = partition.tail < partition.head
                 || partition.emptied_at.saturating_add(idle_for) > self.now
-                || leased.contains(key);
+                || leased.contains(key)
+                || with_letters.contains(key);
             if !stays {
                 for readers in topic.groups.values_mut() {
                     readers.remove(key);

@@ -85,6 +85,18 @@ impl OffsetStore for MemoryLog {
         self.call(|state| state.topic(topic).keep_acked = keep)
     }
 
+    async fn revise(&self, topic: &TopicName, group: &GroupName) -> Result<()> {
+        self.call(|state| {
+            let revisions = &mut state.topic(topic).revisions;
+            *revisions.entry(group.clone()).or_default() += 1;
+        })
+    }
+
+    async fn revision(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {
+        let revision = self.call(|state| state.topics.get(topic)?.revisions.get(group).copied());
+        Ok(revision?.unwrap_or_default())
+    }
+
     async fn keep_acked(&self, topic: &TopicName) -> Result<Duration> {
         self.call(|state| {
             state

@@ -39,6 +39,7 @@ pub(super) struct Topic {
     /// The last entry of `stored` that the running collection has finished.
     pub(super) collected_to: Option<Entry>,
     pub(super) keep_acked: Duration,
+    pub(super) revisions: BTreeMap<GroupName, u64>,
 }
 
 #[derive(Debug)]

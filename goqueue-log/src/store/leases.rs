@@ -45,21 +45,6 @@ pub trait PartitionLeaseStore: Send + Sync {
         group: Option<&GroupName>,
     ) -> Result<Vec<LeaseInfo>>;
 
-    /// Returns how many leases a subscriber has, including expired ones. The default counts those of
-    /// [`list`](PartitionLeaseStore::list).
-    async fn count(
-        &self,
-        topic: &TopicName,
-        group: &GroupName,
-        subscriber: &SubscriberId,
-    ) -> Result<usize> {
-        let leases = self.list(Some(topic), Some(group)).await?;
-        let own = leases
-            .iter()
-            .filter(|lease| lease.subscriber == *subscriber);
-        Ok(own.count())
-    }
-
     /// Removes a lease, regardless of its holder. Returns whether there was one.
     async fn evict(&self, at: &GroupPartition) -> Result<bool>;
 }

@@ -55,8 +55,8 @@ pub trait LogTransactions: Send + Sync {
     /// The rules of [`fetch`](LogTransactions::fetch) apply, with three differences. A message that
     /// times out has spent its attempt only if it was [confirmed](LogTransactions::confirm). Such a
     /// message need not be fetched alone. And a serial fetch may return several messages of a
-    /// partition: none while a fetched or failed one is invisible, and while one of those is open,
-    /// only those and the released ones.
+    /// partition. It returns none while an earlier delivery is in flight or waits for its retry. If
+    /// such a message is due again, it returns only messages that were fetched before.
     ///
     /// The default calls `fetch` for the first partition. So it counts attempts at once, and
     /// ignores `max_bytes` and `is_takeover`.
@@ -126,6 +126,9 @@ pub trait LogTransactions: Send + Sync {
 
     /// Deletes the offsets of partitions without messages and leases, in which no group has acked for
     /// `idle_for`. A call may examine only some partitions. Returns whether to call again at once.
+    ///
+    /// The id of a dead letter is unique only while offsets do not repeat. So a key stays while it has messages in a
+    /// topic whose name starts with this topic's, as those for dead letters do.
     ///
     /// The default returns [`Error::Unsupported`].
     async fn forget_keys(&self, topic: &TopicName, idle_for: Duration) -> Result<bool> {

@@ -1,4 +1,4 @@
-//! Tasks for all partitions of a subscription: polling for messages to fetch and for revoked leases, and
+//! Tasks for all partitions of a subscription: polling for messages to fetch and for changes by operators, and
 //! extending buffered messages.
 
 use std::{
@@ -60,35 +60,30 @@ pub(super) async fn find_messages(shared: Arc<Shared>) {
     }
 }
 
-/// Finds revoked leases while messages are buffered, until the subscription is closed. A reset or a purge
-/// revokes the leases of its partitions, whose buffered messages must not be delivered any more.
-pub(super) async fn watch_leases(shared: Arc<Shared>) {
+/// Gives the buffered messages back when the group's revision changes. After a reset or a purge, some of them must
+/// not be delivered any more.
+pub(super) async fn watch_revision(shared: Arc<Shared>) {
     let (backend, checked) = (&shared.backend, &shared.checked);
-    let mut pause = checked.config.poll_interval;
-    while shared.goes_on_after(pause).await {
-        pause = checked.config.poll_interval;
-        let Some(before) = shared.buffer.lock().leases_if_filled() else {
-            continue;
-        };
-        let asked = Instant::now();
-        let leases = backend.inner.leases();
-        let call = leases.count(&checked.topic, &checked.group, &shared.me);
-        match backend
-            .timed(StoreKind::PartitionLeases, "count", call)
-            .await
-        {
-            Ok(count) => {
-                let after = shared.buffer.lock().leases_if_filled();
-                if count < before.min(after.unwrap_or_default()) {
-                    shared.wakers.renew.notify_one();
+    let mut known = None;
+    loop {
+        let mut pause = checked.config.poll_interval;
+        if known.is_none() || shared.buffer.lock().is_filled() {
+            let call = backend
+                .inner
+                .offsets()
+                .revision(&checked.topic, &checked.group);
+            match backend.timed(StoreKind::Offsets, "revision", call).await {
+                Ok(revision) if known.replace(revision).is_some_and(|old| old != revision) => {
+                    shared.buffer.lock().give_all_back();
                 }
-                pause = pause.max(asked.elapsed() * REST);
-            }
-            Err(error) => {
-                shared.warn("count leases", &error);
-                pause = pause.max(checked.config.partition_discovery_interval);
+                Ok(_) => {}
+                Err(error) => {
+                    shared.warn("look for resets", &error);
+                    pause = pause.max(checked.config.partition_discovery_interval);
+                }
             }
         }
+        sleep(pause).await;
     }
 }
 

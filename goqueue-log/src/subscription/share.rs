@@ -205,7 +205,8 @@ fn keep<'v>(
         true => is_idle_for(leased, config.partition_discovery_interval),
         false => leased.idle_since.is_some(),
     };
-    // Drained partitions count towards a share. So they make room if the other subscribers have more to do.
+    // Drained partitions count towards a share. They are given up if the other subscribers have, on average, more busy
+    // partitions than this one would have with one more.
     let busy = view
         .mine
         .iter()

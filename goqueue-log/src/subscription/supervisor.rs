@@ -67,14 +67,13 @@ impl Supervisor {
         self.tracker.spawn(poll::keep_waiting(Arc::clone(&shared)));
         self.tracker
             .spawn(upkeep::collect_regularly(Arc::clone(&shared)));
-        self.spawn(poll::watch_leases);
+        self.spawn(poll::watch_revision);
         self.spawn(upkeep::report_regularly);
         let error = loop {
             let (doing, done) = select! {
                 biased;
                 () = shared.stopping.cancelled() => break None,
                 _ = renew.tick() => ("renew leases", self.renew().await),
-                () = shared.wakers.renew.notified() => ("renew leases", self.renew().await),
                 _ = discover.tick() => ("rebalance partitions", self.rebalance().await),
                 () = shared.wakers.supervisor.notified() => {
                     ("rebalance partitions", self.rebalance().await)
@@ -275,8 +274,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Shuts down in order: stop reading, release leases, remove the heartbeat, wait for calls that
-    /// are still running, collect, end the stream.
+    /// Shuts down in order: stop reading, release leases, remove the heartbeat, wait for handlers and
+    /// calls that are still running, collect, end the stream.
     async fn wind_down(mut self) {
         let shared = Arc::clone(&self.shared);
         self.leave_all();
@@ -291,8 +290,14 @@ impl Supervisor {
             attempts::confirm_delivered(&shared),
         );
         let _ = tokio::join!(timeout(STOP_WAIT, returned), counted);
+        let mut has_handlers = shared.buffer.lock().has_handlers();
         farewell(&shared, "release leases", self.release_left()).await;
         farewell(&shared, "remove the heartbeat", shared.remove_heartbeat()).await;
+        while has_handlers {
+            shared.wakers.supervisor.notified().await;
+            has_handlers = shared.buffer.lock().has_handlers();
+            farewell(&shared, "release leases", self.release_left()).await;
+        }
         self.tracker.close();
         self.tracker.wait().await;
         upkeep::collect_last(&shared).await;

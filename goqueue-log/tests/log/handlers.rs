@@ -5,13 +5,13 @@
 use std::{
     future::pending,
     sync::{Arc, atomic::Ordering},
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use goqueue_core::{Error, JobError, JobResult, driver::PageRequest};
 use goqueue_log::{
-    Consumer, ConsumerBuilder, Log, LogBackend, MemoryLog, Message, MessageContext, NewMessage,
-    SubscriptionReport, TopicName,
+    Consumer, ConsumerBuilder, GroupName, Log, LogBackend, MemoryLog, Message, MessageContext,
+    NewMessage, SubscriptionReport, TopicName,
 };
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -257,4 +257,83 @@ async fn invalid_settings_are_named() {
         let error = consumer.build().unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+async fn replay(log: &Log) {
+    let topic = TopicName::new("orders").unwrap();
+    let group = GroupName::new("billing").unwrap();
+    let admin = log.admin();
+    admin
+        .replay_since(&topic, &group, UNIX_EPOCH)
+        .await
+        .unwrap();
+}
+
+async fn kept_orders(ids: &[&str]) -> Log {
+    let log = orders(ids).await;
+    let topic = TopicName::new("orders").unwrap();
+    log.admin()
+        .set_keep_acked(&topic, SECOND * 3600)
+        .await
+        .unwrap();
+    log
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replay_waits_for_the_running_handler_also_if_its_consumer_stops() {
+    for first_stops_at in [3, 60] {
+        let (log, notes) = (kept_orders(&["a1", "a2"]).await, Notes::new());
+        let first = run_for(noting(&log, &notes, SECOND * 8), first_stops_at);
+        let second = async {
+            sleep(SECOND).await;
+            run_for(noting(&log, &notes, SECOND * 8), 60).await
+        };
+        let operator = async {
+            sleep(SECOND * 2).await;
+            replay(&log).await;
+        };
+        tokio::join!(first, second, operator);
+        let all = notes.all();
+        let started = Vec::from_iter(all.iter().map(|note| &note[..2]));
+        assert_eq!(started, ["a1", "a1", "a2"]);
+        assert!(["a1#1 at 8", "a1#1 at 9"].contains(&&*all[1]), "{all:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_consumer_goes_on_at_once_after_a_replay_or_a_purge() {
+    let (log, notes) = (kept_orders(&["a1"]).await, Notes::new());
+    let operator = async {
+        sleep(SECOND * 2).await;
+        replay(&log).await;
+        sleep(SECOND * 2).await;
+        let topic = TopicName::new("orders").unwrap();
+        log.admin().purge_topic(&topic).await.unwrap();
+        publish(&log, &["a2"]).await;
+    };
+    tokio::join!(run_for(noting(&log, &notes, Duration::ZERO), 20), operator);
+    assert_eq!(notes.all(), ["a1#1 at 0", "a1#1 at 2", "a2#1 at 4"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_keys_do_not_keep_other_keys_from_free_slots() {
+    let (log, notes) = (orders(&[]).await, Notes::new());
+    let large = |n: u32| NewMessage::new(n.to_string(), vec![0; 100_000], (n / 10).to_string());
+    for n in 0..300 {
+        log.publish("orders", [large(n)]).await.unwrap();
+    }
+    let own = notes.clone();
+    let consumer = billing(&log)
+        .configure(|config| config.max_partitions = 3)
+        .handle(async move |_: Message, cx| {
+            own.add(&cx);
+            sleep(SECOND * 15).await;
+            JobResult::Ok(())
+        });
+    let later = async {
+        sleep(SECOND * 3).await;
+        publish(&log, &["small"]).await;
+    };
+    tokio::join!(run_for(consumer, 10), later);
+    assert_eq!(notes.all().len(), 31, "{:?}", notes.all());
 }

@@ -52,27 +52,36 @@ impl Inner {
         partition: &PartitionKey,
         offsets: &[u64],
     ) -> usize {
+        self.put_forgetting(text, topic, groups, partition, offsets);
+        text.add(sql!(
+            "log/across/remove_some",
+            self.prefix(),
+            topic = Word::from(topic),
+            partition = key(partition),
+            offsets = list(offsets.iter().copied())
+        ))
+    }
+
+    /// Adds statements that remove the delivery state of messages in every group.
+    pub(super) fn put_forgetting(
+        &self,
+        text: &mut Text,
+        topic: &TopicName,
+        groups: &[GroupName],
+        partition: &PartitionKey,
+        offsets: &[u64],
+    ) {
         // The partition may have waited for one of these messages.
         self.put_updates(text, topic, sql::names(groups), [(partition, 0)], |_| {
             format!("since = LEAST(since, {})", clock::NOW)
         });
-        let (topic, partition) = (Word::from(topic), key(partition));
-        let offsets = list(offsets.iter().copied());
-        let removed = text.add(sql!(
-            "log/across/remove_some",
-            self.prefix(),
-            topic = topic,
-            partition = partition,
-            offsets = offsets
-        ));
         text.add(sql!(
             "log/across/forget_some",
             self.prefix(),
-            topic = topic,
-            partition = partition,
-            offsets = offsets
+            topic = Word::from(topic),
+            partition = key(partition),
+            offsets = list(offsets.iter().copied())
         ));
-        removed
     }
 
     /// Removes messages before marking them as collected, so that an id can be published again as

@@ -130,7 +130,7 @@ impl<'a> Part<'a> {
         if self.limit == 0 {
             return;
         }
-        // Otherwise an empty fetch would follow, and cost the partition its place in the line for a reader.
+        // A wrong report of more messages causes an empty fetch, which costs the partition its place in the line for a reader.
         let open = self.look.cursor.saturating_sub(self.look.watermark);
         let has_all_due = self.due.len() < self.limit || self.due.len() as u64 == open;
         let has_all_unread = self.unread.len() < self.limit;

@@ -22,7 +22,6 @@ use super::{
     Inner,
     pages::{OWN, Scan, Stored, by_row, locked, row_id},
     sql::{self, Word, key, keys},
-    sweep::Sweep,
 };
 use crate::{
     clock,
@@ -35,28 +34,28 @@ use crate::{
 /// The most partitions per query for expired messages. With a thousand of them, the server takes
 /// seconds to plan it.
 const EXPIRED_AT_ONCE: usize = 100;
+/// The most messages per statement that removes them.
+const REMOVED_AT_ONCE: usize = 1_000;
 
-/// The watermark of each group in a partition, and the cursor of each.
-type Positions = (Vec<u64>, Vec<u64>);
+/// The watermark of each group in a partition, and the offset up to which all of them have read.
+type Positions = (Vec<u64>, u64);
 
 /// What a collection does with a partition.
-pub(super) struct Place<'a> {
-    pub(super) stored: &'a Stored,
+struct Place<'a> {
+    stored: &'a Stored,
     /// The watermark of each group, and the lowest of them.
-    pub(super) watermarks: Vec<u64>,
+    watermarks: Vec<u64>,
     floor: u64,
-    /// The cursor of each group.
-    pub(super) cursors: Vec<u64>,
     /// The offset up to which messages are removed.
-    pub(super) end: u64,
-    /// Whether the first message was published before the retention, but has not expired because it was delayed.
-    pub(super) is_behind_delayed: bool,
+    end: u64,
+    /// Whether the first message stays, and acked or expired ones may be behind it.
+    needs_sweep: bool,
     /// Whether the time for which the messages up to `floor` are kept begins now.
     is_kept_from_now: bool,
 }
 
 impl<'a> Place<'a> {
-    fn new(stored: &'a Stored, (watermarks, cursors): Positions, keep: u64, now: u64) -> Self {
+    fn new(stored: &'a Stored, (watermarks, read): Positions, keep: u64, now: u64) -> Self {
         let floor = watermarks.iter().min().copied().unwrap_or_default();
         let floor = floor.clamp(stored.tail, stored.head);
         let is_kept = stored.kept > stored.tail && stored.kept_since + keep > now;
@@ -70,30 +69,32 @@ impl<'a> Place<'a> {
             stored,
             watermarks,
             floor,
-            cursors,
             end,
-            is_behind_delayed: false,
+            needs_sweep: keep == 0 && read > floor + 1,
             is_kept_from_now,
         }
     }
 
-    pub(super) fn key(&self) -> &'a PartitionKey {
+    fn key(&self) -> &'a PartitionKey {
         &self.stored.partition
     }
 }
 
 impl Inner {
     pub(super) async fn collect(&self, request: &CollectRequest) -> Result<Collected, Fault> {
-        self.shared
-            .transact(|| async {
-                let mut session = self.session().await?;
-                if !self.enter(&mut session, &request.topic).await? {
-                    return Ok(Collected::default());
-                }
-                let collected = self.collect_inside(&mut session, request).await;
-                session.end(collected).await
-            })
-            .await
+        let collect = || async {
+            let mut session = self.session().await?;
+            if !self.enter(&mut session, &request.topic).await? {
+                return Ok((Collected::default(), 0));
+            }
+            let collected = self.collect_inside(&mut session, request).await;
+            session.end(collected).await
+        };
+        let (mut collected, to_sweep) = self.shared.transact(collect).await?;
+        if to_sweep > 0 {
+            self.sweep(request, to_sweep, &mut collected).await?;
+        }
+        Ok(collected)
     }
 
     /// Opens a transaction that locks the topic's gate. Returns `false`, without an open
@@ -123,11 +124,12 @@ impl Inner {
         Ok(false)
     }
 
+    /// Removes messages from the fronts of partitions. Also returns how many a sweep should remove at most.
     async fn collect_inside(
         &self,
         session: &mut Session<'_>,
         request: &CollectRequest,
-    ) -> Result<Collected, Fault> {
+    ) -> Result<(Collected, usize), Fault> {
         let (topic, scan) = (&request.topic, Scan::Collect(request.topic.clone()));
         let (groups, keep, now) = self.topic_state(session, topic).await?;
         let retention = request
@@ -148,15 +150,8 @@ impl Inner {
             self.plan_expired(session, request, retention, &mut places)
                 .await?;
         }
-        let sweep = Sweep {
-            topic,
-            groups: &groups,
-            removes_acked: keep == 0,
-            retention,
-        };
-        places.retain(|place| {
-            place.end > place.stored.tail || place.is_kept_from_now || sweep.covers(place)
-        });
+        let needs_sweep = places.iter().any(|place| place.needs_sweep);
+        places.retain(|place| place.end > place.stored.tail || place.is_kept_from_now);
         self.lock_tails(session, topic, &mut places).await?;
 
         let mut left = request.max as u64;
@@ -166,14 +161,15 @@ impl Inner {
             place.end = place.stored.tail + count;
             left -= count;
         }
-        let mut collected = self.sweep(session, &sweep, &places, left).await?;
         let expired = self.given_up(session, topic, &groups, &places).await?;
         let removed = self.remove(session, topic, &groups, &places).await?;
         let given_up: u64 = expired.iter().map(|expired| expired.messages).sum();
-        collected.acked += removed.saturating_sub(given_up);
-        collected.expired.extend(expired);
-        collected.has_more = collected.has_more || left == 0 || self.scans.advance(scan, &page);
-        Ok(collected)
+        let collected = Collected {
+            acked: removed.saturating_sub(given_up),
+            expired,
+            has_more: left == 0 || self.scans.advance(scan, &page),
+        };
+        Ok((collected, if needs_sweep { left as usize } else { 0 }))
     }
 
     /// Returns the positions of all groups for each partition.
@@ -202,8 +198,9 @@ impl Inner {
             // A group without its own row has not read anything yet.
             let offset =
                 |column: &HashMap<_, u64>, id| column.get(&id).copied().unwrap_or_default();
-            ids.map(|id| (offset(&acked, id), offset(&read, id)))
-                .unzip()
+            let read = ids.clone().map(|id| offset(&read, id)).min();
+            let watermarks = ids.map(|id| offset(&acked, id)).collect();
+            (watermarks, read.unwrap_or_default())
         };
         Ok(page.iter().map(of).collect())
     }
@@ -254,7 +251,9 @@ impl Inner {
             for found in &session.open(Text::of(&query)).await?[0].rows {
                 if let Some(place) = old.get_mut(row::get::<u32>(found, "n")? as usize) {
                     place.end = row::get(found, "cut")?;
-                    place.is_behind_delayed = place.end == place.stored.tail;
+                    // The first message is old. If it stays nevertheless, it was delayed.
+                    place.needs_sweep |=
+                        place.end == place.stored.tail && place.stored.head > place.end + 1;
                     left = left.saturating_sub(place.end - place.stored.tail);
                 }
             }
@@ -332,16 +331,10 @@ impl Inner {
         };
         let (mut text, ends) = (Text::new(), ends_above(|place| place.stored.tail));
         self.put_skips(&mut text, topic, groups, &ends_above(|place| place.floor));
-        let removed = places.iter().filter(|place| place.end > place.stored.tail);
-        let removed = (!ends.is_empty()).then(|| {
-            text.add(sql!(
-                "log/across/remove",
-                self.prefix(),
-                topic = Word::from(topic),
-                ranges = sql::ranges(removed.map(|p| (p.key(), p.stored.tail + 1, p.end))),
-                limit = ""
-            ))
+        let gone = places.iter().flat_map(|place| {
+            (place.stored.tail + 1..=place.end).map(|offset| (place.key(), offset))
         });
+        let removed = self.put_each_removal(&mut text, topic, gone);
         self.put_tails(&mut text, topic, ends);
         let kept = places.iter().filter(|place| place.is_kept_from_now);
         self.put_updates(
@@ -353,7 +346,37 @@ impl Inner {
         );
         text.add(COMMIT);
         let answers = session.finish(text).await?;
-        Ok(removed.map_or(0, |place| answers[place].matched))
+        Ok(removed.iter().map(|place| answers[*place].matched).sum())
+    }
+
+    /// Adds statements that remove these messages, and returns the places of their answers.
+    pub(super) fn put_each_removal<'a>(
+        &self,
+        text: &mut Text,
+        topic: &TopicName,
+        messages: impl Iterator<Item = (&'a PartitionKey, u64)>,
+    ) -> Vec<usize> {
+        let remove = |some: &[(&PartitionKey, u64)]| {
+            let rows = some.iter().enumerate();
+            let gone = joined(rows, " UNION ALL ", |text, (n, (partition, offset))| {
+                let partition = key(partition);
+                match n {
+                    0 => write!(
+                        text,
+                        "SELECT {partition} AS partition_key, {offset} AS position"
+                    ),
+                    _ => write!(text, "SELECT {partition},{offset}"),
+                }
+            });
+            text.add(sql!(
+                "log/across/remove_each",
+                self.prefix(),
+                topic = Word::from(topic),
+                gone = gone
+            ))
+        };
+        let messages = Vec::from_iter(messages);
+        messages.chunks(REMOVED_AT_ONCE).map(remove).collect()
     }
 
     /// Adds statements that move groups past messages that are removed before they were acked.

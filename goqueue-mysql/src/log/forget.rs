@@ -89,6 +89,9 @@ impl Inner {
             }
         }
 
+        self.keep_those_with_letters(session, topic, &mut finished)
+            .await?;
+
         let mut text = Text::new();
         if !finished.is_empty() {
             text.add(sql!(
@@ -103,5 +106,41 @@ impl Inner {
         session.finish(text).await?;
         let next = page.get(PAGE - 1).map(|last| (0, last.clone()));
         Ok(self.scans.move_to(scan, next) && finished.len() >= WORTH_GOING_ON)
+    }
+
+    /// Takes the keys that may have dead letters out of `finished`.
+    async fn keep_those_with_letters(
+        &self,
+        session: &mut Session<'_>,
+        topic: &TopicName,
+        finished: &mut Vec<PartitionKey>,
+    ) -> Result<(), Fault> {
+        let mut last = topic.clone();
+        while !finished.is_empty() {
+            let next = sql!(
+                "log/offsets/next_topic",
+                self.prefix(),
+                topic = Word::from(&last)
+            );
+            let answers = session.open(Text::of(&next)).await?;
+            let Some(found) = answers[0].rows.first() else {
+                break;
+            };
+            last = TopicName::from_stored(row::get::<String>(found, "topic")?);
+            if !last.as_str().starts_with(topic.as_str()) {
+                break;
+            }
+            let query = sql!(
+                "log/across/with_messages",
+                self.prefix(),
+                topic = Word::from(&last),
+                partitions = keys(&*finished)
+            );
+            for found in &session.open(Text::of(&query)).await?[0].rows {
+                let partition = sql::partition(found)?;
+                finished.retain(|other| *other != partition);
+            }
+        }
+        Ok(())
     }
 }

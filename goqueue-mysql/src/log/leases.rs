@@ -11,7 +11,7 @@ use goqueue_log::{
 use sqlx::mysql::MySqlRow;
 
 use super::{
-    Inner, MysqlLog, in_turn,
+    Inner, MysqlLog,
     sql::{self, Word, key, keys},
 };
 use crate::{
@@ -65,28 +65,6 @@ impl PartitionLeaseStore for MysqlLog {
         text.add(sql!("log/leases/list", self.0.prefix(), which = which));
         let list = async { self.0.ask(text).await?[0].rows.iter().map(lease).collect() };
         self.0.call_in_background("list leases", list).await
-    }
-
-    async fn count(
-        &self,
-        topic: &TopicName,
-        group: &GroupName,
-        subscriber: &SubscriberId,
-    ) -> Result<usize> {
-        let query = sql!(
-            "log/leases/count",
-            self.0.prefix(),
-            topic = Word::from(topic),
-            group = Word::from(group),
-            instance = subscriber.instance
-        );
-        let count = async {
-            let answers = self.0.ask(Text::of(&query)).await?;
-            Ok(row::get::<u32>(sql::only(&answers[0])?, "leases")? as usize)
-        };
-        self.0
-            .call("count leases", in_turn(&self.0.reading, count))
-            .await
     }
 
     async fn evict(&self, at: &GroupPartition) -> Result<bool> {

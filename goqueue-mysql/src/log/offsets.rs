@@ -10,7 +10,7 @@ use goqueue_log::{
 };
 
 use super::{
-    Inner, MysqlLog,
+    Inner, MysqlLog, in_turn,
     sql::{self, Word},
 };
 use crate::{
@@ -81,6 +81,36 @@ impl OffsetStore for MysqlLog {
         });
         let (_, keep, _) = self.0.call("read a topic", read).await?;
         Ok(Duration::from_millis(keep))
+    }
+
+    async fn revise(&self, topic: &TopicName, group: &GroupName) -> Result<()> {
+        let (topic, group) = (Word::from(topic), Word::from(group));
+        let raise = sql!(
+            "log/offsets/revise",
+            self.0.prefix(),
+            topic = topic,
+            group = group
+        );
+        let raise = self.0.ask(Text::of(&raise));
+        self.0.call("change a group", raise).await.map(drop)
+    }
+
+    async fn revision(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {
+        let (topic, group) = (Word::from(topic), Word::from(group));
+        let query = sql!(
+            "log/offsets/revision",
+            self.0.prefix(),
+            topic = topic,
+            group = group
+        );
+        let read = async {
+            let answers = self.0.ask(Text::of(&query)).await?;
+            let found = answers[0].rows.first();
+            found.map_or(Ok(0), |found| row::get(found, "kept_offset"))
+        };
+        self.0
+            .call("read a group", in_turn(&self.0.reading, read))
+            .await
     }
 
     async fn topics(&self) -> Result<Vec<TopicInfo>> {

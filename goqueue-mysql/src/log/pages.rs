@@ -68,6 +68,8 @@ impl Stored {
 pub(super) enum Scan {
     Collect(TopicName),
     Forget(TopicName),
+    /// Its position is the offset and the key of a message.
+    Sweep(TopicName),
     Announce(TopicName),
     /// For a group that was registered at this time.
     AnnounceAll(TopicName, GroupName, u64),

@@ -143,7 +143,7 @@ impl Tables {
         let mut statements = read(name)
             .replace("{unacked}", &read("across/lag_unacked"))
             .replace("{oldest}", &read("across/lag_oldest"))
-            .replace("{is_open}", &read("across/is_open"));
+            .replace("{states}", &format!(", {}", read("across/state")));
         for (slot, value) in VALUES {
             statements = statements.replace(&format!("{{{slot}}}"), value);
         }
@@ -195,14 +195,14 @@ async fn every_statement_uses_its_index(variable: &str) {
         ("across/lag", &["PRIMARY", "pending"][..]),
         ("across/lags", primary),
         ("across/oldest", primary),
-        ("across/acked_behind", primary),
-        ("across/expired_behind", primary),
+        ("across/window", primary),
+        ("across/with_messages", primary),
+        ("offsets/next_topic", primary),
         ("across/in_use", primary),
         ("offsets/forget", primary),
         ("offsets/finished", &["pending"][..]),
         ("across/ranges", &["PRIMARY", "pending"][..]),
         ("messages/times", primary),
-        ("leases/count", primary),
         ("across/delete_places", primary),
         ("across/due", &["PRIMARY", "due"][..]),
         ("across/unread", primary),

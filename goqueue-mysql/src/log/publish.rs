@@ -304,21 +304,14 @@ impl Inner {
             write!(text, "({topic}, '', {}, {count}, 0)", key(partition))
         });
         let partitions = keys(batch.partitions.iter().map(|(partition, _)| *partition));
-        let found = if self.shared.server.has_returning {
-            text.add(sql!(
-                "log/across/raise_heads_returning",
-                self.prefix(),
-                rows = rows
-            ))
-        } else {
-            text.add(sql!("log/across/raise_heads", self.prefix(), rows = rows));
-            text.add(sql!(
-                "log/across/heads",
-                self.prefix(),
-                topic = topic,
-                partitions = partitions
-            ))
-        };
+        text.add(sql!("log/across/raise_heads", self.prefix(), rows = rows));
+        // A statement of its own reads the time after the wait for the locks, so that times rise with the offsets.
+        let found = text.add(sql!(
+            "log/across/heads",
+            self.prefix(),
+            topic = topic,
+            partitions = partitions
+        ));
         if transaction != Transaction::Own {
             text.add(sql!("log/across/mark", self.prefix()));
         }

@@ -1,198 +1,189 @@
 //! The part of a collection that removes messages behind one that stays, such as a delayed message.
 //!
-//! This leaves gaps in the offsets, as deleting a message does. A group that has such a message open drops it
-//! with its next fetch.
+//! Any number of messages may stay. So a call examines only one window of the topic's messages, and the next call continues
+//! after it. A sweep leaves gaps in the offsets, as deleting a message does.
 
 use std::collections::BTreeSet;
 
 use goqueue_log::{
     GroupName, PartitionKey, TopicName,
-    store::{Collected, Expired},
+    store::{CollectRequest, Collected, Expired},
 };
+use sqlx::mysql::MySqlRow;
 
 use super::{
     Inner,
-    collect::Place,
-    sql::{self, Word, key},
+    pages::{OWN, Scan, locked, row_id},
+    sql::{self, Word, key, keys},
 };
 use crate::{
+    clock,
     error::Fault,
     row,
     session::Session,
-    sql::{Message as Text, sql},
+    sql::{COMMIT, Message as Text, sql},
 };
 
-/// How many messages of one partition a call examines for their age.
-const EXAMINED: usize = 100;
+/// How many messages a call examines.
+const WINDOW: usize = 1_000;
+/// The next window follows at once if a call has removed at least this many messages.
+const WORTH_GOING_ON: usize = WINDOW / 10;
+/// A retention in milliseconds that no message reaches, and an offset that no partition reaches.
+const NEVER: u64 = 1 << 62;
 
-/// Which messages to remove.
-pub(super) struct Sweep<'a> {
-    pub(super) topic: &'a TopicName,
-    pub(super) groups: &'a [GroupName],
-    /// False if the topic keeps acked messages, since the time of an ack behind the watermark is unknown.
-    pub(super) removes_acked: bool,
-    /// In milliseconds.
-    pub(super) retention: Option<u64>,
+/// A message of the window.
+struct Examined {
+    partition: PartitionKey,
+    offset: u64,
+    /// Whether it was published before the retention. A delayed message expires later than that.
+    is_old: bool,
+    is_expired: bool,
+    /// A letter of state.sql for each group.
+    states: Vec<u8>,
 }
 
-impl Sweep<'_> {
-    /// Returns whether a partition may have such messages.
-    pub(super) fn covers(&self, place: &Place<'_>) -> bool {
-        self.read_by_all(place).is_some() || Self::has_expired(place)
+impl Examined {
+    fn of(found: &MySqlRow) -> Result<Self, Fault> {
+        Ok(Self {
+            partition: sql::partition(found)?,
+            offset: row::get(found, "offset")?,
+            is_old: row::get::<u64>(found, "is_old")? > 0,
+            is_expired: row::get::<u64>(found, "is_expired")? > 0,
+            states: row::get::<&[u8]>(found, "states")?.to_vec(),
+        })
     }
 
-    /// Returns the offset up to which all groups have read, if acked messages may come before it.
-    fn read_by_all(&self, place: &Place<'_>) -> Option<u64> {
-        let read = place.cursors.iter().min().copied();
-        read.filter(|read| self.removes_acked && *read > place.end + 1)
-    }
-
-    fn has_expired(place: &Place<'_>) -> bool {
-        place.is_behind_delayed && place.stored.head > place.end + 1
+    fn is_acked(&self) -> bool {
+        !self.states.is_empty() && self.states.iter().all(|state| *state == b'a')
     }
 }
 
 impl Inner {
-    /// Removes about `room` messages after the ends of these partitions, whose own rows are locked.
+    /// Removes up to `room` messages of the next window, and adds them to `collected`.
     pub(super) async fn sweep(
         &self,
-        session: &mut Session<'_>,
-        sweep: &Sweep<'_>,
-        places: &[Place<'_>],
-        room: u64,
-    ) -> Result<Collected, Fault> {
-        let mut collected = Collected::default();
-        let read = |place: &Place<'_>| Some((place.end + 1, sweep.read_by_all(place)?));
-        let read = places
-            .iter()
-            .filter_map(|p| read(p).map(|(first, last)| (p.key(), first, last)));
-        let read = sql::ranges(read);
-        if room > 0 && !read.is_empty() {
-            let query = sql!(
-                "log/across/acked_behind",
-                self.prefix(),
-                topic = Word::from(sweep.topic),
-                ranges = read,
-                is_open = self.is_open(sweep),
-                limit = room
-            );
-            let mut acked = Vec::new();
-            for found in &session.open(Text::of(&query)).await?[0].rows {
-                acked.push((sql::partition(found)?, row::get(found, "offset")?));
-            }
-            collected.acked = acked.len() as u64;
-            collected.has_more = collected.acked == room;
-            self.remove_swept(session, sweep.topic, &acked).await?;
-        }
-        if let Some(retention) = sweep.retention.filter(|_| collected.acked < room) {
-            let places = Vec::from_iter(places.iter().filter(|place| Sweep::has_expired(place)));
-            let room = room - collected.acked;
-            self.sweep_expired(session, sweep, retention, &places, room, &mut collected)
-                .await?;
-        }
-        Ok(collected)
-    }
-
-    async fn sweep_expired(
-        &self,
-        session: &mut Session<'_>,
-        sweep: &Sweep<'_>,
-        retention: u64,
-        places: &[&Place<'_>],
-        room: u64,
+        request: &CollectRequest,
+        room: usize,
         collected: &mut Collected,
     ) -> Result<(), Fault> {
-        if places.is_empty() {
-            return Ok(());
-        }
-        let is_open = self.is_open(sweep);
-        let mut text = Text::new();
-        for place in places {
-            text.add(sql!(
-                "log/across/expired_behind",
-                self.prefix(),
-                topic = Word::from(sweep.topic),
-                partition = key(place.key()),
-                offset = place.end,
-                retention = retention,
-                is_open = is_open,
-                limit = EXAMINED
-            ));
-        }
-        let mut gone = Vec::new();
-        for (place, answer) in places.iter().zip(&session.open(text).await?) {
-            let mut unread = 0;
-            let mut unread_by = BTreeSet::new();
-            for (n, found) in answer.rows.iter().enumerate() {
-                if row::get::<u64>(found, "is_expired")? == 0 {
-                    break;
-                }
-                collected.has_more |= n + 1 == EXAMINED || gone.len() as u64 == room;
-                if gone.len() as u64 == room {
-                    break;
-                }
-                let offset: u64 = row::get(found, "offset")?;
-                let acked_to = match row::get::<u64>(found, "is_open")? {
-                    0 => &place.cursors,
-                    _ => &place.watermarks,
-                };
-                let behind = sweep
-                    .groups
-                    .iter()
-                    .zip(acked_to)
-                    .filter(|(_, to)| **to < offset);
-                let behind = Vec::from_iter(behind.map(|(group, _)| group));
-                match behind.is_empty() && !sweep.groups.is_empty() {
-                    true => collected.acked += 1,
-                    false => unread += 1,
-                }
-                unread_by.extend(behind);
-                gone.push((place.key().clone(), offset));
+        let sweep = || async {
+            let mut session = self.session().await?;
+            if !self.enter(&mut session, &request.topic).await? {
+                return Ok(Collected::default());
             }
-            if unread > 0 {
-                collected.expired.push(Expired {
-                    partition: place.key().clone(),
-                    messages: unread,
-                    groups: unread_by.into_iter().cloned().collect(),
-                });
-            }
-        }
-        self.remove_swept(session, sweep.topic, &gone).await
+            let swept = self.sweep_window(&mut session, request, room).await;
+            session.end(swept).await
+        };
+        let swept = self.shared.transact(sweep).await?;
+        collected.acked += swept.acked;
+        collected.expired.extend(swept.expired);
+        collected.has_more |= swept.has_more;
+        Ok(())
     }
 
-    /// Returns an expression for whether a message is open in some group.
-    fn is_open(&self, sweep: &Sweep<'_>) -> String {
-        let topic = Word::from(sweep.topic);
-        let groups = sweep.groups.iter().map(Word::from);
-        let each = groups.map(|group| {
-            sql!(
-                "log/across/is_open",
+    async fn sweep_window(
+        &self,
+        session: &mut Session<'_>,
+        request: &CollectRequest,
+        room: usize,
+    ) -> Result<Collected, Fault> {
+        let topic = &request.topic;
+        let (groups, keep, _) = self.topic_state(session, topic).await?;
+        let window = self.window(session, request, &groups).await?;
+        // The time of an ack behind the watermark is unknown, so a topic that keeps acked messages has to keep these.
+        let is_done = |message: &&Examined| message.is_expired || (keep == 0 && message.is_acked());
+        let mut gone = Vec::from_iter(window.iter().filter(is_done).take(room));
+        let is_full = gone.len() == room;
+        let last = match is_full {
+            true => gone.last().copied(),
+            false => window.get(WINDOW - 1),
+        };
+        let next = last.map(|last| {
+            // After a young message that a group has not read, the partition has nothing to remove.
+            let has_more = last.is_old || (keep == 0 && !last.states.contains(&b'u'));
+            let offset = if has_more { last.offset } else { NEVER };
+            (offset, last.partition.clone())
+        });
+
+        if !gone.is_empty() {
+            let mut text = Text::new();
+            let partitions = BTreeSet::from_iter(gone.iter().map(|message| &message.partition));
+            self.put_try_lock(&mut text, topic, OWN, &keys(partitions));
+            let answers = session.open(text).await?;
+            let mine = locked(&answers[0])?;
+            gone.retain(|message| mine.contains(&row_id("", &message.partition)));
+        }
+        let mut swept = self.remove_swept(session, topic, &groups, &gone).await?;
+        let continues = self.scans.move_to(Scan::Sweep(topic.clone()), next);
+        swept.has_more = continues && gone.len() >= WORTH_GOING_ON.min(room);
+        Ok(swept)
+    }
+
+    async fn window(
+        &self,
+        session: &mut Session<'_>,
+        request: &CollectRequest,
+        groups: &[GroupName],
+    ) -> Result<Vec<Examined>, Fault> {
+        let topic = Word::from(&request.topic);
+        let mut states = String::new();
+        for group in groups.iter().map(Word::from) {
+            states += ", ";
+            states += &sql!(
+                "log/across/state",
                 self.prefix(),
                 topic = topic,
                 group = group
-            )
-        });
-        each.fold("0".to_owned(), |all, one| format!("{all} OR {one}"))
+            );
+        }
+        let after = self.scans.position(&Scan::Sweep(request.topic.clone()));
+        let (offset, partition) = after.unwrap_or_else(|| (0, PartitionKey::from_stored("")));
+        let millis = |time| clock::millis(time).unsigned_abs().min(NEVER);
+        let query = sql!(
+            "log/across/window",
+            self.prefix(),
+            topic = topic,
+            states = states,
+            retention = request.retention.map_or(NEVER, millis),
+            partition = key(&partition),
+            offset = offset,
+            limit = WINDOW
+        );
+        let answers = session.open(Text::of(&query)).await?;
+        answers[0].rows.iter().map(Examined::of).collect()
     }
 
+    /// Removes messages and ends the transaction.
     async fn remove_swept(
         &self,
         session: &mut Session<'_>,
         topic: &TopicName,
-        messages: &[(PartitionKey, u64)],
-    ) -> Result<(), Fault> {
-        if messages.is_empty() {
-            return Ok(());
+        groups: &[GroupName],
+        gone: &[&Examined],
+    ) -> Result<Collected, Fault> {
+        let (mut text, mut swept) = (Text::new(), Collected::default());
+        let all = gone
+            .iter()
+            .map(|message| (&message.partition, message.offset));
+        self.put_each_removal(&mut text, topic, all);
+        let (acked, unacked): (Vec<&Examined>, Vec<_>) = gone.iter().partition(|m| m.is_acked());
+        swept.acked = acked.len() as u64;
+        for same in unacked.chunk_by(|a, b| a.partition == b.partition) {
+            let partition = &same[0].partition;
+            let offsets = Vec::from_iter(same.iter().map(|message| message.offset));
+            if same.iter().any(|message| message.states.contains(&b'o')) {
+                self.put_forgetting(&mut text, topic, groups, partition, &offsets);
+            }
+            let is_behind = |(n, _): &(usize, _)| same.iter().any(|m| m.states[*n] != b'a');
+            let behind = groups.iter().enumerate().filter(is_behind);
+            swept.expired.push(Expired {
+                partition: partition.clone(),
+                messages: same.len() as u64,
+                groups: behind.map(|(_, group)| group.clone()).collect(),
+            });
         }
-        let runs = messages.chunk_by(|a, b| a.0 == b.0 && a.1 + 1 == b.1);
-        let runs = runs.map(|run| (&run[0].0, run[0].1, run[run.len() - 1].1));
-        let remove = sql!(
-            "log/across/remove",
-            self.prefix(),
-            topic = Word::from(topic),
-            ranges = sql::ranges(runs),
-            limit = ""
-        );
-        session.open(Text::of(&remove)).await.map(drop)
+        text.add(COMMIT);
+        session.finish(text).await?;
+        Ok(swept)
     }
 }

@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use futures_util::future::join_all;
+use futures_util::{StreamExt, future::join_all};
 use goqueue_conformance::databases::open_transactions::at_each_level;
-use goqueue_log::{Log, NewMessage, Published};
+use goqueue_log::{
+    Log, LogBackend, NewMessage, Published, SubscriptionConfig, TopicName, store::CollectRequest,
+};
 use goqueue_mysql::{
     log::{MysqlLog, PublishIn},
     sqlx::Connection,
@@ -82,6 +84,77 @@ async fn publishers_that_wait_for_partitions_leave_connections_to_others() {
             tx.commit().await.unwrap();
         };
         tokio::join!(join_all(messages("2").map(publish)), others);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_collection_does_not_wait_for_a_transaction_with_the_next_key() {
+    at_each_level::<Database>(async |app| {
+        let backend = MysqlLog::connect(&app.database.config()).await.unwrap();
+        let log = Log::new(backend.clone());
+        let messages = [("1", "a"), ("2", "a"), ("3", "c")].map(|(id, key)| message(id, key));
+        log.publish("orders", messages).await.unwrap();
+        let config = SubscriptionConfig::new("s", "g");
+        let mut subscription = log.subscribe("orders", config).await.unwrap();
+        let deliveries: Vec<_> = subscription.by_ref().take(3).collect().await;
+        subscription.close().await;
+        for delivery in deliveries {
+            delivery.ack().await.unwrap();
+        }
+        let mut connection = app.database.connect().await;
+        let mut tx = connection.begin_with(app.begin).await.unwrap();
+        let open = [message("4", "b"), message("5", "d")];
+        log.publish_in(&mut tx, "orders", open).await.unwrap();
+        let request = CollectRequest {
+            topic: TopicName::new("orders").unwrap(),
+            retention: None,
+            max: 100,
+        };
+        let collected = backend.transactions().collect(&request).await.unwrap();
+        assert_eq!(collected.acked, 3);
+        tx.commit().await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_publisher_that_has_waited_for_a_key_stores_a_later_time() {
+    at_each_level::<Database>(async |app| {
+        let log = Log::new(MysqlLog::connect(&app.database.config()).await.unwrap());
+        let (mut first, mut second) = (app.database.connect().await, app.database.connect().await);
+        let mut tx = first.begin_with(app.begin).await.unwrap();
+        log.publish_in(&mut tx, "orders", [message("1", "p")])
+            .await
+            .unwrap();
+        let waiting = async {
+            let mut tx = second.begin().await.unwrap();
+            log.publish_in(&mut tx, "orders", [message("3", "p")])
+                .await
+                .unwrap();
+            tx.commit().await.unwrap();
+        };
+        let holding = async {
+            // The result is the same if the other publisher has not begun to wait by then.
+            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+            log.publish_in(&mut tx, "orders", [message("2", "p")])
+                .await
+                .unwrap();
+            tx.commit().await.unwrap();
+        };
+        tokio::join!(waiting, holding);
+        let topic = TopicName::new("orders").unwrap();
+        let all = log
+            .admin()
+            .tail(&topic, Some(std::time::UNIX_EPOCH))
+            .await
+            .unwrap();
+        let times: Vec<_> = all
+            .take(3)
+            .map(|next| next.unwrap().published_at)
+            .collect()
+            .await;
+        assert!(times.is_sorted(), "{times:?}");
     })
     .await;
 }

@@ -176,16 +176,19 @@ pub(super) async fn replay(admin: &LogAdmin, args: &Replay) -> Result {
         return Err(not_read(topic, group, None));
     }
     let since = humantime::format_rfc3339_seconds(args.since);
+    let age = args.since.elapsed();
     let what = format!(
         "this delivers the messages of topic `{topic}` since {since} to group `{group}` again"
     );
     confirm(&what, args.confirm.yes)?;
     let done = admin.replay_since(topic, group, args.since).await?;
-    if admin.keep_acked(topic).await? < args.since.elapsed().unwrap_or_default() {
-        say!(
+    match age {
+        Err(_) => say!("warning: {since} is in the future"),
+        Ok(age) if admin.keep_acked(topic).await?.as_secs() < age.as_secs() => say!(
             "warning: the topic does not keep acked messages for that long, so some may be gone; \
-             `goqueue log keep {topic} 7d` keeps them from now on"
-        );
+             `goqueue log keep {topic} DURATION` keeps them longer from now on"
+        ),
+        Ok(_) => {}
     }
     if args.output.json {
         return output::json(&json::Done {

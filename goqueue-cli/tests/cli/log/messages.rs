@@ -94,5 +94,17 @@ async fn a_replay_is_confirmed_and_warns_of_removed_messages() {
     assert_eq!(done.stdout, "group `billing` gets 3 messages again\n");
     assert!(done.stderr.contains("some may be gone"), "{done:?}");
     assert_eq!(lag(), 4);
+    for (since, warning) in [
+        ("1000y", "some may be gone"),
+        ("2999-01-01T00:00:00Z", "is in the future"),
+    ] {
+        let done = place.run(&[
+            "log", "replay", "orders", "--group", "billing", "--yes", "--since", since,
+        ]);
+        assert!(
+            done.code == Some(0) && done.stderr.contains(warning),
+            "{done:?}"
+        );
+    }
     place.leave().await;
 }

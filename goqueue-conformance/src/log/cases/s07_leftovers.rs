@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use goqueue_log::store::{CollectRequest, Collected};
+use goqueue_log::store::{CollectRequest, Collected, Verdict};
 
 use crate::{
     check::promise,
     log::{
         LogHarness,
-        bench::{Bench, TOPIC, ack, group, ids, message, topic},
+        bench::{Bench, TOPIC, ack, group, ids, letters, message, topic},
     },
 };
 
@@ -137,4 +137,61 @@ pub(crate) async fn retention_applies_if_subscribers_live_briefly(h: &dyn LogHar
         b.stored(&topic()).await.is_empty()
     })
     .await;
+}
+
+pub(crate) async fn acked_messages_behind_many_delayed_ones_are_removed(h: &dyn LogHarness) {
+    let b = Bench::new(h).await;
+    let hand = b.hand("s", "g", "p").await;
+    let reminders = (0..2_500).map(|n| message(&format!("reminder {n}"), "p"));
+    let published = b.log.publish_after(TOPIC, reminders, MONTH).await;
+    published.expect("the messages are published");
+    b.publish("p", &["done"]).await;
+    hand.acquire().await;
+    b.until("the last message is acked", async || {
+        let taken = hand.take(1_000).await;
+        for item in &taken {
+            hand.ack(item).await;
+        }
+        !taken.is_empty()
+    })
+    .await;
+    // A collection may examine only a part of the messages.
+    b.until("it is removed", async || {
+        collect(&b, None).await.iter().any(|call| call.acked == 1)
+    })
+    .await;
+}
+
+pub(crate) async fn an_expired_message_behind_a_delayed_one_frees_its_key(h: &dyn LogHarness) {
+    let b = Bench::new(h).await;
+    let hand = b.hand("s", "g", "p").await;
+    publish_reminder(&b).await;
+    b.publish("p", &["postponed"]).await;
+    hand.acquire().await;
+    let postpone = Verdict::Postpone { delay: MONTH };
+    hand.settle(&hand.take(10).await[0], postpone).await;
+    b.elapse(SECOND + SECOND / 10).await;
+    collect(&b, Some(SECOND)).await;
+    b.publish("p", &["next"]).await;
+    let taken = hand.take(10).await;
+    let taken = Vec::from_iter(taken.iter().map(|item| item.id()));
+    promise!(taken == ["next"], "the next message is delivered"; "{taken:?}");
+}
+
+pub(crate) async fn a_key_with_a_dead_letter_keeps_its_offsets(h: &dyn LogHarness) {
+    let b = Bench::new(h).await;
+    for _ in 0..2 {
+        b.publish("p", &["same id"]).await;
+        let mut subscription = b.subscribe(b.config("s", "g")).await;
+        let rejected = b.next(&mut subscription).await.reject("broken").await;
+        rejected.expect("the message is rejected");
+        subscription.close().await;
+        collect(&b, None).await;
+        b.elapse(SECOND / 10).await;
+        let transactions = b.backend.transactions();
+        let forgotten = transactions.forget_keys(&topic(), SECOND / 100).await;
+        forgotten.expect("keys are examined");
+    }
+    let dead = ids(&b.stored(&letters()).await);
+    promise!(dead.len() == 2, "each failure has its dead letter"; "{dead:?}");
 }

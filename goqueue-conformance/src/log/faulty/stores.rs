@@ -53,6 +53,14 @@ impl OffsetStore for FaultyLog {
         self.inner.offsets().partitions(topic, group).await
     }
 
+    async fn revise(&self, topic: &TopicName, group: &GroupName) -> Result<()> {
+        self.inner.offsets().revise(topic, group).await
+    }
+
+    async fn revision(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {
+        self.inner.offsets().revision(topic, group).await
+    }
+
     async fn topics(&self) -> Result<Vec<TopicInfo>> {
         self.inner.offsets().topics().await
     }

@@ -77,7 +77,7 @@ impl Consumer {
         }
     }
 
-    /// Returns the partition of each of its deliveries among these, and whether it settles that delivery.
+    /// Returns its deliveries from these partitions: the key of each, and whether its settlement is being stored.
     pub(super) fn deliveries_of(&self, keys: &HashSet<&PartitionKey>) -> Vec<(PartitionKey, bool)> {
         let held = self
             .held

@@ -27,9 +27,14 @@ impl Buffer {
         self.checked.config.max_buffered_bytes / PARTS
     }
 
+    fn is_full(&self) -> bool {
+        self.bytes > self.checked.config.max_buffered_bytes - self.bytes_per_fetch()
+    }
+
     pub(super) fn may_fetch(&self) -> bool {
-        let limit = self.checked.config.max_buffered_bytes - self.bytes_per_fetch();
-        !self.to_fetch.is_empty() && self.bytes <= limit
+        // Messages that wait behind running handlers can fill the buffer. Other keys then get one message at a time.
+        let is_starved = self.to_deliver.is_empty() && self.fetches == 0;
+        !self.to_fetch.is_empty() && (!self.is_full() || is_starved)
     }
 
     /// Returns the next fetch, and reserves room for it until [`unreserve`](Buffer::unreserve).
@@ -41,7 +46,7 @@ impl Buffer {
         let max_bytes = self.bytes_per_fetch();
         let most = MESSAGES_AT_ONCE.max(config.batch_size);
         let max_messages = (max_bytes / self.message_size).clamp(1, most);
-        let mut partitions = Vec::new();
+        let (is_full, mut partitions) = (self.is_full(), Vec::new());
         while partitions.len() < PARTITIONS_AT_ONCE.min(max_messages)
             && let Some(key) = self.to_fetch.pop_front()
         {
@@ -53,8 +58,10 @@ impl Buffer {
                 break;
             }
             partition.is_queued = false;
-            let Some(max) = partition.room(&self.checked) else {
-                continue;
+            let max = match partition.room(&self.checked) {
+                Some(room) if !is_full => room,
+                Some(_) if partition.held == 0 => 1,
+                _ => continue,
             };
             partition.more = More::No;
             partition.fetching = Some(receipt);
@@ -72,6 +79,7 @@ impl Buffer {
             return None;
         }
         self.bytes += max_bytes;
+        self.fetches += 1;
         Some(PrefetchRequest {
             topic: self.checked.topic.clone(),
             group: self.checked.group.clone(),
@@ -88,6 +96,7 @@ impl Buffer {
     /// Frees the room of a fetch, and sizes the next one by the messages of this one.
     pub(crate) fn unreserve<'a>(&mut self, fetched: impl Iterator<Item = &'a Ready>) {
         self.bytes -= self.bytes_per_fetch();
+        self.fetches -= 1;
         let (count, bytes) = fetched.fold((0, 0), |(n, sum), ready| (n + 1, sum + ready.size()));
         self.message_size = usize::checked_div(bytes, count).unwrap_or(self.message_size);
         self.wakers.fetcher.notify_one();

@@ -2,8 +2,9 @@
 //!
 //! The first last attempts of such messages go alone, so a crash has one culprit. Once the program has survived
 //! some, the timeouts probably had another cause, such as an outage. Further ones then run beside other
-//! deliveries, but *on trial*: they are confirmed so late that a crash does not count. Their number grows with
-//! each survivor. So after a crash the culprit is nearer to the front, and after a few it goes alone.
+//! deliveries, but *on trial*: they are confirmed so late that a crash does not count. Each survivor allows one more of
+//! them at a time. The survivors are acked before a crash, so with each restart fewer messages come before the culprit,
+//! until it is among the first and goes alone.
 
 use std::time::Duration;
 

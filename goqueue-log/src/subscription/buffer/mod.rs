@@ -36,8 +36,6 @@ pub(super) const STOP_WAIT: Duration = Duration::from_secs(30);
 pub(super) struct Wakers {
     pub(super) supervisor: Notify,
     pub(super) fetcher: Notify,
-    /// A lease may have been revoked.
-    pub(super) renew: Notify,
     /// The program waits until the attempt of its next message is stored.
     pub(super) confirm_now: Notify,
     /// The program has a delivery whose attempt is not stored.
@@ -56,6 +54,8 @@ pub(super) struct Buffer {
     to_deliver: VecDeque<PartitionKey>,
     /// The size of the buffered messages, and of what the fetches in flight may return.
     bytes: usize,
+    /// The number of fetches in flight.
+    fetches: usize,
     /// The average size of the messages of the last fetch.
     message_size: usize,
     /// The number of partitions that are not idle, and how many of those are leaving.
@@ -76,6 +76,7 @@ impl Buffer {
             to_fetch: VecDeque::new(),
             to_deliver: VecDeque::new(),
             bytes: 0,
+            fetches: 0,
             message_size: fill::ASSUMED_SIZE,
             busy: 0,
             busy_leaving: 0,
@@ -94,6 +95,7 @@ impl Buffer {
         let partition = self.partitions.get_mut(key)?;
         let (was_empty, was_leaving) = (partition.ready().is_empty(), is_leaving(partition));
         let (was_idle, was_active) = (partition.is_idle(), !was_empty || partition.held > 0);
+        let was_held = partition.held > 0;
         let could_deliver = partition.may_deliver(self.checked.order);
         self.bytes -= partition.bytes();
         let changed = change(partition);
@@ -112,6 +114,10 @@ impl Buffer {
             partition.is_queued = true;
             self.to_fetch.push_back(key.clone());
         }
+        let has_handler_left = was_held
+            && partition.held == 0
+            && self.checked.order != Order::Stream
+            && matches!(partition.phase, Phase::Leaving(_));
         if was_active && partition.held == 0 {
             partition.active_at = Instant::now();
         }
@@ -120,7 +126,7 @@ impl Buffer {
         self.busy_leaving += usize::from(is_leaving(partition));
         self.busy_leaving -= usize::from(was_leaving);
         let is_low = self.refill_at.take_if(|low| self.busy <= *low).is_some();
-        if is_low || (was_leaving && self.busy_leaving == 0) {
+        if is_low || has_handler_left || (was_leaving && self.busy_leaving == 0) {
             self.wakers.supervisor.notify_one();
         }
         if self.may_fetch() {
@@ -165,10 +171,16 @@ impl Buffer {
         }
     }
 
-    /// Returns the number of leased partitions, if a message is buffered.
-    pub(super) fn leases_if_filled(&self) -> Option<usize> {
-        let is_filled = self.partitions.values().any(|p| !p.ready().is_empty());
-        is_filled.then_some(self.partitions.len())
+    /// Returns whether a message is buffered.
+    pub(super) fn is_filled(&self) -> bool {
+        self.partitions.values().any(|p| !p.ready().is_empty())
+    }
+
+    /// Releases all buffered messages, and those of the fetches in flight.
+    pub(super) fn give_all_back(&mut self) {
+        for key in self.partitions() {
+            self.give_back(&key);
+        }
     }
 
     /// Wakes the supervisor when half of the busy partitions have become idle.
@@ -218,6 +230,8 @@ impl Buffer {
         let (mut left, mut hanging) = (Vec::new(), 0);
         for (key, partition) in &self.partitions {
             match partition.phase {
+                // After a reset, only the lease keeps another consumer from running this key beside the handler.
+                _ if partition.held > 0 && self.checked.order != Order::Stream => continue,
                 Phase::Finishing | Phase::Leaving(_) if partition.is_idle() => {}
                 Phase::Leaving(since) if since.elapsed() >= STOP_WAIT => hanging += 1,
                 _ => continue,
@@ -226,6 +240,11 @@ impl Buffer {
         }
         self.remove(&left);
         (left, hanging)
+    }
+
+    /// Returns whether a partition keeps its lease for a running handler.
+    pub(super) fn has_handlers(&self) -> bool {
+        self.checked.order != Order::Stream && self.partitions.values().any(|p| p.held > 0)
     }
 
     /// Returns whether a partition that is given up still waits for a call.
