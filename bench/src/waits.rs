@@ -30,10 +30,17 @@ const REST: Duration = Duration::from_millis(10);
 /// The delay of each reply while round trips are counted.
 const TRIP: Duration = Duration::from_millis(20);
 const CALLS: usize = 9;
-/// The first child ends while its parent still runs, and the second when its parent is back in its queue.
-const CHILDREN: [(&str, Duration); 2] = [
-    ("a call of an empty child", Duration::ZERO),
-    ("a call of a child of 200 ms", Duration::from_millis(200)),
+/// The calls before those. On PostgreSQL, the first use of a statement on a connection takes one more round trip.
+const WARM_UP: usize = 20;
+/// Each child with its time, and the most round trips of its call. The first one ends while its parent still runs, so the
+/// parent's worker needs two more calls to wake it. The second ends when its parent is back in its queue.
+const CHILDREN: [(&str, Duration, f64); 2] = [
+    ("a call of an empty child", Duration::ZERO, 10.0),
+    (
+        "a call of a child of 200 ms",
+        Duration::from_millis(200),
+        8.0,
+    ),
 ];
 /// The number of waiting jobs that are copied with one call.
 const CHUNK: usize = 500;
@@ -193,9 +200,9 @@ async fn round_trips(queue: &Queue, url: &str) -> Result<Vec<Figure>, Failure> {
         }
     });
     let (mut running, mut figures) = (Running::start(&url).await?, Vec::new());
-    for (name, time) in CHILDREN {
+    for (name, time, most) in CHILDREN {
         let mut trips = Vec::new();
-        for _ in 0..CALLS {
+        for _ in 0..WARM_UP + CALLS {
             queue.enqueue(Probe::Calls(time)).await?;
             let began = running.next().await?;
             // The second run starts, and then its call returns.
@@ -204,8 +211,8 @@ async fn round_trips(queue: &Queue, url: &str) -> Result<Vec<Figure>, Failure> {
             trips.push(took.saturating_sub(time).div_duration_f64(TRIP).floor());
             sleep(TRIP * 10).await;
         }
-        let (unit, trips) = ("round trips in series", percentile(&trips, 0.5));
-        figures.push(Figure::judged(name, unit, trips, Target::AtMost(8.0)));
+        let (unit, trips) = ("round trips in series", percentile(&trips[WARM_UP..], 0.5));
+        figures.push(Figure::judged(name, unit, trips, Target::AtMost(most)));
     }
     running.stop().await;
     proxy.abort();
