@@ -249,6 +249,7 @@ impl Leaves {
             polled_in: 0,
             is_listening: false,
             has_turn: false,
+            is_overdue: false,
             results: self.results.all,
             revision,
             is_renewed,
@@ -328,7 +329,10 @@ impl Leaves {
     /// the handler does not poll at the moment.
     pub(super) fn end_turns(&mut self) {
         for leaf in self.open.values_mut() {
-            leaf.is_listening &= !mem::take(&mut leaf.has_turn);
+            if mem::take(&mut leaf.has_turn) {
+                leaf.is_listening = false;
+                leaf.is_overdue = matches!(leaf.phase, Phase::Ready(..));
+            }
         }
         self.cause = Cause::Other;
     }

@@ -126,6 +126,8 @@ pub(super) struct Leaf {
     /// False if it has let its turn pass, and was not polled since.
     pub(super) is_listening: bool,
     pub(super) has_turn: bool,
+    /// Whether it has let the turn for its result pass. That result came before all that the handler has begun since.
+    pub(super) is_overdue: bool,
     /// The number of results before it began.
     pub(super) results: u32,
     /// The revision of the log that has to be stored before its effect.

@@ -148,6 +148,13 @@ impl State {
         self.log.note_begin(name, goal.is_wait(), ends_holds);
         if is_in_handler {
             self.log.note_inner(&within);
+            let is_open_wait = |leaf: &Leaf| leaf.is_inside() && leaf.goal.is_wait();
+            if is_effect
+                && self.leaves.cause() == Cause::Other
+                && self.leaves.all().any(is_open_wait)
+            {
+                self.log.note_effect_beside_wait();
+            }
         }
         // A loop that drops a wait at each tick of a timer must not keep its job from being suspended.
         if self.leaves.dropped(name).is_none() {

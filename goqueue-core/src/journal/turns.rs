@@ -217,7 +217,10 @@ impl State {
             .filter(|(rank, ..)| matches!(rank, Rank::Step(_)))
             .filter(|(_, number, _)| !is_behind || self.activity.is_follower(*number))
             .min();
-        if self.leaves.all().any(Leaf::is_unclear) {
+        let is_overdue = first.is_some_and(|(rank, _, name)| {
+            is_due(rank) && self.leaves.get(name).is_some_and(|leaf| leaf.is_overdue)
+        });
+        if !is_overdue && self.leaves.all().any(Leaf::is_unclear) {
             return step
                 .filter(|_| !is_any_due)
                 .map_or(Choice::Later(None), turn);

@@ -273,6 +273,15 @@ impl Log {
         self.is_needed = true;
     }
 
+    /// Notes that an effect begins beside an open wait, and not because of a result. If something else that the handler awaits has led
+    /// to it, a later run has to come to the effect before it gets the result of the wait.
+    pub(super) fn note_effect_beside_wait(&mut self) {
+        if self.busy_for > 0 {
+            self.is_needed = true;
+            self.revision += 1;
+        }
+    }
+
     /// Notes that something other than a leaf has woken the handler, this long after its start.
     pub(super) fn note_busy(&mut self, time: Duration) {
         // With room for a slower run, and rounded so that it seldom changes.

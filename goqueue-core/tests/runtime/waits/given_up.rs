@@ -280,3 +280,49 @@ async fn a_step_that_is_dropped_for_a_shutdown_is_not_given_up() {
     assert_eq!(stage.notes(), ["work", "save", "work"]);
     assert_eq!((stage.live(), stage.errors()), (0, vec![]));
 }
+
+/// Runs a step for each of a signal, a timer and a later race with a short timer, in the order in which they end.
+async fn in_order_of_ends(run: Run) -> JobResult {
+    const NAMES: [&str; 3] = ["signal", "timer", "race"];
+    let cx = &run.cx;
+    let member = |at: usize| async move {
+        match NAMES[at] {
+            "signal" => drop(cx.wait_for::<()>("go", DAY).await),
+            "timer" => sleep(SECOND).await,
+            _ => drop(timeout(SECOND / 100, cx.wait_for::<()>("never", DAY)).await),
+        }
+        at
+    };
+    let members = futures_util::stream::iter(0..NAMES.len()).map(member);
+    let mut ended = members.buffer_unordered(2);
+    while let Some(at) = ended.next().await {
+        run.slow(NAMES[at], 10).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_signal_that_comes_during_a_step_keeps_its_place_in_a_stream() {
+    for is_killed in [false, true] {
+        let mut stage = Stage::new(in_order_of_ends);
+        let whole = stage.queue.clone();
+        let driver = FaultyDriver::new(Arc::clone(whole.driver()));
+        let faults = driver.faults();
+        // So that storing the wait of the race takes longer than its timer.
+        faults.slow(Op::StateWrite, SECOND / 10);
+        stage.enqueue("any").await;
+        stage.queue = Queue::new(driver);
+        let worker = stage.serve(|worker| worker);
+        pass(5).await;
+        if is_killed {
+            faults.cut().await;
+            worker.abort();
+        }
+        whole.signal("go", ()).await.unwrap();
+        pass(60).await;
+        stage.queue = whole;
+        stage.after(HOUR).await;
+        let expected = ["timer", "timer", "signal", "race"];
+        assert_eq!(stage.notes(), expected[usize::from(!is_killed)..]);
+    }
+}
