@@ -120,7 +120,8 @@ impl JobSelection {
 
     /// Returns one page of the [list](Self::list), for a caller that continues with another request.
     ///
-    /// A job that changes its state between two requests may be on both pages, or on neither.
+    /// A job that changes its state between two requests may be on both pages, or on neither. A running job whose lease is
+    /// extended in between may be on both.
     ///
     /// # Errors
     /// An invalid condition, cursor or limit, [`Error::Unsupported`] for live jobs on SQS, or the error of the backend.

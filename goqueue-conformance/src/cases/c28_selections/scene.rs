@@ -21,6 +21,8 @@ pub(super) const OWN: &str = "order:7";
 pub(super) const NEAR: &str = "order:71";
 /// A queue that no worker serves at first, and that is listed before the others.
 pub(super) const IDLE: &str = "aside";
+/// So long that no case sees an extension.
+const LEASE: Duration = Duration::from_secs(30 * 60);
 
 /// A job that waits.
 #[derive(Serialize, Deserialize)]
@@ -116,7 +118,8 @@ impl<'h> Scene<'h> {
             promise!(results.iter().all(is_refusal), "a selection of live jobs returns `Unsupported`"; "{results:?}");
             return None;
         }
-        let worker = b.worker(|w| with_waits(w).queue(QUEUE, 1).concurrency(8));
+        // Running jobs are listed by the end of their lease, so an extension would move one to a later page.
+        let worker = b.worker(|w| with_waits(w).queue(QUEUE, 1).concurrency(8).lease(LEASE));
         let producer = queue.clone();
         let traffic = tokio::spawn(async move {
             loop {
