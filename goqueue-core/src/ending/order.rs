@@ -14,6 +14,8 @@ pub(crate) enum Stage {
     Ready,
     Waiting,
     Blocking,
+    /// A blocking job that runs. Only the cancellation of a selection tells these apart, since it may work in several parts.
+    Running,
     WaitingChild,
     BlockedChild,
     BlockingChild,

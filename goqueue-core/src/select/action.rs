@@ -96,9 +96,14 @@ impl Action {
     /// Returns the stage in which it changes a job, and the job's entry.
     pub(super) fn place(&self, job: &SelectedJob) -> (u8, Entry) {
         let is_due = job.live().is_none_or(|job| job.state == JobState::Ready);
+        let is_running = job.live().is_some_and(|job| job.state == JobState::Running);
         let stage = stage_of(job.envelope(), is_due);
         let key = job.envelope().and_then(|job| job.ordering_key.as_ref());
         let (stage, key) = match (self, key) {
+            // The jobs that wait for room in its group move between the lists, so one pass may miss some.
+            (Self::Cancel, _) if stage == Stage::Blocking && is_running => {
+                (Stage::Running as u8, 0)
+            }
             (Self::Cancel, _) => (stage as u8, 0),
             (Self::MoveToQueue(_), Some(key)) => (2, hash(key.bytes().map(u64::from)).max(1)),
             (Self::MoveToQueue(_), None) => (stage.blocks_others().into(), 0),

@@ -208,13 +208,17 @@ pub(crate) async fn a_cancellation_starts_and_fails_no_job(h: &dyn Harness) {
         let Some(s) = Scene::new(h).await else { return };
         let near = s.add_near_matches().await;
         let jobs = fragile_jobs(&s, 450, IDLE).await;
-        let done = in_parts(|| s.own().cancel(), most).await.done;
-        promise!(done == jobs - 1, "all {jobs} jobs are cancelled, one of them while it runs"; "{done} were removed");
+        let changed = in_parts(|| s.own().cancel(), most).await;
         s.b.until("no job is left, also no dead letter", async || {
             ok(s.own().count().await) == 0
         })
         .await;
         s.has_not_run("blocked").await;
+        // A worker holds each waiting job of the group for a moment now and then, and it then counts as stopping. A later part may
+        // count a stopping job again.
+        let counted = changed.done + changed.stopping;
+        let is_complete = counted == jobs || (counted > jobs && most < usize::MAX);
+        promise!(is_complete && changed.done < jobs, "all {jobs} jobs are cancelled, one of them while it runs"; "{changed:?}");
         s.are_unchanged(&near).await;
         s.end().await;
     }

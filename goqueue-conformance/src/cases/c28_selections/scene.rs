@@ -220,6 +220,7 @@ pub(super) async fn in_parts(change: impl Fn() -> Change, most: usize) -> Change
         part.details.most = most;
         while ok(part.step().await) && part.is_choosing() {}
         all.done += part.changed().done;
+        all.stopping += part.changed().stopping;
         position = part.position();
     }
     all
