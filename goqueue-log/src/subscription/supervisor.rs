@@ -221,6 +221,10 @@ impl Supervisor {
             return Ok(());
         }
         self.shared.beat().await?;
+        self.renew_leases().await
+    }
+
+    async fn renew_leases(&self) -> Result<()> {
         let partitions = self.shared.buffer.lock().partitions();
         let mut lost = Vec::new();
         for partitions in partitions.chunks(PARTITIONS_AT_ONCE) {
@@ -294,7 +298,9 @@ impl Supervisor {
         farewell(&shared, "release leases", self.release_left()).await;
         farewell(&shared, "remove the heartbeat", shared.remove_heartbeat()).await;
         while has_handlers {
-            shared.wakers.supervisor.notified().await;
+            farewell(&shared, "renew leases", self.renew_leases()).await;
+            let pause = shared.checked.config.lease_renewal_interval;
+            let _ = timeout(pause, shared.wakers.supervisor.notified()).await;
             has_handlers = shared.buffer.lock().has_handlers();
             farewell(&shared, "release leases", self.release_left()).await;
         }

@@ -156,7 +156,7 @@ async fn a_long_handler_keeps_its_message_and_its_key_when_the_partition_moves()
         run_for(noting(&log, &notes, SECOND), 600).await
     };
     let (first, second) = tokio::join!(run_for(first, 10), second);
-    assert_eq!(notes.all(), ["a1#1 at 0", "a2#1 at 500"]);
+    assert_eq!(notes.all(), ["a1#1 at 0", "a2#1 at 501"]);
     assert_eq!((first.acked, second.acked), (1, 1));
 }
 
@@ -336,4 +336,22 @@ async fn slow_keys_do_not_keep_other_keys_from_free_slots() {
     };
     tokio::join!(run_for(consumer, 10), later);
     assert_eq!(notes.all().len(), 31, "{:?}", notes.all());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopping_consumer_keeps_the_key_of_a_handler_that_outlasts_its_lease() {
+    let (log, notes) = (kept_orders(&["a1"]).await, Notes::new());
+    let first = noting(&log, &notes, SECOND * 20).configure(|config| {
+        config.lease_duration = SECOND * 4;
+        config.lease_renewal_interval = SECOND;
+    });
+    let second = async {
+        sleep(SECOND * 2).await;
+        replay(&log).await;
+        run_for(noting(&log, &notes, SECOND), 60).await
+    };
+    tokio::join!(run_for(first, 1), second);
+    let all = notes.all();
+    let is_after = ["a1#1 at 20", "a1#1 at 21"].contains(&&*all[1]);
+    assert!(all.len() == 2 && is_after, "{all:?}");
 }
