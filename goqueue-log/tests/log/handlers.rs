@@ -4,7 +4,10 @@
 
 use std::{
     future::pending,
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -354,4 +357,56 @@ async fn a_stopping_consumer_keeps_the_key_of_a_handler_that_outlasts_its_lease(
     let all = notes.all();
     let is_after = ["a1#1 at 20", "a1#1 at 21"].contains(&&*all[1]);
     assert!(all.len() == 2 && is_after, "{all:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_crashes_late_takes_no_other_message_with_it() {
+    for culprit in ["a1", "c1", "h1"] {
+        let backend = format!("memory://late-crash-{culprit}");
+        let log = Log::connect_url(&backend).await.unwrap();
+        publish(
+            &log,
+            &["a1", "b1", "c1", "d1", "e1", "f1", "g1", "h1", "b2"],
+        )
+        .await;
+        let done = Arc::new(Mutex::new(Vec::new()));
+        for _ in 0..10 {
+            let own = Log::connect_url(&backend).await.unwrap();
+            let process = own.clone();
+            let has_crashed = Arc::new(AtomicBool::new(false));
+            let handled = Arc::clone(&done);
+            let handler = async move |_: u32, cx: MessageContext| {
+                let id = cx.message().id.to_string();
+                if id == culprit {
+                    sleep(SECOND * 20).await;
+                    has_crashed.store(true, Ordering::Relaxed);
+                    // Nothing of this consumer reaches the backend any more.
+                    process.close().await?;
+                }
+                sleep(SECOND * 40).await;
+                if !has_crashed.load(Ordering::Relaxed) {
+                    handled.lock().push(id);
+                }
+                JobResult::Ok(())
+            };
+            let has_ended = async || done.lock().len() == 8 && !dead_letters(&log).await.is_empty();
+            let stop = async {
+                while !has_ended().await {
+                    sleep(SECOND * 10).await;
+                }
+            };
+            let consumer = billing(&own).handle(handler).build().unwrap();
+            let run = timeout(SECOND * 1_000, consumer.run_until(stop));
+            if !matches!(run.await, Ok(Err(_))) {
+                break;
+            }
+            sleep(SECOND * 100).await;
+        }
+        let dead = dead_letters(&log).await;
+        assert!(dead.len() == 1 && dead[0].starts_with(culprit), "{dead:?}");
+        let done = done.lock();
+        let of_key = Vec::from_iter(done.iter().filter(|id| id.starts_with('b')));
+        assert_eq!(done.len(), 8, "{done:?}");
+        assert_eq!(of_key, ["b1", "b2"]);
+    }
 }

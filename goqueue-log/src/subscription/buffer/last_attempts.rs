@@ -15,9 +15,10 @@ use super::{
     deliver::{Consumer, Held},
     partition::Ready,
 };
+use crate::config::Order;
 
-/// The longest time for which an unsettled delivery is protected. Without a limit, a program that collects
-/// deliveries before it acks would hang.
+/// The longest time for which an unsettled delivery of a stream is protected. Without a limit, a program that collects
+/// deliveries before it acks would hang. A handler needs no limit, since it does not wait for other messages.
 const PROTECTED_FOR: Duration = Duration::from_secs(10);
 /// How many last attempts of a subscription go alone.
 const ALONE: usize = 3;
@@ -52,20 +53,21 @@ impl Buffer {
         let oldest = held.values().find(|held| held.good_until > now);
         let has_to_wait = oldest.is_some_and(|oldest| {
             [protection, oldest.protection].contains(&Protection::Alone)
-                && self.is_young(oldest, now)
+                && self.is_protected(oldest, now)
         });
         (!has_to_wait).then_some(protection)
     }
 
     /// Returns how a delivery is protected at this time.
     pub(super) fn protection_of(&self, held: &Held, now: Instant) -> Protection {
-        match self.is_young(held, now) {
+        match self.is_protected(held, now) {
             true => held.protection,
             false => Protection::None,
         }
     }
 
-    fn is_young(&self, held: &Held, now: Instant) -> bool {
-        now < held.since + PROTECTED_FOR.min(self.checked.config.visibility_timeout / 4)
+    fn is_protected(&self, held: &Held, now: Instant) -> bool {
+        let longest = PROTECTED_FOR.min(self.checked.config.visibility_timeout / 4);
+        self.checked.order != Order::Stream || now < held.since + longest
     }
 }
