@@ -14,8 +14,8 @@ pub(super) struct Activity {
     caught_up: Option<(Stamp, Instant)>,
     /// The highest number of a leaf when the handler got the first of those results.
     last_before: u32,
-    /// The numbers of the steps around the waits that had such results.
-    outer_steps: Vec<u32>,
+    /// The numbers of earlier steps that count as followers too: those around the waits that had such results, and new tries.
+    early_followers: Vec<u32>,
     /// Until when the run holds those results back at first.
     busy_until: Option<Instant>,
     /// How many other things the handler awaited before its last result.
@@ -59,22 +59,27 @@ impl Activity {
             None => self.last_before = last,
             Some(_) => {}
         }
-        self.outer_steps.extend(outer);
+        self.early_followers.extend(outer);
         if self.caught_up.is_none_or(|(reached, _)| reached < stamp) {
             self.caught_up = Some((stamp, Instant::now()));
         }
     }
 
+    /// Notes that a step is tried again. Its last try had ended before the missed results, so they must not all overtake this one.
+    pub(super) fn note_new_try(&mut self, number: u32) {
+        self.early_followers.push(number);
+    }
+
     /// Returns whether the leaf with this number may be at work because of a missed result. One that began before those only
     /// runs because it is repeated.
     pub(super) fn is_follower(&self, number: u32) -> bool {
-        number > self.last_before || self.outer_steps.contains(&number)
+        number > self.last_before || self.early_followers.contains(&number)
     }
 
     /// Notes that the results so far were not missed after all.
     pub(super) fn forget_missed(&mut self) {
         self.caught_up = None;
-        self.outer_steps.clear();
+        self.early_followers.clear();
     }
 
     pub(super) fn caught_up(&self) -> Option<(Stamp, Instant)> {

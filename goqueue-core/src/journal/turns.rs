@@ -267,7 +267,9 @@ impl State {
             .leaves
             .all()
             .filter(|leaf| matches!(leaf.rank(), Some(Rank::Event(_, true))));
-        if missed.count() < 2 {
+        let missed = Vec::from_iter(missed);
+        // An overdue result has not waited for what the handler awaits now.
+        if missed.len() < 2 || missed.iter().any(|leaf| leaf.is_overdue) {
             return None;
         }
         self.activity
@@ -354,6 +356,9 @@ impl State {
                 (leaf.phase, leaf.began_at) = (Phase::Running, now_millis());
                 if self.log.next() == Some((Event::Began, leaf.id)) {
                     self.log.skip();
+                }
+                if self.log.is_tried_again(leaf.id) {
+                    self.activity.note_new_try(leaf.number);
                 }
                 self.activity.note_new_work();
                 return Poll::Ready(Ok(Turn::Begin));

@@ -78,6 +78,7 @@ pub(super) struct Log {
     has_diverged: bool,
     failures: BTreeMap<String, u32>,
     to_retry: BTreeSet<Id>,
+    tried_again: BTreeSet<Id>,
     not_before: Option<u64>,
     step_retry: Option<StepRetry>,
     /// When that retry is due, by the clock of this process.
@@ -116,6 +117,8 @@ impl Log {
                 _ => self.expected.push_back((event, id, position)),
             }
         }
+        let again = (self.expected.iter()).filter(|(event, ..)| *event == Event::Again);
+        self.tried_again = again.map(|(_, id, _)| *id).collect();
         self.not_before = history.not_before;
         self.step_retry = retry_at.and(history.step_retry.clone());
         self.retry_at = retry_at;
@@ -170,6 +173,11 @@ impl Log {
     pub(super) fn position(&self, id: Id) -> Option<usize> {
         let (event, position) = self.expected_end(id)?;
         event.is_result().then_some(position)
+    }
+
+    /// Returns whether an earlier run has got an error from a leaf or has dropped it, and this run tries it again.
+    pub(super) fn is_tried_again(&self, id: Id) -> bool {
+        self.tried_again.contains(&id)
     }
 
     /// Removes the first expected event of a leaf and returns it, if it is of this kind or only asks for another try.

@@ -326,3 +326,62 @@ async fn a_signal_that_comes_during_a_step_keeps_its_place_in_a_stream() {
         assert_eq!(stage.notes(), expected[usize::from(!is_killed)..]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_result_in_a_stream_does_not_wait_for_the_timer_of_a_later_member() {
+    let stage = Stage::new(async |run: Run| {
+        let cx = &run.cx;
+        sleep(SECOND).await;
+        let member = |at: usize| async move {
+            match ["second", "first"].get(at) {
+                Some(key) => drop(cx.wait_for::<()>(*key, DAY).await),
+                None => sleep(SECOND / 100).await,
+            }
+            at
+        };
+        let stream = async {
+            let members = futures_util::stream::iter(0..3).map(member);
+            let mut ended = members.buffer_unordered(2);
+            while let Some(at) = ended.next().await {
+                run.step(&format!("member {at}")).await?;
+                if at == 1 {
+                    cx.wait_for::<()>("body", DAY).await?;
+                }
+            }
+            JobResult::Ok(())
+        };
+        tokio::join!(stream, cx.wait_for::<()>("beside", DAY)).0
+    });
+    stage.enqueue("any").await;
+    for keys in [["first", "second"], ["body", "beside"]] {
+        stage.after(SECOND).await;
+        for key in keys {
+            pass(60).await;
+            stage.queue.signal(key, ()).await.unwrap();
+        }
+    }
+    stage.after(SECOND).await;
+    assert_eq!(stage.notes(), ["member 1", "member 0", "member 2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_signal_does_not_overtake_the_retry_of_a_step() {
+    let stage = Stage::new(async |run: Run| {
+        let first =
+            async { tokio::join!(run.cx.wait_for::<()>("first", DAY), run.fails("step", 1)) };
+        let winner = tokio::select! {
+            biased;
+            _ = first => "first",
+            _ = run.cx.wait_for::<()>("second", DAY) => "second",
+        };
+        run.step(winner).await
+    });
+    stage.enqueue("any").await;
+    stage.after(Duration::ZERO).await;
+    for key in ["first", "second"] {
+        stage.queue.signal(key, ()).await.unwrap();
+        pass(3_600).await;
+    }
+    stage.after(SECOND).await;
+    assert_eq!(stage.notes(), ["step", "step", "first"]);
+}
