@@ -13,11 +13,23 @@ WITH unblocked AS MATERIALIZED (
     -- The order of the index, and a hidden limit as in limited_stats.sql.
     ORDER BY visible_after
     FETCH FIRST (SELECT $5) ROWS WITH TIES
+), nearby AS MATERIALIZED (
+    -- The index has the blocked jobs in no order, so a page from it reads all of them. A later page is therefore looked for among
+    -- the jobs that follow the cursor in the primary key.
+    SELECT seq FROM (
+        SELECT seq, queue, visible_after FROM goqueue_jobs
+        WHERE $2 = 'ready' AND $3 = 'infinity' AND seq > $4
+        ORDER BY seq LIMIT (SELECT 64 * least($5, 100000))
+    ) AS following
+    WHERE queue = $1 AND visible_after = 'infinity'
+    ORDER BY seq LIMIT $5
 ), page AS ((
     SELECT seq FROM unblocked ORDER BY visible_after, seq LIMIT $5
 ) UNION ALL (
+    SELECT seq FROM nearby WHERE (SELECT count(*) FROM nearby) = $5
+) UNION ALL (
     SELECT seq FROM goqueue_jobs
-    WHERE $2 = 'ready' AND (SELECT count(*) FROM unblocked) < $5
+    WHERE $2 = 'ready' AND (SELECT count(*) FROM unblocked) < $5 AND (SELECT count(*) FROM nearby) < $5
         AND queue = $1 AND visible_after = 'infinity' AND ($3 <> 'infinity' OR seq > $4)
     ORDER BY seq LIMIT $5
 ))

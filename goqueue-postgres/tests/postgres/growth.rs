@@ -241,6 +241,33 @@ async fn a_job_is_not_stored_as_blocked_behind_one_that_is_being_deleted() {
 }
 
 #[tokio::test]
+async fn a_later_page_of_blocked_jobs_reads_few_of_them() {
+    let database = Database::new().await;
+    let _driver = database.driver().await;
+    database.run(NO_AUTOVACUUM).await;
+    // The last 30 blocked jobs are far apart.
+    let fill = "SET goqueue.notify = off;
+        INSERT INTO goqueue_jobs (queue, body, visible_after)
+        SELECT CASE WHEN n <= 5000 OR n % 100 = 0 THEN 'q' ELSE 'other' END, 'x', 'infinity' FROM generate_series(1, 8000) n";
+    database.run(fill).await;
+    for setup in ["SELECT", "ANALYZE goqueue_jobs"] {
+        let mut tx = database.connection().await;
+        tx.execute(setup).await.unwrap();
+        tx.execute("BEGIN").await.unwrap();
+        let page = |after: i64| query!("peek", "q", "ready", "infinity", after, 20_i64, "infinity");
+        let (rows, read) = reading(&mut tx, page(100)).await;
+        assert!(
+            rows == 20 && read < 100,
+            "{setup}: {rows} rows, {read} read"
+        );
+        for (after, expected) in [(4_995, 20), (5_000, 20), (7_000, 10)] {
+            assert_eq!(reading(&mut tx, page(after)).await.0, expected, "{after}");
+        }
+    }
+    database.drop().await;
+}
+
+#[tokio::test]
 async fn a_listing_reads_few_rows_with_any_statistics() {
     let database = Database::new().await;
     let driver = database.driver().await;
