@@ -58,7 +58,7 @@ impl Inner {
         if newer > 0 {
             self.warn_of_newer(queue);
         }
-        if records.is_empty() && !has_more && request.priority.is_none() {
+        if !has_more && request.priority.is_none() {
             self.renewals.note(queue);
         }
 

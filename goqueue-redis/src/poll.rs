@@ -125,6 +125,10 @@ impl Polling for RedisDriver {
         call.is_ok() && self.0.hears(queue)
     }
 
+    fn last_claim_finds_empty(&self) -> bool {
+        true
+    }
+
     fn announce(&self, text: String) {
         let driver = self.clone();
         tokio::spawn(async move {

@@ -111,10 +111,14 @@ impl Quota for Pass<'_> {
             return;
         };
         let (_, question) = self.claims.swap_remove(at);
-        if !claim.jobs.is_empty() {
+        let has_jobs = !claim.jobs.is_empty();
+        if has_jobs {
             self.dispatcher.queues.lock().found_jobs(queue);
-        } else if !claim.has_more {
+        }
+        if !claim.has_more && (!has_jobs || self.polling.last_claim_finds_empty()) {
             self.found_empty(queue, question, claim.next);
+        } else if has_jobs {
+            self.dispatcher.queues.lock().wake(queue);
         }
     }
 }

@@ -187,7 +187,6 @@ impl Queues {
 
     pub(super) fn found_jobs(&mut self, queue: &QueueName) {
         if let Some(entry) = self.entries.get_mut(queue) {
-            entry.wake();
             (entry.is_awaited, entry.has_taken) = (true, true);
             if mem::take(&mut entry.is_late) {
                 entry.peers.forget_those_ahead();

@@ -28,6 +28,12 @@ pub trait Polling: Send + Sync {
         false
     }
 
+    /// Returns whether a claim that takes the last ready jobs does all that an empty claim does: it reports
+    /// [`Claim::next`](super::Claim::next), and the next job is notified. The caller then saves the empty claim.
+    fn last_claim_finds_empty(&self) -> bool {
+        false
+    }
+
     /// Sends a text of up to 6,000 bytes to [`Dispatcher::receive`](super::Dispatcher::receive) of all processes that use
     /// the same queues, including this one. It should arrive in order with the notifications, and may get lost. Only
     /// called while the driver is notified, and must not wait.

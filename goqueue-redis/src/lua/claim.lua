@@ -3,7 +3,7 @@
 -- ARGV: the maximum number of jobs, the duration of the lease in milliseconds, a token for this call
 -- (6 bytes), for how many milliseconds a worker that finds no job is notified, 1 if the client has
 -- just moved jobs of layout 1, and optionally the only priority to take.
--- Returns the milliseconds until the next job is due if there is none now, whether there are more,
+-- Returns the milliseconds until the next job is due if none is left now, whether there are more,
 -- the records of the jobs, and the number of jobs of a later format, which were postponed. Returns nil
 -- if the client has to move jobs first.
 --
@@ -17,6 +17,21 @@ local now = clock()
 -- A write that needs no memory. After it, a server that is out of memory permits the others, so that
 -- workers can drain it.
 redis.call('ZREM', leases, '')
+-- Has the next job notified. Returns the milliseconds until one is due.
+local function begin_wait()
+  local next_due = math.huge
+  for _, key in ipairs({ scheduled, leases }) do
+    next_due = math.min(next_due, redis.call('ZRANGE', key, 0, 0, 'WITHSCORES')[2] or math.huge)
+  end
+  -- See `notify`. Expires if the worker is gone.
+  if has_seal() then
+    redis.call('SET', waiting, string.format('%d', math.min(next_due, 2 ^ 48)) .. SEAL, 'KEEPTTL')
+  else
+    redis.call('SET', waiting, next_due, 'PX', ARGV[4])
+  end
+  return next_due < math.huge and next_due - now
+end
+
 local has_due, high, low = redis.call('ZCOUNT', scheduled, '-inf', now) > 0, 0, 0
 if has_due then
   promote(now)
@@ -31,17 +46,7 @@ local available = priority == 'normal' and normal or priority == 'high' and high
 if available == 0 and ARGV[6] then
   return { false, false, {}, 0 }
 elseif available == 0 then
-  local next_due = math.huge
-  for _, key in ipairs({ scheduled, leases }) do
-    next_due = math.min(next_due, redis.call('ZRANGE', key, 0, 0, 'WITHSCORES')[2] or math.huge)
-  end
-  -- See `notify`. Expires if the worker is gone.
-  if has_seal() then
-    redis.call('SET', waiting, string.format('%d', math.min(next_due, 2 ^ 48)) .. SEAL, 'KEEPTTL')
-  else
-    redis.call('SET', waiting, next_due, 'PX', ARGV[4])
-  end
-  return { next_due < math.huge and next_due - now, false, {}, 0 }
+  return { begin_wait(), false, {}, 0 }
 end
 
 local range, source, first = 'LRANGE', ready, 0
@@ -103,4 +108,10 @@ elseif #jobs > 0 then
   redis.call('ZREMRANGEBYRANK', scheduled, first, first + #jobs - 1)
 end
 local left = (ARGV[6] and available or high + normal + low) - #records
-return { false, #jobs == 0 or left > 0, jobs, #records - #jobs }
+local has_more = #jobs == 0 or left > 0
+local next_due = not has_more and not ARGV[6] and begin_wait()
+if next_due and next_due <= 0 then
+  -- More jobs are due than one call moves.
+  next_due, has_more = false, true
+end
+return { next_due, has_more, jobs, #records - #jobs }
