@@ -140,6 +140,8 @@ impl WorkerBuilder {
     #[doc(hidden)]
     pub fn into_factory(mut self) -> Result<impl FnMut() -> Result<Worker>> {
         self.settings.skips_time = true;
+        // What a test sees must not depend on the speed of the machine.
+        self.settings.reserve_ahead = false;
         let registry = Arc::new(self.validate()?);
         let service = self.service(&registry);
         Ok(move || self.wire(Arc::clone(&registry), service.clone()))

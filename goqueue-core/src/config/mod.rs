@@ -153,8 +153,10 @@ pub struct WorkerConfig {
     pub queues: BTreeMap<QueueName, u32>,
     /// Whether a queue is served only while all queues of higher weight are empty.
     pub strict: bool,
-    /// How many jobs a worker may reserve beyond its free slots.
+    /// How many jobs a worker may reserve beyond its free slots. With 0, `reserve_ahead` decides.
     pub prefetch: u16,
+    /// Whether a worker reserves short jobs shortly before it has slots for them.
+    pub reserve_ahead: bool,
     /// Whether a priority is served only while the higher ones of its queue have no ready job.
     pub strict_priorities: bool,
     /// How often a worker without jobs polls, for servers that bill each request. `None` means the usual intervals.
@@ -220,6 +222,7 @@ impl Default for WorkerConfig {
             queues: BTreeMap::new(),
             strict: false,
             prefetch: 0,
+            reserve_ahead: true,
             strict_priorities: false,
             idle_poll: None,
         }

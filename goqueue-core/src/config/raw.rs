@@ -99,8 +99,10 @@ struct RawWorker {
     /// its handler. Then it becomes a dead letter. Default: `"1d"`.
     #[serde(deserialize_with = "duration::deserialize")]
     unknown_job_timeout: Duration,
-    /// How many jobs to [reserve beyond the free slots](operating.md#prefetch), for a backlog of very short jobs: 0 to
-    /// 65,535. SQS FIFO queues refuse it. Default: `0`.
+    /// Whether a worker [reserves short jobs](operating.md#reserving-ahead) shortly before it has slots for them. Default: `true`.
+    reserve_ahead: bool,
+    /// The most jobs to [reserve ahead](operating.md#reserving-ahead), up to 65,535. With 0, the worker chooses. SQS FIFO queues
+    /// refuse any other number. Default: `0`.
     prefetch: u16,
     /// How often a worker without jobs polls, for [servers that bill each
     /// request](operating.md#servers-that-bill-each-request): 1 s to 1 h. Default: off.
@@ -166,6 +168,7 @@ impl Default for RawWorker {
             unknown_job_timeout,
             strict,
             prefetch,
+            reserve_ahead,
             strict_priorities,
             idle_poll,
             ..
@@ -181,6 +184,7 @@ impl Default for RawWorker {
             queue_concurrency: BTreeMap::new(),
             strict,
             prefetch,
+            reserve_ahead,
             strict_priorities,
             idle_poll,
         }
@@ -279,6 +283,7 @@ impl TryFrom<RawWorker> for WorkerConfig {
             )?,
             strict: raw.strict,
             prefetch: raw.prefetch,
+            reserve_ahead: raw.reserve_ahead,
             strict_priorities: raw.strict_priorities,
             idle_poll: raw.idle_poll,
         })

@@ -121,6 +121,7 @@ impl Config {
             list.put(&format!("worker.queue_concurrency.{name}"), jobs);
         }
         list.put("worker.strict", &worker.strict);
+        list.put("worker.reserve_ahead", &worker.reserve_ahead);
         list.put("worker.prefetch", &worker.prefetch);
         list.put("worker.strict_priorities", &worker.strict_priorities);
         match worker.idle_poll {

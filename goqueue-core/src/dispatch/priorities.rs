@@ -64,8 +64,8 @@ impl State {
         !self.is_refilling && (self.strict_workers > 0 || !self.is_drained && is_outdated())
     }
 
-    /// Splits a share by smooth weighted round-robin. Returns the claims to make.
-    fn split(&mut self, share: usize) -> Vec<(Option<Priority>, usize)> {
+    /// Splits a share by smooth weighted round-robin. Returns the claims to make. If it `is_whole`, one priority gets all of it.
+    fn split(&mut self, share: usize, is_whole: bool) -> Vec<(Option<Priority>, usize)> {
         self.is_refilling = false;
         match self.ready[..] {
             [] | [_] => return vec![(None, share)],
@@ -75,13 +75,21 @@ impl State {
         let ready = || self.ready.iter().map(|priority| *priority as usize);
         let mut shares = [0; 3];
         // The rest of a larger share is claimed next.
-        for _ in 0..share.min(10_000) {
-            ready().for_each(|at| self.credits[at] += WEIGHTS[at]);
+        let share = share.min(10_000);
+        let total: i32 = ready().map(|at| WEIGHTS[at]).sum();
+        let step = if is_whole { share.max(1) } else { 1 };
+        // The debt of a whole share would otherwise take hundreds of small claims to pay.
+        let is_in_debt = |credit: &i32| credit.abs() > WEIGHTS.iter().sum();
+        if !is_whole && self.credits.iter().any(is_in_debt) {
+            self.credits = [0; 3];
+        }
+        for _ in 0..share / step {
+            ready().for_each(|at| self.credits[at] += WEIGHTS[at] * step as i32);
             let best = ready()
                 .min_by_key(|at| -self.credits[*at])
                 .unwrap_or_default();
-            self.credits[best] -= ready().map(|at| WEIGHTS[at]).sum::<i32>();
-            shares[best] += 1;
+            self.credits[best] -= total * step as i32;
+            shares[best] += step;
         }
         let all = Priority::ALL.iter().copied().map(Some).zip(shares);
         all.filter(|(_, share)| *share > 0).collect()
@@ -106,7 +114,14 @@ impl State {
 
 impl dyn Driver {
     /// Like [`claim`](Driver::claim), with each share split among the priorities that have jobs.
-    pub(super) async fn claim_by_priority(&self, request: ClaimRequest) -> Result<Vec<Claim>> {
+    ///
+    /// If the caller `is_rapid`, it claims again within a few round trips. The priorities then take turns in whole claims, which
+    /// saves calls.
+    pub(super) async fn claim_by_priority(
+        &self,
+        request: ClaimRequest,
+        is_rapid: bool,
+    ) -> Result<Vec<Claim>> {
         let Some(routing) = self.routing_for(Feature::Priorities) else {
             return self.claim(request).await;
         };
@@ -127,15 +142,20 @@ impl dyn Driver {
             let each = request
                 .queues
                 .iter()
-                .map(|from| self.claim_split(from, &request));
+                .map(|from| self.claim_split(from, &request, is_rapid));
             return Claim::all(join_all(each).await);
         }
         self.claim_and_note(request).await
     }
 
-    async fn claim_split(&self, from: &QueueShare, request: &ClaimRequest) -> Result<Claim> {
+    async fn claim_split(
+        &self,
+        from: &QueueShare,
+        request: &ClaimRequest,
+        is_whole: bool,
+    ) -> Result<Claim> {
         let all = &self.dispatcher().priorities;
-        let parts = all.with(&from.queue, |state| state.split(from.share));
+        let parts = all.with(&from.queue, |state| state.split(from.share, is_whole));
         // In the end, a claim without a priority tells whether the queue is empty.
         let has_more = parts.iter().any(|(priority, _)| priority.is_some());
         let claims = parts.into_iter().map(|(priority, share)| async move {

@@ -207,7 +207,7 @@ impl dyn Driver {
             if asked.is_empty() {
                 continue;
             }
-            let claims = self.claim_by_priority(ClaimRequest {
+            let claim = ClaimRequest {
                 idle,
                 wait: if found.jobs.is_empty() {
                     wait
@@ -215,7 +215,8 @@ impl dyn Driver {
                     Duration::ZERO
                 },
                 ..ClaimRequest::new(asked.clone(), request.lease)
-            });
+            };
+            let claims = self.claim_by_priority(claim, weights.is_rapid);
             let claims = match claims.await {
                 Ok(claims) => claims,
                 // The jobs must be delivered. The next reservation finds the error again.

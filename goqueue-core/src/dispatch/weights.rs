@@ -6,7 +6,10 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use crate::{driver::QueueShare, job::QueueName};
+use crate::{
+    driver::{QueueShare, Reserved},
+    job::QueueName,
+};
 
 /// The most credit that a queue saves up while it runs as many jobs as it may. Without savings, a queue that is only full now
 /// and then would stay below its weight.
@@ -19,6 +22,8 @@ pub(crate) struct Weights {
     queues: Vec<Entry>,
     positions: BTreeMap<QueueName, usize>,
     strict: bool,
+    /// Whether the next reservation follows within a few round trips.
+    pub(crate) is_rapid: bool,
 }
 
 #[derive(Debug)]
@@ -48,6 +53,7 @@ impl Weights {
             positions: names.zip(0..).collect(),
             queues,
             strict,
+            is_rapid: false,
         }
     }
 
@@ -132,6 +138,23 @@ impl Weights {
     /// Returns how many more jobs the current reservation may take from a queue.
     pub(super) fn room(&self, queue: &QueueName) -> usize {
         self.queues[self.positions[queue]].room
+    }
+
+    /// Orders the jobs of a reservation so that each part of them has the ratio of the weights. A queue's jobs keep their order.
+    pub(crate) fn interleave(&self, jobs: &mut Vec<Reserved>) {
+        if self.strict || self.queues.len() == 1 {
+            return;
+        }
+        let mut counts = vec![0_u32; self.queues.len()];
+        let mut turn = |job: &Reserved| {
+            let at = *self.positions.get(&job.lease.queue)?;
+            counts[at] += 1;
+            Some((f64::from(counts[at]) - 0.5) / f64::from(self.queues[at].weight))
+        };
+        let turns = jobs.drain(..).map(|job| (turn(&job).unwrap_or(0.0), job));
+        let mut turns = Vec::from_iter(turns);
+        turns.sort_by(|(a, _), (b, _)| a.total_cmp(b));
+        jobs.extend(turns.into_iter().map(|(_, job)| job));
     }
 
     /// Counts the jobs that a queue has returned against its room.

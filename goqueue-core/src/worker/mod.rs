@@ -18,7 +18,7 @@
 //!
 //! Guides: `docs/src/getting-started.md` and `docs/src/operating.md`.
 
-// A job passes three stages. `fetch` reserves a job for each free slot, `run` admits it and calls its
+// A job passes three stages. `fetch` reserves jobs for the slots, `run` admits it and calls its
 // handler, and `settle` sends the verdicts to the backend in batches. Beside them, `lease` extends the leases
 // of running jobs, `upkeep` runs the maintenance of the driver, `poll` reads shared state, and `monitor` reports on the
 // worker. The worker names no feature: they reach it through `hooks`.

@@ -14,6 +14,7 @@ pub(crate) struct Settings {
     /// The number of slots of the queues that have their own.
     pub(crate) queue_concurrency: BTreeMap<QueueName, usize>,
     pub(crate) prefetch: u16,
+    pub(crate) reserve_ahead: bool,
     /// The queues with their weights, in order of preference.
     pub(crate) queues: Vec<(QueueName, u32)>,
     pub(crate) strict: bool,

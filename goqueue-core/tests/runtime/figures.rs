@@ -179,7 +179,8 @@ async fn a_worker_without_a_free_slot_is_overloaded_after_a_while_and_recovers()
 
 #[tokio::test(start_paused = true)]
 async fn a_worker_is_overloaded_too_when_fetching_takes_all_its_time() {
-    let queue = slow(Duration::ZERO, SECOND / 10);
+    let config = goqueue_core::Config::from_toml("worker.reserve_ahead = false").unwrap();
+    let queue = slow(Duration::ZERO, SECOND / 10).with_config(config);
     let (handle, running) = after(&queue, vec![Work::Sleep(0); 10_000], 4, 40).await;
     assert!(handle.stats().is_overloaded(), "{:?}", handle.stats());
     handle.shutdown();

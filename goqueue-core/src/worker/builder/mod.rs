@@ -60,6 +60,7 @@ impl WorkerBuilder {
             concurrency: worker.concurrency,
             queue_concurrency: worker.queue_concurrency.clone(),
             prefetch: worker.prefetch,
+            reserve_ahead: worker.reserve_ahead,
             queues: worker
                 .queues
                 .iter()
@@ -117,13 +118,24 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets how many jobs the worker may reserve beyond its free slots; 0 by default. This speeds up a backlog of very
-    /// short jobs. A job that gets no slot within a second is released, so backends that count this as an attempt
-    /// (SQS FIFO queues) do not support it.
+    /// Sets whether the worker reserves jobs shortly before it has slots for them; true by default. In a backlog of jobs
+    /// that take less than a second, this keeps the slots busy while the worker waits for the backend. A new urgent job then waits
+    /// for about four more calls to the backend.
     ///
-    /// Prefetched jobs are leased. So they show as running, count towards the concurrency of their group, and count a lost
-    /// worker after a crash. Their payloads are in memory. A shutdown releases them, and pauses and cancellations apply as
-    /// usual. A worker that serves a queue with a limit does not prefetch.
+    /// The jobs ahead are leased. So they show as running, and count towards the concurrency of their group. If no slot becomes
+    /// free in the expected time, or the worker stops, they return to the front of their queue. A crash costs them no attempt.
+    ///
+    /// A worker reserves nothing ahead on SQS, with a `max_lost_workers` of 1, or while it serves a queue with a limit.
+    pub fn reserve_ahead(mut self, is_on: bool) -> Self {
+        self.settings.reserve_ahead = is_on;
+        self
+    }
+
+    /// Sets how many jobs the worker may [reserve ahead](Self::reserve_ahead), and has it reserve for at least the next 100 ms.
+    /// With 0, the default, the worker chooses the number. It also applies if `reserve_ahead` is off.
+    ///
+    /// A job that gets no slot within a second is released, so backends that count this as an attempt (SQS FIFO queues) do not
+    /// support it.
     pub fn prefetch(mut self, jobs: u16) -> Self {
         self.settings.prefetch = jobs;
         self

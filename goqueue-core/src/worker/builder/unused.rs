@@ -113,6 +113,10 @@ impl WorkerBuilder {
                 given.queue_concurrency.iter().all(has_concurrency),
             ),
             ("worker.prefetch", used.prefetch == given.prefetch),
+            (
+                "worker.reserve_ahead",
+                used.reserve_ahead == given.reserve_ahead,
+            ),
             ("worker.strict", used.strict == given.strict),
             (
                 "worker.strict_priorities",

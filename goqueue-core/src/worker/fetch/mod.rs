@@ -1,7 +1,8 @@
-//! The first stage: reserves a job for each free slot.
+//! The first stage: reserves a job for each free slot, and for the slots that will soon be free.
 //!
 //! Only errors that no retry can fix stop a worker: its configuration, the schema, a closed driver.
 
+pub(super) mod pace;
 mod prefetch;
 pub(super) mod queue_slots;
 pub(super) mod slots;
@@ -15,9 +16,10 @@ use tokio::{
 };
 
 use self::{
+    pace::{Ahead, Pace},
     prefetch::Prefetch,
     queue_slots::{FreeQueueSlots, FullQueues},
-    slots::{FreeSlots, Slots},
+    slots::FreeSlots,
 };
 use super::{
     Decision, Ready, Run, Shared,
@@ -36,6 +38,8 @@ use crate::{
 /// count from the start of the call.
 const WAIT: Duration = Duration::from_secs(20);
 const WAIT_OF_LEASE: u32 = 4;
+/// The wait of a reservation that also asks for jobs ahead. Not zero, which would claim from the queues that are known to be empty.
+const WAIT_AHEAD: Duration = Duration::from_millis(1);
 
 /// How long to wait for free slots to fill a billed call while there is a backlog.
 pub(crate) const GATHER: Duration = Duration::from_millis(100);
@@ -60,21 +64,41 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
             hook.before_drain(&shared).await?;
         }
     }
+    let mut prefetch = Prefetch::default();
+    let ended = fetch(&shared, mode, &mut prefetch).await;
+    prefetch.release(&shared).await;
+    ended
+}
+
+async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Result<()> {
     let mut weights = Weights::new(&shared.settings.queues, shared.settings.strict);
     let mut backoff = TransientBackoff::new();
     let full_call = shared.queue.capabilities().batch.full_call;
     let all_slots = &shared.slots;
-    let mut prefetch = Prefetch::new(shared.settings.prefetch.into());
+    let mut pace = Pace::default();
     let mut has_backlog = false;
     let mut has_failed = false;
     let mut had_suspect = false;
     let mut had_jobs = false;
     let mut last_job = Instant::now();
     loop {
-        let mut slots = tokio::select! {
-            biased;
-            () = shared.stop.cancelled() => return Ok(()),
-            slots = all_slots.take_free() => slots,
+        let ahead = pace.ahead(shared, prefetch.len());
+        let mut slots = match (prefetch.len(), ahead.jobs) {
+            _ if shared.stop.is_cancelled() => return Ok(()),
+            (0, 0) => tokio::select! {
+                biased;
+                () = shared.stop.cancelled() => return Ok(()),
+                slots = all_slots.take_free() => slots,
+            },
+            (0, _) => all_slots.take_free_now(),
+            // The next free slots are for the jobs that wait.
+            (waiting, _) if waiting <= ahead.jobs / 2 => all_slots.take_none(),
+            _ => {
+                if prefetch.feed_or_release(shared, ahead.jobs / 2).await {
+                    pace.reset();
+                }
+                continue;
+            }
         };
         if has_backlog && full_call > 1 {
             slots.gather(full_call.min(all_slots.size()), GATHER).await;
@@ -86,30 +110,31 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
         // After a failure, find out quickly whether the backend is available again.
         let wait = if mode == Mode::Drain || has_failed {
             Duration::ZERO
+        } else if ahead.jobs > 0 {
+            WAIT_AHEAD
         } else {
-            longest_wait(&shared)
+            longest_wait(shared)
         };
         // Suspects come in a row, and all but the first of a reservation are released.
         let most = if had_suspect {
             1
-        } else if rationing(&shared).is_some() {
-            slots.len()
         } else {
-            slots.len() + prefetch.extra()
+            slots.len() + ahead.jobs - prefetch.len()
         };
         let request = ReserveRequest {
             idle: last_job.elapsed(),
             wait,
             ..ReserveRequest::new(Vec::new(), most, shared.settings.lease)
         };
+        weights.is_rapid = ahead.jobs > 0;
         let asked = Instant::now();
         let mut grants = Grants::new();
         let reservation = async {
             match was_idle {
                 true => {
-                    reserve_last(&shared, request, &mut weights, &queue_slots, &mut grants).await
+                    reserve_last(shared, request, &mut weights, &queue_slots, &mut grants).await
                 }
-                false => reserve(&shared, request, &mut weights, &queue_slots, &mut grants).await,
+                false => reserve(shared, request, &mut weights, &queue_slots, &mut grants).await,
             }
         };
         let interrupt = async {
@@ -121,15 +146,27 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
             shared.interrupt_claim();
             std::future::pending().await
         };
+        let feed = async {
+            prefetch.feed(shared, 0).await;
+            std::future::pending().await
+        };
         let reserved = tokio::select! {
             biased;
             reserved = reservation => reserved,
             never = interrupt => never,
+            never = feed => never,
         };
         match reserved {
-            Ok(jobs) => {
-                record_load(&shared, jobs.len(), slots.len(), asked);
+            Ok(mut jobs) => {
+                if jobs.len() > slots.len() {
+                    weights.interleave(&mut jobs);
+                }
+                record_load(shared, jobs.len(), slots.len(), asked);
                 has_backlog = jobs.len() >= most;
+                match has_backlog {
+                    true => pace.note(&jobs, asked, all_slots.size()),
+                    false => pace.reset(),
+                }
                 shared.health.good();
                 backoff.reset();
                 // Only after a failed reservation: if reserving works and settling does not, the
@@ -141,17 +178,18 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                 if !is_empty {
                     (had_jobs, last_job) = (true, Instant::now());
                 }
-                had_suspect = start_all(
-                    &shared,
-                    jobs,
+                let room = Room {
                     slots,
                     queue_slots,
-                    &mut prefetch,
-                    grants,
-                    asked,
-                )
-                .await;
-                start_prefetched(&shared, all_slots, &mut prefetch).await;
+                    ahead,
+                };
+                had_suspect = start_all(shared, jobs, room, prefetch, grants, asked).await;
+                if had_suspect {
+                    pace.reset();
+                }
+                if (had_suspect || is_empty) && prefetch.feed_or_release(shared, 0).await {
+                    continue;
+                }
                 if had_suspect {
                     shared
                         .stop
@@ -164,10 +202,10 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                 }
                 if is_empty
                     && mode == Mode::Drain
-                    && !may_have_more(&shared, &full_queues, was_idle).await?
+                    && !may_have_more(shared, &full_queues, was_idle).await?
                 {
                     for hook in shared.hooks.background.iter().filter(|_| !had_jobs) {
-                        let work = hook.after_empty_drain(&shared);
+                        let work = hook.after_empty_drain(shared);
                         shared.stop.run_until_cancelled(work).await;
                     }
                     return Ok(());
@@ -178,6 +216,8 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
                 drop((queue_slots, slots));
                 has_failed = true;
                 shared.health.bad(&error);
+                pace.reset();
+                prefetch.feed_or_release(shared, 0).await;
                 tokio::select! {
                     biased;
                     () = shared.stop.cancelled() => return Ok(()),
@@ -310,6 +350,13 @@ fn must_end(error: &Error, mode: Mode) -> bool {
     error.is_fatal() || mode == Mode::Drain
 }
 
+/// What a reservation has for its jobs.
+struct Room<'a> {
+    slots: FreeSlots,
+    queue_slots: FreeQueueSlots<'a>,
+    ahead: Ahead,
+}
+
 /// Starts the reserved jobs, except those that have already succeeded here. If the worker is
 /// stopping, or the leases have expired in the meantime, no job is started and all are released.
 ///
@@ -317,8 +364,7 @@ fn must_end(error: &Error, mode: Mode) -> bool {
 async fn start_all(
     shared: &Arc<Shared>,
     jobs: Vec<Reserved>,
-    mut slots: FreeSlots,
-    mut queue_slots: FreeQueueSlots<'_>,
+    mut room: Room<'_>,
     prefetch: &mut Prefetch,
     mut grants: Grants,
     asked: Instant,
@@ -350,7 +396,7 @@ async fn start_all(
     for (at, running) in held.into_iter().enumerate() {
         let is_given_back = is_given_back
             || suspect.is_some_and(|suspect| suspect != at)
-            || !queue_slots.admit(&running);
+            || !room.queue_slots.admit(&running);
         let lease = running.lease();
         let decision = if shared.running.has_succeeded(lease.id) {
             tracing::info!(
@@ -358,15 +404,15 @@ async fn start_all(
                 "job already succeeded under an expired lease; not running it again"
             );
             Decision::succeeded()
-        } else if let (Some(slot), false) = (slots.fill_one(), is_given_back) {
+        } else if let (Some(slot), false) = (room.slots.fill_one(), is_given_back) {
             ready.push(Ready {
                 running,
                 slot,
                 task: shared.tasks.token(),
             });
             continue;
-        } else if !is_given_back && prefetch.has_room() {
-            prefetch.add(running);
+        } else if !is_given_back && prefetch.len() < room.ahead.jobs {
+            prefetch.add(running, room.ahead.patience);
             continue;
         } else {
             // Also if the driver returned more jobs than requested.
@@ -374,32 +420,8 @@ async fn start_all(
         };
         shared.settle.send(Run::new(running, decision)).await;
     }
-    prefetch.started(asked, ready.len());
     prepare_and_start(shared, ready);
     suspect.is_some()
-}
-
-/// Starts the prefetched jobs that get a slot in time, and releases the others.
-async fn start_prefetched(shared: &Arc<Shared>, slots: &Slots, prefetch: &mut Prefetch) {
-    if prefetch.is_empty() {
-        return;
-    }
-    let ready = |(running, slot)| Ready {
-        running,
-        slot,
-        task: shared.tasks.token(),
-    };
-    let start = |jobs: Vec<_>| prepare_and_start(shared, jobs.into_iter().map(ready).collect());
-    shared
-        .stop
-        .run_until_cancelled(prefetch.feed(slots, start))
-        .await;
-    for running in prefetch.take_rest() {
-        shared
-            .settle
-            .send(Run::new(running, Decision::released()))
-            .await;
-    }
 }
 
 fn prepare_and_start(shared: &Arc<Shared>, mut jobs: Vec<Ready>) {

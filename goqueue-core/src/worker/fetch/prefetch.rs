@@ -1,6 +1,6 @@
-//! Reserves more jobs than there are free slots, which makes calls larger and fewer.
+//! The jobs that are reserved beyond the free slots.
 //!
-//! The surplus waits here, and is admitted like any other job once it has a slot. So no feature knows of prefetching.
+//! They wait here, and are admitted like any other job once they have a slot. So no feature knows of them.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -9,87 +9,72 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::slots::Slots;
-use crate::context::{RunningJob, Slot};
+use super::prepare_and_start;
+use crate::{
+    context::RunningJob,
+    worker::{Decision, Ready, Run, Shared},
+};
 
-/// A worker prefetches the jobs that it expects to start within this time.
-const AHEAD: Duration = Duration::from_millis(100);
-/// How long a prefetched job may wait for a slot before it is left to other workers.
-const LONGEST_WAIT: Duration = Duration::from_secs(1);
-
-/// The jobs of the last reservation that have no slot yet.
-#[derive(Debug)]
-pub(super) struct Prefetch {
-    limit: usize,
-    /// When the last reservation began, and how many of its jobs have started.
-    last: (Instant, usize),
-    waiting: VecDeque<Arc<RunningJob>>,
-}
+/// The jobs that have no slot yet, each with the end of its wait.
+#[derive(Debug, Default)]
+pub(super) struct Prefetch(VecDeque<(Arc<RunningJob>, Instant)>);
 
 impl Prefetch {
-    pub(super) fn new(limit: usize) -> Self {
-        Self {
-            limit,
-            last: (Instant::now(), 0),
-            waiting: VecDeque::new(),
-        }
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
     }
 
-    /// Returns how many jobs to reserve beyond the free slots: none while jobs are slow.
-    pub(super) fn extra(&self) -> usize {
-        let (asked, started) = self.last;
-        let rate = started as f64 / asked.elapsed().as_secs_f64().max(1e-6);
-        // Rises in steps, since one short job says little about the next ones.
-        ((rate * AHEAD.as_secs_f64()) as usize)
-            .min(started * 2)
-            .min(self.limit)
+    pub(super) fn add(&mut self, job: Arc<RunningJob>, patience: Duration) {
+        self.0.push_back((job, Instant::now() + patience));
     }
 
-    /// Records how many jobs of a reservation had a slot at once.
-    pub(super) fn started(&mut self, asked: Instant, jobs: usize) {
-        self.last = (asked, jobs);
-    }
-
-    pub(super) fn has_room(&self) -> bool {
-        self.waiting.len() < self.limit
-    }
-
-    pub(super) fn add(&mut self, job: Arc<RunningJob>) {
-        self.waiting.push_back(job);
-    }
-
-    /// Calls `start` with the waiting jobs as slots become free. Ends early at a job that was stopped, or when the
-    /// jobs have waited too long.
-    pub(super) async fn feed(
-        &mut self,
-        slots: &Slots,
-        start: impl Fn(Vec<(Arc<RunningJob>, Slot)>),
-    ) {
-        let until = Instant::now() + LONGEST_WAIT;
-        let may_start = |job: &Arc<RunningJob>| job.interruption().is_none();
-        while self.waiting.front().is_some_and(may_start) && Instant::now() < until {
+    /// Starts jobs as slots become free, until at most `left` wait. Ends early if the worker stops, or at a job that was stopped or
+    /// has waited too long.
+    pub(super) async fn feed(&mut self, shared: &Arc<Shared>, left: usize) {
+        let may_start = |(job, _): &&(Arc<RunningJob>, Instant)| {
+            job.interruption().is_none() && Instant::now() < job.expires_at()
+        };
+        while self.0.len() > left
+            && let Some(&(_, until)) = self.0.front().filter(may_start)
+        {
             // Lets short jobs finish, so that the next ones start together.
             yield_now().await;
-            let Ok(mut free) = timeout_at(until, slots.take_free()).await else {
+            let free = timeout_at(until, shared.slots.take_free());
+            let Some(Ok(mut free)) = shared.stop.run_until_cancelled(free).await else {
                 return;
             };
             let mut jobs = Vec::new();
-            while self.waiting.front().is_some_and(may_start)
+            while self.0.front().filter(may_start).is_some()
                 && let Some(slot) = free.fill_one()
             {
-                jobs.extend(self.waiting.pop_front().map(|job| (job, slot)));
+                jobs.extend(self.0.pop_front().map(|(running, _)| Ready {
+                    running,
+                    slot,
+                    task: shared.tasks.token(),
+                }));
             }
-            self.last.1 += jobs.len();
-            start(jobs);
+            prepare_and_start(shared, jobs);
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+    /// Like [`feed`](Self::feed), but releases all jobs if that ends early. Returns whether it did.
+    pub(super) async fn feed_or_release(&mut self, shared: &Arc<Shared>, left: usize) -> bool {
+        self.feed(shared, left).await;
+        let is_stuck = self.0.len() > left;
+        if is_stuck {
+            self.release(shared).await;
+        }
+        is_stuck
     }
 
-    /// Takes the jobs that have not started.
-    pub(super) fn take_rest(&mut self) -> VecDeque<Arc<RunningJob>> {
-        std::mem::take(&mut self.waiting)
+    /// Releases all jobs. Waits until they are back in their queues, so that the next claim does not overtake them.
+    pub(super) async fn release(&mut self, shared: &Shared) {
+        let jobs = Vec::from_iter(self.0.drain(..).map(|(job, _)| job));
+        for job in &jobs {
+            let run = Run::new(Arc::clone(job), Decision::released());
+            shared.settle.send(run).await;
+        }
+        let settled = shared.running.settled(&jobs);
+        shared.stop.run_until_cancelled(settled).await;
     }
 }

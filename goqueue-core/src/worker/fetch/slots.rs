@@ -74,7 +74,7 @@ impl Slots {
         }
     }
 
-    fn take_none(&self) -> FreeSlots {
+    pub(super) fn take_none(&self) -> FreeSlots {
         FreeSlots {
             slots: Arc::clone(&self.0),
             size: Arc::clone(&self.1),

@@ -30,7 +30,12 @@ pub(super) use self::{
     result::measure,
     route::{record, submit},
 };
-use super::{Settings, Shared, fetch::GATHER, hooks::Hooks, in_place, pass_panic_on};
+use super::{
+    Settings, Shared,
+    fetch::{GATHER, pace::MOST_JOBS},
+    hooks::Hooks,
+    in_place, pass_panic_on,
+};
 use crate::{
     dead_letter::DeadLetters,
     driver::LeaseOutcome,
@@ -80,7 +85,11 @@ impl Stage {
         sink: Option<Arc<dyn DeadLetters>>,
         on_complete: Vec<OnComplete>,
     ) -> (Self, Receivers) {
-        let held = settings.concurrency + usize::from(settings.prefetch);
+        let ahead = match settings.prefetch {
+            0 if settings.reserve_ahead => MOST_JOBS / 2,
+            jobs => usize::from(jobs),
+        };
+        let held = settings.concurrency + ahead;
         let (settler, settled) = Channel::new(held.clamp(64, 4096));
         let channels = hooks.recorders.iter().map(|_| Channel::new(MAX_UNRECORDED));
         let (recorders, recorded) = channels.unzip();

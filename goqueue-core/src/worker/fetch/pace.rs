@@ -1,0 +1,114 @@
+//! Estimates how many jobs a worker should reserve beyond its free slots, so that no slot waits for the backend.
+//!
+//! The estimate is the number of jobs that end within a few claims. It rests only on jobs that have ended since the current
+//! backlog began, so a worker with long jobs or without a backlog reserves nothing ahead.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::{driver::Reserved, worker::Shared};
+
+/// The jobs ahead last for this many claims. The next claim begins when half of them have started.
+const CLAIMS: u32 = 4;
+/// However slow the claims are, the jobs ahead last no longer than this.
+const LONGEST: Duration = Duration::from_millis(250);
+/// With `worker.prefetch`, they last at least this long.
+const PREFETCHED: Duration = Duration::from_millis(100);
+/// The most jobs ahead without `worker.prefetch`, and their largest size in bytes.
+pub(crate) const MOST_JOBS: usize = 1_500;
+const MOST_BYTES: usize = 2 << 20;
+/// Nothing is reserved ahead if jobs take this long. No job waits longer than this for a slot.
+const LONG: Duration = Duration::from_secs(1);
+/// A job may wait at least this long for a slot, since timers and threads are not exact.
+const SHORTEST_PATIENCE: Duration = Duration::from_millis(10);
+/// A period of measurement ends when it has this many jobs for each slot.
+const JOBS_PER_SLOT: usize = 4;
+
+/// The jobs that were claimed since a time.
+#[derive(Clone, Copy, Debug)]
+struct Period {
+    began: Instant,
+    jobs: usize,
+}
+
+/// The speed of a worker in its current backlog.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    previous: Option<Period>,
+    current: Option<Period>,
+    /// How long the last two claims took.
+    claims: [Duration; 2],
+    /// The mean size of a job in the last claim, in bytes.
+    job_size: usize,
+}
+
+/// What to reserve beyond the free slots.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Ahead {
+    pub(super) jobs: usize,
+    /// How long such a job may wait for a slot before it is left to other workers.
+    pub(super) patience: Duration,
+}
+
+impl Pace {
+    /// Records a claim that has returned all the jobs that it asked for.
+    pub(super) fn note(&mut self, jobs: &[Reserved], asked: Instant, slots: usize) {
+        let began = Instant::now();
+        self.claims = [self.claims[1], began - asked];
+        self.job_size = jobs.iter().map(|job| job.body.len()).sum::<usize>() / jobs.len().max(1);
+        let current = self.current.get_or_insert(Period { began, jobs: 0 });
+        current.jobs += jobs.len();
+        if current.jobs >= slots * JOBS_PER_SLOT {
+            self.previous = self.current.replace(Period { began, jobs: 0 });
+        }
+    }
+
+    /// Forgets the backlog.
+    pub(super) fn reset(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Returns the estimate for this moment. `waiting` jobs are reserved ahead already.
+    pub(super) fn ahead(&self, shared: &Shared, waiting: usize) -> Ahead {
+        let Some((previous, current)) = self.previous.zip(self.current) else {
+            return Ahead::default();
+        };
+        let slots = shared.slots.size();
+        let ended = (previous.jobs + current.jobs).saturating_sub(slots + waiting);
+        let rate = ended as f64 / previous.began.elapsed().as_secs_f64().max(1e-6);
+        if rate * LONG.as_secs_f64() <= slots as f64 || super::rationing(shared).is_some() {
+            return Ahead::default();
+        }
+        let jobs_within = |time: Duration| (rate * time.as_secs_f64()) as usize;
+        let time = (self.claims[0].max(self.claims[1]) * CLAIMS).min(LONGEST);
+        match usize::from(shared.settings.prefetch) {
+            0 if is_automatic(shared) => {
+                // Jobs that have started together also end together, so the next slot may be a whole job away.
+                let job_time = Duration::from_secs_f64(slots as f64 / rate);
+                Ahead {
+                    jobs: jobs_within(time)
+                        .min(MOST_JOBS)
+                        .min(MOST_BYTES / self.job_size.max(1)),
+                    patience: (time * 2 + job_time).clamp(SHORTEST_PATIENCE, LONG),
+                }
+            }
+            most => Ahead {
+                jobs: jobs_within(time.max(PREFETCHED)).min(most),
+                patience: LONG,
+            },
+        }
+    }
+}
+
+/// Returns whether the worker reserves ahead by itself. It only does so where a job that has not started loses nothing if it is
+/// released, or if the worker is killed.
+fn is_automatic(shared: &Shared) -> bool {
+    let can = shared.queue.capabilities();
+    shared.settings.reserve_ahead
+        && can.release_without_attempt
+        && can.lost_deliveries
+        // Otherwise the number of its lost workers alone makes a job a dead letter.
+        && shared.settings.max_lost_workers > 1
+        && shared.queue.optional_store().is_some()
+}

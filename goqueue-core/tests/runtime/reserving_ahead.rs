@@ -1,0 +1,249 @@
+//! A worker with the default settings, on a backend whose calls take time.
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use std::{sync::Arc, time::Duration};
+
+use goqueue_conformance::wrap::Op;
+use goqueue_core::{
+    Job, JobContext, JobResult, Priority, WorkerBuilder, WorkerHandle, limit::Limit,
+};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use crate::rig::{Rig, pass};
+
+const CALL: Duration = Duration::from_millis(2);
+const URGENT: usize = usize::MAX;
+
+/// Has a number, takes some milliseconds, and may have a text to make it large.
+#[derive(Serialize, Deserialize)]
+struct Timed(usize, u64, String);
+
+impl Job for Timed {
+    const NAME: &'static str = "timed";
+}
+
+struct Scene {
+    rig: Rig,
+    /// The number of each job that has started, and when.
+    starts: Arc<Mutex<Vec<(usize, Instant)>>>,
+}
+
+impl Scene {
+    async fn with(millis: impl IntoIterator<Item = u64>) -> Self {
+        let rig = Rig::new();
+        let jobs = millis.into_iter().enumerate();
+        let jobs = jobs.map(|(n, millis)| Timed(n, millis, String::new()));
+        rig.queue.enqueue_all(jobs).max_attempts(1).await.unwrap();
+        for op in [Op::Claim, Op::Settle] {
+            rig.faults.slow(op, CALL);
+        }
+        let starts = Arc::default();
+        Self { rig, starts }
+    }
+
+    fn start(&self, set: impl FnOnce(WorkerBuilder) -> WorkerBuilder) -> WorkerHandle {
+        self.start_on(&self.rig, set)
+    }
+
+    fn start_on(
+        &self,
+        rig: &Rig,
+        set: impl FnOnce(WorkerBuilder) -> WorkerBuilder,
+    ) -> WorkerHandle {
+        let starts = Arc::clone(&self.starts);
+        let handler = move |job: Timed, _: JobContext| {
+            starts.lock().push((job.0, Instant::now()));
+            async move {
+                if job.1 > 0 {
+                    sleep(Duration::from_millis(job.1)).await;
+                }
+                JobResult::Ok(())
+            }
+        };
+        rig.start(|worker| set(worker.handle(handler)))
+    }
+
+    fn started(&self) -> Vec<usize> {
+        Vec::from_iter(self.starts.lock().iter().map(|(number, _)| *number))
+    }
+
+    /// Returns the most jobs that a worker has reserved and not started, within some milliseconds.
+    async fn most_ahead(&self, worker: &WorkerHandle, millis: usize) -> u64 {
+        let mut most = 0;
+        for _ in 0..millis {
+            sleep(Duration::from_millis(1)).await;
+            let stats = worker.stats();
+            let reserved = stats.in_flight + stats.succeeded + stats.released;
+            most = most.max(reserved - self.starts.lock().len() as u64);
+        }
+        most
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slots_stay_busy_unless_that_is_turned_off() {
+    for (slots, millis) in [(100, 10), (20, 50), (1, 4)] {
+        let mut shares = Vec::new();
+        for is_on in [true, false] {
+            let scene = Scene::with(vec![millis; slots * 3_100 / millis as usize]).await;
+            let worker = scene.start(|worker| worker.concurrency(slots).reserve_ahead(is_on));
+            pass(2).await;
+            let before = scene.started().len();
+            pass(1).await;
+            shares.push((scene.started().len() - before) * millis as usize / slots / 10);
+            assert_eq!(worker.stats().released, 0);
+            worker.shutdown();
+        }
+        assert!(shares[0] >= 99 && shares[1] < 99, "{slots}: {shares:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_of_a_second_are_never_reserved_ahead() {
+    let scene = Scene::with(vec![1_000; 12_000]).await;
+    let worker = scene.start(|worker| worker.concurrency(1_000));
+    assert_eq!(scene.most_ahead(&worker, 10_000).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_reserved_ahead_under_a_limit_or_if_one_lost_worker_ends_a_job() {
+    for has_limit in [true, false] {
+        let scene = Scene::with(vec![5; 2_000]).await;
+        if has_limit {
+            let limit = Limit::new(["default"]).concurrency(50);
+            scene.rig.queue.set_limit("limit", limit).await.unwrap();
+        }
+        let most_lost = if has_limit { 3 } else { 1 };
+        let worker = scene.start(|worker| worker.concurrency(10).max_lost_workers(most_lost));
+        assert_eq!(scene.most_ahead(&worker, 500).await, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_jobs_are_reserved_ahead_up_to_two_megabytes() {
+    let scene = Scene::with([]).await;
+    let jobs = (0..400).map(|n| Timed(n, 5, "x".repeat(200_000)));
+    scene.rig.queue.enqueue_all(jobs).await.unwrap();
+    let worker = scene.start(|worker| worker.concurrency(20));
+    let most = scene.most_ahead(&worker, 200).await;
+    assert!((1..=10).contains(&most), "{most}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_urgent_job_waits_for_a_few_calls() {
+    for millis in [0, 10, 50] {
+        let scene = Scene::with(vec![millis; if millis == 0 { 60_000 } else { 6_000 }]).await;
+        let worker = scene.start(|worker| worker.concurrency(20));
+        sleep(Duration::from_millis(50 + millis * 40)).await;
+        let job = scene.rig.queue.enqueue(Timed(URGENT, 0, String::new()));
+        job.priority(Priority::High).await.unwrap();
+        let enqueued = Instant::now();
+        sleep(Duration::from_millis(60)).await;
+        worker.shutdown();
+        let starts = scene.starts.lock();
+        let (_, at) = starts.iter().find(|(n, _)| *n == URGENT).unwrap();
+        assert!(*at - enqueued <= CALL * 6, "{millis}: {:?}", *at - enqueued);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_behind_a_long_one_go_to_another_worker_at_once() {
+    let scene = Scene::with((0..200).map(|n| if n == 100 { 60_000 } else { 0 })).await;
+    let first = scene.start(|worker| worker.concurrency(1));
+    sleep(Duration::from_millis(100)).await;
+    assert!(first.stats().released > 0 && first.stats().in_flight == 1);
+    scene.start(|worker| worker.concurrency(1));
+    pass(1).await;
+    assert_eq!(scene.started(), Vec::from_iter(0..200));
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_slot_keeps_the_order_whenever_jobs_are_released() {
+    for long in 1..40 {
+        let scene = Scene::with((0..300).map(|n| if n % 60 == 59 { long } else { 0 })).await;
+        scene.rig.faults.slow(Op::Settle, CALL * 5);
+        let worker = scene.start(|worker| worker.concurrency(1));
+        pass(5).await;
+        assert_eq!(scene.started(), Vec::from_iter(0..300), "{long}");
+        worker.shutdown();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_gives_the_jobs_back() {
+    let scene = Scene::with(vec![5; 2_000]).await;
+    let first = scene.start(|worker| worker.concurrency(20));
+    assert!(scene.most_ahead(&first, 100).await > 0);
+    first.shutdown();
+    scene.start(|worker| worker.concurrency(20));
+    pass(2).await;
+    assert_eq!(scene.started().len(), 2_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_with_one_attempt_runs_after_any_number_of_crashes_before_its_start() {
+    let scene = Scene::with(vec![5; 3_000]).await;
+    for _ in 0..5 {
+        let process = Rig::on(Arc::clone(scene.rig.queue.driver()));
+        let worker = scene.start_on(&process, |worker| worker.concurrency(20));
+        sleep(Duration::from_millis(100)).await;
+        assert!(worker.stats().in_flight > 20);
+        process.faults.cut_after(0);
+        worker.shutdown();
+        pass(60).await;
+    }
+    scene.start(|worker| worker.concurrency(20));
+    pass(60).await;
+    let mut started = scene.started();
+    started.sort_unstable();
+    started.dedup();
+    assert_eq!(started.len(), 3_000);
+    assert_eq!(scene.rig.queue.jobs().count().await.unwrap(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rapid_claims_take_one_priority_each_and_keep_the_weights() {
+    let mut claims = Vec::new();
+    for priorities in [&[Priority::Normal], Priority::ALL] {
+        let scene = Scene::with([]).await;
+        for (n, priority) in priorities.iter().enumerate() {
+            let jobs = (0..12_000).map(|_| Timed(n, 10, String::new()));
+            let jobs = scene.rig.queue.enqueue_all(jobs);
+            jobs.priority(*priority).await.unwrap();
+        }
+        let worker = scene.start(|worker| worker.concurrency(100));
+        pass(1).await;
+        worker.shutdown();
+        claims.push(scene.rig.faults.calls(Op::Claim));
+        if priorities.len() == 3 {
+            let started = scene.started();
+            let share = |of| started.iter().filter(|n| **n == of).count() as f64;
+            let shares = [0, 1, 2].map(|of| (share(of) * 21.0 / started.len() as f64).round());
+            assert_eq!(shares, [16.0, 4.0, 1.0]);
+        }
+    }
+    assert!(claims[1] * 10 <= claims[0] * 11, "{claims:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_jobs_of_a_large_claim_start_in_the_ratio_of_the_weights() {
+    let scene = Scene::with([]).await;
+    for (n, queue) in ["heavy", "light"].into_iter().enumerate() {
+        let jobs = (0..6_000).map(|_| Timed(n, 0, String::new()));
+        scene
+            .rig
+            .queue
+            .enqueue_all(jobs)
+            .queue(queue)
+            .await
+            .unwrap();
+    }
+    scene.start(|worker| worker.queue("heavy", 3).queue("light", 1).concurrency(2));
+    pass(1).await;
+    for part in scene.started()[..6_000].chunks(100) {
+        let light: usize = part.iter().sum();
+        assert!(light.abs_diff(25) <= 2, "{light}");
+    }
+}
