@@ -35,7 +35,8 @@ struct State {
     /// Whether a priority has just run out of jobs. The others fill the room without a poll, which could report locked
     /// jobs again and again.
     is_refilling: bool,
-    credits: [i32; 3],
+    /// The credits of split shares, and those of whole ones. They are apart, since a whole share may be hundreds of jobs.
+    credits: [[i32; 3]; 2],
     strict_workers: usize,
 }
 
@@ -78,17 +79,11 @@ impl State {
         let share = share.min(10_000);
         let total: i32 = ready().map(|at| WEIGHTS[at]).sum();
         let step = if is_whole { share.max(1) } else { 1 };
-        // The debt of a whole share would otherwise take hundreds of small claims to pay.
-        let is_in_debt = |credit: &i32| credit.abs() > WEIGHTS.iter().sum();
-        if !is_whole && self.credits.iter().any(is_in_debt) {
-            self.credits = [0; 3];
-        }
+        let credits = &mut self.credits[usize::from(is_whole)];
         for _ in 0..share / step {
-            ready().for_each(|at| self.credits[at] += WEIGHTS[at] * step as i32);
-            let best = ready()
-                .min_by_key(|at| -self.credits[*at])
-                .unwrap_or_default();
-            self.credits[best] -= total * step as i32;
+            ready().for_each(|at| credits[at] += WEIGHTS[at] * step as i32);
+            let best = ready().min_by_key(|at| -credits[*at]).unwrap_or_default();
+            credits[best] -= total * step as i32;
             shares[best] += step;
         }
         let all = Priority::ALL.iter().copied().map(Some).zip(shares);

@@ -65,7 +65,7 @@ impl Activity {
         }
     }
 
-    /// Notes that a step is tried again. Its last try had ended before the missed results, so they must not all overtake this one.
+    /// Notes that a step is tried again. Its last try had ended before the missed results, so later ones of those wait for this try.
     pub(super) fn note_new_try(&mut self, number: u32) {
         self.early_followers.push(number);
     }

@@ -268,7 +268,7 @@ impl State {
             .all()
             .filter(|leaf| matches!(leaf.rank(), Some(Rank::Event(_, true))));
         let missed = Vec::from_iter(missed);
-        // An overdue result has not waited for what the handler awaits now.
+        // An overdue result was there before the handler began to await those things, so it goes first.
         if missed.len() < 2 || missed.iter().any(|leaf| leaf.is_overdue) {
             return None;
         }

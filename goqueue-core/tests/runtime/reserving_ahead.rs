@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use goqueue_conformance::wrap::Op;
 use goqueue_core::{
-    Job, JobContext, JobResult, Priority, WorkerBuilder, WorkerHandle, limit::Limit,
+    Job, JobContext, JobResult, Priority, Worker, WorkerBuilder, WorkerHandle, limit::Limit,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -69,6 +69,13 @@ impl Scene {
         Vec::from_iter(self.starts.lock().iter().map(|(number, _)| *number))
     }
 
+    /// Returns how many of 21 runs had the numbers 0, 1 and 2.
+    fn shares_of_21(&self) -> [f64; 3] {
+        let started = self.started();
+        let runs = |of| started.iter().filter(|n| **n == of).count() as f64;
+        [0, 1, 2].map(|of| (runs(of) * 21.0 / started.len() as f64).round())
+    }
+
     /// Returns the most jobs that a worker has reserved and not started, within some milliseconds.
     async fn most_ahead(&self, worker: &WorkerHandle, millis: usize) -> u64 {
         let mut most = 0;
@@ -84,7 +91,7 @@ impl Scene {
 
 #[tokio::test(start_paused = true)]
 async fn slots_stay_busy_unless_that_is_turned_off() {
-    for (slots, millis) in [(100, 10), (20, 50), (1, 4)] {
+    for (slots, millis) in [(100, 10), (20, 50), (2, 4)] {
         let mut shares = Vec::new();
         for is_on in [true, false] {
             let scene = Scene::with(vec![millis; slots * 3_100 / millis as usize]).await;
@@ -108,15 +115,14 @@ async fn jobs_of_a_second_are_never_reserved_ahead() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_reserved_ahead_under_a_limit_or_if_one_lost_worker_ends_a_job() {
-    for has_limit in [true, false] {
+async fn nothing_is_reserved_ahead_under_a_limit_with_few_lost_workers_or_for_one_slot() {
+    for (has_limit, most_lost, slots) in [(true, 3, 10), (false, 2, 10), (false, 3, 1)] {
         let scene = Scene::with(vec![5; 2_000]).await;
         if has_limit {
             let limit = Limit::new(["default"]).concurrency(50);
             scene.rig.queue.set_limit("limit", limit).await.unwrap();
         }
-        let most_lost = if has_limit { 3 } else { 1 };
-        let worker = scene.start(|worker| worker.concurrency(10).max_lost_workers(most_lost));
+        let worker = scene.start(|worker| worker.concurrency(slots).max_lost_workers(most_lost));
         assert_eq!(scene.most_ahead(&worker, 500).await, 0);
     }
 }
@@ -149,26 +155,46 @@ async fn an_urgent_job_waits_for_a_few_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn jobs_behind_a_long_one_go_to_another_worker_at_once() {
-    let scene = Scene::with((0..200).map(|n| if n == 100 { 60_000 } else { 0 })).await;
-    let first = scene.start(|worker| worker.concurrency(1));
+async fn jobs_behind_long_ones_go_to_another_worker_at_once() {
+    let scene = Scene::with((0..200).map(|n| if n / 2 == 50 { 60_000 } else { 0 })).await;
+    let first = scene.start(|worker| worker.concurrency(2));
     sleep(Duration::from_millis(100)).await;
-    assert!(first.stats().released > 0 && first.stats().in_flight == 1);
+    assert!(first.stats().released > 0 && first.stats().in_flight == 2);
     scene.start(|worker| worker.concurrency(1));
     pass(1).await;
     assert_eq!(scene.started(), Vec::from_iter(0..200));
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_slot_keeps_the_order_whenever_jobs_are_released() {
-    for long in 1..40 {
-        let scene = Scene::with((0..300).map(|n| if n % 60 == 59 { long } else { 0 })).await;
-        scene.rig.faults.slow(Op::Settle, CALL * 5);
-        let worker = scene.start(|worker| worker.concurrency(1));
-        pass(5).await;
-        assert_eq!(scene.started(), Vec::from_iter(0..300), "{long}");
-        worker.shutdown();
+async fn a_drain_with_jobs_ahead_returns_the_error_of_its_backend() {
+    let scene = Scene::with(vec![20; 3_000]).await;
+    let handler = async |job: Timed, _: JobContext| {
+        sleep(Duration::from_millis(job.1)).await;
+        JobResult::Ok(())
+    };
+    let worker = Worker::builder(&scene.rig.queue).only_registered();
+    let worker = worker.handle(handler).concurrency(50).build().unwrap();
+    let drain = tokio::spawn(worker.drain());
+    sleep(Duration::from_millis(500)).await;
+    for op in [Op::Claim, Op::Settle] {
+        scene.rig.faults.fail(op, usize::MAX);
     }
+    pass(300).await;
+    assert!(drain.is_finished() && drain.await.unwrap().is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_priority_starves_beside_a_worker_that_reserves_nothing_ahead() {
+    let scene = Scene::with([]).await;
+    for (n, priority) in Priority::ALL.iter().enumerate() {
+        let jobs = (0..4_000).map(|_| Timed(n, 10, String::new()));
+        let jobs = scene.rig.queue.enqueue_all(jobs);
+        jobs.priority(*priority).await.unwrap();
+    }
+    scene.start(|worker| worker.concurrency(20));
+    scene.start(|worker| worker.concurrency(1));
+    pass(2).await;
+    assert_eq!(scene.shares_of_21(), [16.0, 4.0, 1.0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -218,10 +244,7 @@ async fn rapid_claims_take_one_priority_each_and_keep_the_weights() {
         worker.shutdown();
         claims.push(scene.rig.faults.calls(Op::Claim));
         if priorities.len() == 3 {
-            let started = scene.started();
-            let share = |of| started.iter().filter(|n| **n == of).count() as f64;
-            let shares = [0, 1, 2].map(|of| (share(of) * 21.0 / started.len() as f64).round());
-            assert_eq!(shares, [16.0, 4.0, 1.0]);
+            assert_eq!(scene.shares_of_21(), [16.0, 4.0, 1.0]);
         }
     }
     assert!(claims[1] * 10 <= claims[0] * 11, "{claims:?}");

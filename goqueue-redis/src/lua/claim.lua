@@ -17,7 +17,7 @@ local now = clock()
 -- A write that needs no memory. After it, a server that is out of memory permits the others, so that
 -- workers can drain it.
 redis.call('ZREM', leases, '')
--- Has the next job notified. Returns the milliseconds until one is due.
+-- Marks the queue as empty, so that the next push notifies the workers. Returns the milliseconds until a job is due.
 local function begin_wait()
   local next_due = math.huge
   for _, key in ipairs({ scheduled, leases }) do

@@ -119,13 +119,14 @@ impl WorkerBuilder {
     }
 
     /// Sets whether the worker reserves jobs shortly before it has slots for them; true by default. In a backlog of jobs
-    /// that take less than a second, this keeps the slots busy while the worker waits for the backend. A new urgent job then waits
+    /// that take less than a second on average, this keeps the slots busy while the worker waits for the backend. A new urgent job then waits
     /// for about four more calls to the backend.
     ///
     /// The jobs ahead are leased. So they show as running, and count towards the concurrency of their group. If no slot becomes
-    /// free in the expected time, or the worker stops, they return to the front of their queue. A crash costs them no attempt.
+    /// free in the expected time, or the worker stops, they return to the front of their queue. A crash costs them no attempt,
+    /// but counts towards their `max_lost_workers`.
     ///
-    /// A worker reserves nothing ahead on SQS, with a `max_lost_workers` of 1, or while it serves a queue with a limit.
+    /// A worker reserves nothing ahead on SQS, with one slot, with a `max_lost_workers` below 3, or while it serves a queue with a limit.
     pub fn reserve_ahead(mut self, is_on: bool) -> Self {
         self.settings.reserve_ahead = is_on;
         self
@@ -324,8 +325,10 @@ impl WorkerBuilder {
         service: JobService,
         hooks: Hooks,
     ) -> Worker {
+        let mut settings = self.settings.clone();
+        settings.reserve_ahead &= super::fetch::pace::is_harmless(&self.queue, &settings);
         let (settle, receivers) = settle::Stage::new(
-            &self.settings,
+            &settings,
             &hooks,
             self.sink.clone(),
             self.on_complete.clone(),
@@ -334,13 +337,7 @@ impl WorkerBuilder {
             let mut state = self.state.clone();
             state.insert_unlisted(worker.clone());
             let run = run::Stage::new(service, registry, state);
-            Shared::new(
-                self.queue.clone(),
-                self.settings.clone(),
-                hooks,
-                run,
-                settle,
-            )
+            Shared::new(self.queue.clone(), settings, hooks, run, settle)
         });
         Worker {
             end: shared.ended.clone().drop_guard(),

@@ -38,7 +38,8 @@ use crate::{
 /// count from the start of the call.
 const WAIT: Duration = Duration::from_secs(20);
 const WAIT_OF_LEASE: u32 = 4;
-/// The wait of a reservation that also asks for jobs ahead. Not zero, which would claim from the queues that are known to be empty.
+/// The wait of a reservation that also asks for jobs ahead. A reservation without any wait would also claim from the
+/// queues that are known to be empty.
 const WAIT_AHEAD: Duration = Duration::from_millis(1);
 
 /// How long to wait for free slots to fill a billed call while there is a backlog.
@@ -66,6 +67,8 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
     }
     let mut prefetch = Prefetch::default();
     let ended = fetch(&shared, mode, &mut prefetch).await;
+    // After an error, this starts the deadline of the shutdown, since the release may wait for the backend.
+    shared.stop.cancel();
     prefetch.release(&shared).await;
     ended
 }

@@ -7,7 +7,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::{driver::Reserved, worker::Shared};
+use crate::{
+    driver::Reserved,
+    queue::Queue,
+    worker::{Settings, Shared},
+};
 
 /// The jobs ahead last for this many claims. The next claim begins when half of them have started.
 const CLAIMS: u32 = 4;
@@ -18,10 +22,10 @@ const PREFETCHED: Duration = Duration::from_millis(100);
 /// The most jobs ahead without `worker.prefetch`, and their largest size in bytes.
 pub(crate) const MOST_JOBS: usize = 1_500;
 const MOST_BYTES: usize = 2 << 20;
-/// Nothing is reserved ahead if jobs take this long. No job waits longer than this for a slot.
+/// Nothing is reserved ahead if jobs take this long on average.
 const LONG: Duration = Duration::from_secs(1);
-/// A job may wait at least this long for a slot, since timers and threads are not exact.
-const SHORTEST_PATIENCE: Duration = Duration::from_millis(10);
+/// The shortest and the longest time after which a job without a slot is released.
+const PATIENCE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 /// A period of measurement ends when it has this many jobs for each slot.
 const JOBS_PER_SLOT: usize = 4;
 
@@ -83,32 +87,31 @@ impl Pace {
         let jobs_within = |time: Duration| (rate * time.as_secs_f64()) as usize;
         let time = (self.claims[0].max(self.claims[1]) * CLAIMS).min(LONGEST);
         match usize::from(shared.settings.prefetch) {
-            0 if is_automatic(shared) => {
+            // One slot runs its jobs in order, but jobs that are released by separate calls can swap places.
+            0 if shared.settings.reserve_ahead && slots > 1 => {
                 // Jobs that have started together also end together, so the next slot may be a whole job away.
                 let job_time = Duration::from_secs_f64(slots as f64 / rate);
                 Ahead {
                     jobs: jobs_within(time)
                         .min(MOST_JOBS)
                         .min(MOST_BYTES / self.job_size.max(1)),
-                    patience: (time * 2 + job_time).clamp(SHORTEST_PATIENCE, LONG),
+                    patience: (time * 2 + job_time).clamp(PATIENCE.0, PATIENCE.1),
                 }
             }
             most => Ahead {
                 jobs: jobs_within(time.max(PREFETCHED)).min(most),
-                patience: LONG,
+                patience: PATIENCE.1,
             },
         }
     }
 }
 
-/// Returns whether the worker reserves ahead by itself. It only does so where a job that has not started loses nothing if it is
-/// released, or if the worker is killed.
-fn is_automatic(shared: &Shared) -> bool {
-    let can = shared.queue.capabilities();
-    shared.settings.reserve_ahead
-        && can.release_without_attempt
+/// Returns whether a job that has not started loses nothing if it is released, or if its worker is killed.
+pub(crate) fn is_harmless(queue: &Queue, settings: &Settings) -> bool {
+    let can = queue.capabilities();
+    can.release_without_attempt
         && can.lost_deliveries
-        // Otherwise the number of its lost workers alone makes a job a dead letter.
-        && shared.settings.max_lost_workers > 1
-        && shared.queue.optional_store().is_some()
+        // Otherwise one crash would make all those jobs run alone, or make them dead letters.
+        && settings.max_lost_workers > 2
+        && queue.optional_store().is_some()
 }

@@ -67,14 +67,11 @@ impl Prefetch {
         is_stuck
     }
 
-    /// Releases all jobs. Waits until they are back in their queues, so that the next claim does not overtake them.
+    /// Returns all jobs to the front of their queues.
     pub(super) async fn release(&mut self, shared: &Shared) {
-        let jobs = Vec::from_iter(self.0.drain(..).map(|(job, _)| job));
-        for job in &jobs {
-            let run = Run::new(Arc::clone(job), Decision::released());
+        while let Some((job, _)) = self.0.pop_front() {
+            let run = Run::new(job, Decision::released());
             shared.settle.send(run).await;
         }
-        let settled = shared.running.settled(&jobs);
-        shared.stop.run_until_cancelled(settled).await;
     }
 }

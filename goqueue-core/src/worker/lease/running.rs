@@ -99,15 +99,6 @@ impl RunningSet {
         }
     }
 
-    /// Waits until these jobs are settled, or set aside.
-    pub(crate) async fn settled(&self, jobs: &[Arc<RunningJob>]) {
-        for job in jobs {
-            while self.lock().contains_key(&job.key) && !job.is_refused.load(Ordering::Acquire) {
-                self.changed().await;
-            }
-        }
-    }
-
     /// Marks a job as no longer running, although it is not settled yet.
     pub(crate) fn mark_ended(&self, job: &RunningJob) {
         job.has_ended.store(true, Ordering::Release);

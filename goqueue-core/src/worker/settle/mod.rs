@@ -86,7 +86,7 @@ impl Stage {
         on_complete: Vec<OnComplete>,
     ) -> (Self, Receivers) {
         let ahead = match settings.prefetch {
-            0 if settings.reserve_ahead => MOST_JOBS / 2,
+            0 if settings.reserve_ahead && settings.concurrency > 1 => MOST_JOBS / 2,
             jobs => usize::from(jobs),
         };
         let held = settings.concurrency + ahead;
