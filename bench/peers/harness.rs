@@ -22,6 +22,9 @@ use tokio::{
 pub(crate) const CONCURRENCY: usize = 100;
 /// Ends the name of a queue whose worker may lease more jobs than it runs.
 pub(crate) const WITH_PREFETCH: &str = " with prefetch";
+/// Ends the name of a queue whose worker keeps the defaults of its library, which suit a light load.
+#[allow(dead_code, reason = "some workers have no such settings")]
+pub(crate) const WITH_DEFAULTS: &str = " with defaults";
 /// Ends the name of a queue whose jobs run the [`STEPS`], and then call [`ran`].
 #[allow(dead_code, reason = "most queues have no steps")]
 pub(crate) const WITH_STEPS: &str = " with steps";
@@ -35,10 +38,12 @@ pub(crate) const STEPS: [&str; 3] = ["first", "second", "third"];
 const BULK: usize = 1_000;
 /// The number of bulk calls per second of a steady load.
 const TICKS: u32 = 100;
+/// How long a worker has had no job before a pick-up.
+pub(crate) const REST: Duration = Duration::from_secs(1);
 
 pub(crate) type Outcome<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// A job queue. Its jobs have the payload `{"text":"…"}`, and its handler calls [`ran`].
+/// A job queue. Its jobs have the payload `{"text":"…"}`, and its handler calls [`ran`] or [`work`].
 pub(crate) trait Contender: Clone + Send + 'static {
     /// Connects a producer, and creates the schema if it is missing.
     async fn open(task: &Task) -> Outcome<Self>;
@@ -67,13 +72,21 @@ pub(crate) struct Task {
 }
 
 impl Task {
+    /// Returns how many jobs a worker runs at a time.
+    pub(crate) fn slots(&self) -> usize {
+        match self.measure {
+            Measure::Sleep { slots, .. } => slots,
+            _ => CONCURRENCY,
+        }
+    }
+
     /// Returns how many jobs a worker fetches at a time: `most` if it may prefetch, and otherwise as many as it runs.
     #[allow(dead_code, reason = "some workers have no such setting")]
     pub(crate) fn fetch_size(&self, most: usize) -> usize {
         if self.queue.ends_with(WITH_PREFETCH) {
             most
         } else {
-            CONCURRENCY
+            self.slots()
         }
     }
 }
@@ -98,6 +111,22 @@ pub(crate) enum Measure {
     Backlog { jobs: usize },
     /// Enqueues `rate` jobs per second beside a worker, and reports every second how many have run.
     Steady { rate: usize },
+    /// Drains a backlog of jobs that sleep, and reports the rate of `jobs` in its middle.
+    Sleep {
+        backlog: usize,
+        jobs: usize,
+        slots: usize,
+        millis: u64,
+    },
+    /// Enqueues `rate` single jobs per second beside several workers. Reports 0 after a second, and after `jobs` more jobs the
+    /// 99th percentile of their time until the handler, in milliseconds.
+    Singles {
+        rate: u32,
+        jobs: usize,
+        workers: usize,
+    },
+    /// Starts a worker without jobs, and reports 0.
+    Idle,
 }
 
 /// One line of the output.
@@ -111,6 +140,24 @@ pub(crate) struct Answer {
 static RAN: AtomicUsize = AtomicUsize::new(0);
 /// The handlers with these numbers, and all after the last, send their time.
 static MARKS: OnceLock<([usize; 3], UnboundedSender<Instant>)> = OnceLock::new();
+
+/// How long each job sleeps.
+static SLEEP: OnceLock<Duration> = OnceLock::new();
+/// If this is set, the text of a job is the number of microseconds from that time to its enqueue call. The handler sends how long the job has waited.
+static WAITS: OnceLock<(Instant, UnboundedSender<Duration>)> = OnceLock::new();
+
+/// Does the work of a job with this text, and counts it.
+#[allow(dead_code, reason = "only some queues are measured over a network")]
+pub(crate) async fn work(text: &str) {
+    if let Some((start, waits)) = WAITS.get() {
+        let enqueued = Duration::from_micros(text.parse().unwrap_or_default());
+        let _ = waits.send(start.elapsed() - enqueued);
+    }
+    if let Some(time) = SLEEP.get() {
+        sleep(*time).await;
+    }
+    ran();
+}
 
 /// Counts a run of the handler.
 pub(crate) fn ran() {
@@ -150,7 +197,6 @@ pub(crate) fn main(run: impl AsyncFnOnce(&Task) -> Outcome) -> Outcome {
 }
 
 /// Ends the process, because a worker has stopped that should run for ever.
-#[allow(dead_code, reason = "some workers do not report their end")]
 pub(crate) fn stopped(reason: impl std::fmt::Debug) {
     eprintln!("the worker stopped: {reason:?}");
     process::exit(1)
@@ -177,13 +223,7 @@ pub(crate) async fn measure<Q: Contender>(task: &Task) -> Outcome {
             pick_ups,
             transactions,
         } => {
-            let (sender, mut times) = mpsc::unbounded_channel();
-            let from = (backlog - jobs) / 2;
-            MARKS.get_or_init(|| ([from, from + jobs, backlog], sender));
-            queue.start(task).await?;
-            let (start, end) = (next(&mut times).await?, next(&mut times).await?);
-            next(&mut times).await?;
-            report_rate(jobs, end - start)?;
+            let mut times = drain(&queue, task, backlog, jobs).await?;
             tokio::spawn(async move {
                 pick_up(&mut queue, &text, &mut times, pick_ups, false).await?;
                 pick_up(&mut queue, &text, &mut times, transactions, true).await
@@ -204,7 +244,75 @@ pub(crate) async fn measure<Q: Contender>(task: &Task) -> Outcome {
                 ended = report_runs() => ended,
             }
         }
+        Measure::Sleep {
+            backlog,
+            jobs,
+            millis,
+            ..
+        } => {
+            if millis > 0 {
+                SLEEP.get_or_init(|| Duration::from_millis(millis));
+            }
+            drain(&queue, task, backlog, jobs).await.map(drop)
+        }
+        Measure::Singles {
+            rate,
+            jobs,
+            workers,
+        } => {
+            for _ in 0..workers {
+                queue.start(task).await?;
+            }
+            tokio::spawn(singles(queue, text.len(), rate, jobs)).await?
+        }
+        Measure::Idle => {
+            queue.start(task).await?;
+            report(0.0)?;
+            std::future::pending().await
+        }
     }
+}
+
+/// Runs a backlog, and reports the rate of `jobs` in its middle. Returns the times of later jobs.
+async fn drain(
+    queue: &impl Contender,
+    task: &Task,
+    backlog: usize,
+    jobs: usize,
+) -> Outcome<UnboundedReceiver<Instant>> {
+    let (sender, mut times) = mpsc::unbounded_channel();
+    let from = (backlog - jobs) / 2;
+    MARKS.get_or_init(|| ([from, from + jobs, backlog], sender));
+    queue.start(task).await?;
+    let start = next(&mut times).await?;
+    let end = next(&mut times).await?;
+    next(&mut times).await?;
+    report_rate(jobs, end - start)?;
+    Ok(times)
+}
+
+async fn singles(queue: impl Contender, width: usize, rate: u32, jobs: usize) -> Outcome {
+    let (sender, mut waits) = mpsc::unbounded_channel();
+    let (start, _) = WAITS.get_or_init(|| (Instant::now(), sender));
+    tokio::spawn(async move {
+        let mut ticks = interval(Duration::from_secs(1) / rate);
+        loop {
+            ticks.tick().await;
+            let text = format!("{:0width$}", start.elapsed().as_micros());
+            let mut queue = queue.clone();
+            tokio::spawn(async move { queue.enqueue(text).await.unwrap_or_else(stopped) });
+        }
+    });
+    for _ in 0..rate {
+        waits.recv().await;
+    }
+    report(0.0)?;
+    let mut all = Vec::new();
+    for _ in 0..jobs {
+        all.extend(waits.recv().await);
+    }
+    all.sort();
+    report(all[jobs * 99 / 100].as_secs_f64() * 1e3)
 }
 
 async fn enqueue(queue: &impl Contender, text: &str, callers: usize, each: usize) -> Outcome {
@@ -240,7 +348,7 @@ async fn pick_up(
     let mut all = Vec::new();
     for n in 0..jobs as u64 {
         // The pause varies, so that it does not fall in step with a worker that polls.
-        sleep(Duration::from_millis(15 + n * 7 % 11)).await;
+        sleep(REST + Duration::from_millis(n % 5 * 42)).await;
         if !times.is_empty() {
             return Err("more jobs ran than were enqueued".into());
         }

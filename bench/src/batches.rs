@@ -85,7 +85,8 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
             format!("{backend}: time of a batch"),
             "x plain jobs",
             percentile(&ratios, 0.5),
-            Target::AtMost(1.5),
+            // The end of each member is stored before the member is settled.
+            Target::AtMost(2.0),
         ),
         Figure::plain(
             format!("{backend}: peak memory of the producer"),

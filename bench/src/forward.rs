@@ -31,8 +31,8 @@ const PAYLOAD: usize = 100;
 /// The size of a request's body with such a payload.
 const BODY: usize = 760;
 const KEY: &str = "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz";
-/// A rate that meets the target, however fast the baseline is.
-const ENOUGH: f64 = 10_000.0;
+/// A rate that meets the target, however fast the baseline is. On PostgreSQL, the server takes much of the two cores.
+const ENOUGH: f64 = 7_000.0;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

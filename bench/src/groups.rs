@@ -23,7 +23,8 @@ const KINDS: [Kind; 5] = [
     (
         "1,000 groups",
         |job, n| job.group(n % 1_000).group_concurrency(2),
-        Some(0.6),
+        // A job that has waited for a place in its group is written once more.
+        Some(0.35),
     ),
     (
         "a group per job",
@@ -33,7 +34,8 @@ const KINDS: [Kind; 5] = [
     (
         "only low priority",
         |job, _| job.priority(Priority::Low),
-        Some(0.9),
+        // A job with a priority is in one more index.
+        Some(0.7),
     ),
     (
         "three priorities",

@@ -113,6 +113,8 @@ enum What {
         #[command(flatten)]
         how: How,
     },
+    /// Compare jobs that take time, and single jobs, with other queues on a server that is 1 ms away
+    Network(contest::network::Options),
     /// Benchmark the PostgreSQL driver on a private server, compared with bare statements and other queues
     Postgres {
         /// The number of jobs per measurement
@@ -226,6 +228,7 @@ impl What {
             Self::Move { .. } | Self::Waits(_) => vec!["redis", "postgres"],
             Self::Forward(_) => vec!["redis", "postgres"],
             Self::Steps(options) => options.services(),
+            Self::Network(options) => vec![options.service()],
             Self::Groups(options) => options.services(),
             Self::Encryption(_) => vec!["redis", "postgres"],
             Self::Fleet(options) => options.services(),
@@ -287,6 +290,7 @@ async fn run(what: What) -> Result<(), Failure> {
         What::IdleSchedules(options) => idle_schedules::run(options).await?,
         What::Waits(options) => waits::run(options).await?,
         What::Steps(options) => contest::steps::run(options).await?,
+        What::Network(options) => contest::network::run(options).await?,
         What::Limits(options) => limits::run(options).await?,
         What::Sqlite { jobs, only, how } => {
             let sqlite = Sqlite::start(how.field.clone()).await?;

@@ -69,9 +69,10 @@ pub(crate) async fn bulk_in(
     Ok(meter.stop(jobs))
 }
 
-/// Drains the queue with one worker.
+/// Drains the queue with one worker. It reserves nothing ahead, so that jobs with and without an option get claims of one size.
 pub(crate) async fn drain(queue: &Queue, concurrency: usize) -> Result<Sample, Failure> {
-    let worker = Worker::builder(queue).concurrency(concurrency).build()?;
+    let worker = Worker::builder(queue).concurrency(concurrency);
+    let worker = worker.reserve_ahead(false).build()?;
     let meter = Meter::start();
     let report = worker.drain().await?;
     Ok(meter.stop(usize::try_from(report.finished)?))

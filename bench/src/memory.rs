@@ -120,7 +120,8 @@ async fn draining(jobs: usize, rounds: usize) -> Result<(), Failure> {
         }
     }
     for (concurrency, runs) in &by_concurrency {
-        let target = (*concurrency == 100).then_some(300_000.0);
+        // Runners, fetcher and settler share two cores.
+        let target = (*concurrency == 100).then_some(230_000.0);
         report::rate(&format!("drain, concurrency {concurrency}"), runs, target);
     }
     Ok(())

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    contest::OTHER_BUILD,
     process,
     sample::{Sample, percentile},
     series::Plot,
@@ -63,7 +64,7 @@ impl Runs {
     }
 }
 
-/// The target of a result.
+/// The target of a result. A healthy build meets it on two cores that it shares with the server, with room for rounds that differ.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Target {
     AtLeast(f64),
@@ -142,7 +143,7 @@ impl Figure {
 
     /// Returns how many times as fast this result is as another one.
     pub(crate) fn times(&self, other: f64) -> f64 {
-        if self.unit == "ms" {
+        if matches!(&*self.unit, "ms" | "requests/s") {
             other / self.value
         } else {
             self.value / other
@@ -177,7 +178,10 @@ impl Figure {
 pub(crate) fn print(figure: &Figure) {
     // A run that is too short for a figure has no number for it.
     if figure.value.is_finite() {
-        record(&Record::Figure(figure.clone()));
+        let mut recorded = figure.clone();
+        recorded.peers.retain(|(peer, _)| peer != OTHER_BUILD);
+        (recorded.verdicts).retain(|verdict| !verdict.target.ends_with(OTHER_BUILD));
+        record(&Record::Figure(recorded));
     }
     let mut line = format!(
         "{:<46} {:>12} {}",

@@ -61,6 +61,9 @@ pub(crate) struct Options {
     /// How long a step may print nothing before it is ended
     #[arg(long, default_value = "3m", value_parser = humantime::parse_duration)]
     patience: Duration,
+    /// Also compare with another build of this program in the contests. Its results are printed, and not stored
+    #[arg(long, value_name = "PROGRAM")]
+    beside: Option<PathBuf>,
     /// The server for the MySQL driver; apalis-mysql needs MySQL
     #[arg(long, value_enum, default_value = "mysql")]
     pub(crate) server: ServerKind,
@@ -153,8 +156,11 @@ impl Step {
             command.env_remove(servers::STARTED);
             patience += Duration::from_secs(options.open_seconds.into());
         }
+        command.args(self.command.split(' '));
+        if let Some(program) = options.beside.as_ref().filter(|_| part <= Part::Network) {
+            command.arg("--beside").arg(program);
+        }
         let mut child = command
-            .args(self.command.split(' '))
             .env(report::RECORDS, "1")
             .stdout(Stdio::piped())
             .kill_on_drop(true)

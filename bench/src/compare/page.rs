@@ -17,59 +17,76 @@ pub(super) fn insert(text: &str, figures: &str) -> Result<String, String> {
     Ok(format!("{head}{BEGIN}{figures}{END}{tail}"))
 }
 
-/// The rows of the README: the name of a figure, and what it says.
-const HEADLINES: [(&str, &str); 6] = [
+/// The rows of the README: the name and unit of a figure, and what it says.
+const HEADLINES: [(&str, &str, &str); 5] = [
     (
-        "enqueue, one caller",
-        "jobs a second that one task enqueues",
+        "jobs of 10 ms, 100 slots",
+        "jobs/s",
+        "jobs of 10 ms, on 100 slots",
     ),
-    ("enqueue, 64 callers", "jobs a second that 64 tasks enqueue"),
+    ("empty jobs, 100 slots", "jobs/s", "jobs that do nothing"),
     (
-        "drain",
-        "jobs a second that a worker runs, with 100 jobs at a time",
+        "single jobs, processor time of the server",
+        "ms",
+        "the server's processor time for a single job",
     ),
-    (
-        "drain with prefetch",
-        "the same with prefetching, at the best setting of each library",
-    ),
-    (
-        "drain, outcomes kept",
-        "jobs a second that a worker runs if it stores the outcome of each",
-    ),
-    (
-        "pick-up",
-        "milliseconds until an idle worker starts a new job (less is better)",
-    ),
+    ("enqueue, one caller", "jobs/s", "enqueueing from one task"),
+    (PICK_UP, "ms", "the time until an idle worker starts a job"),
 ];
+const PICK_UP: &str = "pick-up";
+const IDLE: &str = "requests of an idle worker";
 
 /// Returns the README's table, with the strongest peer of each row.
 pub(super) fn summary(results: &Results) -> String {
-    let contests = || results.iter().filter(|(part, _)| part.is_contest());
-    if contests().next().is_none() {
-        return String::new();
-    }
+    let parts = [
+        Part::Postgres,
+        Part::Redis,
+        Part::Mysql,
+        Part::PickUp,
+        Part::Network,
+    ];
+    let sections = || parts.iter().filter_map(|part| results.get(part));
     let mut table = Table::default();
-    for (name, row) in HEADLINES {
-        for (part, section) in contests() {
-            let figures = records(section).filter_map(as_figure);
-            for figure in figures.filter(|figure| figure.name == name) {
-                let cell = format!("goqueue: {}{}", rounded(figure.value), peer_line(figure));
-                table.cells.push((row.into(), part.title().into(), cell));
+    for (name, unit, row) in HEADLINES {
+        let steps = sections().flat_map(|section| &section.steps);
+        for step in steps.filter(|step| step.column != Part::Sqlite.title()) {
+            let figures = || step.records.iter().filter_map(as_figure);
+            if let Some(figure) = figures().find(|one| one.name == name && one.unit == unit) {
+                let idle = figures().find(|one| name == PICK_UP && one.name == IDLE);
+                let cell = headline(figure, idle);
+                table.cells.push((row.into(), step.column.clone(), cell));
             }
         }
     }
-    let settings = distinct(contests().map(|(_, section)| section.setting.as_str()));
+    let settings = distinct(sections().map(|section| section.setting.as_str()));
     let mut text = format!(
-        "The jobs do nothing. Each cell shows goqueue and the best of the other Rust libraries. By default goqueue deletes a\n\
-         finished job, while River and apalis keep it. So the fifth row has only libraries that store outcomes, and goqueue stores them too.\n\n\
-         {}\nMeasured on {}.\n",
+        "{}\nMeasured on {}.\n",
         table.markdown(),
         settings.join(", and on "),
     );
-    for failure in contests().flat_map(|(_, section)| failures(section)) {
+    for failure in sections().flat_map(failures) {
         text += &format!("**Incomplete:** {failure}\n");
     }
     text
+}
+
+/// Returns a cell of the README: goqueue and the strongest peer, each with its idle requests if there are some.
+fn headline(figure: &Figure, idle: Option<&Figure>) -> String {
+    let line = |name: &str, value: f64, idle: Option<f64>| {
+        let unit = figure.unit.replace("jobs/s", "a second");
+        let idle = idle.map(|rate| format!(", with {} requests a second", rounded(rate)));
+        format!(
+            "{name}: {} {unit}{}",
+            rounded(value),
+            idle.unwrap_or_default()
+        )
+    };
+    let mut cell = line("goqueue", figure.value, idle.map(|idle| idle.value));
+    if let Some((peer, value)) = strongest(figure) {
+        let idle = idle.and_then(|idle| idle.peers.iter().find(|(name, _)| name == peer));
+        cell += &format!("<br>{}", line(peer, *value, idle.map(|(_, rate)| *rate)));
+    }
+    cell
 }
 
 /// Returns the results of the benchmark page.
@@ -88,6 +105,8 @@ pub(super) fn sections(results: &Results) -> String {
             for figure in step.records.iter().filter_map(as_figure) {
                 if part.is_contest() {
                     table.set_contest(figure);
+                } else if *part == Part::PickUp {
+                    table.set(figure, &step.column, all_queues(figure));
                 } else {
                     table.set(
                         figure,
@@ -144,6 +163,15 @@ fn strongest(figure: &Figure) -> Option<&(String, f64)> {
 fn peer_line(figure: &Figure) -> String {
     let line = strongest(figure).map(|(peer, value)| format!("<br>{peer}: {}", rounded(*value)));
     line.unwrap_or_default()
+}
+
+/// Returns a cell with a line for each queue.
+fn all_queues(figure: &Figure) -> String {
+    let mut cell = format!("goqueue: {}", rounded(figure.value));
+    for (peer, value) in &figure.peers {
+        cell += &format!("<br>{peer}: {}", rounded(*value));
+    }
+    cell
 }
 
 /// Formats a value with two significant digits at most, since rounds often differ by a third.

@@ -16,6 +16,8 @@ pub(super) enum Part {
     Redis,
     Mysql,
     Sqlite,
+    PickUp,
+    Network,
     OpenTransaction,
     Options,
     Applications,
@@ -40,6 +42,8 @@ impl Part {
             Self::Redis => "Redis",
             Self::Mysql => "MySQL",
             Self::Sqlite => "SQLite",
+            Self::PickUp => "Pick-up after a rest",
+            Self::Network => "Default settings, 1 ms from the server",
             Self::OpenTransaction => "Under an open PostgreSQL transaction",
             Self::Options => "The price of each option",
             Self::Applications => "A run after each change, and functions as handlers",
@@ -101,7 +105,14 @@ impl Part {
             let only = |parts| sized(&format!("{command} --only {parts}"), size);
             let workload = |command, jobs| sized(&format!("{command} --backend {name}"), jobs);
             let mut commands = match self {
-                _ if self == backend => vec![only("rates")],
+                _ if self == backend => {
+                    vec![only("rates --rows one-caller,many-callers,bulk,drain")]
+                }
+                Self::PickUp => vec![only("rates --rows pick-up,in-transaction,idle")],
+                Self::Network if backend != Self::Sqlite => {
+                    let (name, _) = command.split_once(' ').unwrap_or((&command, ""));
+                    vec![format!("network {name} --rounds {rounds}")]
+                }
                 Self::Options => vec![workload("ordered", size)],
                 Self::Limits => vec![
                     sized(&format!("limits {name}"), size * 2),

@@ -15,18 +15,23 @@ fn results(records: Vec<Record>) -> Results {
 
 #[test]
 fn the_readme_quotes_the_strongest_peer_also_where_it_wins() {
-    let figures = [("drain", "jobs/s"), ("pick-up", "ms")].map(|(name, unit)| {
+    let figures = [
+        ("enqueue, one caller", "jobs/s"),
+        ("pick-up", "ms"),
+        ("requests of an idle worker", "requests/s"),
+    ]
+    .map(|(name, unit)| {
         let mut figure = Figure::plain(name, unit, 200.0);
         figure.peers = vec![("low".into(), 50.0), ("high".into(), 400.0)];
         Record::Figure(figure)
     });
     let text = page::summary(&results(figures.into()));
     assert!(
-        text.contains("100 jobs at a time | goqueue: 200<br>high: 400 |"),
+        text.contains("one task | goqueue: 200 a second<br>high: 400 a second |"),
         "{text}"
     );
     assert!(
-        text.contains("(less is better) | goqueue: 200<br>low: 50 |"),
+        text.contains("| goqueue: 200 ms, with 200 requests a second<br>low: 50 ms, with 50 requests a second |"),
         "{text}"
     );
 }

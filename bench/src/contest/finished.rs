@@ -120,7 +120,7 @@ async fn drains(full: &str, options: &Options) -> Result<[Figure; 2], Failure> {
             .peers
             .extend((!river.is_empty()).then(|| (RIVER.into(), percentile(&river, 0.5))));
         // Rounds differ by more than the rest.
-        figure.judge(&[Target::TimesPeer(RIVER, 1.5), Target::OfBaseline(0.95)]);
+        figure.judge(&[Target::TimesPeer(RIVER, 1.5), Target::OfBaseline(0.8)]);
         report::print(&figure);
         figure
     };

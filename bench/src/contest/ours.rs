@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use goqueue::{postgres::EnqueueIn, prelude::*};
+use goqueue::{Priority, postgres::EnqueueIn, prelude::*};
 use serde::{Deserialize, Serialize};
 use sqlx::{PgPool, postgres::PgPoolOptions};
 
-use super::harness::{self, CONCURRENCY, Contender, Outcome, STEPS, Task, WITH_CHILD, WITH_STEPS};
+use super::harness::{self, Contender, Outcome, STEPS, Task, WITH_CHILD, WITH_STEPS};
 
 pub(super) const PLAIN: &str = "goqueue";
+pub(super) const EQUAL: &str = "goqueue without jobs ahead";
+pub(super) const PRIORITIES: &str = "goqueue with three priorities";
 pub(super) const PREFETCH: &str = "goqueue with prefetch";
 pub(super) const TRACKED: &str = "goqueue with tracked jobs";
 pub(super) const KEPT: &str = "goqueue with finished jobs";
@@ -22,7 +24,7 @@ struct Counted {
 
 impl Handler for Counted {
     async fn handle(self, _cx: JobContext) -> JobResult {
-        harness::ran();
+        harness::work(&self.text).await;
         Ok(())
     }
 }
@@ -78,6 +80,8 @@ struct Ours {
     is_tracked: bool,
     /// Whether they have a tag.
     is_tagged: bool,
+    /// Whether they have all priorities.
+    has_priorities: bool,
     postgres: Option<PgPool>,
 }
 
@@ -87,12 +91,14 @@ pub(crate) fn contend() -> Outcome {
 }
 
 async fn connect(task: &Task) -> Outcome<Queue> {
-    let config = Config::from_toml(match task.queue.as_str() {
+    let mut config = Config::from_toml(match task.queue.as_str() {
         PREFETCH => "worker.prefetch = 2000",
         NO_DISK => "sqlite.synchronous = 'normal'",
         KEPT => "finished.keep = '7d'",
         _ => "",
     })?;
+    // The others are compared with queues that lease one job for each slot.
+    config.worker.reserve_ahead = [PLAIN, PREFETCH, PRIORITIES].contains(&&*task.queue);
     Ok(Queue::connect(&config.with_driver(task.url.as_str())).await?)
 }
 
@@ -106,6 +112,7 @@ impl Contender for Ours {
             has_child: task.queue.ends_with(WITH_CHILD),
             is_tracked: task.queue == TRACKED,
             is_tagged: task.queue == KEPT,
+            has_priorities: task.queue == PRIORITIES,
             postgres: is_postgres
                 .then(|| pool.connect_lazy(&task.url))
                 .transpose()?,
@@ -114,7 +121,7 @@ impl Contender for Ours {
 
     async fn start(&self, task: &Task) -> Outcome {
         let queue = connect(task).await?;
-        let worker = Worker::builder(&queue).concurrency(CONCURRENCY).build()?;
+        let worker = Worker::builder(&queue).concurrency(task.slots()).build()?;
         let running = worker.run_until(std::future::pending::<()>());
         tokio::spawn(async { harness::stopped(running.await) });
         Ok(())
@@ -127,6 +134,14 @@ impl Contender for Ours {
 
     async fn enqueue_all(&mut self, texts: Vec<String>) -> Outcome {
         let (queue, texts) = (&self.queue, texts.into_iter());
+        if self.has_priorities {
+            let jobs = texts.zip(Priority::ALL.iter().cycle());
+            let call = |(text, priority): (String, &Priority)| {
+                queue.enqueue(Counted { text }).priority(*priority)
+            };
+            queue.enqueue_each(jobs.map(call).collect()).await?;
+            return Ok(());
+        }
         let mut call = if self.has_steps {
             queue.enqueue_all(texts.map(|text| ThreeSteps { text }))
         } else if self.has_child {

@@ -1,10 +1,15 @@
 //! The backends of a contest: their peers, and an empty database for each turn.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, time::Duration};
 
 use sqlx::{Connection, Executor, MySqlConnection, PgConnection};
 
-use crate::{process::Apart, sample::Failure, servers};
+use crate::{
+    fleet::{protocol::Protocol, relay::Relay},
+    process::{self, Apart},
+    sample::Failure,
+    servers,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
@@ -73,6 +78,45 @@ impl Place {
             connection.execute(statement).await?;
         }
         Ok(())
+    }
+
+    /// Starts a relay in front of the server, and returns it with the URL that leads through it.
+    pub(super) fn relay(self, url: &str, round_trip: Duration) -> Result<(Relay, String), Failure> {
+        let protocol = match self {
+            Self::Redis { .. } => Protocol::Redis,
+            Self::Postgres => Protocol::postgres(),
+            Self::Mysql => Protocol::Mysql,
+            Self::Sqlite => return Err("SQLite has no server".into()),
+        };
+        let (relay, url) = Relay::before(url, protocol, round_trip)?;
+        // A relay cannot count encrypted requests.
+        let plain = match self {
+            Self::Postgres => "?sslmode=disable",
+            Self::Mysql => "?ssl-mode=disabled",
+            _ => "",
+        };
+        Ok((relay, url + plain))
+    }
+
+    /// Returns the id of the server's main process.
+    pub(super) async fn process(self, url: &str) -> Result<u32, Failure> {
+        match self {
+            Self::Redis { pid } => Ok(pid),
+            Self::Postgres => {
+                let mut connection = PgConnection::connect(url).await?;
+                let session = sqlx::query_scalar("SELECT pg_backend_pid()");
+                let session: i32 = session.fetch_one(&mut connection).await?;
+                Ok(process::parent_of(session.try_into()?).ok_or("found no server process")?)
+            }
+            Self::Mysql => {
+                let mut connection = MySqlConnection::connect(url).await?;
+                let paths = sqlx::query_as("SELECT @@datadir, @@pid_file");
+                let (folder, file): (String, String) = paths.fetch_one(&mut connection).await?;
+                let text = fs::read_to_string(Path::new(&folder).join(file))?;
+                Ok(text.trim().parse()?)
+            }
+            Self::Sqlite => Err("SQLite has no server".into()),
+        }
     }
 
     /// Keeps a single caller off the processor of Redis, where it would be several times as fast by chance.

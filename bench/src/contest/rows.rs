@@ -17,6 +17,8 @@ pub(crate) enum Timed {
     PickUp,
     /// The same for a job in a transaction
     InTransaction,
+    /// The requests of an idle worker
+    Idle,
 }
 
 /// The terms on which queues are compared.
@@ -47,7 +49,7 @@ const fn row(title: &'static str, timed: Timed, terms: Terms) -> Row {
     }
 }
 
-const ROWS: [Row; 11] = [
+const ROWS: [Row; 12] = [
     row("enqueue, one caller", Timed::OneCaller, Terms::Equal),
     row("enqueue, 64 callers", Timed::ManyCallers, Terms::Equal),
     row("enqueue, 1,000 per call", Timed::Bulk, Terms::Equal),
@@ -55,6 +57,7 @@ const ROWS: [Row; 11] = [
     row("drain with prefetch", Timed::Drain, Terms::Best),
     row("drain, outcomes kept", Timed::Drain, Terms::OutcomesKept),
     row("pick-up", Timed::PickUp, Terms::Equal),
+    row("requests of an idle worker", Timed::Idle, Terms::Equal),
     row(
         "pick-up from a transaction",
         Timed::InTransaction,
@@ -77,15 +80,16 @@ impl Row {
     pub(super) fn all(place: Place) -> impl Iterator<Item = Self> {
         ROWS.into_iter().filter(move |row| {
             (row.timed != Timed::InTransaction || place == Place::Postgres)
+                && (row.timed != Timed::Idle || place != Place::Sqlite)
                 && (row.terms != Terms::NoDisk || place == Place::Sqlite)
         })
     }
 
     pub(super) fn unit(self) -> &'static str {
-        if self.timed < Timed::PickUp {
-            "jobs/s"
-        } else {
-            "ms"
+        match self.timed {
+            Timed::PickUp | Timed::InTransaction => "ms",
+            Timed::Idle => "requests/s",
+            _ => "jobs/s",
         }
     }
 
@@ -96,6 +100,7 @@ impl Row {
     /// Returns the name under which goqueue competes.
     pub(super) fn ours(self) -> &'static str {
         match self.terms {
+            Terms::Equal if self.timed == Timed::Drain => ours::EQUAL,
             Terms::Equal => ours::PLAIN,
             Terms::Best => ours::PREFETCH,
             Terms::OutcomesKept => ours::TRACKED,

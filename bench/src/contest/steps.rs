@@ -110,9 +110,10 @@ impl Workload {
     fn highest_cost(self, server: Server) -> Option<f64> {
         match (self, server) {
             (Self::Plain, _) => None,
-            (Self::Steps, _) => Some(6.0),
+            // A plain job shares its two calls with a hundred others. Steps and children make several calls in series.
+            (Self::Steps, _) => Some(14.0),
             (Self::Child, Server::Postgres) => Some(15.0),
-            (Self::Child, Server::Redis) => Some(20.0),
+            (Self::Child, Server::Redis) => Some(35.0),
         }
     }
 }
@@ -184,9 +185,9 @@ async fn entries(server: Server, options: &Options) -> Result<Vec<Entry>, Failur
     let mut entries = Vec::new();
     for workload in selected(&options.only) {
         let own = programs::program(ours::PLAIN).await?;
-        let mut field = vec![(ours::PLAIN, ours::PLAIN, own)];
+        let mut field = vec![(ours::PLAIN, ours::EQUAL, own)];
         if let Some(program) = &options.beside {
-            field.push((OTHER_BUILD, ours::PLAIN, program.clone()));
+            field.push((OTHER_BUILD, ours::EQUAL, program.clone()));
         }
         if server == Server::Postgres && workload != Workload::Plain && !options.no_peers {
             field.push((DBOS, DBOS, programs::program(DBOS).await?));

@@ -3,19 +3,24 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
+    time::Duration,
 };
+
+use tokio::time::sleep;
 
 use super::{
     Timed,
-    harness::{Measure, Task},
+    harness::{Measure, REST, Task},
     programs::Running,
 };
 use crate::{
     backend::{Amount, Backend, Baseline},
-    sample::{Failure, RoundSize, SAMPLES},
+    sample::{Failure, ROUND, RoundSize},
 };
 
 const CALLERS: usize = 64;
+/// The number of pick-ups over all rounds. Each takes a rest of a second.
+const PICK_UPS: usize = 15;
 
 /// A queue with certain settings, or the baseline.
 #[derive(Debug, Default)]
@@ -32,8 +37,8 @@ pub(super) struct Contender {
 }
 
 /// Returns the number of jobs per round of a pick-up measurement.
-pub(super) fn pick_ups(amount: Amount) -> usize {
-    SAMPLES.div_ceil(amount.rounds)
+fn pick_ups(amount: Amount) -> usize {
+    PICK_UPS.div_ceil(amount.rounds)
 }
 
 fn callers(timed: Timed) -> usize {
@@ -72,10 +77,28 @@ impl Contender {
                 }
             }
         }
-        if self.measures.last() >= Some(&Timed::Drain) {
+        if self.measures.range(Timed::Drain..Timed::Idle).count() > 0 {
             while !self.work(backend, amount).await? {}
         }
+        if self.measures.contains(&Timed::Idle) {
+            let rate = self.idle(backend, amount).await?;
+            self.results.entry(Timed::Idle).or_default().push(rate);
+        }
         Ok(())
+    }
+
+    /// Returns the requests per second of a worker that has rested as long as before a pick-up.
+    async fn idle(&self, backend: &Backend<impl Baseline>, amount: Amount) -> Result<f64, Failure> {
+        let url = backend.place.empty(&backend.url).await?;
+        let (relay, url) = backend.place.relay(&url, Duration::ZERO)?;
+        let mut running = self.start(&url, amount, Measure::Idle)?;
+        running.answer().await?;
+        sleep(REST).await;
+        let before = relay.requests();
+        sleep(ROUND).await;
+        let requests = relay.requests() - before;
+        running.child.kill().await?;
+        Ok(requests as f64 / ROUND.as_secs_f64())
     }
 
     /// Times a drain and then the pick-ups. Returns false if the drain was too short.
@@ -103,7 +126,11 @@ impl Contender {
         let mut running = self.start(&url, amount, work)?;
         let rate = running.answer().await?;
         let is_long = !drains || self.accept(Timed::Drain, rate);
-        for timed in self.measures.range(Timed::PickUp..).filter(|_| is_long) {
+        for timed in self
+            .measures
+            .range(Timed::PickUp..Timed::Idle)
+            .filter(|_| is_long)
+        {
             let millis = running.answer().await?;
             self.results.entry(*timed).or_default().push(millis);
         }

@@ -1,7 +1,7 @@
 //! What many workers cost a server: when they are idle, for one job, and under full load.
 
-mod protocol;
-mod relay;
+pub(crate) mod protocol;
+pub(crate) mod relay;
 mod workers;
 
 use std::time::Duration;

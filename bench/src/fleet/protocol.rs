@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 /// A request, which the client needs an answer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Request {
+pub(crate) enum Request {
     /// Tries to lease jobs of so many queues.
     Claim(usize),
     /// Reads or writes records of the state store.
@@ -14,7 +14,7 @@ pub(super) enum Request {
 
 /// The state of one connection.
 #[derive(Clone, Debug)]
-pub(super) enum Protocol {
+pub(crate) enum Protocol {
     Redis,
     Mysql,
     Postgres {
@@ -26,7 +26,7 @@ pub(super) enum Protocol {
 }
 
 impl Protocol {
-    pub(super) fn postgres() -> Self {
+    pub(crate) fn postgres() -> Self {
         Self::Postgres {
             has_started: false,
             prepared: HashMap::new(),

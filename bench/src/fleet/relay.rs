@@ -17,6 +17,7 @@ use std::{
 };
 
 use super::protocol::{Protocol, Request};
+use crate::sample::Failure;
 
 #[derive(Debug, Default)]
 pub(super) struct Counts {
@@ -30,13 +31,31 @@ pub(super) struct Counts {
 }
 
 #[derive(Debug)]
-pub(super) struct Relay {
-    pub(super) address: SocketAddr,
+pub(crate) struct Relay {
+    address: SocketAddr,
     pub(super) counts: Arc<Counts>,
 }
 
 impl Relay {
-    pub(super) fn to(server: String, protocol: Protocol, delay: Duration) -> io::Result<Self> {
+    /// Starts a relay to the server of a URL. Also returns the URL that leads through the relay.
+    pub(crate) fn before(
+        url: &str,
+        protocol: Protocol,
+        delay: Duration,
+    ) -> Result<(Self, String), Failure> {
+        let after_scheme = url.split('/').nth(2).ok_or("the URL has no host")?;
+        let address = after_scheme.rsplit('@').next().unwrap_or(after_scheme);
+        let relay = Self::to(address.into(), protocol, delay)?;
+        let url = url.replace(address, &relay.address.to_string());
+        Ok((relay, url))
+    }
+
+    /// Returns the number of requests so far.
+    pub(crate) fn requests(&self) -> usize {
+        self.counts.requests.load(Relaxed)
+    }
+
+    fn to(server: String, protocol: Protocol, delay: Duration) -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let (address, counts) = (listener.local_addr()?, Arc::<Counts>::default());
         let shared = Arc::clone(&counts);

@@ -134,15 +134,12 @@ pub(super) struct Fleet<'a> {
 impl<'a> Fleet<'a> {
     /// Connects a producer and the workers, and then starts those.
     pub(super) async fn start(server: &'a Server, shape: Shape) -> Result<Self, Failure> {
-        let after_scheme = server.url.split('/').nth(2).ok_or("the URL has no host")?;
-        let address = after_scheme.rsplit('@').next().unwrap_or(after_scheme);
         let protocol = match server.kind {
             Kind::Redis => Protocol::Redis,
             Kind::Postgres => Protocol::postgres(),
             Kind::Mariadb | Kind::Mysql => Protocol::Mysql,
         };
-        let relay = Relay::to(address.into(), protocol, shape.round_trip)?;
-        let url = server.url.replace(address, &relay.address.to_string());
+        let (relay, url) = Relay::before(&server.url, protocol, shape.round_trip)?;
         let config = Config::from_toml(&server.settings)?.with_driver(url.as_str());
         // The first one creates the tables.
         let mut queues = vec![Queue::connect(&config).await?];

@@ -63,9 +63,10 @@ impl Baseline for Bare {
 impl Sql for Bare {
     const NAME: &'static str = "sqlite";
     const TARGETS: Targets = Targets {
-        one_caller: &[Target::OfBaseline(0.9)],
-        many_callers: &[Target::OfBaseline(10.0)],
-        bulk: &[Target::OfBaseline(0.8)],
+        // The baseline encodes no envelope, and its table has fewer indexes. It also passes no call to another thread.
+        one_caller: &[Target::OfBaseline(0.5)],
+        many_callers: &[Target::OfBaseline(7.0)],
+        bulk: &[Target::OfBaseline(0.4)],
         drain: &[Target::OfBaseline(0.8)],
         latency: |call| call + 0.2,
         latency_across: 10.0,

@@ -2,7 +2,7 @@
 
 use std::{mem, ops::Range, time::Duration};
 
-use goqueue::{JobOptions, prelude::*};
+use goqueue::{JobOptions, QueueName, prelude::*};
 use serde::{Deserialize, Serialize};
 
 use super::{PAYLOAD, Setup};
@@ -44,6 +44,8 @@ struct Drain {
     concurrency: usize,
     prefetch: u16,
     has_function: bool,
+    /// Whether the same backlog is enqueued and purged first.
+    is_purged: bool,
 }
 
 impl Drain {
@@ -55,6 +57,7 @@ impl Drain {
             concurrency: CONCURRENCY,
             prefetch: 0,
             has_function: false,
+            is_purged: false,
         }
     }
 
@@ -72,6 +75,10 @@ impl Drain {
     /// Returns the rate of a round. Each part runs `setup.jobs` of the backlog, which is refilled first.
     async fn rate(self, setup: &Setup) -> Result<f64, Failure> {
         let (queue, start, mut filled) = (setup.empty_queue().await?, ran(), 0);
+        if self.is_purged {
+            self.fill(&queue, 0..self.backlog).await?;
+            queue.inspect()?.purge(&QueueName::new("default")?).await?;
+        }
         let part = || {
             let end = self.backlog + ran() - start;
             self.part(&queue, mem::replace(&mut filled, end)..end, setup.jobs)
@@ -81,14 +88,21 @@ impl Drain {
         Ok(rate)
     }
 
-    /// Enqueues the jobs with these numbers, and times the next `jobs` of the backlog.
-    async fn part(self, queue: &Queue, new: Range<usize>, jobs: usize) -> Result<Sample, Failure> {
+    /// Enqueues the jobs with these numbers.
+    async fn fill(self, queue: &Queue, new: Range<usize>) -> Result<(), Failure> {
         for first in new.clone().step_by(self.batch) {
             let batch = first..new.end.min(first + self.batch);
             queue.enqueue_all(batch.map(move |n| self.job(n))).await?;
         }
+        Ok(())
+    }
+
+    /// Enqueues the jobs with these numbers, and times the next `jobs` of the backlog.
+    async fn part(self, queue: &Queue, new: Range<usize>, jobs: usize) -> Result<Sample, Failure> {
+        self.fill(queue, new).await?;
         let mut worker = Worker::builder(queue)
             .concurrency(self.concurrency)
+            .reserve_ahead(false)
             .prefetch(self.prefetch);
         if self.has_function {
             worker = worker.handle(noop);
@@ -139,7 +153,8 @@ pub(super) async fn ordered(setup: &Setup, batch: usize) -> Result<Vec<Figure>, 
         ("20 jobs per key in a row", with(Layout::InARow(20))),
         ("1,000 keys in turn", with(Layout::InTurn(1_000))),
     ];
-    let mut figures = plain.against(&many_keys, setup, 2.5).await?;
+    // The next job of a key is claimed after the last one is settled, while plain jobs do both at once.
+    let mut figures = plain.against(&many_keys, setup, 3.8).await?;
     let ten_keys = [
         (
             "10 keys in turn, against 10 slots",
@@ -155,7 +170,7 @@ pub(super) async fn ordered(setup: &Setup, batch: usize) -> Result<Vec<Figure>, 
         concurrency: 10,
         ..plain
     };
-    figures.extend(ten_slots.against(&ten_keys, setup, 2.5).await?);
+    figures.extend(ten_slots.against(&ten_keys, setup, 3.8).await?);
     Ok(figures)
 }
 
@@ -163,15 +178,18 @@ pub(super) async fn ordered_backlog(
     setup: &Setup,
     batch: usize,
     backlog: usize,
+    is_purged: bool,
 ) -> Result<Vec<Figure>, Failure> {
     let [long, short] = [backlog, backlog / 10].map(|backlog| Drain {
         layout: Layout::InTurn(10),
         backlog,
         batch,
+        is_purged,
         ..Drain::plain(setup)
     });
     let name = "10 keys, against a tenth of the backlog";
-    short.against(&[(name, long)], setup, 1.25).await
+    // The first claims on PostgreSQL mark the blocked jobs of the whole backlog.
+    short.against(&[(name, long)], setup, 2.0).await
 }
 
 pub(super) async fn tracked(setup: &Setup) -> Result<Vec<Figure>, Failure> {

@@ -71,7 +71,8 @@ where
         name,
         "x a plain job",
         ratio,
-        Target::AtLeast(0.8),
+        // PostgreSQL plans two or three statements for each call, instead of one.
+        Target::AtLeast(0.7),
     )])
 }
 

@@ -35,6 +35,9 @@ pub(crate) enum Workload {
         /// Instead, compare the rate at this backlog with that at a tenth of it
         #[arg(long)]
         backlog: Option<usize>,
+        /// Enqueue and purge the same backlog first
+        #[arg(long, requires = "backlog")]
+        purged: bool,
     },
     /// Drain tracked jobs, compared with plain jobs
     Tracked(Setup),
@@ -131,8 +134,11 @@ impl Workload {
                 setup,
                 batch,
                 backlog,
+                purged,
             } => match *backlog {
-                Some(backlog) => drains::ordered_backlog(setup, batch.get(), backlog).await,
+                Some(backlog) => {
+                    drains::ordered_backlog(setup, batch.get(), backlog, *purged).await
+                }
                 None => drains::ordered(setup, batch.get()).await,
             },
             Self::Tracked(setup) => drains::tracked(setup).await,

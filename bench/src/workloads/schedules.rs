@@ -73,6 +73,7 @@ pub(super) async fn run(setup: &Setup) -> Result<Vec<Figure>, Failure> {
         name,
         "s late",
         percentile(&rounds, 0.5),
-        Target::AtMost(2.0),
+        // Each schedule takes a write and a push that wait for the disk.
+        Target::AtMost(3.0),
     )])
 }

@@ -9,7 +9,7 @@ use bullmq::{
 
 use crate::{
     Noop,
-    harness::{CONCURRENCY, Contender, Outcome, Task, ran},
+    harness::{Contender, Outcome, Task, work},
 };
 
 #[derive(Clone)]
@@ -34,12 +34,12 @@ impl Contender for Bullmq {
     async fn start(&self, task: &Task) -> Outcome {
         let options = WorkerOptions {
             connection: connection(task),
-            concurrency: CONCURRENCY,
+            concurrency: task.slots(),
             remove_on_complete: Some(RemoveOnFinish::Bool(true)),
             ..WorkerOptions::default()
         };
-        let handler = |_: Job, _: CancellationToken| async {
-            ran();
+        let handler = |job: Job, _: CancellationToken| async move {
+            work(job.data()["text"].as_str().unwrap_or_default()).await;
             Ok::<_, bullmq::Error>(serde_json::Value::Null)
         };
         std::mem::forget(Worker::with_options("bench", handler, options).await?);

@@ -1,4 +1,4 @@
-//! graphile_worker with local queues and batched completions.
+//! graphile_worker with local queues and batched completions, unless it keeps its defaults.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use sqlx::PgPool;
 
 use crate::{
     Noop,
-    harness::{CONCURRENCY, Contender, Outcome, Task, ran, stopped},
+    harness::{Contender, Outcome, Task, WITH_DEFAULTS, stopped, work},
     pools,
 };
 
@@ -18,7 +18,7 @@ impl TaskHandler for Noop {
     const IDENTIFIER: &'static str = "noop";
 
     async fn run(self, _: WorkerContext) -> impl IntoTaskHandlerResult {
-        ran();
+        work(&self.text).await;
         Ok::<(), String>(())
     }
 }
@@ -31,15 +31,18 @@ pub(crate) struct Graphile {
 
 async fn worker(task: &Task) -> Outcome<Worker> {
     let size = task.fetch_size(1_000);
-    let queues = if size > CONCURRENCY { 2 } else { 1 };
+    let queues = if size > task.slots() { 2 } else { 1 };
     let local = LocalQueueConfig::default().with_size(size);
-    let options = WorkerOptions::default()
+    let mut options = WorkerOptions::default()
         .pg_pool(pools::postgres(&task.url).await?)
-        .concurrency(CONCURRENCY)
-        .local_queue(local.with_queue_count(queues))
-        .complete_job_batch_delay(Duration::from_millis(5))
+        .concurrency(task.slots())
         .listen_os_shutdown_signals(false)
         .define_job::<Noop>();
+    if !task.queue.ends_with(WITH_DEFAULTS) {
+        options = options
+            .local_queue(local.with_queue_count(queues))
+            .complete_job_batch_delay(Duration::from_millis(5));
+    }
     Ok(options.init().await?)
 }
 

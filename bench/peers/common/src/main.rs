@@ -10,7 +10,7 @@ mod pools;
 mod river;
 mod rsmq;
 
-use harness::{Outcome, WITH_PREFETCH, measure};
+use harness::{Outcome, WITH_DEFAULTS, WITH_PREFETCH, measure};
 use serde::{Deserialize, Serialize};
 
 /// The payload of every peer.
@@ -27,8 +27,12 @@ impl Noop {
 }
 
 fn main() -> Outcome {
-    harness::main(
-        async |task| match task.queue.trim_end_matches(WITH_PREFETCH) {
+    harness::main(async |task| {
+        match task
+            .queue
+            .trim_end_matches(WITH_PREFETCH)
+            .trim_end_matches(WITH_DEFAULTS)
+        {
             "apalis-postgres" => measure::<apalis::Postgres>(task).await,
             "apalis-redis" => measure::<apalis::Redis>(task).await,
             "awa" => measure::<awa::Awa>(task).await,
@@ -37,6 +41,6 @@ fn main() -> Outcome {
             "River" => measure::<river::River>(task).await,
             "rsmq_async" => measure::<rsmq_async::Rsmq>(task).await,
             other => Err(format!("there is no peer `{other}`").into()),
-        },
-    )
+        }
+    })
 }

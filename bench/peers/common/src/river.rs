@@ -1,4 +1,4 @@
-//! River on PostgreSQL or SQLite, with the shortest pause between fetches.
+//! River on PostgreSQL or SQLite, with the shortest pause between fetches unless it keeps its defaults.
 
 use riverqueue::{
     BoxError, Client, ClientBuilder, FETCH_COOLDOWN_MIN, Job, QueueConfig, WorkContext,
@@ -9,7 +9,7 @@ use sqlx::PgPool;
 
 use crate::{
     Noop,
-    harness::{CONCURRENCY, Contender, Outcome, Task, ran, stopped},
+    harness::{Contender, Outcome, Task, WITH_DEFAULTS, stopped, work},
     pools,
 };
 
@@ -19,7 +19,8 @@ pub(crate) struct River {
     postgres: Option<PgPool>,
 }
 
-async fn connect(url: &str) -> Outcome<(ClientBuilder, Option<PgPool>)> {
+async fn connect(task: &Task) -> Outcome<(ClientBuilder, Option<PgPool>)> {
+    let url = &task.url;
     let (client, postgres) = if url.starts_with("sqlite:") {
         let pool = pools::sqlite(url).await?;
         SqliteMigrator::new(pool.clone()).migrate_up().await?;
@@ -29,17 +30,20 @@ async fn connect(url: &str) -> Outcome<(ClientBuilder, Option<PgPool>)> {
         PostgresMigrator::new(pool.clone()).migrate_up().await?;
         (Client::builder(pool.clone()), Some(pool))
     };
+    if task.queue.ends_with(WITH_DEFAULTS) {
+        return Ok((client, postgres));
+    }
     Ok((client.fetch_cooldown(FETCH_COOLDOWN_MIN), postgres))
 }
 
-async fn handle(_: WorkContext, _: Job<Noop>) -> Result<WorkOutcome, BoxError> {
-    ran();
+async fn handle(_: WorkContext, job: Job<Noop>) -> Result<WorkOutcome, BoxError> {
+    work(&job.args.text).await;
     Ok(WorkOutcome::Complete)
 }
 
 impl Contender for River {
     async fn open(task: &Task) -> Outcome<Self> {
-        let (client, postgres) = connect(&task.url).await?;
+        let (client, postgres) = connect(task).await?;
         let client = client.build()?;
         Ok(Self { client, postgres })
     }
@@ -47,11 +51,11 @@ impl Contender for River {
     async fn start(&self, task: &Task) -> Outcome {
         let mut workers = Workers::new();
         workers.add_fn(handle)?;
-        let mut config = QueueConfig::new(CONCURRENCY);
+        let mut config = QueueConfig::new(task.slots());
         if self.postgres.is_none() {
             config = config.with_fetch_poll_interval(pools::POLL);
         }
-        let (client, _) = connect(&task.url).await?;
+        let (client, _) = connect(task).await?;
         let client = client.workers(workers).queue("default", config).build()?;
         let mut run = client.start()?;
         tokio::spawn(async move { stopped(run.wait().await) });

@@ -3,12 +3,15 @@
 #[path = "../../harness.rs"]
 mod harness;
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    time::Duration,
+};
 
 use apalis::prelude::*;
 use apalis_codec::json::JsonCodec;
 use apalis_mysql::{Config, MySqlStorage, fetcher::MySqlFetcher};
-use harness::{CONCURRENCY, Contender, Outcome, Task, ran, stopped};
+use harness::{Contender, Outcome, Task, WITH_DEFAULTS, stopped, work};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlPoolOptions;
 
@@ -25,17 +28,22 @@ impl Contender for Storage {
         let pool = pool.test_before_acquire(false).connect(&task.url).await?;
         MySqlStorage::setup(&pool).await?;
         let poll = IntervalStrategy::new(Duration::from_millis(10));
-        let config = Config::new("bench")
-            .set_buffer_size(task.fetch_size(1_000))
-            .with_poll_interval(StrategyBuilder::new().apply(poll).build());
+        let mut config = Config::new("bench");
+        if !task.queue.ends_with(WITH_DEFAULTS) {
+            config = config
+                .set_buffer_size(task.fetch_size(1_000))
+                .with_poll_interval(StrategyBuilder::new().apply(poll).build());
+        }
         Ok(MySqlStorage::new_with_config(&pool, &config))
     }
 
     async fn start(&self, task: &Task) -> Outcome {
-        let worker = WorkerBuilder::new("bench")
+        static WORKERS: AtomicUsize = AtomicUsize::new(0);
+        let name = format!("bench-{}", WORKERS.fetch_add(1, Relaxed));
+        let worker = WorkerBuilder::new(name)
             .backend(Self::open(task).await?)
-            .concurrency(CONCURRENCY)
-            .build(|_: Noop| async { ran() });
+            .concurrency(task.slots())
+            .build(|job: Noop| async move { work(&job.text).await });
         tokio::spawn(async move { stopped(worker.run().await) });
         Ok(())
     }

@@ -1,0 +1,354 @@
+//! goqueue with its default settings beside the strongest peers, on a server that is a millisecond away.
+//!
+//! A peer takes its turns with each of the settings that may suit a load, and its best result counts.
+
+use std::{path::PathBuf, time::Duration};
+
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
+
+use super::{
+    OTHER_BUILD, Place,
+    harness::{Measure, Task, WITH_DEFAULTS, WITH_PREFETCH},
+    ours,
+    programs::{self, Running},
+};
+use crate::{
+    backend::is_in,
+    process,
+    report::{self, Figure, Target},
+    sample::{Failure, ROUND, RoundSize, percentile},
+    servers::{self, ServerKind},
+};
+
+const ROUND_TRIP: Duration = Duration::from_millis(1);
+const PAYLOAD: usize = 100;
+/// The single jobs of one round.
+const SINGLES: usize = 600;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The server to use
+    #[arg(value_enum)]
+    server: Server,
+    /// The loads to measure; all by default
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Load>,
+    /// The number of rounds; the result is their median
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// Skip the other queues
+    #[arg(long)]
+    no_peers: bool,
+    /// Also compare with another build of this program, to see what a change has cost
+    #[arg(long, value_name = "PROGRAM")]
+    beside: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Server {
+    Postgres,
+    Redis,
+    Mysql,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Load {
+    /// Jobs of 10 ms, on 100 slots
+    Short,
+    /// Jobs of 50 ms, on 20 slots
+    Longer,
+    /// Jobs that do nothing, on 100 slots
+    Empty,
+    /// 200 single jobs a second, on four workers
+    Singles,
+}
+
+impl Options {
+    pub(crate) fn service(&self) -> &'static str {
+        match self.server {
+            Server::Postgres => "postgres",
+            Server::Redis => "redis",
+            Server::Mysql => ServerKind::Mysql.service(),
+        }
+    }
+
+    /// Returns the column of each contender, and the name that its program knows. The first one is goqueue.
+    fn entries(&self, load: Load) -> Vec<(&'static str, String)> {
+        let mut entries = vec![(ours::PLAIN, ours::PLAIN.to_owned())];
+        entries.extend((self.beside.as_ref()).map(|_| (OTHER_BUILD, ours::PLAIN.into())));
+        match load {
+            Load::Short => entries.push((ours::PRIORITIES, ours::PRIORITIES.into())),
+            Load::Empty => entries.push((ours::PREFETCH, ours::PREFETCH.into())),
+            Load::Longer | Load::Singles => {}
+        }
+        let other = match load {
+            Load::Singles => WITH_DEFAULTS,
+            _ => WITH_PREFETCH,
+        };
+        let peers: &[(&str, &str)] = match (self.server, load) {
+            _ if self.no_peers => &[],
+            (Server::Postgres, Load::Singles) => &[
+                ("River", ""),
+                ("River", other),
+                ("graphile_worker", ""),
+                ("graphile_worker", other),
+            ],
+            (Server::Postgres, _) => &[
+                ("River", ""),
+                ("graphile_worker", ""),
+                ("graphile_worker", other),
+            ],
+            (Server::Redis, _) => &[("BullMQ", "")],
+            // With four workers, apalis-mysql stops with a deadlock.
+            (Server::Mysql, Load::Singles) => &[],
+            (Server::Mysql, _) => &[("apalis-mysql", ""), ("apalis-mysql", other)],
+        };
+        entries.extend((peers.iter()).map(|(peer, settings)| (*peer, format!("{peer}{settings}"))));
+        entries
+    }
+}
+
+impl Load {
+    /// Returns the number of slots, and how many milliseconds a job sleeps.
+    fn shape(self) -> (usize, u64) {
+        match self {
+            Self::Short => (100, 10),
+            Self::Longer => (20, 50),
+            Self::Empty | Self::Singles => (100, 0),
+        }
+    }
+}
+
+/// A queue with certain settings.
+struct Contender {
+    column: &'static str,
+    queue: String,
+    program: PathBuf,
+    size: RoundSize,
+    /// For each round of a backlog, the jobs per second and the requests per job. For each round of single jobs, the milliseconds
+    /// of the server per job, and those until the handler.
+    rounds: Vec<[f64; 2]>,
+}
+
+impl Contender {
+    fn start(&self, url: &str, measure: Measure) -> Result<Running, Failure> {
+        let task = Task {
+            queue: self.queue.clone(),
+            url: url.into(),
+            payload: PAYLOAD,
+            measure,
+        };
+        Running::start(&self.program, &task)
+    }
+
+    async fn backlog(
+        &mut self,
+        place: Place,
+        server: &str,
+        load: Load,
+    ) -> Result<[f64; 2], Failure> {
+        loop {
+            let jobs = self.size.jobs();
+            let backlog = jobs + jobs / 4;
+            let url = place.empty(server).await?;
+            let fill = Measure::Bulk { jobs: backlog - 1 };
+            self.start(&url, fill)?.only_answer().await?;
+            place.analyze(&url).await?;
+            let (relay, url) = place.relay(&url, ROUND_TRIP)?;
+            let (slots, millis) = load.shape();
+            let measure = Measure::Sleep {
+                backlog,
+                jobs,
+                slots,
+                millis,
+            };
+            let rate = self.start(&url, measure)?.only_answer().await?;
+            if self.size.was_enough(rate) {
+                return Ok([rate, relay.requests() as f64 / backlog as f64]);
+            }
+        }
+    }
+
+    async fn singles(&self, place: Place, server: &str) -> Result<[f64; 2], Failure> {
+        let url = place.empty(server).await?;
+        let pid = place.process(server).await?;
+        let (_relay, url) = place.relay(&url, ROUND_TRIP)?;
+        let measure = Measure::Singles {
+            rate: 200,
+            jobs: SINGLES,
+            workers: 4,
+        };
+        let mut running = self.start(&url, measure)?;
+        running.answer().await?;
+        let before = process::cpu_time_of_families(&[pid]);
+        let wait = running.answer().await?;
+        let time = process::cpu_time_of_families(&[pid]).saturating_sub(before);
+        running.child.kill().await?;
+        Ok([time.as_secs_f64() * 1e3 / SINGLES as f64, wait])
+    }
+
+    fn percentile(&self, result: usize, share: f64) -> f64 {
+        let rounds = self.rounds.iter().map(|round| round[result]);
+        percentile(&Vec::from_iter(rounds), share)
+    }
+}
+
+pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
+    let (place, url) = match options.server {
+        Server::Postgres => (Place::Postgres, servers::postgres().await?),
+        Server::Mysql => (Place::Mysql, servers::mysql(ServerKind::Mysql).await?),
+        Server::Redis => {
+            let (url, pid) = servers::redis().await?;
+            (Place::Redis { pid }, url)
+        }
+    };
+    let mut figures = Vec::new();
+    for load in [Load::Short, Load::Longer, Load::Empty, Load::Singles] {
+        if is_in(load, &options.only) {
+            let contenders = take_turns(&options, place, &url, load).await?;
+            let results = results(options.server, load, &contenders).await;
+            results.iter().for_each(report::print);
+            figures.extend(results);
+        }
+    }
+    place.empty(&url).await?;
+    Ok(figures)
+}
+
+async fn take_turns(
+    options: &Options,
+    place: Place,
+    url: &str,
+    load: Load,
+) -> Result<Vec<Contender>, Failure> {
+    let mut all = Vec::new();
+    for (column, queue) in options.entries(load) {
+        let program = match &options.beside {
+            Some(program) if column == OTHER_BUILD => program.clone(),
+            _ => programs::program(column).await?,
+        };
+        all.push(Contender {
+            column,
+            queue,
+            program,
+            size: RoundSize::new(if load == Load::Longer { 800 } else { 2_000 }),
+            rounds: Vec::new(),
+        });
+    }
+    let count = all.len();
+    for round in 0..options.rounds {
+        // Each round starts with another contender, because each turn affects the next one.
+        for turn in 0..count {
+            let one = &mut all[(round + turn) % count];
+            let result = match load {
+                Load::Singles => one.singles(place, url).await,
+                _ => one.backlog(place, url, load).await,
+            };
+            println!("{load:?}, {} as {}: {result:.3?}", one.column, one.queue);
+            match result {
+                Ok(result) => one.rounds.push(result),
+                Err(error) => report::failure(&format!("{} failed: {error}.", one.queue)),
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// Returns goqueue's result beside the best one of each peer.
+fn figure(name: &str, unit: &'static str, all: &[Contender], result: usize) -> Figure {
+    let mut figure = Figure::plain(name, unit, all[0].percentile(result, 0.5));
+    figure.low = all[0].percentile(result, 0.0);
+    figure.high = all[0].percentile(result, 1.0);
+    let peers = all.chunk_by(|a, b| a.column == b.column);
+    for peer in peers.filter(|peer| !peer[0].column.starts_with(ours::PLAIN)) {
+        let medians = peer.iter().map(|one| one.percentile(result, 0.5));
+        let best = (medians.filter(|median| median.is_finite()))
+            .min_by(|a, b| figure.times(*a).total_cmp(&figure.times(*b)));
+        let column = peer[0].column;
+        figure.peers.extend(best.map(|best| (column.into(), best)));
+    }
+    figure
+}
+
+async fn results(server: Server, load: Load, all: &[Contender]) -> Vec<Figure> {
+    // MySQL and the worker use up two cores at about 13,000 jobs a second, and the shorter the claims, the sooner.
+    let (least_of_short, least_of_empty) = match server {
+        Server::Mysql => (55.0, 0.7),
+        Server::Postgres | Server::Redis => (90.0, 0.9),
+    };
+    // goqueue with its defaults, divided by goqueue with these settings.
+    let beside = |settings: &str, result: usize| {
+        let other = all.iter().find(|one| one.column == settings);
+        all[0].percentile(result, 0.5) / other.map_or(f64::NAN, |one| one.percentile(result, 0.5))
+    };
+    let (slots, millis) = load.shape();
+    match load {
+        Load::Short | Load::Longer => {
+            let name = format!("jobs of {millis} ms, {slots} slots");
+            let mut rate = figure(&name, "jobs/s", all, 0);
+            let share = 100.0 * rate.value / limit(slots, millis).await;
+            let least = if load == Load::Longer {
+                97.0
+            } else {
+                least_of_short
+            };
+            let busy = Figure::judged(name, "% of the limit", share, Target::AtLeast(least));
+            if load == Load::Longer {
+                return vec![rate, busy];
+            }
+            // Both are near the limit of the slots.
+            rate.judge(&[Target::TimesPeer("graphile_worker", 0.97)]);
+            let requests = Figure::judged(
+                "the same with three priorities",
+                "x the requests",
+                1.0 / beside(ours::PRIORITIES, 1),
+                Target::AtMost(1.1),
+            );
+            vec![rate, busy, requests]
+        }
+        Load::Empty => {
+            let name = "empty jobs, 100 slots";
+            let ratio = beside(ours::PREFETCH, 0);
+            vec![
+                figure(name, "jobs/s", all, 0),
+                Figure::judged(
+                    name,
+                    "x a prefetch of 2,000",
+                    ratio,
+                    Target::AtLeast(least_of_empty),
+                ),
+            ]
+        }
+        Load::Singles => {
+            let mut time = figure("single jobs, processor time of the server", "ms", all, 0);
+            time.judge(&[
+                // Redis sends two messages for each job to every idle worker, so that only one of them claims.
+                Target::TimesPeer("BullMQ", 1.0),
+                Target::TimesPeer(OTHER_BUILD, 0.9),
+            ]);
+            // No target: each queue takes two round trips, and the slowest jobs are those that the machine has delayed.
+            let wait = figure("single jobs, p99 until the handler", "ms", all, 1);
+            vec![time, wait]
+        }
+    }
+}
+
+/// Returns the jobs per second that the slots allow. A sleep of Tokio lasts up to a millisecond longer than it is asked to.
+async fn limit(slots: usize, millis: u64) -> f64 {
+    let mut tasks = JoinSet::new();
+    for _ in 0..slots {
+        tasks.spawn(async move {
+            let start = Instant::now();
+            let mut jobs = 0_u32;
+            while start.elapsed() < ROUND {
+                sleep(Duration::from_millis(millis)).await;
+                jobs += 1;
+            }
+            f64::from(jobs) / start.elapsed().as_secs_f64()
+        });
+    }
+    tasks.join_all().await.into_iter().sum()
+}
