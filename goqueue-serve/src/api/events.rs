@@ -24,10 +24,10 @@ use crate::problem::Problem;
 /// How long to try to read the output of a job that is done.
 const OUTPUT_WAIT: Duration = Duration::from_secs(10);
 
-/// The data of an event `status` of a job.
+/// The data of each `status` event in the stream of a job.
 #[derive(Serialize, ToSchema)]
 pub(super) struct JobEvent {
-    /// As in the status of a job, or `gone`.
+    /// The values are those of `status` in the reply about a job, and `gone` if nothing is stored of the job.
     status: String,
     /// Whether this is the last event.
     ended: bool,

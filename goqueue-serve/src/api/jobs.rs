@@ -39,7 +39,8 @@ enum NewJobs {
 
 /// Enqueue one job, or a list
 ///
-/// If a job of a list is invalid, none is stored. After a 503, any may be: repeat the request with its `Idempotency-Key`.
+/// If a job of a list is invalid, none is stored. After a 503, some or all may have been stored, so repeat the request with the same
+/// `Idempotency-Key`.
 #[utoipa::path(post, path = "/v1/queues/{queue}/jobs", request_body = NewJobs,
     params(("Idempotency-Key" = Option<String>, Header, nullable = false,
         description = "For 24 hours, a request to this queue with the same key stores nothing and returns the same ids. \

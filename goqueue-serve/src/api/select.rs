@@ -39,13 +39,14 @@ macro_rules! with_conditions {
             tag: Option<String>,
             /// Only jobs of exactly this group.
             group: Option<String>,
-            /// Only jobs whose last error has this text, ignoring case. No number, tag or key is cut: `7` is not in `71`.
+            /// Only jobs whose last error has this text, ignoring case. Numbers, tags and keys have to match in full: `7` does not
+            /// match `71`.
             error: Option<String>,
             /// Only jobs with this value in their payload, such as `user.id=42`.
             payload: Option<String>,
-            /// Only jobs that were enqueued, or have died, at least this long ago.
+            /// Only jobs that are at least this old. The age of a dead letter counts from its death, and any other from the enqueue call.
             older_than_ms: Option<Millis>,
-            /// Only jobs that were enqueued, or have died, at most this long ago.
+            /// Only jobs that are at most this old, counted in the same way as for `older_than_ms`.
             newer_than_ms: Option<Millis>,
             /// Only jobs that have been running for at least this long.
             running_for_ms: Option<Millis>,
@@ -186,7 +187,7 @@ pub(super) async fn cancel_matching_jobs(call: Call) -> Reply {
     change(&call, Action::Cancel).await
 }
 
-/// Make the scheduled jobs due that meet conditions
+/// Make the matching scheduled jobs due now
 #[utoipa::path(post, path = "/v1/jobs/run-now", request_body = Selection,
     responses((status = 200, description = "What this request has done. Repeat it with `after` while there is a `next`", body = replies::Selected)))]
 pub(super) async fn run_matching_jobs_now(call: Call) -> Reply {

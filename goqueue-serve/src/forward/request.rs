@@ -62,7 +62,7 @@ pub(crate) struct Forwarded<'a> {
     /// The time for the reply.
     #[schema(required)]
     timeout_ms: Option<u64>,
-    /// After a 202, the time for each next callback.
+    /// How long the endpoint has for its next callback, after it has answered 202 or has reported progress.
     #[schema(required)]
     callback_timeout_ms: Option<u64>,
     /// Its tags.

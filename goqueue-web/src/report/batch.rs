@@ -43,9 +43,10 @@ pub struct Status<'a> {
     cancelled: u64,
     /// The jobs of a workflow that come after one that did not succeed.
     skipped: u64,
-    /// The callbacks and the jobs of a workflow that did not run because an unrelated job had their unique key.
+    /// How many jobs did not run because an unrelated job had their unique key. It counts the jobs of a workflow, and callbacks such
+    /// as `on_success`.
     duplicates: u64,
-    /// The jobs into which those of a workflow have fanned out. They are in none of the other counts.
+    /// The counts of the further jobs that the jobs of a workflow have added. The other counts do not include these jobs.
     fan_out: FanOut,
     /// When it was created.
     created_at: u64,

@@ -54,7 +54,7 @@ pub struct Finished {
     pub payload_size: u64,
     /// The output of a job that has succeeded.
     pub output: Option<Box<RawValue>>,
-    /// Why the payload or the output cannot be decoded, such as a missing key.
+    /// Why the payload or the output cannot be decoded, for example because its encryption key is not configured.
     pub unreadable: Option<String>,
     /// Whether enough is kept to run it again.
     pub can_run_again: bool,

@@ -66,8 +66,8 @@ pub struct StatsUpdate {
 pub struct WatchedQueue {
     #[serde(flatten)]
     pub line: QueueLine,
-    /// The change of `ready` over up to the last 30 seconds. It is negative while `ready` shrinks, and null while that
-    /// is estimated.
+    /// The change of `ready` per second, averaged over at most 30 seconds. It is negative while `ready` falls, and null while `ready`
+    /// is only an estimate.
     pub ready_per_second: Option<f64>,
     /// The change of `dead`, per minute.
     pub dead_per_minute: Option<f64>,
@@ -208,7 +208,8 @@ pub struct Shown {
 pub struct Detailed {
     #[serde(flatten)]
     pub shown: Shown,
-    /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is in no queue and no dead letter, and for a live job on SQS.
+    /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is neither in a queue nor a dead letter. On SQS, it is
+    /// also null for an unfinished job.
     pub state: Option<State>,
     /// The worker of a running job, and its start. Absent until that worker has reported it, which takes up to 15 seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -219,7 +220,7 @@ pub struct Detailed {
     pub progress: Option<Progress>,
     /// The output of a tracked job that has succeeded.
     pub output: Option<Box<RawValue>>,
-    /// Why the output cannot be decoded, such as a missing key.
+    /// Why the output cannot be decoded, for example because its encryption key is not configured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unreadable_output: Option<String>,
     /// Up to ten earlier attempts, the oldest first.

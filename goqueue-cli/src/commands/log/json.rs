@@ -20,7 +20,7 @@ pub(super) struct Topic {
     pub(super) topic: String,
     /// The number of its partitions.
     pub(super) partitions: u64,
-    /// The number of offsets after the last collected one. It is at least the number of messages.
+    /// The number of offsets after the last message that the cleanup has deleted. It is at least the number of messages.
     pub(super) span: u64,
     /// The number of its groups.
     pub(super) groups: u64,

@@ -36,9 +36,10 @@ pub(crate) struct Batch {
     cancelled: u64,
     /// Jobs of a workflow after one that did not succeed.
     skipped: u64,
-    /// Callbacks and jobs of a workflow that did not run because an unrelated job had their unique key.
+    /// How many jobs did not run because an unrelated job had their unique key. It counts the jobs of a workflow, and callbacks such
+    /// as `on_success`.
     duplicates: u64,
-    /// The jobs into which those of a workflow have fanned out. They are in none of the other counts.
+    /// The counts of the further jobs that the jobs of a workflow have added. The other counts do not include these jobs.
     fan_out: FanOut,
     /// When it was created.
     created_at: u64,
@@ -46,7 +47,7 @@ pub(crate) struct Batch {
     ended_at: Option<u64>,
 }
 
-/// The jobs into which those of a workflow have fanned out. They are in none of its other counts.
+/// The counts of the further jobs that the jobs of a workflow have added. The workflow's own counts do not include these jobs.
 #[derive(ToSchema)]
 pub(crate) struct FanOut {
     /// The sum of the others.

@@ -126,7 +126,8 @@ pub(crate) struct Job {
     status: String,
     /// The stored job. Null if it has ended, and on SQS.
     job: Option<LiveJob>,
-    /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is in no queue and no dead letter, and for a live job on SQS.
+    /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is neither in a queue nor a dead letter. On SQS, it is
+    /// also null for an unfinished job.
     #[schema(required = false)]
     state: Option<String>,
     /// The worker of a running job, and its start. Absent until that worker has reported it, which takes up to 15 seconds.
