@@ -183,7 +183,9 @@ async fn single_jobs(server: &Server, options: &Options) -> Result<Vec<Figure>, 
                 let (used, pick_up, rest) = one_by_one(server, shape, with_rest).await?;
                 let mut rows = Rows::of(&mut figures, server, shape);
                 rows.add("claims", used.claims / used.jobs, "a job", Some(5.0));
-                let most = with_one_worker.map(|millis: f64| (millis * 150.0).round() / 100.0);
+                // The server notifies one worker after the other, and all of them share its cores.
+                let fan_out = 0.1 * workers as f64;
+                let most = with_one_worker.map(|millis: f64| (millis * 1.5 + fan_out).ceil());
                 rows.add("pick-up, p50", pick_up, "ms", most);
                 with_one_worker.get_or_insert(pick_up);
                 let Some(rest) = rest else { continue };
