@@ -79,7 +79,7 @@ exceptions! {
     /// A fault has touched the parent of a job, which may have called it twice.
     ChildCalledAgain: Stated("If the worker of a parent is lost or cut off, its child may be enqueued again."),
     /// A job that a fault has touched is delivered after the `keep` of its batch.
-    BackAfterKeep: Stated("A job that a fault brings back after its batch was deleted runs as an ordinary job, so do not make `keep` shorter than an outage."),
+    BackAfterKeep: Stated("After a fault, a job may be delivered again. If its batch has been deleted by then, it runs as an ordinary job."),
     /// A requeued job does not run, since another run of it has succeeded.
     CopyHasSucceeded: Stated("A requeued dead letter does not run if a copy of it has stored a success."),
     /// Counts or reasons include a delivery that a fault has left.
