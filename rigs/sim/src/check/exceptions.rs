@@ -49,83 +49,83 @@ exceptions! {
     /// A fault comes between the check of a group's rate and the start.
     StartDelayed: TimingOnly,
     /// A call fails or is slow, and a fault has hit its process.
-    CallHit: Stated("A call may fail while its process cannot reach the backend, and may have taken effect nevertheless."),
+    CallHit: Stated("A call that fails because the backend is unreachable may still have taken effect."),
     /// There are many warnings, but few outside faults.
     WarningsOfFault: Stated("Processes log warnings for as long as a fault lasts."),
     /// A job runs again, since a fault has hit its worker or its batch.
     DeliveredAgain: Stated("A job may run again if its worker is lost or cut off before the job has left its queue."),
     /// A run of a worker that a fault has hit breaks an order or a limit, or reads old data.
-    RunsWithoutLease: Stated("A worker that is cut off may run a job for a moment after its lease has ended, and keys and limits do not count that run."),
+    RunsWithoutLease: Stated("A worker that is cut off may briefly run a job after its lease has ended. Ordering keys, unique keys and limits ignore that run."),
     /// A worker that a fault has hit starts a job after a pause, a hold or a cancellation.
-    StopUnnoticed: Stated("A worker that is cut off learns of pauses, holds and cancellations only when it reaches the backend again."),
+    StopUnnoticed: Stated("A worker that is cut off learns of pauses, held limits or groups, and cancellations only when it reaches the backend again."),
     /// A job comes back early, and a fault has hit the worker that delayed it.
     DelayUnconfirmed: Stated("If a retry or a snooze cannot be stored, the job comes back when its lease ends, without the delay."),
     /// The stored end of a job is not the one that workers have reported, since a fault has hit one of them.
-    EndUnreported: Stated("A worker that is lost or cut off may have stored the end of a job without reporting it."),
+    EndUnreported: Stated("A worker that is lost or cut off may have stored a job's outcome without reporting it in logs or metrics."),
     /// A finished job is missing or old, and a fault has hit the process that ended it.
-    FinishedEntryLost: Stated("A job may be missing from the finished jobs if their store is unreachable when it ends."),
+    FinishedEntryLost: Stated("A job that ends while the store of finished jobs is unreachable may be missing there."),
     /// The finished job of a removal that a fault has hit has no payload.
-    FinishedWithoutPayload: Stated("If a process crashes while it removes a job, the entry among the finished jobs has no payload."),
+    FinishedWithoutPayload: Stated("If a process crashes while it removes a job, that job is listed as finished without its payload."),
     /// A delivery that does not reach its handler uses a start.
     DroppedJobUsesRate: Stated("A job that a worker reserves and then does not run, for example because it has expired, may still count towards a rate limit."),
     /// Starts of a rate stay unused, since a fault has hit the worker that had them.
-    StartsLost: Stated("If a lost worker had reserved a part of a rate limit, that part counts as used."),
+    StartsLost: Stated("The share of a rate limit that a lost worker had reserved counts as used."),
     /// A rate is exceeded across a move.
     RateMoved: Stated("A rate limit may count from zero again after a move."),
     /// A job from an outbox or a move was sent twice.
-    MovedTwice: Stated("If a mover is interrupted, a job may arrive twice, and each copy runs, is retried and is cancelled by itself."),
+    MovedTwice: Stated("If a move is interrupted, a job may arrive twice. The copies are independent jobs."),
     /// The job of a schedule was sent twice.
-    ScheduledTwice: Stated("A worker that is lost just after enqueueing it can cause a second one."),
+    ScheduledTwice: Stated("If a worker is lost just after enqueueing the job, it may be enqueued twice."),
     /// A fault has touched the parent of a job, which may have called it twice.
-    ChildCalledAgain: Stated("If the worker of a parent is lost or cut off, its child may be enqueued again."),
+    ChildCalledAgain: Stated("If the worker of a parent job is lost or cut off, the child job may be enqueued twice."),
     /// A job that a fault has touched is delivered after the `keep` of its batch.
     BackAfterKeep: Stated("After a fault, a job may be delivered again. If its batch has been deleted by then, it runs as an ordinary job."),
     /// A requeued job does not run, since another run of it has succeeded.
-    CopyHasSucceeded: Stated("A requeued dead letter does not run if a copy of it has stored a success."),
+    CopyHasSucceeded: Stated("A retried dead letter does not run if a second copy of the job is recorded as succeeded."),
     /// Counts or reasons include a delivery that a fault has left.
-    CountsIncludeCopies: Stated("Counts of jobs include such copies, and the jobs that a lost worker has reserved."),
+    CountsIncludeCopies: Stated("Counts of jobs include second copies, and the jobs that a lost worker has reserved."),
     /// `status` or `cancel` does not find a job that runs later.
-    StillInOutbox: Stated("The target of an outbox does not know a job until it has arrived, so `status` and `cancel` answer `Gone` until then."),
+    StillInOutbox: Stated("While a job is still in an outbox, `status` and `cancel` on the target backend answer `Gone`."),
     /// A job from an outbox never runs, and another one may have had its key.
-    DuplicateInOutbox: Stated("A job in an outbox is dropped if another job has its unique key when it arrives, and its caller is not told."),
+    DuplicateInOutbox: Stated("A job from an outbox is dropped if its unique key is taken in the target backend. Its caller is not told."),
     /// A caller is told that its job is a duplicate of itself.
-    OwnDuplicate: Stated("If a driver repeats a push whose reply was lost, the job may be reported as a duplicate of itself, and runs."),
+    OwnDuplicate: Stated("If a driver stores a job again after a lost reply, `enqueue` may return `Duplicate` although the job is new and runs."),
     /// A requeued job keeps a key after its end.
-    HoldInherited: Stated("If a dead letter is retried while the `unique_for` of another job with its key is running, the key stays taken for the rest of that time."),
+    HoldInherited: Stated("If you retry a dead letter while another job's `unique_for` holds the same key, the key stays taken until that period ends."),
     /// A requeued job is not replaced, or is dropped as replaced.
     RequeuedWithoutKey: Stated("A job that was replaced while it ran, and then became a dead letter, is requeued without its unique key."),
     /// A replaced job runs, and a fault has hit a call for its key.
-    ReplaceFailed: Stated("A `replace` that fails may leave the key free, and the earlier job may then run."),
+    ReplaceFailed: Stated("If `replace` fails, the unique key may be left free, and the job that was to be replaced may still run."),
     /// A replaced job runs again, and a job with its key has another ordering key.
-    ReplacedWithOtherOrder: Stated("A running job may be retried although it was replaced, if the calls for its key use different ordering keys."),
+    ReplacedWithOtherOrder: Stated("If jobs have the same unique key but different ordering keys, a job that is replaced while it runs may still be retried."),
     /// A job of a batch never runs, another one may have had its key, and a fault has hit its push.
     DuplicateUnanswered: Stated("A job of a batch is left out if another job has its unique key. After a fault, the enqueue hooks may not be told of this."),
     /// A member never runs, and a member with its key came while its batch was incomplete.
     MemberDisplaced: Stated("While a batch is being created, one of its members may be replaced by a member of another batch with the same unique key."),
     /// A member starts after `cancel` with the id of a call that was repeated.
-    IdOfLostCall: Stated("If the creation of a batch is repeated, cancel it with the id from the call that succeeded, or by its key."),
+    IdOfLostCall: Stated("To cancel a batch whose creation you had to repeat, use its `key`, or the id from the call that succeeded."),
     /// A member runs after the jobs that waited for its end.
     DeadRunsAgain: Stated("If a worker is lost after its batch has counted a job as dead, that job may run again like a retried dead letter."),
     /// A job of a cancelled batch is dead without a permanent error of its own.
-    DeadInCancelledBatch: Stated("Such a job, or a retried dead letter, becomes a dead letter again if its batch is cancelled."),
+    DeadInCancelledBatch: Stated("In both cases, the job becomes a dead letter again if its batch is cancelled."),
     /// A call of a requeued job to its batch fails.
     RetriedAfterKeep: Stated("A retried dead letter cannot use `cx.batch()` after its batch was deleted."),
     /// The payload of a job that a fault has touched stays after its success.
-    PayloadStays: Stated("After a fault, the payload of a callback or of a job of a workflow may stay until its batch is deleted."),
+    PayloadStays: Stated("After a fault, the payload of a batch's callback or a workflow's job may stay stored until the batch or workflow is deleted."),
     /// A batch expires although a member has had a short planned wait.
-    ShortWaitUnnoted: Stated("Delays and retries of its jobs extend the deadline of a batch, but an extension may be skipped if it is at most a minute and at most a sixteenth of the `deadline`."),
+    ShortWaitUnnoted: Stated("A batch's deadline is extended when a member is delayed or retried. Short extensions may be skipped: up to a minute or a sixteenth of `deadline`, whichever is less."),
     /// A batch expires, and no worker knows one of its members.
-    ExpiresWithoutHandler: Stated("The deadline of a batch runs on while no worker has the handler of a member."),
+    ExpiresWithoutHandler: Stated("A batch can reach its deadline while no worker has a handler for one of its members."),
     /// A step or wait is repeated by a job that had ended.
-    StepsDeletedAtEnd: Stated("If a fault brings back a job that had ended, the job repeats its steps and waits, since their values were deleted."),
+    StepsDeletedAtEnd: Stated("If a fault makes a finished job run again, it repeats its steps and waits, since their values were deleted."),
     /// A job that a fault or a move has touched leaves its steps.
     StepsStay: Stated("After a fault or a move, the steps of a removed job may stay for about a month, until a worker cleans them up."),
     /// A wait times out, and the sender of its signal had a fault.
     SignalLate: Stated("A signal with a short `keep` may expire before it is delivered, if a fault interrupts its sender."),
     /// A signal, a message or a cancellation does not arrive across a move.
-    WaitMoved: Stated("While jobs move to another backend, a wait may miss its signal or message, and a child may go on although its parent is cancelled."),
+    WaitMoved: Stated("During a move, a wait may miss its signal or message, and a child may keep running although its parent is cancelled."),
     /// An effect with `once_in` happens twice.
-    ReceiptExpired: Stated("The receipt of `once_in` expires if its job is overdue for a year."),
+    ReceiptExpired: Stated("The record with which `once_in` prevents a second change expires a year after the job was due."),
     /// Two times of a schedule overlap after a fault.
     OverlapAfterFault: Stated("After a fault, two jobs of a schedule may overlap in spite of `Overlap::Skip`."),
     /// A schedule leaves out a time during a move.
@@ -141,13 +141,13 @@ exceptions! {
     /// A member that is cancelled by name ends when a worker gets it: on SQS, or if it was stored during the call.
     NamedAwaitsWorker: Stated("A cancelled job that cannot be removed from its queue ends when a worker gets it."),
     /// A child starts before a worker has dropped its cancelled parent.
-    ParentStaysOnSqs: Stated("If it was cancelled by name or with its batch, its children go on until then."),
+    ParentStaysOnSqs: Stated("If the job was cancelled by its name or with its batch, its children keep running until a worker gets it."),
     /// A deleted dead letter leaves its steps.
     StepsStayOnSqs: Stated("The steps of a deleted dead letter stay until they expire."),
     /// A purge ends the call of a child that it has not removed.
     PurgeOnSqs: Stated("After a purge, `cx.call` reports every child in that queue as cancelled, even a child that still runs."),
     /// A batch expires, and one of its members has an ordering key.
-    ExpiresBlockedOnSqs: Stated("The deadline of a batch runs on while an unrelated job blocks a member by an ordering key."),
+    ExpiresBlockedOnSqs: Stated("A batch can reach its deadline while a member waits for an unrelated job with the same ordering key."),
     /// A time of a schedule overlaps one that is a day old.
     OverlapOnSqs: Stated("`Overlap::Skip` waits at most a day for the previous job of a schedule."),
 }
