@@ -66,7 +66,7 @@ pub struct RedisConfig {
     pub client_key_file: Option<PathBuf>,
     /// The user at the sentinels, if they have a login of their own. It needs their password. Default: none.
     pub sentinel_username: Option<String>,
-    /// The password at the sentinels. Without one, sentinels that ask for a login get that of the URL. Default: none.
+    /// The password at the sentinels. If unset, sentinels that require a login get the URL's credentials. Default: none.
     pub(crate) sentinel_password: Option<Password>,
     /// A file with the password at the sentinels, which replaces `redis.sentinel_password`. Default: none.
     pub sentinel_password_file: Option<PathBuf>,

@@ -29,7 +29,7 @@ struct Raw {
     /// The IP address and the port; `--listen` replaces it. Any address but loopback needs tokens.
     /// Default: 127.0.0.1:8080.
     listen: String,
-    /// Where the endpoints of forwarded jobs send their callbacks. Default: the address that it listens on.
+    /// The URL at which endpoints report the results of forwarded jobs. Default: the address that it listens on.
     public_url: Option<String>,
     tokens: TokenFiles,
     /// The largest body of a request, as a number of bytes: at least 1,024. Default: 4 MiB.

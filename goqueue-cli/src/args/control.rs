@@ -90,7 +90,8 @@ impl RunNow {
 
 /// Cancel jobs: waiting ones do not start, and running ones are stopped
 ///
-/// Jobs that are enqueued later are left alone. With only a queue and `--name`, it takes one write, however many jobs there are.
+/// Jobs that are enqueued later are left alone. With only a queue and `--name`, cancelling is a single write to the backend,
+/// however many jobs match.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue cancel mail 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e
@@ -131,7 +132,7 @@ impl Cancel {
 
 /// Move waiting jobs to another queue or priority
 ///
-/// A job keeps its id, its attempts, its due time, its keys and its place in a batch. Without a condition, all waiting jobs of the
+/// A job keeps its id, its attempts, its due time, its unique and ordering keys, and its batch. Without a filter, all waiting jobs of the
 /// queue move. To move jobs to another backend, use `goqueue move`.
 #[derive(Debug, Args)]
 #[command(group(clap::ArgGroup::new("to").required(true).args(["to_queue", "to_priority"])))]

@@ -39,10 +39,10 @@ pub(crate) struct List {
     /// Only jobs with this outcome: succeeded, discarded, cancelled or dead
     #[arg(long, value_parser = outcome)]
     pub(crate) outcome: Option<FinishedOutcome>,
-    /// Only jobs that ended since then: 2h ago as `2h`, or a time such as 2026-12-24T18:00:00Z
+    /// Only jobs that ended since this time: `2h` for two hours ago, or a timestamp like 2026-12-24T18:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) since: Option<SystemTime>,
-    /// Only jobs that ended before then
+    /// Only jobs that ended before this time
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) until: Option<SystemTime>,
     /// Maximum number of jobs, up to 1000
@@ -74,7 +74,7 @@ pub(crate) struct Show {
 
 /// Delete the dead letters, finished jobs, and ended batches and workflows with a tag
 ///
-/// What has not ended stays and is listed, and the command then exits with 1.
+/// Unfinished jobs, batches and workflows are kept and listed. If there are any, the command exits with 1.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue erase --tag customer:7

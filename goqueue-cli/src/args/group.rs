@@ -18,7 +18,7 @@ pub(super) const EXAMPLES: &str = "Examples:
 /// Count the jobs that could start now, and what the others wait for
 ///
 /// More workers only help with the startable jobs. Large backlogs are estimated, and marked with ~.
-/// SIGNAL and CHILD end in + if the backend has more than 2,000 such waits.
+/// SIGNAL and CHILD end in + if more than 2,000 jobs wait for signals or for child jobs.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue backlog
@@ -59,7 +59,7 @@ pub(crate) enum Group {
         #[command(flatten)]
         output: Output,
     },
-    /// Start no job of a group; workers follow within two seconds
+    /// Stop starting the jobs of a group, within two seconds
     #[command(after_help = "Examples:
   goqueue group hold imports acme
   goqueue group hold imports acme --for 10m")]

@@ -23,7 +23,7 @@ pub(crate) struct History {
     /// Only jobs with this name
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Print a line for each step of time, instead of each job name
+    /// Print a line per time interval, instead of per job name
     #[arg(long)]
     pub(crate) by_time: bool,
     #[command(flatten)]

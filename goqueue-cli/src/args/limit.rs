@@ -17,10 +17,10 @@ pub(super) const EXAMPLES: &str = "Examples:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Limit {
-    /// List the limits, and which workers hold their permits until when
+    /// List the limits, which workers are using them, and until when
     ///
-    /// A worker takes a permit for each job that it runs under a limit. PERMITS is how much of the
-    /// concurrency is taken, and STARTS is how much of the rate is used.
+    /// PERMITS is how much of the concurrency is taken: one permit per job that is running or about to run. STARTS is how much of
+    /// the rate is used.
     #[command(after_help = "Examples:
   goqueue limit list
   goqueue limit list --json | jq '.limits[].holders'")]
@@ -33,7 +33,7 @@ pub(crate) enum Limit {
         /// Name of the limit
         name: String,
     },
-    /// Start no job under a limit for a while
+    /// Stop starting the jobs of a limit's queues for a while
     #[command(after_help = "Examples:
   goqueue limit hold stripe --for 10m")]
     Hold {
@@ -52,10 +52,10 @@ pub(crate) enum Limit {
     },
 }
 
-/// Create or change a limit; workers follow within two seconds
+/// Create or change a limit; workers apply it within two seconds
 ///
-/// A new limit needs --queues. Warns about a queue that has never had a job and has no worker. Values
-/// that are not given stay. The result overrides the configuration until `goqueue limit reset`.
+/// A new limit needs --queues. Warns about a queue that has never had a job and has no worker. Omitted options keep their values.
+/// The result overrides the configuration until `goqueue limit reset`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true), after_help = "Examples:
   goqueue limit set stripe --queues cards,refunds --concurrency 10 --rate 90/10s
@@ -69,7 +69,7 @@ pub(crate) struct Set {
     /// Maximum number of jobs that run at once
     #[arg(long, group = "change", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) concurrency: Option<u32>,
-    /// Maximum number of starts in any window, such as 10/s or 90/10s
+    /// How often jobs may start, such as 10/s or 90/10s
     #[arg(long, group = "change", value_parser = rate)]
     pub(crate) rate: Option<Rate>,
     /// Keep only the rate

@@ -153,7 +153,7 @@ pub(crate) enum Command {
     ///
     /// Checks the configuration, the connection and its latency, the server's version and settings,
     /// the permissions and the clock, also for `state.url`. Warns about limits on unknown queues,
-    /// stalled batches and workflows, encryption keys that it lacks, and plain jobs beside encrypted
+    /// stalled batches and workflows, missing encryption keys, and unencrypted jobs among encrypted
     /// ones.
     ///
     /// Exits with 1 if there is a problem, with 0 if there are only warnings. Leaves no data behind.
@@ -188,9 +188,9 @@ pub(crate) struct Confirm {
 
 /// Show job counts, once or continuously
 ///
-/// With --watch, READY/S is the change of READY per second over the last 30 seconds; an estimate has
-/// none. DEAD/MIN is the new dead letters per minute, less those retried or deleted. Into a pipe, each
-/// update prints one line per queue. If the backend goes down meanwhile, the command waits for it.
+/// With --watch, READY/S is the change of READY per second over the last 30 seconds. It is omitted while READY is an estimate.
+/// DEAD/MIN is the change of DEAD per minute. If the output is piped, each update prints one line per queue. If the backend goes
+/// down meanwhile, the command waits for it.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue stats mail
@@ -299,7 +299,7 @@ pub(crate) struct Enqueue {
     /// Maximum number of running jobs of the group, 100 if omitted
     #[arg(long, value_name = "N", requires = "group")]
     pub(crate) group_concurrency: Option<u32>,
-    /// Maximum number of starts of the group, such as 10/s
+    /// How often jobs of the group may start, such as 10/s
     #[arg(long, value_name = "RATE", requires = "group")]
     pub(crate) group_rate: Option<String>,
     /// Maximum number of attempts, including the first

@@ -31,7 +31,7 @@ pub(crate) struct Move {
     /// Configuration file of the target; GOQUEUE_* variables do not apply to it
     #[arg(long, group = "target", value_name = "FILE")]
     pub(crate) to_config: Option<PathBuf>,
-    /// Forward jobs until interrupted, as from an outbox; dead letters stay
+    /// Keep moving new jobs until interrupted; dead letters stay in the source
     #[arg(long)]
     pub(crate) follow: bool,
     #[command(flatten)]

@@ -26,7 +26,7 @@ pub(crate) enum Schedule {
     List(List),
     /// Create a schedule, or replace the one with this name
     ///
-    /// Any worker enqueues its jobs. Setting the same again changes nothing.
+    /// Any running worker can enqueue the schedule's jobs. Repeating the command changes nothing.
     #[command(after_help = "Examples:
   goqueue schedule set digest:7 mail.digest '{\"user\": 7}' --cron '0 8 * * *' --timezone Asia/Tokyo
   goqueue schedule set feed:12 feed.fetch '{\"feed\": 12}' --every 15m --jitter 1m --queue feeds")]
@@ -41,14 +41,14 @@ pub(crate) enum Schedule {
         #[arg(long, default_value_t = 5, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
         count: u32,
     },
-    /// Run the job of a schedule now, in addition to its times
+    /// Run the job of a schedule now, as an extra run
     #[command(after_help = "Examples:
   goqueue schedule run report.nightly")]
     Run {
         /// Name of the schedule
         name: String,
     },
-    /// Pause a schedule; times that pass until it is resumed are skipped
+    /// Pause a schedule; its runs are skipped until it is resumed
     #[command(after_help = "Examples:
   goqueue schedule pause report.nightly")]
     Pause {
@@ -64,7 +64,7 @@ pub(crate) enum Schedule {
     },
     /// Delete a schedule; its jobs stay
     ///
-    /// Workers that declare it store it again within a minute.
+    /// If a worker's code declares the schedule, that worker recreates it within a minute.
     #[command(after_help = "Examples:
   goqueue schedule delete report.nightly")]
     Delete {
@@ -107,13 +107,13 @@ pub(crate) struct Set {
     /// Time zone of the cron expression, such as Europe/Berlin; UTC if omitted
     #[arg(long, value_name = "ZONE", conflicts_with = "every")]
     pub(crate) timezone: Option<String>,
-    /// Missed times to run: latest, none, or at most this number
+    /// Which missed runs to make up: latest, none, or a maximum number
     #[arg(long, value_name = "WHICH", default_value = "latest", value_parser = catch_up)]
     pub(crate) catch_up: CatchUp,
-    /// What to do if the last job has not ended
+    /// What to do if a run is due before the previous one has ended
     #[arg(long, value_enum, default_value = "skip")]
     pub(crate) overlap: Overlap,
-    /// Delay each time by up to this long
+    /// Delay each run by up to this long
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) jitter: Option<Duration>,
     /// Target queue; the queue declared on the job's type is not known here

@@ -62,18 +62,17 @@ pub(crate) struct Conditions {
     /// Only jobs of exactly this group
     #[arg(long, value_name = "KEY", value_parser = some_text)]
     group: Option<String>,
-    /// Only jobs whose last error has this text, ignoring case; no number, tag or key is cut, so
-    /// `7` is not in `71`
+    /// Only jobs whose last error contains this text, ignoring case; numbers, tags and job keys must match whole: `7` does not match `71`
     #[arg(long, value_name = "TEXT", value_parser = some_text)]
     error: Option<String>,
     /// Only jobs with this value in their payload, such as user.id=42; a number in the path is a
     /// position in an array
     #[arg(long, value_name = "FIELD=VALUE", value_parser = payload_value)]
     payload: Option<PayloadValue>,
-    /// Only jobs that were enqueued, or have died, at least this long ago
+    /// Only jobs enqueued at least this long ago; for dead letters, the time of death counts
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     older_than: Option<Duration>,
-    /// Only jobs that were enqueued, or have died, at most this long ago
+    /// Only jobs enqueued at most this long ago; for dead letters, the time of death counts
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     newer_than: Option<Duration>,
     /// Only jobs that have been running for at least this long

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use clap::Args;
 
-/// Serve the HTTP API, probes and the dashboard, and forward jobs to HTTP endpoints
+/// Serve the HTTP API, health checks and dashboard, and forward jobs to HTTP endpoints
 ///
-/// The tables `[serve]` and `[forward.NAME]` of the configuration have its settings. It needs tokens to listen on more than
+/// Its settings are under `[serve]` and `[forward.NAME]` in the configuration. It needs tokens to listen on more than
 /// loopback.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:

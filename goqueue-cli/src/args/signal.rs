@@ -8,7 +8,7 @@ use super::{Output, values::duration};
 
 /// Send a value to the jobs that wait for a key
 ///
-/// Jobs that begin to wait later get it too. The first value of a key wins, and a later one exits with 1.
+/// Jobs that begin to wait later get the value too. If the key already has a value, that value stays and the command exits with 1.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue signal approved:7 --dry-run
@@ -21,7 +21,7 @@ pub(crate) struct Signal {
     /// The value; null if omitted
     #[arg(value_name = "JSON", allow_negative_numbers = true)]
     pub(crate) value: Option<String>,
-    /// How long to keep it for later jobs; 30 days if omitted
+    /// How long to keep the value for later jobs; 30 days if omitted
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) keep: Option<Duration>,
     /// Delete the signal instead, so that the key can get another value
@@ -36,7 +36,7 @@ pub(crate) struct Signal {
 
 /// Send a message to one job that receives from a key
 ///
-/// It waits for 30 days if no job does. The messages of a key arrive in the order of sending.
+/// The message is kept for up to 30 days, until a job receives it. The messages of a key arrive in the order of sending.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue send review:7 '{\"approved\": false}'

@@ -31,7 +31,7 @@ const LISTED: usize = 100;
 struct Signalled<'a> {
     /// The key of the signal.
     key: &'a str,
-    /// False if the key had a value already, with `--delete` if it had none, and in a dry run.
+    /// Whether the value was stored or, with `--delete`, deleted. False if there was nothing to change, and in a dry run.
     changed: bool,
     /// How many jobs were waiting for the signal.
     waiters: usize,
@@ -93,7 +93,7 @@ pub(super) async fn signal(backend: &Backend, args: &Signal) -> Result {
 struct Sent<'a> {
     /// The key of the message.
     key: &'a str,
-    /// Whether the message was dropped, since the key has had one with its `--id`.
+    /// Whether the message was dropped, because an earlier message to this key had the same `--id`.
     duplicate: bool,
 }
 

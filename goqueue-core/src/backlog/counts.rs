@@ -25,15 +25,15 @@ pub struct Backlog {
     /// The counts by state, from a call just before.
     #[serde(skip)]
     pub counts: QuickStats,
-    /// The ready jobs that free workers could start now, or within half a minute if the queue has a rate. A job that has just
-    /// become due counts until a worker has looked at its key or group.
+    /// The ready jobs that free workers could start now, or within 30 seconds under a rate limit. A newly due job is included until
+    /// a worker finds that its ordering key or group blocks it.
     pub startable: u64,
     /// The running jobs.
     pub running: u64,
     /// The jobs that more workers would not start.
     pub waiting: Waiting,
-    /// Whether `startable` or a count of ready jobs in `waiting` is an estimate: beside 10,000 or more jobs, and if the backend
-    /// cannot tell which jobs are blocked.
+    /// Whether `startable` and the counts of ready jobs in `waiting` are estimates. True for very large queues (on SQL backends,
+    /// from 10,000 blocked or 10,000 unblocked jobs). Always true on SQS, which cannot tell which jobs are blocked.
     pub is_estimate: bool,
 }
 
@@ -44,9 +44,9 @@ pub struct Backlog {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Waiting {
-    /// The jobs whose ordering key an earlier job has.
+    /// The jobs behind an earlier job with the same ordering key.
     pub key: u64,
-    /// The jobs whose group has no free place, or is held.
+    /// The jobs whose group is at its concurrency limit, or on hold.
     pub group: u64,
     /// The jobs that wait because the queue is paused.
     pub pause: u64,

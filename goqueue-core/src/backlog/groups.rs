@@ -38,21 +38,21 @@ pub struct Groups {
     pub is_complete: bool,
 }
 
-/// A group and its jobs. Those that are delayed, snoozed or wait for a retry do not count, since they have no place and need none.
+/// A group and its jobs. Those that are delayed, snoozed or wait for a retry do not count, since they use none of its concurrency.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct GroupInfo {
     /// The key of the group.
     pub key: String,
-    /// The jobs that have a place: they are ready or running, or wait for the rate or the hold.
+    /// The jobs that count towards the group's concurrency: ready, running, or delayed by its rate limit or hold.
     pub places: u64,
-    /// The jobs that wait for a place.
+    /// The jobs that wait because the group's concurrency is used up.
     pub blocked: u64,
     /// Whether there are more jobs than were counted.
     pub has_more: bool,
     /// The `group_concurrency` of its next job. `None` if no job was found.
     pub concurrency: Option<u32>,
-    /// The `group_rate` of that job.
+    /// The `group_rate` of its next job.
     pub rate: Option<String>,
     /// The hold, if there is one.
     pub hold: Option<GroupHold>,

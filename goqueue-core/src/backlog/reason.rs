@@ -52,12 +52,12 @@ pub enum Reason {
         /// Its queue.
         queue: QueueName,
     },
-    /// An earlier job has its ordering key.
+    /// An earlier job has the same ordering key.
     #[non_exhaustive]
     OrderingKey {
         /// The key.
         key: String,
-        /// The job whose turn it is. Redis does not tell.
+        /// The job that is first in line for the key. Unknown on Redis.
         job: Option<JobId>,
     },
     /// Its group is held.
@@ -68,7 +68,7 @@ pub enum Reason {
         /// When the hold ends by itself.
         until: Option<u64>,
     },
-    /// Its group has no free place.
+    /// Its group is at its concurrency limit.
     #[non_exhaustive]
     GroupFull {
         /// The key of the group.
@@ -98,12 +98,12 @@ pub enum Reason {
         /// When the hold ends.
         until: u64,
     },
-    /// Workers hold all permits of a limit of its queue.
+    /// A concurrency limit on its queue is used up.
     #[non_exhaustive]
     LimitFull {
         /// The name of the limit.
         limit: String,
-        /// The number of permits.
+        /// How many jobs the limit allows at once.
         concurrency: u32,
     },
     /// A limit of its queue has used up its rate.
@@ -111,10 +111,10 @@ pub enum Reason {
     LimitRate {
         /// The name of the limit.
         limit: String,
-        /// When it allows the next start.
+        /// When the next job may start.
         until: u64,
     },
-    /// No worker has reported that it serves the queue. A new one takes five seconds to do so.
+    /// No worker has reported that it serves the queue. A new worker first reports after five seconds.
     NoWorker,
     /// All workers of the queue were fully loaded at their last reports.
     WorkersBusy,
@@ -136,12 +136,12 @@ pub enum Reason {
         /// The last error of one worker.
         error: String,
     },
-    /// Its endpoint has asked for a rest.
+    /// Its endpoint has answered 503 with `Retry-After`.
     #[non_exhaustive]
     EndpointResting {
         /// The name of the endpoint.
         endpoint: String,
-        /// The end of the rest.
+        /// When requests resume.
         until: u64,
     },
     /// Its endpoint has as many jobs as it may accept.

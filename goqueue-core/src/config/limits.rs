@@ -18,9 +18,9 @@ use super::{
 pub(super) struct RawLimit {
     /// The queues whose jobs count towards this limit, as a list. In a variable, separate them with commas. Required.
     queues: Option<Queues>,
-    /// How many of those jobs may run at a time. Default: no limit.
+    /// How many jobs of the limit's queues may run at a time. Default: no limit.
     concurrency: Option<u32>,
-    /// How many of them may start in any window of that length, such as `"90/10s"`. Default: no limit.
+    /// How often jobs of the limit's queues may start: `"90/10s"` allows 90 in any 10 seconds. Default: no limit.
     rate: Option<Rate>,
 }
 

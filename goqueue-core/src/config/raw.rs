@@ -76,7 +76,7 @@ struct RawWorker {
     /// How many jobs of [a single queue](limits.md#limits-per-worker) one worker runs at a time, as in
     /// `{ video = 2 }`: 1 to 100,000. Default: no limit beyond `worker.concurrency`.
     queue_concurrency: BTreeMap<String, usize>,
-    /// Serves a queue only while those with a higher weight are empty. Default: `false`.
+    /// Serves a queue only while all queues with a higher weight are empty. Default: `false`.
     strict: bool,
     /// Serves a [priority](limits.md#priorities) only while the higher ones of its queue are empty, instead of in the
     /// ratio 16 : 4 : 1. Default: `false`.

@@ -93,7 +93,7 @@ pub enum Standing {
     Placed,
     /// It waits for one.
     BehindGroup,
-    /// An earlier job has its ordering key. Has the id of the job whose turn it is, if that is cheap to find.
+    /// An earlier job has the same ordering key. Has the id of the job whose turn it is, if that is cheap to find.
     BehindKey(Option<JobId>),
 }
 

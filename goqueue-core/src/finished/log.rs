@@ -18,7 +18,7 @@ const OVERHEAD: usize = 40;
 pub struct LogLine {
     /// When, in milliseconds since the Unix epoch.
     pub at: u64,
-    /// `ERROR`, `WARN`, `INFO`, `DEBUG` or `TRACE`; `CUT` for the line that stands for those left out.
+    /// `ERROR`, `WARN`, `INFO`, `DEBUG` or `TRACE`; `CUT` marks where lines were left out.
     pub level: String,
     /// The message, and then the fields as `name=value`. Cut after 4 KiB, and then ends with `…`.
     pub text: String,

@@ -94,7 +94,7 @@ pub struct BatchStatus {
     /// Callbacks and jobs of a workflow that do not run, because an unrelated job had their unique key. The jobs also count
     /// as `cancelled`.
     pub duplicates: u64,
-    /// The jobs into which those of a workflow have fanned out. They are in none of the other counts.
+    /// The jobs that a workflow's handlers have added with `cx.batch()`. They are in none of the other counts.
     pub fan_out: FanOut,
     /// When it was created, in milliseconds since the Unix epoch.
     pub created_at: u64,
@@ -106,7 +106,7 @@ pub struct BatchStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct FanOut {
-    /// The sum of the others.
+    /// The sum of the other four counts.
     pub total: u64,
     /// Jobs that have succeeded.
     pub succeeded: u64,

@@ -15,7 +15,7 @@ const MAX_REASONS: usize = 10;
 pub struct MoveReport {
     /// Jobs that were moved.
     pub jobs: u64,
-    /// Those of them that had run before, and start over because a driver cannot move attempts.
+    /// Moved jobs that start again at attempt 1, because a driver cannot transfer attempt counts.
     pub restarted: u64,
     /// Dead letters that were moved.
     pub dead_letters: u64,
@@ -29,7 +29,7 @@ pub struct MoveReport {
     pub carried: Vec<String>,
     /// The parts of the shared state that the target did not get, in words, each with the reason.
     pub not_carried: Vec<String>,
-    /// What stays in the source. Incomplete if the mover was stopped.
+    /// What stays in the source. Incomplete if the move was interrupted.
     pub left: Vec<Left>,
 }
 

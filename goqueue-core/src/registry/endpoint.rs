@@ -17,9 +17,9 @@ pub enum EndpointState {
         /// The last error.
         error: String,
     },
-    /// It has asked for a rest.
+    /// It has answered 503 with `Retry-After`.
     Resting {
-        /// The end of the rest, in milliseconds since the Unix epoch.
+        /// When requests resume, in milliseconds since the Unix epoch.
         until: u64,
     },
     /// It has as many jobs as it may accept.
@@ -56,7 +56,7 @@ pub struct EndpointInfo {
     pub name: String,
     /// The pattern for the names of its jobs.
     pub jobs: String,
-    /// The queues in which it comes before other endpoints. Empty if that holds for all.
+    /// The queues for whose jobs this endpoint is preferred to others. Empty means all queues.
     pub queues: Vec<QueueName>,
     /// Whether it takes jobs.
     #[serde(flatten)]

@@ -37,7 +37,7 @@ pub struct NodeStatus {
     pub after: Vec<String>,
     /// The names of the jobs that have to end first.
     pub after_end: Vec<String>,
-    /// The batch into which it has fanned out, while that is running or has failed.
+    /// The batch of jobs that its handler has added, while that batch is running or has failed.
     pub batch: Option<BatchId>,
 }
 

@@ -33,18 +33,19 @@ macro_rules! definition {
             /// Its jobs.
             #[schema(value_type = Vec<$job>)]
             jobs: $jobs,
-            /// While one with this key is kept, the request returns that one, and completes it if it is incomplete.
+            /// An idempotency key. While a batch or workflow with this key is kept, the request returns it. If it is `incomplete`,
+            /// the request also stores the missing jobs.
             key: Option<String>,
             /// Tags that all its jobs inherit.
             #[schema(value_type = Option<Vec<String>>, required = false)]
             tags: Tags,
             /// Is enqueued when all jobs have succeeded.
             on_success: Option<NewJob>,
-            /// Is enqueued at the first end, of any kind.
+            /// Is enqueued once, when the batch or workflow first ends, whatever the outcome.
             on_end: Option<NewJob>,
             /// Is enqueued when the first job is dead.
             on_first_failure: Option<NewJob>,
-            /// How long to wait without progress before it expires. The default is 14 days.
+            /// It expires if no job ends or is added for this long. The default is 14 days.
             deadline_ms: Option<Millis>,
             /// How long its status is kept after the end. The default is 14 days.
             keep_ms: Option<Millis>,
@@ -213,7 +214,7 @@ pub(super) async fn list_workflows(call: Call) -> Reply {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct Explain {
-    /// Also says why jobs are not done, which takes a few calls of the backend for each.
+    /// Also says why jobs are not done. This costs a few backend calls per job.
     why: Option<bool>,
 }
 

@@ -66,7 +66,7 @@ pub(super) async fn get_dead_letter(call: Call) -> Reply {
 
 /// Retry a dead letter
 ///
-/// It stays, with a 409, if a live job has its unique key or if its batch is cancelled.
+/// The reply is 409, and nothing changes, if a live job has its unique key or if its batch is cancelled.
 #[utoipa::path(post, path = "/v1/queues/{queue}/dead-letters/{id}/retry",
     responses((status = 200, description = "The job is ready, with all its attempts", body = replies::Changed)))]
 pub(super) async fn retry_dead_letter(call: Call) -> Reply {

@@ -37,7 +37,7 @@ pub(super) struct NewJob {
     /// Delays the job until this time, instead of `delay_ms`. A time that looks like seconds is refused.
     #[schema(value_type = Option<Millis>)]
     at: Option<Time>,
-    /// Keeps its progress, and its outcome and output for this long after its end.
+    /// Tracks the job: stores its progress, and keeps its outcome and output this long after it ends.
     tracked_ms: Option<Millis>,
     /// The timeout of one run.
     timeout_ms: Option<Millis>,
@@ -52,11 +52,11 @@ pub(super) struct NewJob {
     /// The job is not stored while another one of the queue with this key is waiting or running. The reply then has
     /// `"duplicate": true` and the id of that job.
     unique_key: Option<String>,
-    /// The same as the `unique_key` `NAME#VALUE`.
+    /// Sets `unique_key` to the job's name, `#` and this value.
     unique_by: Option<String>,
     /// Keeps the unique key taken for at least this long.
     unique_for_ms: Option<Millis>,
-    /// Replaces the waiting job that has the unique key. A job in a list cannot have it.
+    /// Replaces the waiting job that has the unique key. Not allowed in a list of jobs.
     replace: Option<bool>,
     /// Jobs of a queue with the same key run one at a time, in order.
     ordering_key: Option<String>,

@@ -106,7 +106,7 @@ struct JobName {
     name: String,
 }
 
-/// Cancel all jobs of a queue that have a name
+/// Cancel a queue's jobs by job name
 #[utoipa::path(post, path = "/v1/queues/{queue}/cancel", request_body = JobName,
     responses((status = 204, description = "Waiting jobs do not start, and running ones are stopped")))]
 pub(super) async fn cancel_jobs(call: Call) -> Reply {

@@ -60,13 +60,13 @@ struct NewSchedule {
     every_ms: Option<Millis>,
     /// The time zone of `cron`, such as `Europe/Berlin`. The default is UTC.
     timezone: Option<String>,
-    /// Which missed times to run: `"latest"` (the default), `"none"`, or `{"all": N}` for up to N.
+    /// Which missed runs to make up: `"latest"` (the default), `"none"`, or `{"all": N}` for up to N.
     #[schema(value_type = Value, required = false)]
     catch_up: Option<CatchUp>,
     /// What to do while the last job has not ended: `skip` (the default), `queue` or `allow`.
     #[schema(value_type = Option<String>, pattern = "^(skip|queue|allow)$")]
     overlap: Option<Overlap>,
-    /// Delays each time by up to this long.
+    /// Delays each run by up to this long.
     jitter_ms: Option<Millis>,
 }
 

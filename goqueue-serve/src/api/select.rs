@@ -44,7 +44,7 @@ macro_rules! with_conditions {
             error: Option<String>,
             /// Only jobs with this value in their payload, such as `user.id=42`.
             payload: Option<String>,
-            /// Only jobs that are at least this old. The age of a dead letter counts from its death, and any other from the enqueue call.
+            /// Only jobs that are at least this old. Age counts from enqueueing or, for a dead letter, from its death.
             older_than_ms: Option<Millis>,
             /// Only jobs that are at most this old, counted in the same way as for `older_than_ms`.
             newer_than_ms: Option<Millis>,
@@ -79,7 +79,7 @@ with_conditions! {
 }
 
 with_conditions! {
-    /// The jobs to change. A job has to meet every condition that is given, and there has to be one besides `queue`.
+    /// The jobs to change. A job has to meet every condition that is given, and `queue` must not be the only condition.
     /// A request searches for up to 15 seconds.
     #[derive(Deserialize, ToSchema)]
     #[serde(deny_unknown_fields)]

@@ -25,21 +25,21 @@ const LARGEST: u64 = 1 << 20;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table with `jobs` and `url`")]
 struct Table {
-    /// The name of the jobs to forward, or its start and `*`. If several tables match, one with the job's queue wins,
-    /// and then the longest pattern. Required.
+    /// The name of the jobs to forward, or a prefix followed by `*`. If several tables match, those that list the job's queue come
+    /// first. Among equals, the longest pattern wins. Required.
     jobs: String,
-    /// The `http` or `https` URL to which they are posted. Required.
+    /// The `http` or `https` URL to which the jobs are posted. Required.
     url: String,
     /// The queues to serve, as a list. `worker.queues` gives their weights. Default: the queue `default`.
     queues: Option<Queues>,
-    /// A file with a key of at least 24 bytes in base64, with or without `whsec_`. Default: requests are not signed.
+    /// A file with a signing key of at least 24 bytes in base64, with or without `whsec_`. Default: requests are not signed.
     secret: Option<PathBuf>,
     /// A PEM file with the only certificate authorities to trust. Default: the system's roots.
     ca_file: Option<PathBuf>,
-    /// How long a job waits for each next callback after the endpoint has answered 202. Default: an hour.
+    /// After answering 202, how long the endpoint has for each report of progress or of the result. Default: an hour.
     #[serde(default, deserialize_with = "deserialize_duration_opt")]
     callback_timeout: Option<Duration>,
-    /// How many jobs the endpoint may have at once, over all workers and also after a 202: 1 to 10,000. Default: no
+    /// How many unfinished jobs the endpoint may have from all workers, including those answered with 202: 1 to 10,000. Default: no
     /// bound.
     max_accepted: Option<u32>,
     /// A table of headers for each request. Default: none.

@@ -37,7 +37,7 @@ pub(crate) struct Report {
     error: Option<String>,
     /// Whether the error makes the job a dead letter at once.
     permanent: Option<bool>,
-    /// The work goes on, and the time for the next callback begins again. `{}` keeps the last progress.
+    /// Reports that the work continues, and restarts the callback timeout. `{}` keeps the last progress.
     #[schema(inline)]
     progress: Option<Steps>,
 }

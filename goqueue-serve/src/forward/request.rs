@@ -50,7 +50,7 @@ pub(crate) struct Forwarded<'a> {
     /// Its headers.
     #[schema(value_type = BTreeMap<String, String>)]
     headers: &'a Headers,
-    /// Where to post progress and the result after a 202. Null if the job cannot wait for that.
+    /// Where to post progress and the result after a 202. Null without a public URL or a state store, and on SQS FIFO queues.
     #[schema(required)]
     callback: Option<&'a str>,
     /// The most attempts that it may have.
@@ -59,7 +59,7 @@ pub(crate) struct Forwarded<'a> {
     last_attempt: bool,
     /// When it was enqueued.
     enqueued_at: u64,
-    /// The time for the reply.
+    /// How long the endpoint has to answer this request.
     #[schema(required)]
     timeout_ms: Option<u64>,
     /// How long the endpoint has for its next callback, after it has answered 202 or has reported progress.
@@ -68,15 +68,15 @@ pub(crate) struct Forwarded<'a> {
     /// Its tags.
     #[schema(value_type = Vec<String>)]
     tags: &'a [String],
-    /// Its batch, if it is a job or a callback of one.
+    /// The batch that the job belongs to, if any.
     #[schema(required)]
     batch: Option<OfBatch>,
-    /// Its workflow, if it is a job or a callback of one.
+    /// The workflow that the job belongs to, if any.
     #[schema(required)]
     workflow: Option<OfWorkflow>,
 }
 
-/// The batch of a member or a callback.
+/// The batch of a forwarded job, which may be a callback job like `on_success`.
 #[derive(Serialize, ToSchema)]
 #[schema(as = ForwardedBatch)]
 struct OfBatch {
@@ -89,7 +89,7 @@ struct OfBatch {
     status: Option<Value>,
 }
 
-/// The workflow of a job or a callback.
+/// The workflow of a forwarded job, which may be a callback job like `on_success`.
 #[derive(Serialize, ToSchema)]
 #[schema(as = ForwardedWorkflow)]
 struct OfWorkflow {
@@ -97,10 +97,10 @@ struct OfWorkflow {
     id: String,
     /// Its name.
     name: String,
-    /// As for a batch.
+    /// The workflow's state and counts, for callback jobs only.
     #[schema(value_type = Value)]
     status: Option<Value>,
-    /// The name of this job in the workflow. Null for a callback.
+    /// The name of this job in the workflow. Null for a callback job.
     #[schema(required)]
     job: Option<String>,
     /// The outputs of the earlier jobs, by name. Null for one that has none, or has not succeeded.

@@ -45,7 +45,7 @@ pub fn blocked(backlog: &Backlog) -> Vec<(&'static str, String)> {
 pub struct GroupLines {
     /// The largest groups of each queue and the held ones, the largest first.
     pub groups: Vec<GroupLine>,
-    /// False if there are too many groups to compare all.
+    /// False if a large group may be missing, because there were too many to compare.
     pub is_complete: bool,
 }
 

@@ -23,15 +23,15 @@ pub struct Status<'a> {
     id: BatchId,
     /// Its name.
     name: &'a str,
-    /// Its key.
+    /// Its idempotency key.
     key: Option<&'a str>,
     /// Its tags.
     tags: &'a [String],
     /// `running`, `succeeded`, `failed`, `cancelled` or `expired`.
     state: BatchState,
-    /// Whether its creator has not stored all jobs.
+    /// Whether the program that creates it has not stored all its jobs yet.
     incomplete: bool,
-    /// All its jobs, without callbacks.
+    /// Its jobs, excluding callbacks like `on_success`.
     total: u64,
     /// The jobs that have not ended.
     pending: u64,
@@ -41,12 +41,12 @@ pub struct Status<'a> {
     dead: u64,
     /// The jobs that were cancelled, purged or discarded.
     cancelled: u64,
-    /// The jobs of a workflow that come after one that did not succeed.
+    /// Workflow jobs skipped because a dependency did not succeed.
     skipped: u64,
-    /// How many jobs did not run because an unrelated job had their unique key. It counts the jobs of a workflow, and callbacks such
-    /// as `on_success`.
+    /// How many jobs did not run because an unrelated job had their unique key. Only workflow jobs and callbacks such as
+    /// `on_success` count.
     duplicates: u64,
-    /// The counts of the further jobs that the jobs of a workflow have added. The other counts do not include these jobs.
+    /// Counts the jobs that a workflow's handlers have added while running. The other counts do not include these jobs.
     fan_out: FanOut,
     /// When it was created.
     created_at: u64,
@@ -109,7 +109,7 @@ struct Node<'a> {
     after: &'a [String],
     /// The names of the jobs that have to end first.
     after_end: &'a [String],
-    /// The batch into which it has fanned out, while that is running or has failed.
+    /// The batch of jobs that its handler has added, while that batch is running or has failed.
     batch: Option<BatchId>,
     #[serde(flatten)]
     why: Option<&'a Why>,

@@ -44,7 +44,7 @@ pub struct Finished {
     pub ended_at: u64,
     /// Its last 32 attempts, the oldest first.
     pub attempts: Vec<Attempt>,
-    /// Its steps and waits. The `value` of one is null if it was too large to keep.
+    /// Its steps and waits. A step's `value` is null if it was too large to keep.
     pub steps: Vec<Step>,
     /// The payload, if it is kept whole.
     pub payload: Option<Box<RawValue>>,
@@ -56,15 +56,15 @@ pub struct Finished {
     pub output: Option<Box<RawValue>>,
     /// Why the payload or the output cannot be decoded, for example because its encryption key is not configured.
     pub unreadable: Option<String>,
-    /// Whether enough is kept to run it again.
+    /// Whether it can be enqueued again, which needs the whole payload.
     pub can_run_again: bool,
 }
 
 #[derive(Debug, Serialize)]
 pub struct Attempt {
-    /// The number of the attempt. A snooze repeats it, and a wait continues it.
+    /// The number of the attempt. It does not increase after a snooze or a wait.
     pub attempt: u32,
-    /// An outcome of a job, or `retried`, `snoozed`, `released` or `lease_lost`.
+    /// `succeeded`, `discarded`, `cancelled`, `dead`, `retried`, `snoozed`, `released` or `lease_lost`.
     pub outcome: String,
     /// The worker, as `HOST:PID`.
     pub worker: String,
@@ -80,7 +80,7 @@ pub struct Attempt {
     pub log_cut: u64,
     /// How often the handler was called again after a wait.
     pub wakes: u32,
-    /// Whether the handler was last suspended in a wait.
+    /// Whether the attempt's last run ended by waiting, as for a signal.
     pub waiting: bool,
 }
 

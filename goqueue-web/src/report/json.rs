@@ -155,7 +155,7 @@ pub struct Row {
     pub queue: QueueName,
     /// `ready`, `scheduled`, `retrying` or `running`.
     pub state: State,
-    /// The worker of a running job, and its start. Absent until that worker has reported it, which takes up to 15 seconds.
+    /// The worker and start time of a running job. Absent until the worker's next report, for up to 15 seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<JobRun>,
     #[serde(flatten)]
@@ -211,10 +211,10 @@ pub struct Detailed {
     /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is neither in a queue nor a dead letter. On SQS, it is
     /// also null for an unfinished job.
     pub state: Option<State>,
-    /// The worker of a running job, and its start. Absent until that worker has reported it, which takes up to 15 seconds.
+    /// The worker and start time of a running job. Absent until the worker's next report, for up to 15 seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<JobRun>,
-    /// The name of the job's type. A tracked job has it also after its end.
+    /// The name of the job's type. A tracked job keeps it after ending.
     pub name: Option<String>,
     /// What a tracked job that runs or waits has last reported.
     pub progress: Option<Progress>,
@@ -280,17 +280,17 @@ pub struct ScheduleLine {
     pub schedule: String,
     /// Whether it is paused.
     pub paused: bool,
-    /// Its next time. Null while it is paused.
+    /// When it runs next. Null while it is paused.
     pub next: Option<u64>,
     /// The time of its last job.
     pub last: Option<u64>,
     /// The id of its last job.
     pub last_job: Option<String>,
-    /// How many times were left out, because no worker was running or the last job had not ended.
+    /// How many runs were skipped because no worker was running, the previous job had not ended, or the job's unique key was taken.
     pub skipped: u64,
-    /// The name of its jobs if it was set at run time. Null if a worker declares it.
+    /// The name of its jobs if it was set at run time. Null for a schedule declared in code.
     pub job_name: Option<String>,
-    /// The queue of its jobs if it was set at run time. Null if a worker declares it.
+    /// The queue of its jobs if it was set at run time. Null for a schedule declared in code.
     pub queue: Option<String>,
 }
 

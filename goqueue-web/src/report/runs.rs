@@ -37,7 +37,7 @@ struct Report<'a> {
     period: &'a str,
     /// The time that one point covers.
     step_ms: u64,
-    /// One point for each step, the oldest first.
+    /// One point per interval of `step_ms`, the oldest first.
     points: Vec<Point>,
     /// One entry for each queue and job name, the most frequent first.
     jobs: Vec<OfJob<'a>>,
@@ -47,17 +47,17 @@ struct Report<'a> {
 
 #[derive(Serialize)]
 struct Point {
-    /// When the step starts.
+    /// When the interval starts.
     at: u64,
-    /// The runs of the step.
+    /// The runs in the interval.
     runs: RunCounts,
 }
 
 #[derive(Serialize)]
 struct OfJob<'a> {
-    /// The queue, or null for `(other)`.
+    /// The queue. Null for the entry that sums up the least used queues, if there are too many.
     queue: Option<&'a QueueName>,
-    /// The job name, or null for `(other)`.
+    /// The job name. Null for an entry that sums up rare job names and jobs without a handler.
     name: Option<&'a str>,
     /// The runs of these jobs.
     runs: RunCounts,

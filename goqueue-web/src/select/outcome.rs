@@ -23,11 +23,11 @@ pub struct Outcome<'a> {
     queue: &'a str,
     /// The number of jobs that were selected.
     matched: u64,
-    /// How many of them were changed. On SQS, after an interruption, it comes from the counts of the service.
+    /// How many selected jobs were changed. After an interruption on SQS, this is derived from SQS's approximate counts.
     done: u64,
-    /// How many others were running, and were told to stop.
+    /// How many running jobs were told to stop. `done` excludes them.
     stopping: u64,
-    /// How many batches and workflows were cancelled because they have the tag, or would be.
+    /// How many batches and workflows `cancel --tag` has cancelled, or would in a dry run.
     workflows: u64,
     /// Whether this was a dry run.
     dry_run: bool,
@@ -35,9 +35,9 @@ pub struct Outcome<'a> {
     interrupted: bool,
     /// How many jobs the conditions have selected, for each of the 100 most frequent queues.
     queues: BTreeMap<String, u64>,
-    /// The same for the names of the jobs.
+    /// Like `queues`, by job name.
     names: BTreeMap<String, u64>,
-    /// The same for their tags.
+    /// Like `queues`, by tag.
     tags: BTreeMap<String, u64>,
     /// The jobs that `--payload` has left out, since their payload cannot be decoded.
     unreadable: u64,

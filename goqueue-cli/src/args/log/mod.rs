@@ -245,7 +245,7 @@ pub(crate) struct Keep {
     /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
-    /// The new time; a shorter one has to be confirmed
+    /// The new retention time; shortening it needs confirmation
     #[arg(value_parser = duration)]
     pub(crate) duration: Option<Duration>,
     #[command(flatten)]

@@ -85,10 +85,10 @@ pub(crate) enum Offsets {
     Reset(Reset),
 }
 
-/// Reset the offset of a group: it continues with the next message
+/// Reset the offset of a group: it continues after the new offset
 ///
-/// Open deliveries can no longer be acked, and messages after the new offset are delivered again. If the log does
-/// not reach to the given offset, the nearest possible one is set.
+/// Deliveries in progress can no longer be acked. Messages after the new offset are delivered again. If the given offset is outside
+/// the log, the nearest possible one is set.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue log offsets reset orders --group billing --partition customer-3 --to 0

@@ -20,7 +20,7 @@ pub(super) struct Topic {
     pub(super) topic: String,
     /// The number of its partitions.
     pub(super) partitions: u64,
-    /// The number of offsets after the last message that the cleanup has deleted. It is at least the number of messages.
+    /// An upper bound for the number of messages: the offsets that the cleanup has not reached yet.
     pub(super) span: u64,
     /// The number of its groups.
     pub(super) groups: u64,
@@ -156,8 +156,8 @@ pub(super) struct Open {
 pub(super) struct DeadLetters {
     /// The dead-letter topic.
     pub(super) topic: String,
-    /// Its messages, sorted by partition and offset. `requeue` takes their `id`, and their `metadata` includes the
-    /// log's own.
+    /// Its messages, sorted by partition and offset. `requeue` takes their `id`, and their `metadata` includes the entries that
+    /// goqueue adds.
     pub(super) dead_letters: Vec<DeadLetter>,
     /// The cursor for the next page.
     pub(super) next: Option<String>,
@@ -167,7 +167,7 @@ pub(super) struct DeadLetters {
 pub(super) struct DeadLetter {
     #[serde(flatten)]
     pub(super) message: MessageLine,
-    /// The group that gave it up. This and the following fields are null if the message is not a dead letter.
+    /// The group that failed to process it. This and the following fields are null if the message is not a dead letter.
     pub(super) group: Option<String>,
     /// When it last failed.
     pub(super) failed_at: Option<u64>,
@@ -223,7 +223,7 @@ pub(super) struct OffsetLine {
     pub(super) read: u64,
     /// The latest offset.
     pub(super) latest: u64,
-    /// The highest collected offset.
+    /// The highest offset that the cleanup has deleted, or 0.
     pub(super) collected: u64,
     /// The number of offsets between `acked` and `latest`.
     pub(super) lag: u64,

@@ -47,7 +47,7 @@ pub struct WorkerInfo {
     /// The endpoints to which it forwards jobs.
     #[serde(default)]
     pub endpoints: Vec<EndpointInfo>,
-    /// How many milliseconds later its next report may come, if it is dormant.
+    /// How many milliseconds late its next report may be. Only present while `worker.idle_poll` slows down an idle worker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rests_for: Option<u64>,
     /// The job names and patterns that it has handlers for. Only other workers read them.

@@ -9,22 +9,22 @@ pub(crate) struct Created {
     id: String,
 }
 
-/// A batch or workflow. Callbacks are not counted.
+/// A batch or workflow. Callback jobs such as `on_success` are not counted.
 #[derive(ToSchema)]
 pub(crate) struct Batch {
     /// The id of the batch or workflow.
     id: String,
     /// Its name.
     name: String,
-    /// Its key.
+    /// Its idempotency key.
     key: Option<String>,
     /// Its tags.
     tags: Vec<String>,
     /// `running`, `succeeded`, `failed`, `cancelled` or `expired`.
     state: String,
-    /// Whether its creator has not stored all jobs.
+    /// Whether the program that creates it has not stored all its jobs yet.
     incomplete: bool,
-    /// All its jobs, without callbacks.
+    /// Its jobs, excluding callbacks like `on_success`.
     total: u64,
     /// The jobs that have not ended.
     pending: u64,
@@ -34,12 +34,12 @@ pub(crate) struct Batch {
     dead: u64,
     /// The jobs that were cancelled, purged or discarded.
     cancelled: u64,
-    /// Jobs of a workflow after one that did not succeed.
+    /// Workflow jobs skipped because a dependency did not succeed.
     skipped: u64,
-    /// How many jobs did not run because an unrelated job had their unique key. It counts the jobs of a workflow, and callbacks such
-    /// as `on_success`.
+    /// How many jobs did not run because an unrelated job had their unique key. Only workflow jobs and callbacks such as
+    /// `on_success` count.
     duplicates: u64,
-    /// The counts of the further jobs that the jobs of a workflow have added. The other counts do not include these jobs.
+    /// Counts the jobs that a workflow's handlers have added while running. The other counts do not include these jobs.
     fan_out: FanOut,
     /// When it was created.
     created_at: u64,
@@ -47,10 +47,10 @@ pub(crate) struct Batch {
     ended_at: Option<u64>,
 }
 
-/// The counts of the further jobs that the jobs of a workflow have added. The workflow's own counts do not include these jobs.
+/// Counts the jobs that a workflow's handlers have added while running. The workflow's own counts do not include these jobs.
 #[derive(ToSchema)]
 pub(crate) struct FanOut {
-    /// The sum of the others.
+    /// The sum of the other four counts.
     total: u64,
     /// Jobs that have succeeded.
     succeeded: u64,
@@ -132,7 +132,7 @@ pub(crate) struct Node {
     after: Vec<String>,
     /// The names of the jobs that have to end first.
     after_end: Vec<String>,
-    /// The batch into which it has fanned out.
+    /// The batch of jobs that its handler has added.
     batch: Option<String>,
     /// With `why=true`: why it is not done, in sentences.
     #[schema(required = false)]

@@ -37,7 +37,7 @@ pub(crate) struct FinishedJob {
     ended_at: u64,
     /// Its last 32 attempts, the oldest first.
     attempts: Vec<Attempt>,
-    /// Its steps and waits. The `value` of one is null if it was too large to keep.
+    /// Its steps and waits. A step's `value` is null if it was too large to keep.
     steps: Vec<Step>,
     /// The payload, if it is kept whole.
     payload: Value,
@@ -49,16 +49,16 @@ pub(crate) struct FinishedJob {
     output: Value,
     /// Why the payload or the output cannot be decoded.
     unreadable: Option<String>,
-    /// Whether enough is kept to run it again.
+    /// Whether it can be enqueued again, which needs the whole payload.
     can_run_again: bool,
 }
 
 /// One attempt of a finished job. The runs before and after a wait are the same attempt.
 #[derive(ToSchema)]
 pub(crate) struct Attempt {
-    /// The number of the attempt. A snooze repeats it, and a wait continues it.
+    /// The number of the attempt. It does not increase after a snooze or a wait.
     attempt: u32,
-    /// An outcome of a job, or `retried`, `snoozed`, `released` or `lease_lost`.
+    /// `succeeded`, `discarded`, `cancelled`, `dead`, `retried`, `snoozed`, `released` or `lease_lost`.
     outcome: String,
     /// The worker, as `HOST:PID`.
     worker: String,
@@ -74,7 +74,7 @@ pub(crate) struct Attempt {
     log_cut: u64,
     /// How often the handler was called again after a wait.
     wakes: u32,
-    /// Whether the handler was last suspended in a wait.
+    /// Whether the attempt's last run ended by waiting, as for a signal.
     waiting: bool,
 }
 
@@ -82,7 +82,7 @@ pub(crate) struct Attempt {
 pub(crate) struct LogLine {
     /// When it was logged.
     at: u64,
-    /// `ERROR`, `WARN`, `INFO`, `DEBUG` or `TRACE`; `CUT` for the line that stands for those left out.
+    /// `ERROR`, `WARN`, `INFO`, `DEBUG` or `TRACE`; `CUT` marks where lines were left out.
     level: String,
     /// The message, and then the fields as `name=value`. Cut after 4 KiB, and then ends with `…`.
     text: String,

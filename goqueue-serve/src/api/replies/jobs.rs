@@ -15,7 +15,7 @@ pub(crate) struct Enqueued {
     duplicate: bool,
 }
 
-/// An object for one job, and for a list of jobs a list in the same order.
+/// One object if one job was sent, otherwise a list in the same order.
 #[derive(ToSchema)]
 #[serde(untagged)]
 pub(crate) enum EnqueuedJobs {
@@ -67,7 +67,7 @@ pub(crate) struct LiveJob {
     /// Only in a list: `ready`, `scheduled`, `retrying` or `running`.
     #[schema(required = false)]
     state: String,
-    /// Only in a list: the worker of a running job, and its start. Absent until that worker has reported it, which takes up to 15 seconds.
+    /// Only in a list: the worker and start time of a running job. Absent until the worker's next report, for up to 15 seconds.
     #[schema(required = false)]
     run: JobRun,
     #[serde(flatten)]
@@ -101,7 +101,7 @@ pub(crate) struct Selected {
     workflows: u64,
     /// Whether this was a dry run.
     dry_run: bool,
-    /// Whether the time was over before all that matched were changed.
+    /// Whether the request ran out of time before changing all matching jobs.
     interrupted: bool,
     /// The number of matches in each of the 100 most frequent queues.
     queues: BTreeMap<String, u64>,
@@ -130,16 +130,16 @@ pub(crate) struct Job {
     /// also null for an unfinished job.
     #[schema(required = false)]
     state: Option<String>,
-    /// The worker of a running job, and its start. Absent until that worker has reported it, which takes up to 15 seconds.
+    /// The worker and start time of a running job. Absent until the worker's next report, for up to 15 seconds.
     #[schema(required = false)]
     run: JobRun,
-    /// The name of the job's type. A tracked job has it also after its end.
+    /// The name of the job's type. A tracked job keeps it after ending.
     name: Option<String>,
     /// What a tracked job that runs or waits has last reported.
     progress: Option<Progress>,
     /// The output of a tracked job that has succeeded.
     output: Value,
-    /// Why there is no `output`, although the job has one: its key is missing, or it is damaged.
+    /// Why there is no `output`, although the job has one: the encryption key is missing, or the data is damaged.
     unreadable_output: Option<String>,
     /// Up to ten earlier attempts, the oldest first.
     errors: Vec<FailedAttempt>,

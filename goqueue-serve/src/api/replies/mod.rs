@@ -85,7 +85,7 @@ pub(super) struct Pause {
 pub(super) struct Message {
     /// The key of the message.
     key: String,
-    /// Whether the message was dropped, since the key has had one with its `Idempotency-Key`.
+    /// Whether the message was dropped, because an earlier message to this key had the same `Idempotency-Key`.
     duplicate: bool,
 }
 
@@ -113,16 +113,16 @@ pub(super) struct Schedule {
     schedule: String,
     /// Whether it is paused.
     paused: bool,
-    /// Its next time.
+    /// When it runs next.
     next: Option<u64>,
     /// The time of its last job.
     last: Option<u64>,
     /// The id of its last job.
     last_job: Option<String>,
-    /// How many times were left out.
+    /// How many scheduled runs were skipped.
     skipped: u64,
-    /// The name of its jobs. Null if a worker declares it.
+    /// The name of its jobs. Null for a schedule declared in code.
     job_name: Option<String>,
-    /// The queue of its jobs. Null if a worker declares it.
+    /// The queue of its jobs. Null for a schedule declared in code.
     queue: Option<String>,
 }
