@@ -11,10 +11,11 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use futures_util::StreamExt;
 use goqueue_core::{Error, JobError, JobResult, driver::PageRequest};
 use goqueue_log::{
     Consumer, ConsumerBuilder, GroupName, Log, LogBackend, MemoryLog, Message, MessageContext,
-    NewMessage, SubscriptionReport, TopicName,
+    NewMessage, SubscriptionConfig, SubscriptionReport, TopicName,
 };
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -408,5 +409,38 @@ async fn a_handler_that_crashes_late_takes_no_other_message_with_it() {
         let of_key = Vec::from_iter(done.iter().filter(|id| id.starts_with('b')));
         assert_eq!(done.len(), 8, "{done:?}");
         assert_eq!(of_key, ["b1", "b2"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_hangs_does_not_stop_other_keys() {
+    // "a1" is the first of the last attempts, "e1" a later one, and "x1" none of them.
+    for hanging in ["a1", "e1", "x1"] {
+        let log = orders(&["a1", "b1", "c1", "d1", "e1", "f1", "g1"]).await;
+        let config = SubscriptionConfig::new("lost", "billing");
+        let mut lost = log.subscribe("orders", config).await.unwrap();
+        lost.by_ref().take(14).count().await;
+        lost.close().await;
+        publish(&log, &["x1"]).await;
+        let done = Arc::new(Mutex::new(Vec::new()));
+        let handled = Arc::clone(&done);
+        let consumer = billing(&log).handle(async move |_: u32, cx| {
+            let id = cx.message().id.to_string();
+            sleep(SECOND * if id == hanging { 100_000 } else { 1 }).await;
+            handled.lock().push(id);
+            JobResult::Ok(())
+        });
+        let check = async {
+            sleep(SECOND * 100).await;
+            for id in ["y1", "y2", "z1"] {
+                publish(&log, &[id]).await;
+                sleep(SECOND * 20).await;
+                assert!(done.lock().contains(&id.into()), "{hanging}: {done:?}");
+            }
+            sleep(SECOND * 900).await;
+            assert_eq!(done.lock().len(), 10, "{hanging}: {done:?}");
+        };
+        consumer.build().unwrap().run_until(check).await.unwrap();
+        assert!(dead_letters(&log).await.is_empty());
     }
 }

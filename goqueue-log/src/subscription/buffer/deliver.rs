@@ -116,14 +116,16 @@ impl Buffer {
     }
 
     fn deliver(&mut self, now: Instant) -> Option<(Ready, u64)> {
+        self.pass_over_last_attempts(now);
+        let mut key = self.to_deliver.front()?.clone();
         // Another subscriber may have fetched some of the expired messages, and the others would overtake those.
         while self.checked.order != Order::Stream
-            && let Some(key) = self.to_deliver.front().cloned()
             && self.partitions.get(&key)?.ready().front()?.good_until <= now
         {
             self.give_back(&key);
+            self.pass_over_last_attempts(now);
+            key = self.to_deliver.front()?.clone();
         }
-        let key = self.to_deliver.front()?.clone();
         let partition = self.partitions.get(&key)?;
         let first = partition.ready().front()?;
         let is_expired = first.good_until <= now;
