@@ -21,7 +21,7 @@ use crate::{
 /// Each migration sets `version` in `goqueue_schema`. It raises `compatible_with` only if older programs
 /// cannot use the tables any more. From the third on, each must tolerate its own result: see
 /// `restore_version.sql`.
-const MIGRATIONS: [&str; 8] = [
+const MIGRATIONS: [&str; 9] = [
     include_str!("../migrations/0001_jobs.sql"),
     include_str!("../migrations/0002_records.sql"),
     include_str!("../migrations/0003_unblock.sql"),
@@ -30,6 +30,7 @@ const MIGRATIONS: [&str; 8] = [
     include_str!("../migrations/0006_routes.sql"),
     include_str!("../migrations/0007_finished.sql"),
     include_str!("../migrations/0008_plans.sql"),
+    include_str!("../migrations/0009_group_order.sql"),
 ];
 
 /// The schema version of this release.

@@ -1,11 +1,11 @@
 //! Groups have a limit over all workers, and take turns.
 
-use std::time::Duration;
+use std::{iter::zip, time::Duration};
 
 use futures_util::future::join_all;
 use goqueue_core::{
     Priority, Queue,
-    driver::{Feature, Reserved, Selection},
+    driver::{Feature, Reserved, Selection, Settlement, Verdict},
     mover::Mover,
     queue::EnqueueAll,
 };
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::{
     check::{not_applicable, promise},
     harness::Harness,
-    tools::{Act, Bench, Client, FAR, Probe, QUEUE, RESOLUTION, tags},
+    tools::{Act, Bench, Client, FAR, Probe, QUEUE, RESOLUTION, listed, tags},
 };
 
 fn group(b: &Bench<'_>, key: &str, count: usize, concurrency: u32) -> EnqueueAll {
@@ -61,6 +61,25 @@ pub(crate) async fn a_backlog_delays_another_group_by_its_concurrency(h: &dyn Ha
     }
     promise!(order == "aaaabbbbccccd", "the next job of a group joins the end of the queue"; "{order}");
     take_exactly(&client, 12).await;
+}
+
+pub(crate) async fn jobs_that_get_places_together_keep_their_order(h: &dyn Harness) {
+    let Some(b) = Bench::with(h, Feature::GroupLimits).await else {
+        return;
+    };
+    let jobs = group(&b, "a", 160, 16).await.expect("enqueue");
+    let client = b.client();
+    for expected in jobs.chunks(16) {
+        let taken = client.take(16).await;
+        let is_in_order = zip(&taken, expected).all(|(job, one)| job.lease.id == one.id());
+        promise!(is_in_order, "the jobs of a group come in the order of their pushes"; "{}", listed(&taken));
+        let ack = |job: Reserved| Settlement {
+            lease: job.lease,
+            verdict: Verdict::Ack,
+        };
+        let acks = taken.into_iter().map(ack).collect();
+        b.driver.settle(acks).await.expect("settle");
+    }
 }
 
 pub(crate) async fn a_place_is_only_kept_while_a_job_is_ready_or_running(h: &dyn Harness) {

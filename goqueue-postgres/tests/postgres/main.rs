@@ -12,6 +12,7 @@ mod conformance;
 mod copies;
 mod credentials;
 mod errors;
+mod groups;
 mod growth;
 mod id_index;
 mod migrations;
