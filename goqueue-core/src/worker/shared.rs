@@ -45,6 +45,8 @@ pub(crate) struct Shared {
     pub(crate) running: RunningSet,
     pub(crate) slots: Slots,
     pub(super) queue_slots: QueueSlots,
+    /// Locked while the worker has jobs ahead of its slots, or is claiming some.
+    pub(super) ahead: Arc<tokio::sync::Mutex<()>>,
     /// Notified when a job that is reserved already waits for a slot.
     pub(super) slot_wanted: Notify,
     /// The slots for runs whose jobs stay in their queues.
@@ -103,6 +105,7 @@ impl Shared {
             queue_slots: QueueSlots::new(&settings),
             in_place: Arc::new(Semaphore::new(in_place::AT_ONCE)),
             has_news: Notify::new(),
+            ahead: Arc::default(),
             slot_wanted: Notify::new(),
             settings,
             tasks: TaskTracker::new(),

@@ -1,15 +1,19 @@
 //! Workers that reserve more jobs than they have slots.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use goqueue_conformance::wrap::Op;
+use async_trait::async_trait;
+use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
-    Config, JobRef, JobStatus, QueueName, WorkerHandle,
-    driver::{QueueShare, ReserveRequest},
+    Config, JobId, JobRef, JobStatus, QueueName, Result, WorkerHandle,
+    driver::{Driver, LeaseOutcome, QueueShare, ReserveRequest, Settlement, Verdict},
     limit::Limit,
+    middleware::{JobRequest, Next, from_fn},
     state::Cancelled,
 };
+use goqueue_memory::MemoryDriver;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::rig::{Rig, Task, pass};
@@ -106,4 +110,61 @@ async fn nothing_is_prefetched_under_a_limit() {
     let worker = rig.start(|worker| worker.concurrency(1).prefetch(50));
     sleep(Duration::from_millis(500)).await;
     assert_eq!((rig.runs("long"), worker.stats().in_flight), (1, 1));
+}
+
+/// A backend whose released jobs go to the front, as on Redis. Its calls take the longer, the more jobs they have.
+#[derive(Debug)]
+struct Front(Arc<dyn Driver>, Arc<Mutex<Vec<JobId>>>);
+
+#[async_trait]
+impl Around for Front {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
+        sleep(Duration::from_micros(50) * settlements.len() as u32).await;
+        let released = settlements.iter().filter(|one| one.verdict != Verdict::Ack);
+        self.1.lock().splice(..0, released.map(|one| one.lease.id));
+        self.0.settle(settlements).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn released_jobs_keep_their_order() {
+    for reason in ["no slot", "pause", "shutdown"] {
+        let front = Arc::<Mutex<Vec<JobId>>>::default();
+        let backend = Front(Arc::new(MemoryDriver::new()), Arc::clone(&front));
+        let rig = Rig::on(Arc::new(Wrapped(backend)));
+        let jobs = tasks(9, "short", 0).chain(tasks(1, "long", 1));
+        let jobs = jobs.chain(tasks(600, "waiting", 0));
+        let long_job = if reason == "no slot" { 5_000 } else { 700 };
+        let layer = from_fn(move |request: JobRequest, next: Next| async move {
+            match request.context().payload().get().contains("long") {
+                true => {
+                    sleep(Duration::from_millis(long_job)).await;
+                    Ok(())
+                }
+                false => next.run(request).await,
+            }
+        });
+        let worker = rig.start(|worker| worker.concurrency(1).prefetch(700).layer(layer));
+        // The worker looks for pauses at each full second.
+        sleep(Duration::from_millis(600)).await;
+        let jobs = rig.queue.enqueue_all(jobs).await.unwrap();
+        sleep(Duration::from_millis(100)).await;
+        match reason {
+            "pause" => drop(rig.queue.pause("default").await.unwrap()),
+            "shutdown" => worker.shutdown(),
+            _ => {}
+        }
+        pass(3).await;
+        let front = front.lock();
+        let waiting = jobs[10..].iter().map(|job| job.id());
+        assert!(
+            front.iter().copied().eq(waiting),
+            "{reason}: {}",
+            front.len()
+        );
+    }
 }

@@ -25,6 +25,7 @@ use super::{
     Decision, Ready, Run, Shared,
     hooks::{Grants, Rationing},
     run::suspects,
+    settle,
 };
 use crate::{
     dispatch::Weights,
@@ -67,9 +68,11 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
     }
     let mut prefetch = Prefetch::default();
     let ended = fetch(&shared, mode, &mut prefetch).await;
-    // After an error, this starts the deadline of the shutdown, since the release may wait for the backend.
-    shared.stop.cancel();
-    prefetch.release(&shared).await;
+    // In a task of its own, so that an error is reported even if the release hangs.
+    let worker = Arc::clone(&shared);
+    shared
+        .tasks
+        .spawn(async move { prefetch.release(&worker).await });
     ended
 }
 
@@ -86,6 +89,7 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
     let mut last_job = Instant::now();
     loop {
         let ahead = pace.ahead(shared, prefetch.len());
+        prefetch.expect(shared, ahead.jobs).await;
         let mut slots = match (prefetch.len(), ahead.jobs) {
             _ if shared.stop.is_cancelled() => return Ok(()),
             (0, 0) => tokio::select! {
@@ -391,7 +395,7 @@ async fn start_all(
         job
     };
     let held: Vec<_> = jobs.into_iter().map(add).collect();
-    let mut ready = Vec::with_capacity(held.len());
+    let (mut ready, mut released) = (Vec::with_capacity(held.len()), Vec::new());
     let suspect = suspects::choose(shared, &held);
     if let Some(at) = suspect {
         shared.running.isolate(&held[at]);
@@ -401,29 +405,31 @@ async fn start_all(
             || suspect.is_some_and(|suspect| suspect != at)
             || !room.queue_slots.admit(&running);
         let lease = running.lease();
-        let decision = if shared.running.has_succeeded(lease.id) {
+        if shared.running.has_succeeded(lease.id) {
             tracing::info!(
                 job = %lease.id, queue = %lease.queue,
                 "job already succeeded under an expired lease; not running it again"
             );
-            Decision::succeeded()
+            shared
+                .settle
+                .send(Run::new(running, Decision::succeeded()))
+                .await;
         } else if let (Some(slot), false) = (room.slots.fill_one(), is_given_back) {
             ready.push(Ready {
                 running,
                 slot,
                 task: shared.tasks.token(),
             });
-            continue;
         } else if !is_given_back && prefetch.len() < room.ahead.jobs {
             prefetch.add(running, room.ahead.patience);
-            continue;
         } else {
             // Also if the driver returned more jobs than requested.
-            Decision::released()
-        };
-        shared.settle.send(Run::new(running, decision)).await;
+            released.push(running);
+        }
     }
     prepare_and_start(shared, ready);
+    drop(room);
+    settle::release(shared, released).await;
     suspect.is_some()
 }
 

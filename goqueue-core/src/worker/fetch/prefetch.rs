@@ -5,6 +5,7 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use tokio::{
+    sync::OwnedMutexGuard,
     task::yield_now,
     time::{Instant, timeout_at},
 };
@@ -12,20 +13,33 @@ use tokio::{
 use super::prepare_and_start;
 use crate::{
     context::RunningJob,
-    worker::{Decision, Ready, Run, Shared},
+    worker::{Ready, Shared, settle},
 };
 
-/// The jobs that have no slot yet, each with the end of its wait.
 #[derive(Debug, Default)]
-pub(super) struct Prefetch(VecDeque<(Arc<RunningJob>, Instant)>);
+pub(super) struct Prefetch {
+    /// The jobs that have no slot yet, each with the end of its wait.
+    jobs: VecDeque<(Arc<RunningJob>, Instant)>,
+    /// Locks `Shared::ahead` while there are such jobs, or while a claim may bring some.
+    in_use: Option<OwnedMutexGuard<()>>,
+}
 
 impl Prefetch {
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.jobs.len()
+    }
+
+    /// Notes how many jobs the next claim may reserve ahead.
+    pub(super) async fn expect(&mut self, shared: &Shared, jobs: usize) {
+        if jobs + self.len() == 0 {
+            self.in_use = None;
+        } else if self.in_use.is_none() {
+            self.in_use = Some(Arc::clone(&shared.ahead).lock_owned().await);
+        }
     }
 
     pub(super) fn add(&mut self, job: Arc<RunningJob>, patience: Duration) {
-        self.0.push_back((job, Instant::now() + patience));
+        self.jobs.push_back((job, Instant::now() + patience));
     }
 
     /// Starts jobs as slots become free, until at most `left` wait. Ends early if the worker stops, or at a job that was stopped or
@@ -34,8 +48,8 @@ impl Prefetch {
         let may_start = |(job, _): &&(Arc<RunningJob>, Instant)| {
             job.interruption().is_none() && Instant::now() < job.expires_at()
         };
-        while self.0.len() > left
-            && let Some(&(_, until)) = self.0.front().filter(may_start)
+        while self.jobs.len() > left
+            && let Some(&(_, until)) = self.jobs.front().filter(may_start)
         {
             // Lets short jobs finish, so that the next ones start together.
             yield_now().await;
@@ -44,10 +58,10 @@ impl Prefetch {
                 return;
             };
             let mut jobs = Vec::new();
-            while self.0.front().filter(may_start).is_some()
+            while self.jobs.front().filter(may_start).is_some()
                 && let Some(slot) = free.fill_one()
             {
-                jobs.extend(self.0.pop_front().map(|(running, _)| Ready {
+                jobs.extend(self.jobs.pop_front().map(|(running, _)| Ready {
                     running,
                     slot,
                     task: shared.tasks.token(),
@@ -60,18 +74,17 @@ impl Prefetch {
     /// Like [`feed`](Self::feed), but releases all jobs if that ends early. Returns whether it did.
     pub(super) async fn feed_or_release(&mut self, shared: &Arc<Shared>, left: usize) -> bool {
         self.feed(shared, left).await;
-        let is_stuck = self.0.len() > left;
+        let is_stuck = self.jobs.len() > left;
         if is_stuck {
             self.release(shared).await;
         }
+        self.expect(shared, 0).await;
         is_stuck
     }
 
     /// Returns all jobs to the front of their queues.
     pub(super) async fn release(&mut self, shared: &Shared) {
-        while let Some((job, _)) = self.0.pop_front() {
-            let run = Run::new(job, Decision::released());
-            shared.settle.send(run).await;
-        }
+        let jobs = Vec::from_iter(self.jobs.drain(..).map(|(job, _)| job));
+        settle::release(shared, jobs).await;
     }
 }

@@ -49,6 +49,10 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
         Err(Refusal::Surplus(decision)) => Run::new(running, decision).unrecorded(),
         Err(Refusal::Passed) => return,
         Err(Refusal::Later(delay)) => {
+            if delay.is_zero() && shared.slots.size() == 1 {
+                // To end up before the jobs ahead, it is released after them. They get no slot meanwhile, so that is soon.
+                drop(shared.ahead.lock().await);
+            }
             return shared.settle.send(Run::released(running, delay)).await;
         }
         Err(Refusal::InTurn(delay)) => {

@@ -13,6 +13,7 @@ use std::{
     pin::Pin,
     slice,
     sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
 };
 
 use tokio::{
@@ -37,6 +38,7 @@ use super::{
     in_place, pass_panic_on,
 };
 use crate::{
+    context::RunningJob,
     dead_letter::DeadLetters,
     driver::LeaseOutcome,
     error::{Error, Result},
@@ -235,31 +237,10 @@ async fn retry_settlement(shared: Arc<Shared>, run: Run, error: Error) {
 /// the backend is reachable but refuses the batch, which is then unchanged.
 async fn settle_group(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
     let (mut pauses, mut _failing) = (Pauses::new(shared), None);
-    for run in group.iter() {
-        run.running.is_settling.store(true, Relaxed);
-    }
     loop {
-        let settlements = group.iter().map(Run::settlement).collect();
-        let asked = Instant::now();
-        let error = match shared.driver().settle(settlements).await {
-            Ok(outcomes) => {
-                shared.stats.settle.note(asked.elapsed());
-                for (run, outcome) in group.iter_mut().zip(&outcomes) {
-                    confirm(shared, run, *outcome);
-                }
-                group.truncate(outcomes.len());
-                finish(shared, group);
-                group.clear();
-                return Ok(());
-            }
-            Err(error) => error,
+        let Err(error) = try_settle(shared, group).await else {
+            return Ok(());
         };
-        // Some may have been settled, even if the error is permanent.
-        let mut may_be_refused = true;
-        for run in group.iter_mut() {
-            run.failures += 1;
-            may_be_refused &= run.failures >= MAX_FAILURES;
-        }
         if !error.is_transient() {
             return Err(error);
         }
@@ -267,10 +248,46 @@ async fn settle_group(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
         _failing = Some(shared.health.failing(&error));
         // A backend that closes the connection because a call is too large looks like a lost
         // connection.
+        let may_be_refused = group.iter().all(|run| run.failures >= MAX_FAILURES);
         if may_be_refused && shared.driver().ping().await.is_ok() {
             return Err(error);
         }
         pauses.next().await;
+    }
+}
+
+/// Makes one call for a batch, which is empty afterwards unless the call fails.
+async fn try_settle(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
+    for run in group.iter() {
+        run.running.is_settling.store(true, Relaxed);
+    }
+    let settlements = group.iter().map(Run::settlement).collect();
+    let asked = Instant::now();
+    let outcomes = shared.driver().settle(settlements).await;
+    // Some may have been settled, even if the error is permanent.
+    let outcomes = outcomes.inspect_err(|_| group.iter_mut().for_each(|run| run.failures += 1))?;
+    shared.stats.settle.note(asked.elapsed());
+    for (run, outcome) in group.iter_mut().zip(&outcomes) {
+        confirm(shared, run, *outcome);
+    }
+    group.truncate(outcomes.len());
+    finish(shared, group);
+    group.clear();
+    Ok(())
+}
+
+/// Returns jobs that have not started to the front of their queues, in their order. The settler would split them between
+/// its calls at random, so it only gets those whose call fails.
+pub(super) async fn release(shared: &Shared, mut jobs: Vec<Arc<RunningJob>>) {
+    // From the back, since each call puts its jobs before those of the earlier calls.
+    while !jobs.is_empty() {
+        let last = jobs.drain(jobs.len().saturating_sub(MAX_GROUP)..);
+        let mut group = Vec::from_iter(last.map(|job| Run::released(job, Duration::ZERO)));
+        if try_settle(shared, &mut group).await.is_err() {
+            for run in group {
+                shared.settle.send(run).await;
+            }
+        }
     }
 }
 
