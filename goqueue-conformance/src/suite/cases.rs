@@ -235,6 +235,7 @@ macro_rules! for_each_case {
                 a_group_without_limits_runs,
                 a_snoozed_job_gives_up_its_place_in_a_group_with_a_rate,
                 a_backlog_delays_another_group_by_its_concurrency,
+                jobs_that_get_places_together_keep_their_order,
                 a_place_is_only_kept_while_a_job_is_ready_or_running,
                 jobs_that_become_due_ask_for_a_place,
                 a_new_concurrency_applies_to_later_jobs,
@@ -350,6 +351,7 @@ macro_rules! for_each_case {
             }
             State c26_generated {
                 generated_handlers_agree_with_one_that_is_never_stopped,
+                generated_handlers_agree_although_calls_stall,
             }
             State c26_restarts {
                 a_job_that_starts_afresh_keeps_its_id_and_its_place,

@@ -10,6 +10,7 @@ use super::{
     phase::{Goal, Leaf, Phase},
     state::{Halt, State},
     stop::awaits_given_up,
+    turns::Rank,
 };
 use crate::{
     context::{JobContext, Polled, after},
@@ -155,13 +156,16 @@ impl State {
             .all(|leaf| leaf.polled == Polled::Directly);
         let mut attachments = cx.running().attachments.iter();
         let is_scarce = cx.envelope().group.is_some() || attachments.any(|one| one.is_scarce());
+        // An error is only stored once the handler has got it, so the next run would repeat that step too.
+        let has_failed = |leaf: &Leaf| matches!(leaf.phase, Phase::Ready(Err(_), Rank::Step(_)));
+        let has_unpolled = !stalled.is_empty() || self.leaves.all().any(has_failed);
         let active_at = self.activity.last().unwrap_or_else(Instant::now);
         let until = match () {
             () if is_halted => active_at,
             () if given_up.is_some() && others > 0 => after(active_at, self.patience(cx)),
             () if !has_waits => active_at,
-            () if !stalled.is_empty() && may_stay && !is_scarce => Instant::now() + LONG_LINGER,
-            () if !stalled.is_empty() => active_at + LONG_LINGER,
+            () if has_unpolled && may_stay && !is_scarce => Instant::now() + LONG_LINGER,
+            () if has_unpolled => active_at + LONG_LINGER,
             () if others == 0 => active_at,
             () if is_scarce && self.has_children() && !is_certain => active_at + SHORT_LINGER,
             () => active_at + LINGER,

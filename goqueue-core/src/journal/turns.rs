@@ -221,8 +221,10 @@ impl State {
             is_due(rank) && self.leaves.get(name).is_some_and(|leaf| leaf.is_overdue)
         });
         if !is_overdue && self.leaves.all().any(Leaf::is_unclear) {
+            // The waits were checked while the value of a step was stored. An error has to wait for that.
+            let is_value = |leaf: &Leaf| matches!(leaf.phase, Phase::Ready(Ok(_), _));
             return step
-                .filter(|_| !is_any_due)
+                .filter(|(.., name)| !is_any_due && self.leaves.get(name).is_some_and(is_value))
                 .map_or(Choice::Later(None), turn);
         }
         // A result that is there already overtakes the calls, and the steps that were begun after its own leaf.
@@ -407,12 +409,10 @@ impl State {
         let ends_stay = leaf.goal.is_wait() && leaf.is_live;
         let has_steps = || self.leaves.named().any(is_running);
         self.activity.note_result(ends_stay, has_steps);
-        if leaf.is_inside()
-            && self
-                .leaves
-                .named()
-                .any(|(other, rival)| rival.is_inside() && !leaf.within.contains(other))
-        {
+        let is_rival =
+            |(other, rival): (&String, &Leaf)| rival.is_inside() && !leaf.within.contains(other);
+        let has_rivals = leaf.is_inside() && self.leaves.named().any(is_rival);
+        if has_rivals {
             self.log.note_rivals();
         }
         // A step that does not follow from a missed result ends in the present, so all missed results have come before it.
@@ -424,6 +424,9 @@ impl State {
             let outer = Vec::from_iter(outer.map(|step| step.number));
             let last = self.leaves.last();
             self.activity.note_event(stamp, was_missed, last, &outer);
+        }
+        if has_rivals && matches!(rank, Rank::Event(..) | Rank::Step(_)) {
+            self.pass_stored_numbers();
         }
         let stored = self
             .log

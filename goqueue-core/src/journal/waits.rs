@@ -204,14 +204,21 @@ impl Work<'_> {
         Ok(Some(clock))
     }
 
-    /// Finds out whether the unchecked waits have ended, and if it `polls`, the pending ones as well.
-    pub(super) async fn check(&self, clock: Option<Reading>, polls: bool) -> Result<()> {
-        let (waits, is_any_due) = self.pending(polls);
+    /// Finds out whether waits have ended. That includes all pending ones, so that no result overtakes an earlier one.
+    pub(super) async fn check(&self, clock: Option<Reading>) -> Result<()> {
+        let (waits, is_any_due) = self.pending();
         let clock = self.clock_for(&waits, clock, is_any_due);
         let (clock, records) = try_join(clock, self.read_results(&waits)).await?;
-        let findings = iter::zip(&waits, records)
-            .map(|(wait, (ending, signal))| self.find(wait, ending, signal, clock));
-        let findings = try_join_all(Vec::from_iter(findings)).await?;
+        let mut findings = self.find_all(&waits, records, clock).await?;
+        // A message takes a call of its own, so an earlier result may have come after the call that has looked for that one.
+        let has_message = findings
+            .iter()
+            .any(|one| matches!(one, Finding::Message(Some(_), _)));
+        let is_timer = |wait: &&Pending| matches!(wait.start.on, On::Time { .. });
+        if has_message && waits.iter().filter(|wait| !is_timer(wait)).count() > 1 {
+            let records = self.read_results(&waits).await?;
+            findings = self.find_all(&waits, records, clock).await?;
+        }
 
         let (mut endings, mut waiters) = (Vec::new(), Vec::new());
         for (wait, finding) in iter::zip(&waits, &findings) {
@@ -265,7 +272,7 @@ impl Work<'_> {
     }
 
     /// Returns the waits to check, and whether the deadline of one has passed.
-    fn pending(&self, polls: bool) -> (Vec<Pending>, bool) {
+    fn pending(&self) -> (Vec<Pending>, bool) {
         let (state, now) = (self.journal.lock(), Instant::now());
         let (mut waits, mut is_any_due) = (Vec::new(), false);
         for (name, leaf) in state.leaves.named().filter(|(_, leaf)| state.serves(leaf)) {
@@ -282,7 +289,7 @@ impl Work<'_> {
                     deadline: Some(deadline),
                     ..
                 } if deadline <= now => is_any_due = true,
-                Phase::Waiting { .. } if polls && leaf.goal.has_waiter() => {}
+                Phase::Waiting { .. } if leaf.goal.has_waiter() => {}
                 _ => continue,
             }
             waits.push(Pending {
@@ -295,12 +302,7 @@ impl Work<'_> {
                 is_new: !known.is_resumed && !leaf.is_live,
             });
         }
-        drop(state);
-        // The end of one wait must not overtake an earlier end of another.
-        match is_any_due && !polls {
-            true => self.pending(true),
-            false => (waits, is_any_due),
-        }
+        (waits, is_any_due)
     }
 
     /// Returns for each wait the ending that another process has stored, and its signal.
@@ -325,6 +327,16 @@ impl Work<'_> {
         keys.iter()
             .map(|keys| Ok((next(keys.first())?, next(keys.get(1))?)))
             .collect()
+    }
+
+    async fn find_all(
+        &self,
+        waits: &[Pending],
+        records: Vec<(Option<Ending>, Option<Ending>)>,
+        clock: Option<Reading>,
+    ) -> Result<Vec<Finding>> {
+        let find = |(wait, (ending, signal))| self.find(wait, ending, signal, clock);
+        try_join_all(Vec::from_iter(iter::zip(waits, records).map(find))).await
     }
 
     async fn find(

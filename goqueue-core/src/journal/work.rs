@@ -392,7 +392,7 @@ impl<'a> Work<'a> {
             Box::pin(self.push_children()).await?;
         }
         if has(|phase| matches!(phase, Phase::Unchecked)) || polls {
-            Box::pin(self.check(clock, polls)).await?;
+            Box::pin(self.check(clock)).await?;
         }
         if has(|phase| matches!(phase, Phase::Claiming(..))) {
             Box::pin(self.claim()).await?;

@@ -26,7 +26,7 @@ use self::{
 };
 use super::c26_waits::parts;
 use crate::{
-    check::promise,
+    check::{not_applicable, promise},
     harness::Harness,
     tools::{QUEUE, TestWorker, parts::Parts, queue_name},
     wrap::{FaultControl, Faults, FaultyDriver, Op},
@@ -38,6 +38,18 @@ const AT_ONCE: usize = 100;
 const ONE_STOP_IN: usize = 200;
 
 pub(crate) async fn generated_handlers_agree_with_one_that_is_never_stopped(h: &dyn Harness) {
+    compare(h, false).await;
+}
+
+/// Plays the scripts of a real clock on a virtual one, where the stalls of a busy machine can be repeated.
+pub(crate) async fn generated_handlers_agree_although_calls_stall(h: &dyn Harness) {
+    match h.timing().is_virtual {
+        true => compare(h, true).await,
+        false => not_applicable("the clock is real"),
+    }
+}
+
+async fn compare(h: &dyn Harness, has_stalls: bool) {
     let number = |name| {
         env::var(name)
             .ok()
@@ -47,7 +59,7 @@ pub(crate) async fn generated_handlers_agree_with_one_that_is_never_stopped(h: &
     let (mut left, mut ends) = (None, Vec::new());
     while left != Some(0) {
         let Some(p) = parts(h).await else { return };
-        let has_clock = p.b.timing.is_virtual;
+        let has_clock = p.b.timing.is_virtual && !has_stalls;
         let wanted = || number("GOQUEUE_TEST_HANDLERS").unwrap_or_else(|| p.size(300, 20)) as usize;
         let left = left.get_or_insert_with(wanted);
         let first_seed = seeds.start;
@@ -59,7 +71,7 @@ pub(crate) async fn generated_handlers_agree_with_one_that_is_never_stopped(h: &
         *left -= stages.0.len();
         tokio::select! {
             biased;
-            never = run_workers(&p, &stages, first_seed) => match never {},
+            never = run_workers(&p, &stages, first_seed, has_stalls) => match never {},
             more = play(&p, &stages, first_seed) => ends.extend(more),
         }
     }
@@ -99,12 +111,15 @@ async fn play(p: &Parts<'_>, stages: &Stages, first_seed: u64) -> Vec<End> {
 }
 
 /// Runs a worker. On a virtual clock, two of three events end it at a random call, and the next one takes over.
-async fn run_workers(p: &Parts<'_>, stages: &Stages, seed: u64) -> Infallible {
+async fn run_workers(p: &Parts<'_>, stages: &Stages, seed: u64, has_stalls: bool) -> Infallible {
     let (mut worker, mut faults) = start_worker(p, stages, 0);
     if !p.b.timing.is_virtual {
         return pending().await;
     }
     let mut rng = Rng::with_seed(seed);
+    if has_stalls {
+        return stall(&faults, rng).await;
+    }
     let mut event_at = Instant::now();
     let mut number = 0;
     loop {
@@ -125,6 +140,17 @@ async fn run_workers(p: &Parts<'_>, stages: &Stages, seed: u64) -> Infallible {
             }
         }
         (worker, faults) = start_worker(p, stages, number);
+    }
+}
+
+/// Delays a quarter of the worker's calls by up to several times the distance of two events.
+async fn stall(faults: &FaultControl, mut rng: Rng) -> Infallible {
+    loop {
+        for op in [Op::State, Op::StateWrite, Op::Push, Op::Settle] {
+            let longest = if rng.u8(..4) == 0 { 400 } else { 5 };
+            faults.slow(op, Duration::from_millis(rng.u64(..longest)));
+        }
+        sleep(Duration::from_millis(20)).await;
     }
 }
 

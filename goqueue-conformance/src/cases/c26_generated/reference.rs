@@ -55,6 +55,8 @@ struct State {
     effects: Vec<String>,
     /// The leaves that have done something in this epoch, which lasts from one event to the next. They may take any time.
     active: Vec<(String, Leaf)>,
+    /// Whether a step around other leaves has ended in this epoch. Storing it may take any time as well.
+    has_stored: bool,
     /// Whether that time could change what the handler does.
     has_race: bool,
 }
@@ -98,6 +100,7 @@ impl Runtime for Reference {
                 .active
                 .push((path, Leaf::Step { fails: false }));
             let (outcome, mut is_stored) = (inner.await, false);
+            self.0.lock().has_stored = true;
             // Storing it takes time, in which other branches go on.
             poll_fn(|task| match std::mem::replace(&mut is_stored, true) {
                 true => Poll::Ready(()),
@@ -186,12 +189,15 @@ impl State {
 
     /// Returns whether the next event may come before a worker has caught up with this epoch.
     fn may_be_overtaken(&self, has_clock: bool) -> bool {
-        self.active.iter().all(|(_, leaf)| match leaf {
-            // It takes much less than the time between two events.
-            Leaf::Step { .. } => has_clock,
-            Leaf::Sleep | Leaf::Signal | Leaf::Child { .. } => has_clock || self.active.len() == 1,
-            _ => false,
-        })
+        (has_clock || !self.has_stored)
+            && self.active.iter().all(|(_, leaf)| match leaf {
+                // It takes much less than the time between two events.
+                Leaf::Step { .. } => has_clock,
+                Leaf::Sleep | Leaf::Signal | Leaf::Child { .. } => {
+                    has_clock || self.active.len() == 1
+                }
+                _ => false,
+            })
     }
 }
 
@@ -237,7 +243,7 @@ impl Script {
                 next.truncate(rng.usize(1..=4));
             }
             let event = next.pop()?;
-            (state.active, state.latest) = (Vec::new(), 0);
+            (state.active, state.latest, state.has_stored) = (Vec::new(), 0, false);
             state.apply(&event);
             round.events.push(event);
         }

@@ -6,6 +6,7 @@ mod children;
 pub(crate) mod costs;
 mod given_up;
 mod identity;
+mod late_results;
 mod messages;
 mod repair;
 mod restarts;

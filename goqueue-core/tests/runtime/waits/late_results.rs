@@ -1,0 +1,102 @@
+//! Results that a run learns of late, or that its handler takes late.
+
+use std::pin::pin;
+
+use goqueue_conformance::wrap::{FaultyDriver, Op};
+use tokio::{select, sync::Notify, time::sleep};
+
+use super::*;
+use crate::rig::pass;
+
+const MILLI: Duration = Duration::from_millis(1);
+
+#[tokio::test(start_paused = true)]
+async fn no_later_result_overtakes_a_signal() {
+    for rival in ["new wait", "failure", "message"] {
+        for sent_after in (0..200).step_by(10) {
+            let mut stage = Stage::new(async |run: Run| {
+                let fail = || async {
+                    sleep(MILLI * 200).await;
+                    Err::<(), _>("refused")
+                };
+                let later = async {
+                    match run.role.as_str() {
+                        "new wait" => {
+                            sleep(MILLI * 200).await;
+                            drop(run.cx.wait_for::<()>("second", DAY).await);
+                        }
+                        "failure" => drop(run.cx.step("charge", fail).await),
+                        _ => drop(run.cx.receive::<()>("second", DAY).await),
+                    }
+                };
+                select! {
+                    _ = run.cx.wait_for::<()>("first", DAY) => run.note("first"),
+                    () = later => run.note("second"),
+                }
+                Ok(())
+            });
+            let sender = stage.queue.clone();
+            let driver = FaultyDriver::new(Arc::clone(sender.driver()));
+            driver.faults().slow(Op::State, MILLI * 45);
+            stage.queue = Queue::new(driver);
+            let worker = stage.serve(|worker| worker);
+            pass(1).await;
+            stage.enqueue(rival).await;
+            sleep(MILLI * sent_after).await;
+            sender.signal("first", ()).await.unwrap();
+            sleep(MILLI * 2).await;
+            sender.signal("second", ()).await.unwrap();
+            sender.send("second", ()).await.unwrap();
+            pass(5).await;
+            worker.abort();
+            assert_eq!(stage.notes(), ["first"], "{rival} after {sent_after} ms");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sleep_gets_its_new_time_although_the_run_has_begun_fewer_steps() {
+    let stage = Stage::new(async |run: Run| {
+        // As if a deploy had removed them.
+        if run.notes.lock().is_empty() {
+            run.step("a").await?;
+            run.step("b").await?;
+        }
+        select! {
+            _ = run.cx.sleep("alarm", DAY) => {}
+            _ = run.cx.sleep("nap", HOUR) => {}
+        }
+        run.cx.sleep("alarm", HOUR).await?;
+        run.step("rang").await
+    });
+    stage.start("").await;
+    stage.after(HOUR).await;
+    stage.after(HOUR / 2).await;
+    assert_eq!(stage.live(), 1);
+    stage.after(HOUR / 2).await;
+    assert_eq!(stage.notes(), ["a", "b", "rang"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_whose_error_is_taken_after_a_wait_is_not_repeated() {
+    let stage = Stage::new(async |run: Run| {
+        let has_run = Notify::new();
+        let mut charge = pin!(run.cx.step("charge", || async {
+            run.note("charge");
+            has_run.notify_one();
+            Err::<(), _>("refused")
+        }));
+        select! {
+            biased;
+            _ = &mut charge => return Err("the error has come at once".into()),
+            () = has_run.notified() => {}
+        }
+        run.cx.sleep("rest", SECOND * 100).await?;
+        run.note(charge.await.unwrap_err());
+        Ok(())
+    });
+    stage.serve(|worker| worker);
+    stage.enqueue("").await;
+    pass(200).await;
+    assert_eq!(stage.notes(), ["charge", "refused"]);
+}
