@@ -113,7 +113,7 @@ struct NewNode {
 
 /// Create a batch
 #[utoipa::path(post, path = "/v1/batches", request_body = NewBatch,
-    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "The default of `key`.")),
+    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Used as `key` if the body has none.")),
     responses((status = 201, description = "Created, now or by an earlier request with the key", body = replies::Created)))]
 pub(super) async fn create_batch(call: Call) -> Reply {
     let given: NewBatch = call.json()?;
@@ -136,7 +136,7 @@ pub(super) async fn create_batch(call: Call) -> Reply {
 
 /// Create a workflow
 #[utoipa::path(post, path = "/v1/workflows", request_body = NewWorkflow,
-    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "The default of `key`.")),
+    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Used as `key` if the body has none.")),
     responses((status = 201, description = "Created, now or by an earlier request with the key", body = replies::Created)))]
 pub(super) async fn create_workflow(call: Call) -> Reply {
     let given: NewWorkflow = call.json()?;

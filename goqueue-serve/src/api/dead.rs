@@ -68,7 +68,7 @@ pub(super) async fn get_dead_letter(call: Call) -> Reply {
 ///
 /// The reply is 409, and nothing changes, if a live job has its unique key or if its batch is cancelled.
 #[utoipa::path(post, path = "/v1/queues/{queue}/dead-letters/{id}/retry",
-    responses((status = 200, description = "The job is ready, with all its attempts", body = replies::Changed)))]
+    responses((status = 200, description = "The job is ready, and starts again at attempt 1", body = replies::Changed)))]
 pub(super) async fn retry_dead_letter(call: Call) -> Reply {
     let (queue, id, inspect) = (
         call.queue()?,
@@ -92,7 +92,7 @@ pub(super) async fn retry_dead_letter(call: Call) -> Reply {
 
 /// Retry all dead letters of a queue
 #[utoipa::path(post, path = "/v1/queues/{queue}/retry-dead-letters",
-    responses((status = 200, description = "How many there were, and how many are ready", body = replies::Changed)))]
+    responses((status = 200, description = "How many dead letters there were, and how many were retried", body = replies::Changed)))]
 pub(super) async fn retry_dead_letters(call: Call) -> Reply {
     // A body that was meant as a filter must not retry all of them.
     if !matches!(call.body.trim_ascii(), b"" | b"{}") {

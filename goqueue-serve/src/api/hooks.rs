@@ -40,7 +40,7 @@ pub(super) fn describe(all: &mut Value) {
             ("202", "Stored"),
             ("400", "The body is invalid, and the job goes on waiting"),
             ("404", "goqueue has not issued this URL"),
-            ("410", "Stop the work: the job is cancelled, or this request has a result or has timed out"),
+            ("410", "Stop the work: the job was cancelled, or this attempt has timed out or already has a result"),
             ("413", "The output or the body is too large"),
             ("503", "Repeat the callback"),
         ]),

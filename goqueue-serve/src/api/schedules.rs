@@ -105,7 +105,7 @@ fn changed(result: goqueue_core::Result<()>) -> Reply {
 
 /// Delete a schedule
 #[utoipa::path(delete, path = "/v1/schedules/{name}",
-    responses((status = 204, description = "Deleted. Workers that declare it store it again")))]
+    responses((status = 204, description = "Deleted. A worker whose code declares the schedule recreates it")))]
 pub(super) async fn delete_schedule(call: Call) -> Reply {
     changed(call.backend().delete_schedule(call.param("name")).await)
 }
@@ -119,7 +119,7 @@ pub(super) async fn run_schedule(call: Call) -> Reply {
 
 /// Pause a schedule
 #[utoipa::path(post, path = "/v1/schedules/{name}/pause",
-    responses((status = 204, description = "Its times are skipped until it is resumed")))]
+    responses((status = 204, description = "Its runs are skipped until it is resumed")))]
 pub(super) async fn pause_schedule(call: Call) -> Reply {
     changed(call.backend().pause_schedule(call.param("name")).await)
 }

@@ -1,10 +1,16 @@
 //! `commands.md`, from the output of `--help`.
 
+use std::collections::BTreeMap;
+
 use super::{check, link, one_line, sentence, table};
 use crate::program::{goqueue, run};
 
 /// A name, such as `--limit <N>`, and its description.
 type Entry = (String, String);
+
+/// An option that this many commands have is described once, under this heading.
+const SHARED_BY: usize = 5;
+const SHARED: &str = "Shared options";
 
 struct Help {
     about: String,
@@ -58,6 +64,11 @@ impl Help {
             rest: rest.into(),
         }
     }
+
+    fn entries(&self, heading: &str) -> impl Iterator<Item = &Entry> {
+        let list = self.lists.iter().find(|(one, _)| one == heading);
+        list.into_iter().flat_map(|(_, entries)| entries)
+    }
 }
 
 /// Escapes what Markdown would interpret outside of backticks, and marks options as code, since mdBook makes a dash of `--`.
@@ -76,9 +87,18 @@ fn prose(text: &str) -> String {
     Vec::from_iter(words).join(" ")
 }
 
-/// Returns the sections of a command and of its subcommands, without the `global` options.
-fn sections(command: &str, global: &[String]) -> String {
-    let (help, mut subcommands) = (Help::of(command), Vec::new());
+/// Returns the help of a command and of its subcommands.
+fn with_subcommands(command: &str) -> Vec<(String, Help)> {
+    let help = Help::of(command);
+    let names = help.entries("Commands").map(|(name, _)| name);
+    let below = names.filter(|name| *name != "help");
+    let below = below.flat_map(|name| with_subcommands(&format!("{command} {name}")));
+    let below = Vec::from_iter(below);
+    Vec::from_iter([(command.into(), help)].into_iter().chain(below))
+}
+
+/// Returns the section of a command. It leaves out the `global` options, and only names the `shared` ones.
+fn section(command: &str, help: &Help, global: &[&String], shared: &[&Entry]) -> String {
     let level = if command.matches(' ').count() < 2 {
         "##"
     } else {
@@ -89,19 +109,18 @@ fn sections(command: &str, global: &[String]) -> String {
         text += &format!("\n{}\n", sentence(&prose(paragraph)));
     }
     text += &format!("\n```text\n{}\n```\n", help.usage);
-    let mut inherited = global.to_vec();
+    let mut named = Vec::new();
     for (heading, entries) in &help.lists {
         let mut rows = Vec::new();
-        for (name, description) in entries {
+        for entry @ (name, description) in entries {
             let mut cell = format!("`{name}`");
-            if name == "help" || global.contains(name) {
+            if name == "help" || global.contains(&name) {
                 continue;
             } else if heading == "Commands" {
-                let subcommand = format!("{command} {name}");
-                cell = link(&cell, &subcommand);
-                subcommands.push(subcommand);
-            } else if command == "goqueue" {
-                inherited.push(name.clone());
+                cell = link(&cell, &format!("{command} {name}"));
+            } else if shared.contains(&entry) {
+                named.extend(name.split(' ').rfind(|word| word.starts_with("--")));
+                continue;
             }
             assert!(
                 !description.is_empty(),
@@ -112,6 +131,9 @@ fn sections(command: &str, global: &[String]) -> String {
         let kind = heading.trim_end_matches('s').to_lowercase();
         text += &table([&kind, "description"], rows);
     }
+    if !named.is_empty() {
+        text += &format!("\n{}: `{}`\n", link(SHARED, SHARED), named.join("`, `"));
+    }
     text += "\nExamples:\n";
     for paragraph in help.rest.trim_end().split("\n\n") {
         text += &match paragraph.strip_prefix("  ") {
@@ -119,11 +141,33 @@ fn sections(command: &str, global: &[String]) -> String {
             None => format!("\n{}\n", prose(paragraph)),
         };
     }
-    text.extend(subcommands.iter().map(|one| sections(one, &inherited)));
     text
 }
 
 #[test]
 fn the_page_is_current() {
-    check("commands.md", &sections("goqueue", &[]));
+    let all = with_subcommands("goqueue");
+    let ((program, own), commands) = all.split_first().unwrap();
+    let global = Vec::from_iter(own.entries("Options").map(|(name, _)| name));
+    let mut counts = BTreeMap::<&Entry, usize>::new();
+    for (_, help) in commands {
+        let lists = help.lists.iter().flat_map(|(_, entries)| entries);
+        for entry in lists.filter(|(name, _)| name.starts_with('-') && !global.contains(&name)) {
+            *counts.entry(entry).or_default() += 1;
+        }
+    }
+    counts.retain(|_, count| *count >= SHARED_BY);
+    let shared = Vec::from_iter(counts.into_keys());
+    let row = |(name, text): &&Entry| [format!("`{name}`"), prose(text)];
+    let mut text = section(program, own, &[], &[]);
+    text += &format!(
+        "\n## {SHARED}\n\nThe section of each command says which of these options it has.\n"
+    );
+    text += &table(["option", "description"], shared.iter().map(row));
+    text.extend(
+        commands
+            .iter()
+            .map(|(command, help)| section(command, help, &global, &shared)),
+    );
+    check("commands.md", &text);
 }

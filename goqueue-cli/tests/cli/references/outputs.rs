@@ -106,7 +106,10 @@ pub(super) const NOTES: &[(&str, &str)] = &[
         "dead retry",
         "`goqueue cancel`, `run-now`, `dead delete` and `dead purge` print the same fields.",
     ),
-    ("log tail", "It prints one such object per line."),
+    (
+        "log tail",
+        "It prints one object per message, each on its own line.",
+    ),
     (
         "log lag",
         "`goqueue log offsets list` prints the same fields.",

@@ -193,7 +193,7 @@ pub(crate) struct Step {
     name: String,
     /// `step`, `sleep`, `signal`, `message` or `call`.
     kind: String,
-    /// `waiting`, `done`, `timed out` or `failed`.
+    /// `waiting`, `done`, `timed out`, `dropped` or `failed`.
     state: String,
     /// Its result.
     value: Value,
