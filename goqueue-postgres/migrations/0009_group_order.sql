@@ -3,7 +3,7 @@
 -- As in 0008_plans.sql, except for the time at which each job joins the queue.
 CREATE OR REPLACE FUNCTION goqueue_fill_groups(keys text[], keeps_position boolean) RETURNS boolean
 LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
-SET plan_cache_mode = force_generic_plan AS $$
+SET enable_hashjoin = off SET enable_mergejoin = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     chosen tid[];
     changed integer;
@@ -27,14 +27,15 @@ BEGIN
         ) AS jobs;
         EXIT WHEN chosen IS NULL;
         began := clock_timestamp();
-        -- The rows are visited in the order of their storage. Each takes more than a microsecond, so all are due at the end.
+        -- Times that are a microsecond apart keep the order. Updating a row takes longer, so all are due at the end.
         UPDATE goqueue_jobs
         SET group_key = left(group_key, -1) || '+', has_key = true, visible_after = CASE
             WHEN keeps_position THEN due_at
-            ELSE began + interval '1 us' * array_position(chosen, ctid)
+            ELSE began + interval '1 us' * one.place
                 - interval '1000000000 s' * position(substring(body FROM 11 FOR 1) IN 'lh'::bytea)
         END
-        WHERE ctid = ANY (chosen) AND (right(group_key, 1) = '-') IS TRUE;
+        FROM unnest(chosen) WITH ORDINALITY AS one (job_row, place)
+        WHERE ctid = one.job_row AND (right(group_key, 1) = '-') IS TRUE;
         GET DIAGNOSTICS changed = ROW_COUNT;
         EXIT WHEN changed = cardinality(chosen);
     END LOOP;

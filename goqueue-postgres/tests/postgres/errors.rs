@@ -58,18 +58,18 @@ async fn errors_say_what_to_do() {
         &["schema 0", "run `goqueue migrate`"],
     );
     let change = driver::migrate(&config).await.unwrap();
-    assert_eq!((change.from, change.to), (0, 8));
+    assert_eq!((change.from, change.to), (0, 9));
     assert_eq!(driver::migrate(&config).await.unwrap().from, 8);
     PostgresDriver::connect(&config).await.unwrap();
 
-    database.run("UPDATE goqueue_schema SET version = 9").await;
+    database.run("UPDATE goqueue_schema SET version = 10").await;
     PostgresDriver::connect(&config).await.unwrap();
     database
-        .run("UPDATE goqueue_schema SET compatible_with = 9")
+        .run("UPDATE goqueue_schema SET compatible_with = 10")
         .await;
     is_said(
         &refused(&config).await,
-        &["schema 9 of a newer goqueue", "upgrade this program"],
+        &["schema 10 of a newer goqueue", "upgrade this program"],
     );
 
     assert!(findings(&config).await.contains(&("tables", Problem)));
@@ -95,7 +95,7 @@ async fn tables_of_an_older_version_are_migrated() {
     let first = include_str!("../../migrations/0001_jobs.sql");
     database.run(first).await;
     let change = driver::migrate(&database.config()).await.unwrap();
-    assert_eq!((change.from, change.to), (1, 8));
+    assert_eq!((change.from, change.to), (1, 9));
     database.drop().await;
 }
 
