@@ -444,3 +444,26 @@ async fn a_handler_that_hangs_does_not_stop_other_keys() {
         assert!(dead_letters(&log).await.is_empty());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_last_attempt_beside_an_old_handler_still_keeps_new_ones_waiting() {
+    let (log, notes) = (orders(&["a1"]).await, Notes::new());
+    let config = SubscriptionConfig::new("lost", "billing");
+    let mut lost = log.subscribe("orders", config).await.unwrap();
+    lost.by_ref().take(2).count().await;
+    lost.close().await;
+    publish(&log, &["x1"]).await;
+    let has_begun = |id: &str| notes.all().iter().any(|note| note.starts_with(id));
+    let check = async {
+        while !has_begun("a1#3") {
+            sleep(SECOND).await;
+        }
+        publish(&log, &["y1"]).await;
+        sleep(SECOND * 8).await;
+        assert!(has_begun("x1") && !has_begun("y1"), "{:?}", notes.all());
+        sleep(SECOND * 8).await;
+        assert!(has_begun("y1"), "{:?}", notes.all());
+    };
+    let consumer = noting(&log, &notes, SECOND * 1_000).build().unwrap();
+    consumer.run_until(check).await.unwrap();
+}

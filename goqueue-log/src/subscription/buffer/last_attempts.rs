@@ -55,12 +55,20 @@ impl Buffer {
             }
             true => self.next_protection(now)?,
         };
-        let mut held = self.consumer.held.values();
-        let oldest = held.find(|held| held.good_until > now);
-        let has_to_wait = oldest.is_some_and(|oldest| {
-            [protection, oldest.protection].contains(&Protection::Alone)
-                && now < oldest.since + self.briefly()
-        });
+        let is_in_the_way = |held: &Held| {
+            [protection, held.protection].contains(&Protection::Alone)
+                && now < held.since + self.briefly()
+        };
+        let mut held = self
+            .consumer
+            .held
+            .values()
+            .filter(|held| held.good_until > now);
+        let has_to_wait = match self.checked.order {
+            // Otherwise a program that collects deliveries would wait again for each of them.
+            Order::Stream => held.next().is_some_and(is_in_the_way),
+            Order::AfterSettling | Order::AfterEnding => held.any(is_in_the_way),
+        };
         (!has_to_wait).then_some(protection)
     }
 
@@ -82,7 +90,7 @@ impl Buffer {
         let open = self.consumer.held.values().filter(is_open).count();
         match (self.consumer.last_attempts - open).checked_sub(ALONE) {
             Some(more) => (open <= more).then_some(Protection::OnTrial),
-            // A program that collects deliveries only waits once, for the oldest one.
+            // In a stream, `protection` alone decides how long these wait.
             None => (open == 0 || self.checked.order == Order::Stream).then_some(Protection::Alone),
         }
     }
