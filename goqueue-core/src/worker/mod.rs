@@ -149,7 +149,7 @@ impl Worker {
         WorkerHandle::new(Arc::clone(&self.shared))
     }
 
-    /// Runs until [`WorkerHandle::shutdown`].
+    /// Runs until [`WorkerHandle::shutdown`]. To run a worker in the background, pass this future to `tokio::spawn`.
     ///
     /// # Errors
     /// As for [`run_until`](Worker::run_until).
@@ -235,7 +235,7 @@ impl Worker {
         // Callers end when the worker stops, the settling stage when its channels are closed.
         let [callers, settling, background, others] = [(); 4].map(|()| TaskTracker::new());
         let own = || Arc::clone(&shared);
-        let fetcher = part(&shared, &callers, fetch::run(own(), mode));
+        let fetcher = part(&shared, &callers, fetch::run(own(), mode, callers.clone()));
         let mut parts = vec![
             part(&shared, &callers, upkeep::run(own())),
             part(

@@ -237,7 +237,7 @@ impl WorkerBuilder {
 
     /// Adds a value that all handlers can access by its type with
     /// [`JobContext::state`](crate::JobContext::state). A second value of the same type replaces
-    /// the first.
+    /// the first. The type has to match exactly: a handler gets an `Arc<App>` with `cx.state::<Arc<App>>()`.
     pub fn state<T: Send + Sync + 'static>(mut self, value: T) -> Self {
         self.state.insert(value);
         self

@@ -14,6 +14,7 @@ use tokio::{
     task::yield_now,
     time::{Instant, timeout},
 };
+use tokio_util::task::TaskTracker;
 
 use self::{
     pace::{Ahead, Pace},
@@ -55,8 +56,8 @@ pub(crate) enum Mode {
     Drain,
 }
 
-/// Reserves a job for each free slot and starts them.
-pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
+/// Reserves a job for each free slot and starts them. `callers` gets the task that releases the prefetched jobs at the end.
+pub(crate) async fn run(shared: Arc<Shared>, mode: Mode, callers: TaskTracker) -> Result<()> {
     let _strict = shared.settings.strict_priorities.then(|| {
         let dispatcher = shared.driver().dispatcher();
         dispatcher.strict_priorities(shared.settings.queue_names())
@@ -70,9 +71,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode) -> Result<()> {
     let ended = fetch(&shared, mode, &mut prefetch).await;
     // In a task of its own, so that an error is reported even if the release hangs.
     let worker = Arc::clone(&shared);
-    shared
-        .tasks
-        .spawn(async move { prefetch.release(&worker).await });
+    callers.spawn(async move { prefetch.release(&worker).await });
     ended
 }
 

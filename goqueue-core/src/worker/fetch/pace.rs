@@ -87,7 +87,7 @@ impl Pace {
         let jobs_within = |time: Duration| (rate * time.as_secs_f64()) as usize;
         let time = (self.claims[0].max(self.claims[1]) * CLAIMS).min(LONGEST);
         match usize::from(shared.settings.prefetch) {
-            // One slot runs its jobs in order, and after a crash later jobs would overtake all those that it has reserved.
+            // Not with one slot: it runs its jobs in order, and after a crash later jobs would overtake all that it has reserved.
             0 if shared.settings.reserve_ahead && slots > 1 => {
                 // Jobs that have started together also end together, so the next slot may be a whole job away.
                 let job_time = Duration::from_secs_f64(slots as f64 / rate);

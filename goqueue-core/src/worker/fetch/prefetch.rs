@@ -29,7 +29,7 @@ impl Prefetch {
         self.jobs.len()
     }
 
-    /// Notes how many jobs the next claim may reserve ahead.
+    /// Holds the lock if jobs wait, or if the next claim may reserve some `jobs` ahead. Frees it otherwise.
     pub(super) async fn expect(&mut self, shared: &Shared, jobs: usize) {
         if jobs + self.len() == 0 {
             self.in_use = None;

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{
     Ready,
@@ -50,8 +50,9 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
         Err(Refusal::Passed) => return,
         Err(Refusal::Later(delay)) => {
             if delay.is_zero() && shared.slots.size() == 1 {
-                // To end up before the jobs ahead, it is released after them. They get no slot meanwhile, so that is soon.
-                drop(shared.ahead.lock().await);
+                // Each release goes to the front of the queue, so the prefetched jobs have to be released first. That
+                // happens within a second, unless they get another slot.
+                let _ = timeout(Duration::from_secs(2), shared.ahead.lock()).await;
             }
             return shared.settle.send(Run::released(running, delay)).await;
         }
