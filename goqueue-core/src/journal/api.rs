@@ -38,10 +38,12 @@ impl JobContext {
     /// steps is repeated in every run.
     ///
     /// ```
-    /// # use goqueue_core::{JobContext, JobResult};
+    /// # use goqueue_core::{JobContext, JobError, JobResult};
     /// # async fn charge() -> std::io::Result<u64> { Ok(7) }
     /// # async fn example(cx: JobContext) -> JobResult {
     /// let receipt = cx.step("charge", || async { charge().await }).await?;
+    /// // A block that ends in `Ok` has to name its type of error.
+    /// let line = cx.step("line", || async { Ok::<_, JobError>(format!("paid: {receipt}")) }).await?;
     /// # Ok(()) }
     /// ```
     ///

@@ -10,9 +10,9 @@ use futures_util::{
 
 use super::{
     Journals,
+    checks::{Finding, Pending},
     leaf::cannot_wait,
     phase::Phase,
-    waits::{Finding, Pending},
     work::Work,
 };
 use crate::{

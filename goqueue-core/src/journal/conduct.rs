@@ -197,8 +197,7 @@ impl Conductor<'_> {
             }
             Choice::None => {}
         }
-        let is_serving = || Shared::of(self.cx).is_some_and(|worker| !worker.is_draining());
-        match state.idle(self.cx, others, self.slotless.is_some() && is_serving()) {
+        match state.idle(self.cx, others, self.slotless.is_some()) {
             Idle::No => Next::Wait(cancel_at),
             Idle::Unknown => Next::Poll,
             Idle::Perhaps(until) => {

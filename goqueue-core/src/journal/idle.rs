@@ -17,6 +17,7 @@ use crate::{
     job::{JobError, JobErrorKind, JobResult},
     step::{history::Id, shown},
     wait::record::{On, Start},
+    worker::Shared,
 };
 
 /// For how long a handler that awaits something else beside its waits may go without using a leaf.
@@ -129,9 +130,9 @@ impl State {
         }
     }
 
-    /// `others` is the number of things that the handler may await besides its leaves. The job `may_stay` in memory for as long
-    /// as it waits, if it has no slot and its worker is not draining.
-    pub(super) fn idle(&mut self, cx: &JobContext, others: usize, may_stay: bool) -> Idle {
+    /// `others` is the number of things that the handler may await besides its leaves. The job may stay in memory for as long
+    /// as it waits, if it `is_slotless` and its worker is not draining.
+    pub(super) fn idle(&mut self, cx: &JobContext, others: usize, is_slotless: bool) -> Idle {
         let is_halted = self.halt.is_some() && !self.leaves.is_empty();
         let has_waits = self.leaves.all().any(Leaf::is_waiting);
         if !is_halted && !has_waits && !self.leaves.all().any(Leaf::is_given_up) {
@@ -156,15 +157,16 @@ impl State {
             .all(|leaf| leaf.polled == Polled::Directly);
         let mut attachments = cx.running().attachments.iter();
         let is_scarce = cx.envelope().group.is_some() || attachments.any(|one| one.is_scarce());
-        // An error is only stored once the handler has got it, so the next run would repeat that step too.
+        let may_stay = !is_scarce && Shared::of(cx).is_some_and(|worker| !worker.is_draining());
+        // An error is only stored once the handler has got it. Until then, the next run would repeat its step.
         let has_failed = |leaf: &Leaf| matches!(leaf.phase, Phase::Ready(Err(_), Rank::Step(_)));
-        let has_unpolled = !stalled.is_empty() || self.leaves.all().any(has_failed);
+        let has_unpolled = !stalled.is_empty() || (may_stay && self.leaves.all().any(has_failed));
         let active_at = self.activity.last().unwrap_or_else(Instant::now);
         let until = match () {
             () if is_halted => active_at,
             () if given_up.is_some() && others > 0 => after(active_at, self.patience(cx)),
             () if !has_waits => active_at,
-            () if has_unpolled && may_stay && !is_scarce => Instant::now() + LONG_LINGER,
+            () if has_unpolled && may_stay && is_slotless => Instant::now() + LONG_LINGER,
             () if has_unpolled => active_at + LONG_LINGER,
             () if others == 0 => active_at,
             () if is_scarce && self.has_children() && !is_certain => active_at + SHORT_LINGER,

@@ -30,6 +30,7 @@ mod activity;
 mod api;
 mod attempts;
 mod calls;
+mod checks;
 mod conduct;
 mod hooks;
 mod idle;

@@ -215,14 +215,15 @@ impl State {
         self.leaves
             .set_phase(name, Phase::Ready(Err(error), Rank::now()));
         // A signal that was sent before the failure must not lose against it. One check covers all waits.
-        let is_pending = |leaf: &&mut Leaf| leaf.is_waiting() && leaf.goal.has_waiter();
+        let is_pending =
+            |leaf: &&mut Leaf| leaf.is_inside() && leaf.is_waiting() && leaf.goal.has_waiter();
         if let Some(wait) = self.leaves.all_mut().find(is_pending) {
             wait.phase = Phase::Unchecked;
         }
     }
 
-    /// Gives the next leaves higher numbers than all stored waits, since no earlier run has come this far. This run may have begun
-    /// fewer leaves than those, for example because it skips the ones inside a step that has ended.
+    /// Gives the next leaves higher numbers than all stored waits. A run may begin fewer leaves than the earlier ones, for example
+    /// because it skips those inside a step that has ended.
     pub(super) fn pass_stored_numbers(&mut self) {
         let starts = self.known.values().filter_map(|known| known.start.as_ref());
         let last = starts.map(|start| start.place.last).max();

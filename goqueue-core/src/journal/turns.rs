@@ -221,7 +221,7 @@ impl State {
             is_due(rank) && self.leaves.get(name).is_some_and(|leaf| leaf.is_overdue)
         });
         if !is_overdue && self.leaves.all().any(Leaf::is_unclear) {
-            // The waits were checked while the value of a step was stored. An error has to wait for that.
+            // A value has had a check of the waits while it was stored. An error has to wait for such a check.
             let is_value = |leaf: &Leaf| matches!(leaf.phase, Phase::Ready(Ok(_), _));
             return step
                 .filter(|(.., name)| !is_any_due && self.leaves.get(name).is_some_and(is_value))
@@ -411,8 +411,7 @@ impl State {
         self.activity.note_result(ends_stay, has_steps);
         let is_rival =
             |(other, rival): (&String, &Leaf)| rival.is_inside() && !leaf.within.contains(other);
-        let has_rivals = leaf.is_inside() && self.leaves.named().any(is_rival);
-        if has_rivals {
+        if leaf.is_inside() && self.leaves.named().any(is_rival) {
             self.log.note_rivals();
         }
         // A step that does not follow from a missed result ends in the present, so all missed results have come before it.
@@ -425,7 +424,11 @@ impl State {
             let last = self.leaves.last();
             self.activity.note_event(stamp, was_missed, last, &outer);
         }
-        if has_rivals && matches!(rank, Rank::Event(..) | Rank::Step(_)) {
+        // If an earlier run had gone on after this result, the history would list it.
+        if leaf.is_inside()
+            && self.log.is_needed()
+            && matches!(rank, Rank::Event(..) | Rank::Step(_))
+        {
             self.pass_stored_numbers();
         }
         let stored = self

@@ -154,7 +154,7 @@ async fn released_jobs_keep_their_order() {
         let jobs = rig.queue.enqueue_all(jobs).await.unwrap();
         sleep(Duration::from_millis(100)).await;
         match reason {
-            "pause" => drop(rig.queue.pause("default").await.unwrap()),
+            "pause" => rig.queue.pause("default").await.unwrap(),
             "shutdown" => worker.shutdown(),
             _ => {}
         }

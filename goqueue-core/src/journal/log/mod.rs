@@ -276,6 +276,11 @@ impl Log {
         }
     }
 
+    /// Returns whether the run has done something that needs a history.
+    pub(super) fn is_needed(&self) -> bool {
+        self.is_needed
+    }
+
     /// Notes that several leaves are open, whose order may matter.
     pub(super) fn note_rivals(&mut self) {
         self.is_needed = true;

@@ -66,15 +66,22 @@ async fn a_sleep_gets_its_new_time_although_the_run_has_begun_fewer_steps() {
             _ = run.cx.sleep("alarm", DAY) => {}
             _ = run.cx.sleep("nap", HOUR) => {}
         }
+        if run.role == "rests" {
+            run.cx.sleep("rest", HOUR).await?;
+        }
         run.cx.sleep("alarm", HOUR).await?;
         run.step("rang").await
     });
-    stage.start("").await;
-    stage.after(HOUR).await;
-    stage.after(HOUR / 2).await;
-    assert_eq!(stage.live(), 1);
-    stage.after(HOUR / 2).await;
-    assert_eq!(stage.notes(), ["a", "b", "rang"]);
+    for (role, hours) in [("goes on", 1), ("rests", 2)] {
+        stage.start(role).await;
+        for _ in 0..hours {
+            stage.after(HOUR).await;
+        }
+        stage.after(HOUR / 2).await;
+        assert_eq!(stage.live(), 1);
+        stage.after(HOUR / 2).await;
+        assert_eq!(stage.notes(), ["a", "b", "rang"], "{role}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
