@@ -39,7 +39,7 @@
 //!
 //! # Time
 //!
-//! The driver uses tokio's clock ([`tokio::time::Instant`]), so tests can control it with
+//! The driver uses tokio's clock (`tokio::time::Instant`), so tests can control it with
 //! `tokio::time::pause` and `advance`. [`MemoryDriver::advance`] moves the clock of one store without them.
 //! Delays, leases and holds of unique keys are rounded up to whole milliseconds. An expired lease is lost,
 //! even if the job has not been recovered yet.

@@ -17,7 +17,7 @@
 //! ```
 //!
 //! Results, pauses, cancellations and schedules are kept in the [state store](crate::driver::StateStore). That is the
-//! backend itself, unless the setting `state.url` names another one.
+//! backend itself, unless the setting `state.url` names another one. Only SQS has no state store of its own.
 //!
 //! Guides: `docs/src/results.md` and `docs/src/pausing-and-cancelling.md`.
 

@@ -107,7 +107,7 @@ exceptions! {
     /// A member runs after the jobs that waited for its end.
     DeadRunsAgain: Stated("If a worker is lost after its batch has counted a job as dead, that job may run again like a retried dead letter."),
     /// A job of a cancelled batch is dead without a permanent error of its own.
-    DeadInCancelledBatch: Stated("In both cases, the job becomes a dead letter again if its batch is cancelled."),
+    DeadInCancelledBatch: Stated("Such a job, like any retried dead letter, becomes a dead letter again if its batch is cancelled."),
     /// A call of a requeued job to its batch fails.
     RetriedAfterKeep: Stated("A retried dead letter cannot use `cx.batch()` after its batch was deleted."),
     /// The payload of a job that a fault has touched stays after its success.
