@@ -59,7 +59,7 @@ async fn errors_say_what_to_do() {
     );
     let change = driver::migrate(&config).await.unwrap();
     assert_eq!((change.from, change.to), (0, 9));
-    assert_eq!(driver::migrate(&config).await.unwrap().from, 8);
+    assert_eq!(driver::migrate(&config).await.unwrap().from, 9);
     PostgresDriver::connect(&config).await.unwrap();
 
     database.run("UPDATE goqueue_schema SET version = 10").await;
