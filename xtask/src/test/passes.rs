@@ -74,7 +74,7 @@ pub(super) const PASSES: [Pass; 5] = [
         name: "oldest",
         services: &["redis-old", "mysql-old"],
         aliases: &[("REDIS_URL", "REDIS_OLD_URL"), ("MYSQL_URL", "MYSQL8_URL")],
-        runs: |test| is_of(test, &["goqueue-redis", "goqueue-mysql"]) && !test.is_repetition,
+        runs: |test| is_of(test, &["goqueue-redis", "goqueue-mysql"]) && is_of_a_driver(test),
     },
     Pass {
         name: "newest",
@@ -86,20 +86,16 @@ pub(super) const PASSES: [Pass; 5] = [
             ("POSTGRES_URL", "POSTGRES_NEW_URL"),
         ],
         runs: |test| {
-            is_of(
-                test,
-                &["goqueue-redis", "goqueue-mysql", "goqueue-postgres"],
-            ) || needs_mysql9(test)
+            let drivers = ["goqueue-redis", "goqueue-mysql", "goqueue-postgres"];
+            (is_of(test, &drivers) && !(test.is_repetition && is_of_the_core(test)))
+                || needs_mysql9(test)
         },
     },
     Pass {
         name: "mariadb",
         services: &["mariadb-new"],
         aliases: &[("MYSQL_URL", "MARIADB_NEW_URL")],
-        runs: |test| {
-            let is_of_the_core = repetitions::subject(&test.name).is_some();
-            is_of(test, &["goqueue-mysql"]) && !test.is_repetition && !is_of_the_core
-        },
+        runs: |test| is_of(test, &["goqueue-mysql"]) && is_of_a_driver(test),
     },
 ];
 
@@ -107,6 +103,15 @@ pub(super) fn is_extra(test: &Test) -> bool {
     let has_word =
         test.kind == Kind::Integration && EXTRAS.iter().any(|word| test.name.contains(word));
     has_word || test.kind == Kind::Documentation || EXTRA_CRATES.contains(&test.package.as_str())
+}
+
+/// Returns whether a test is about a feature that the core builds on the calls of a driver.
+fn is_of_the_core(test: &Test) -> bool {
+    repetitions::subject(&test.name).is_some()
+}
+
+fn is_of_a_driver(test: &Test) -> bool {
+    !test.is_repetition && !is_of_the_core(test)
 }
 
 fn needs_mysql9(test: &Test) -> bool {
