@@ -94,6 +94,13 @@ impl State {
     pub(super) fn end_turns(&mut self) {
         self.leaves.end_turns();
         self.log.note_pending();
+        if self
+            .leaves
+            .all()
+            .any(|leaf| leaf.goal.is_wait() && leaf.is_inside())
+        {
+            self.log.keep_drops();
+        }
         if let Some(error) = self.winner.take().and_then(|winner| winner.ambiguity()) {
             self.halt.get_or_insert(Halt::Failed(error));
         }

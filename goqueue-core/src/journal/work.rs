@@ -127,7 +127,8 @@ impl State {
             && ((self.log.next().is_none() && self.stray().is_none()) || !leaf.is_inside())
     }
 
-    /// Returns whether the history has to be stored now, because an effect or the end of the run waits for that.
+    /// Returns whether the history has to be stored now, because of a dropped step, or because an effect or the end of the run
+    /// waits for that.
     pub(super) fn needs_saving(&self) -> bool {
         let waits_for_it = |leaf: &Leaf| {
             matches!(leaf.phase, Phase::Unread | Phase::New)
@@ -140,7 +141,12 @@ impl State {
             && !self.is_final
             && self.halt.is_none()
             && !self.log.is_saved(self.log.revision());
-        self.records.is_loaded && (is_left || self.leaves.all().any(waits_for_it))
+        let has_drops = self.log.has_unsaved_drops()
+            && self
+                .leaves
+                .all()
+                .any(|leaf| leaf.is_inside() && self.serves(leaf));
+        self.records.is_loaded && (is_left || has_drops || self.leaves.all().any(waits_for_it))
     }
 
     fn has_waits(&self) -> bool {

@@ -80,6 +80,26 @@ impl Log {
         repeated.is_some()
     }
 
+    /// Notes that the handler goes on waiting without the steps that it has dropped. A step beside them may keep the job in memory
+    /// for long, so these drops are stored at once.
+    pub(in crate::journal) fn keep_drops(&mut self) {
+        let is_new = |entry: &&mut Entry| {
+            entry.is_effect
+                && (entry.event, entry.standing) == (Event::Dropped, Standing::Tentative)
+        };
+        for entry in self.entries.iter_mut().filter(is_new) {
+            entry.standing = Standing::Caught;
+            self.is_needed = true;
+            self.revision += 1;
+            self.urgent = self.revision;
+        }
+    }
+
+    /// Returns whether [`keep_drops`](Self::keep_drops) has left something to store.
+    pub(in crate::journal) fn has_unsaved_drops(&self) -> bool {
+        !self.is_saved(self.urgent)
+    }
+
     /// Notes that the run ends with a step that has begun, and that the handler has stopped polling.
     pub(in crate::journal) fn note_cut_off(&mut self, name: &str, leaf: &Leaf) {
         self.add(Event::Dropped, name, &leaf.within);

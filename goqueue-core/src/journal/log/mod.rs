@@ -98,6 +98,8 @@ pub(super) struct Log {
     is_needed: bool,
     /// Rises with each change.
     revision: u32,
+    /// A revision that is stored even if no effect waits for it.
+    urgent: u32,
     /// The last revision that is stored, and its record.
     saved: (u32, History),
 }

@@ -107,3 +107,26 @@ async fn a_step_whose_error_is_taken_after_a_wait_is_not_repeated() {
     pass(200).await;
     assert_eq!(stage.notes(), ["charge", "refused"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_is_given_up_beside_a_wait_and_a_long_step_outlasts_its_worker() {
+    let stage = Stage::new(async |run: Run| {
+        let (charge, export, approval) = tokio::join!(
+            tokio::time::timeout(SECOND * 6, run.slow("charge", 50)),
+            run.slow("export", 40),
+            run.cx.wait_for::<()>("approval", SECOND * 30),
+        );
+        assert!(charge.is_err());
+        export.and(approval.map(drop))
+    });
+    let first = stage.serve(|worker| worker);
+    stage.enqueue("").await;
+    pass(20).await;
+    first.abort();
+    stage.serve(|worker| worker);
+    pass(300).await;
+    let mut notes = stage.notes();
+    notes.sort();
+    assert_eq!(notes, ["charge", "export", "export"]);
+    assert_eq!((stage.live(), stage.errors().len()), (0, 0));
+}
