@@ -142,23 +142,33 @@ async fn no_job_with_one_attempt_dies_of_ten_restarts_of_its_handler() {
             true => proxy.serve(&setup).await,
             false => setup.serve(&[]).await,
         };
+        let enqueue = async || {
+            let payloads = vec![r#"{"id":1,"file":"abc"}"#; jobs / 20];
+            let jobs = queue.enqueue_all_raw("file.checksum", payloads);
+            jobs.queue("files").max_attempts(1).await.unwrap();
+        };
+        let drain = async || {
+            while let before @ 1.. = left().await {
+                until("more have ended", async || left().await < before).await;
+            }
+        };
         for _ in 0..10 {
-            let payloads = vec![r#"{"id":1,"file":"abc"}"#; jobs / 10];
-            let jobs = queue
-                .enqueue_all_raw("file.checksum", payloads)
-                .queue("files");
-            jobs.max_attempts(1).await.unwrap();
-            let before = left().await;
             let mut handler = setup.handler(Language::Node).await;
-            until("work resumes", async || left().await + 100 < before).await;
             let id = Pid::from_raw(handler.0.id().try_into().unwrap());
+            // Each job meets one restart. One that meets four counts as their cause.
+            drain().await;
+            enqueue().await;
+            until("work resumes", async || left().await < jobs as u64 / 20).await;
+            // The handler is frozen until it has more requests, since one or two misses are no sign of a restart.
+            kill(id, Signal::SIGSTOP).unwrap();
+            enqueue().await;
+            until("more are sent", async || stats().await.running > 10).await;
             kill(id, Signal::SIGTERM).unwrap();
+            kill(id, Signal::SIGCONT).unwrap();
             assert!(handler.0.wait().unwrap().success());
         }
         let _handler = setup.handler(Language::Node).await;
-        while let before @ 1.. = left().await {
-            until("more have ended", async || left().await < before).await;
-        }
+        drain().await;
         assert_eq!(stats().await.dead, 0, "{has_proxy}");
         setup.place.leave().await;
     }
