@@ -5,7 +5,12 @@ use std::{iter, time::Duration};
 use futures_util::future::{try_join, try_join_all};
 use tokio::time::Instant;
 
-use super::{Journals, phase::Phase, state::State, turns::Rank, work::Work};
+use super::{
+    Journals,
+    phase::{Phase, Rank},
+    state::State,
+    work::Work,
+};
 use crate::{
     codec::StoredValue,
     context::after,

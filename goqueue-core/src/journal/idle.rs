@@ -7,10 +7,9 @@ use tokio::time::Instant;
 use super::{
     leaves::Cause,
     log::is_retried,
-    phase::{Goal, Leaf, Phase},
+    phase::{Goal, Leaf, Phase, Rank},
     state::{Halt, State},
     stop::awaits_given_up,
-    turns::Rank,
 };
 use crate::{
     context::{JobContext, Polled, after},

@@ -315,8 +315,6 @@ impl Work<'_> {
                 let open = state.leaves.all();
                 let open = open.filter(|leaf| leaf.is_inside() && !leaf.is_given_up());
                 let open = open.filter(|leaf| leaf.goal.is_wait() == is_wait);
-                // A step inside another one has no record that tells so, if the outer one ends first.
-                let open = open.filter(|leaf| is_wait || leaf.within.is_empty());
                 Vec::from_iter(open.map(|leaf| leaf.id))
             };
             let (pending, open) = (ids(true), ids(false));

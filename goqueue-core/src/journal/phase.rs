@@ -4,15 +4,16 @@ use std::{task::Waker, time::Duration};
 
 use tokio::time::Instant;
 
-use super::turns::Rank;
+use super::state::Known;
 use crate::{
     context::Polled,
     job::JobError,
     step::history::Id,
+    system::now_millis,
     wait::{
         call::NewChild,
         inbox::{self, Unread},
-        record::{Ending, On},
+        record::{Ending, On, Stamp},
     },
 };
 
@@ -71,6 +72,32 @@ pub(super) struct Origin {
     pub(super) base: String,
     /// A hash of the position of the call in the source code.
     pub(super) site: u32,
+}
+
+/// The order of results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    /// An earlier run has got it, at this position of its history.
+    Listed(usize),
+    /// An earlier run has stored the value of a step that has ended then, but has not listed it.
+    Stored(Stamp),
+    /// The result of a wait, and whether that came while no run was there to take it.
+    Event(Stamp, bool),
+    /// A step of this run has ended then.
+    Step(Stamp),
+}
+
+impl Rank {
+    /// The rank of an error that comes before all results that the history does not list.
+    pub(super) const FIRST: Self = Self::Stored(Stamp(0, 0));
+
+    pub(super) fn now() -> Self {
+        Self::Step(Stamp::new(now_millis()))
+    }
+
+    pub(super) fn of(known: &Known, leaf: &Leaf, stamp: Stamp) -> Self {
+        Self::Event(stamp, known.is_resumed && !leaf.is_live)
+    }
 }
 
 /// How far a leaf has come, in the usual order.
@@ -151,6 +178,16 @@ impl Leaf {
 
     pub(super) fn is_given_up(&self) -> bool {
         matches!(self.phase, Phase::GivenUp)
+    }
+
+    /// Treats the result of a wait like one that came in the job's absence. That is right while the handler still gets earlier results
+    /// from that time, since it has yet to do what follows from those.
+    pub(super) fn count_as_missed(&mut self) {
+        if let Phase::Ready(_, rank) | Phase::Found(_, rank) = &mut self.phase
+            && let Rank::Event(_, was_missed) = rank
+        {
+            *was_missed = true;
+        }
     }
 
     pub(super) fn wake(&self) {

@@ -15,8 +15,7 @@ use super::{
     load::Records,
     log::Log,
     naming::Winner,
-    phase::{Goal, Leaf, Origin, Phase},
-    turns::Rank,
+    phase::{Goal, Leaf, Origin, Phase, Rank},
     work::Task,
 };
 use crate::{

@@ -9,7 +9,7 @@ use super::{
     leaf::Turn,
     leaves::Cause,
     naming::Winner,
-    phase::{Goal, Leaf, Phase},
+    phase::{Goal, Leaf, Phase, Rank},
     state::{Halt, Known, State},
 };
 use crate::{
@@ -19,32 +19,6 @@ use crate::{
     system::now_millis,
     wait::{inbox, record::Stamp},
 };
-
-/// The order of results.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rank {
-    /// An earlier run has got it, at this position of its history.
-    Listed(usize),
-    /// An earlier run has stored the value of a step that has ended then, but has not listed it.
-    Stored(Stamp),
-    /// The result of a wait, and whether that came while no run was there to take it.
-    Event(Stamp, bool),
-    /// A step of this run has ended then.
-    Step(Stamp),
-}
-
-impl Rank {
-    /// The rank of an error that comes before all results that the history does not list.
-    pub(super) const FIRST: Self = Self::Stored(Stamp(0, 0));
-
-    pub(super) fn now() -> Self {
-        Self::Step(Stamp::new(now_millis()))
-    }
-
-    pub(super) fn of(known: &Known, leaf: &Leaf, stamp: Stamp) -> Self {
-        Self::Event(stamp, known.is_resumed && !leaf.is_live)
-    }
-}
 
 pub(super) enum Choice {
     /// These leaves have the turn: one for its result, or any number to begin.
@@ -430,6 +404,9 @@ impl State {
             let outer = Vec::from_iter(outer.map(|step| step.number));
             let last = self.leaves.last();
             self.activity.note_event(stamp, was_missed, last, &outer);
+            if was_missed {
+                self.leaves.all_mut().for_each(Leaf::count_as_missed);
+            }
         }
         // If an earlier run had gone on after this result, the history would list it.
         if leaf.is_inside()

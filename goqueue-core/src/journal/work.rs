@@ -10,10 +10,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
     Journal,
-    phase::{Leaf, Phase},
+    phase::{Leaf, Phase, Rank},
     state::{Halt, State},
     tidy,
-    turns::Rank,
 };
 use crate::{
     context::JobContext,

@@ -130,3 +130,59 @@ async fn a_step_that_is_given_up_beside_a_wait_and_a_long_step_outlasts_its_work
     assert_eq!(notes, ["charge", "export", "export"]);
     assert_eq!((stage.live(), stage.errors().len()), (0, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_signal_does_not_overtake_the_timer_that_has_begun_an_inner_step() {
+    let stage = Stage::new(async |run: Run| {
+        let code = || async {
+            let mut approval = pin!(run.cx.wait_for::<()>("approval", DAY));
+            select! {
+                _ = &mut approval => return run.step("in time").await,
+                () = sleep(SECOND) => run.slow("remind", 40).await?,
+            }
+            approval.await.map(drop)
+        };
+        run.cx.step("outer", code).await
+    });
+    let first = stage.serve(|worker| worker);
+    stage.enqueue("").await;
+    pass(20).await;
+    first.abort();
+    pass(1).await;
+    stage.queue.signal("approval", ()).await.unwrap();
+    stage.serve(|worker| worker);
+    pass(300).await;
+    assert_eq!(stage.notes(), ["remind", "remind"]);
+    assert_eq!((stage.live(), stage.errors().len()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_signal_that_comes_while_a_run_catches_up_does_not_overtake_a_missed_one() {
+    let stage = Stage::new(async |run: Run| {
+        let on = async |key: &str, seconds| {
+            run.cx.wait_for::<()>(key, DAY).await?;
+            run.slow(key, seconds).await
+        };
+        let race = async {
+            select! {
+                _ = on("second", 2) => run.note("second has won"),
+                _ = run.cx.wait_for::<()>("third", DAY) => run.note("third has won"),
+            }
+        };
+        tokio::join!(on("first", 10), race).0
+    });
+    let first = stage.serve(|worker| worker);
+    stage.enqueue("").await;
+    pass(20).await;
+    first.abort();
+    for key in ["first", "second"] {
+        pass(60).await;
+        stage.queue.signal(key, ()).await.unwrap();
+    }
+    pass(60).await;
+    stage.serve(|worker| worker);
+    pass(5).await;
+    stage.queue.signal("third", ()).await.unwrap();
+    pass(300).await;
+    assert_eq!(stage.notes(), ["first", "second", "second has won"]);
+}
