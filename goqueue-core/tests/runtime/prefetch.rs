@@ -132,7 +132,8 @@ impl Around for Front {
 
 #[tokio::test(start_paused = true)]
 async fn released_jobs_keep_their_order() {
-    for reason in ["no slot", "pause", "shutdown"] {
+    let reasons = ["no slot", "pause", "shutdown", "no grace"];
+    for (reason, failures) in reasons.into_iter().flat_map(|one| [(one, 0), (one, 2)]) {
         let front = Arc::<Mutex<Vec<JobId>>>::default();
         let backend = Front(Arc::new(MemoryDriver::new()), Arc::clone(&front));
         let rig = Rig::on(Arc::new(Wrapped(backend)));
@@ -140,30 +141,39 @@ async fn released_jobs_keep_their_order() {
         let jobs = jobs.chain(tasks(600, "waiting", 0));
         let long_job = if reason == "no slot" { 5_000 } else { 700 };
         let layer = from_fn(move |request: JobRequest, next: Next| async move {
-            match request.context().payload().get().contains("long") {
-                true => {
-                    sleep(Duration::from_millis(long_job)).await;
-                    Ok(())
-                }
+            let cx = request.context();
+            match cx.payload().get().contains("long") {
+                true => tokio::select! {
+                    () = sleep(Duration::from_millis(long_job)) => Ok(()),
+                    () = cx.cancelled() => Err("interrupted".into()),
+                },
                 false => next.run(request).await,
             }
         });
-        let worker = rig.start(|worker| worker.concurrency(1).prefetch(700).layer(layer));
+        let is_interrupted = reason == "no grace";
+        let grace = Duration::from_secs(if is_interrupted { 0 } else { 30 });
+        let worker = rig.start(|worker| {
+            let worker = worker.concurrency(1).prefetch(700);
+            worker.shutdown_grace(grace).layer(layer)
+        });
         // The worker looks for pauses at each full second.
         sleep(Duration::from_millis(600)).await;
         let jobs = rig.queue.enqueue_all(jobs).await.unwrap();
         sleep(Duration::from_millis(100)).await;
+        rig.faults.fail(Op::Settle, failures);
         match reason {
             "pause" => rig.queue.pause("default").await.unwrap(),
-            "shutdown" => worker.shutdown(),
+            "shutdown" | "no grace" => worker.shutdown(),
             _ => {}
         }
         pass(3).await;
         let front = front.lock();
-        let waiting = jobs[10..].iter().map(|job| job.id());
+        let waiting = jobs[10 - usize::from(is_interrupted)..]
+            .iter()
+            .map(|job| job.id());
         assert!(
             front.iter().copied().eq(waiting),
-            "{reason}: {}",
+            "{reason}, {failures} failed calls: {}",
             front.len()
         );
     }

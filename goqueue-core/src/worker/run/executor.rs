@@ -49,10 +49,8 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
         Err(Refusal::Surplus(decision)) => Run::new(running, decision).unrecorded(),
         Err(Refusal::Passed) => return,
         Err(Refusal::Later(delay)) => {
-            if delay.is_zero() && shared.slots.size() == 1 {
-                // Each release goes to the front of the queue, so the prefetched jobs have to be released first. That
-                // happens within a second, unless they get another slot.
-                let _ = timeout(Duration::from_secs(2), shared.ahead.lock()).await;
+            if delay.is_zero() {
+                after_prefetched(&shared).await;
             }
             return shared.settle.send(Run::released(running, delay)).await;
         }
@@ -64,7 +62,25 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
         }
     };
     measure(&shared, &mut run, context.as_ref(), started);
+    if shared.stop.is_cancelled() && run.decision.verdict == Decision::released().verdict {
+        after_prefetched(&shared).await;
+    }
     submit(&shared, run).await;
+}
+
+/// With one slot, waits until the prefetched jobs are released. Each release goes to the front of the queue, so the job that
+/// came before them has to be released last.
+async fn after_prefetched(shared: &Shared) {
+    if shared.slots.size() > 1 {
+        return;
+    }
+    let longest = match shared.stop.is_cancelled() {
+        true => shared.settings.lease,
+        // They wait for a second at most, unless they get another slot.
+        false => Duration::from_secs(2),
+    };
+    // Boxed, so that it does not enlarge the future of every job.
+    let _ = Box::pin(timeout(longest, shared.ahead.lock())).await;
 }
 
 /// Decodes a job, admits it, and calls its handler. Leaves the context of the run in `decoded`.

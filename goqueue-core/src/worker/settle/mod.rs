@@ -19,7 +19,7 @@ use std::{
 use tokio::{
     sync::{Notify, futures::OwnedNotified, mpsc},
     task::JoinSet,
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep, sleep_until, timeout_at},
 };
 
 use self::route::Channel;
@@ -38,7 +38,7 @@ use super::{
     in_place, pass_panic_on,
 };
 use crate::{
-    context::RunningJob,
+    context::{RunningJob, after},
     dead_letter::DeadLetters,
     driver::LeaseOutcome,
     error::{Error, Result},
@@ -277,16 +277,17 @@ async fn try_settle(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
 }
 
 /// Returns jobs that have not started to the front of their queues, in their order. The settler would split them between
-/// its calls at random, so it only gets those whose call fails.
+/// its calls at random, so it only gets those that the backend refuses, or whose leases end during an outage.
 pub(super) async fn release(shared: &Shared, mut jobs: Vec<Arc<RunningJob>>) {
+    let until = after(Instant::now(), shared.settings.lease);
     // From the back, since each call puts its jobs before those of the earlier calls.
     while !jobs.is_empty() {
         let last = jobs.drain(jobs.len().saturating_sub(MAX_GROUP)..);
         let mut group = Vec::from_iter(last.map(|job| Run::released(job, Duration::ZERO)));
-        if try_settle(shared, &mut group).await.is_err() {
-            for run in group {
-                shared.settle.send(run).await;
-            }
+        let release = timeout_at(until, settle_group(shared, &mut group));
+        shared.until_settled(release).await;
+        for run in group {
+            shared.settle.send(run).await;
         }
     }
 }
