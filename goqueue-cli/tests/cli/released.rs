@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs};
 
 use crate::{
     program::{goqueue, run},
-    references::page,
+    references::json_fields,
 };
 
 /// Returns the lines of a fixture of all releases.
@@ -48,18 +48,11 @@ fn every_released_flag_is_accepted() {
     }
 }
 
-/// The tests in `schema` compare the page with the output of the command.
+/// The tests in `schema` compare that list with the output of the command.
 #[test]
 fn every_released_json_field_keeps_its_name_and_type() {
-    let page = page("json-output.md");
+    let fields = json_fields();
     for line in released("json.txt") {
-        let (command, field) = line.split_once(": ").unwrap();
-        let section = page
-            .split("\n## ")
-            .find(|section| section.starts_with(command));
-        assert!(
-            section.is_some_and(|section| section.contains(&format!("\n| {field} |"))),
-            "{line}"
-        );
+        assert!(fields.lines().any(|field| field == line), "{line}");
     }
 }

@@ -12,28 +12,21 @@ use super::{
     jobs::{Receipt, Welcome, fail_once, three_die},
     places::{Kind, Place, on_backends},
     program::{closed, goqueue, run},
-    references::page,
+    references::json_fields,
 };
 
 /// Fields, each with the kinds of its values.
 type Fields = BTreeMap<String, BTreeSet<String>>;
 
 fn documented(command: &str) -> Fields {
-    let page = page("json-output.md");
-    let heading = format!("\n## `{command}`\n");
-    let section = page
-        .split_once(&heading)
-        .unwrap_or_else(|| panic!("no heading `{command}`"))
-        .1;
-    let section = section.split("\n## ").next().unwrap();
-    let rows = section.lines().filter_map(|line| line.strip_prefix("| `"));
-    rows.map(|row| {
-        let mut cells = row.split('|').map(str::trim);
-        let field = cells.next().unwrap().trim_end_matches('`');
-        let kinds = cells.next().unwrap().split(" or ").map(str::to_owned);
-        (field.to_owned(), kinds.collect())
-    })
-    .collect()
+    let (all, heading) = (json_fields(), format!("`{command}`: `"));
+    let rows = all.lines().filter_map(|line| line.strip_prefix(&heading));
+    let fields = Fields::from_iter(rows.map(|row| {
+        let (field, kinds) = row.split_once("` | ").unwrap();
+        (field.into(), kinds.split(" or ").map(Into::into).collect())
+    }));
+    assert!(!fields.is_empty(), "no heading `{command}`");
+    fields
 }
 
 /// Collects the fields of a value. Skips the content of a field that is documented as any JSON, or as an

@@ -1,5 +1,6 @@
 //! Lists the flags and the JSON fields of a release, for the tests of the command.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -29,7 +30,13 @@ pub(super) fn flags(program: &Path, command: &str) -> Result<String> {
 }
 
 /// Returns a line with the command, the name and the type of each field on the page about JSON output.
-pub(super) fn json_fields(page: &str) -> String {
+pub(super) fn json_fields(source: &Path) -> Result<String> {
+    let list = source.join("goqueue-cli/tests/cli/references/json.txt");
+    if list.exists() {
+        return Ok(fs::read_to_string(list)?);
+    }
+    // Until 0.1.4, the page had a row for every field of every command.
+    let page = fs::read_to_string(source.join("docs/src/json-output.md"))?;
     let (mut fields, mut command) = (String::new(), "");
     for line in page.lines() {
         if let Some(heading) = line.strip_prefix("## ") {
@@ -39,5 +46,5 @@ pub(super) fn json_fields(page: &str) -> String {
             fields += &format!("{command}: {}\n", cells.join(" | "));
         }
     }
-    fields
+    Ok(fields)
 }

@@ -74,8 +74,8 @@ pub(crate) async fn fixtures(workspace: &Metadata) -> Result<u8> {
             &dir.join("flags.txt"),
             &interface::flags(&command, "goqueue")?,
         )?;
-        let page = fs::read_to_string(release.source(workspace)?.join("docs/src/json-output.md"))?;
-        write(&dir.join("json.txt"), &interface::json_fields(&page))?;
+        let fields = interface::json_fields(&release.source(workspace)?)?;
+        write(&dir.join("json.txt"), &fields)?;
         if release.has_http_api() {
             let scenario = release.build("scenario", workspace)?;
             let description = run(Command::new(scenario).arg("openapi"))?;

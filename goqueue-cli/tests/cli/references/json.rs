@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::{
-    check, link,
+    JSON_FIELDS, check, check_file, link,
     outputs::{COMMANDS, NOTES, OBJECTS},
+    repeats::shorten,
+    root,
     source::Node,
     table,
 };
@@ -131,12 +133,19 @@ impl Page {
     }
 }
 
-#[test]
-fn the_page_is_current() {
-    let (mut page, mut text) = (Page::default(), String::new());
+/// Returns the generated part of the page, and the list of all fields.
+pub(super) fn generate() -> (String, String) {
+    let (mut page, mut text, mut fields) = (Page::default(), String::new(), String::new());
+    let mut section = |heading: &str, name: &str, rows: Vec<[String; 3]>| {
+        fields.extend(
+            rows.iter()
+                .map(|[name, kind, _]| format!("{heading}: {name} | {kind}\n")),
+        );
+        format!("\n## {heading}\n{}{}", note(name), table(HEAD, rows))
+    };
     for (command, file, name) in COMMANDS {
-        text += &format!("\n## `goqueue {command} --json`\n{}", note(command));
-        text += &table(HEAD, page.rows(&Node::read(file, name), ""));
+        let rows = page.rows(&Node::read(file, name), "");
+        text += &section(&format!("`goqueue {command} --json`"), command, rows);
     }
     for (name, heading) in OBJECTS {
         if text.contains(&format!("\n## {heading}\n")) {
@@ -144,9 +153,16 @@ fn the_page_is_current() {
         }
         let object = page.objects.remove(*name);
         let object = object.unwrap_or_else(|| panic!("no earlier section has a `{name}`"));
-        text += &format!("\n## {heading}\n{}", note(name));
-        text += &table(HEAD, page.rows(&object, ""));
+        text += &section(heading, name, page.rows(&object, ""));
         text += &page.variants(&object);
     }
-    check("json-output.md", &text);
+    let objects = Vec::from_iter(OBJECTS.iter().map(|(_, heading)| *heading));
+    (shorten(&text, &objects, None), fields)
+}
+
+#[test]
+fn the_page_is_current() {
+    let (page, fields) = generate();
+    check("json-output.md", &page);
+    check_file(&root().join(JSON_FIELDS), &fields);
 }

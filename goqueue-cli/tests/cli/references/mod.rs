@@ -4,6 +4,7 @@
 mod commands;
 mod json;
 mod outputs;
+mod repeats;
 mod routes;
 mod schemas;
 mod settings;
@@ -16,6 +17,9 @@ use std::{
 
 const START: &str = "<!-- generated from the code by goqueue-cli/tests/cli/references; UPDATE_GOLDEN=1 rewrites it -->\n";
 const END: &str = "\n<!-- end of the generated part -->\n";
+
+/// Every JSON field of every command, in lines such as ``"`goqueue purge --json`: `queue` | string"``.
+const JSON_FIELDS: &str = "goqueue-cli/tests/cli/references/json.txt";
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
@@ -30,12 +34,25 @@ pub(super) fn page(name: &str) -> String {
     fs::read_to_string(path(name)).unwrap()
 }
 
+pub(super) fn json_fields() -> String {
+    fs::read_to_string(root().join(JSON_FIELDS)).unwrap()
+}
+
 /// Compares the part of a page between the markers with `generated`, or replaces it.
 #[track_caller]
 fn check(name: &str, generated: &str) {
     let page = page(name);
     let (before, rest) = page.split_once(START).expect("the first marker");
-    let (present, after) = rest.split_once(END).expect("the second marker");
+    let (_, after) = rest.split_once(END).expect("the second marker");
+    check_file(
+        &path(name),
+        &[before, START, generated, END, after].concat(),
+    );
+}
+
+#[track_caller]
+fn check_file(path: &Path, generated: &str) {
+    let present = fs::read_to_string(path).unwrap();
     if present == generated {
         return;
     }
@@ -43,9 +60,10 @@ fn check(name: &str, generated: &str) {
     let (old, new) = lines.find(|(old, new)| old != new).unwrap_or_default();
     assert!(
         env::var_os("UPDATE_GOLDEN").is_some(),
-        "docs/src/{name} is out of date; `UPDATE_GOLDEN=1 cargo test -p goqueue-cli references` rewrites it\n- {old}\n+ {new}"
+        "{} is out of date; `UPDATE_GOLDEN=1 cargo test -p goqueue-cli references` rewrites it\n- {old}\n+ {new}",
+        path.display()
     );
-    fs::write(path(name), [before, START, generated, END, after].concat()).unwrap();
+    fs::write(path, generated).unwrap();
 }
 
 /// Returns a table after an empty line, or nothing if there are no rows.
@@ -64,9 +82,13 @@ fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String
 
 /// Returns a link to a heading of the same page.
 fn link(text: &str, heading: &str) -> String {
+    link_to(text, "", heading)
+}
+
+fn link_to(text: &str, page: &str, heading: &str) -> String {
     let mut anchor = heading.to_lowercase().replace(' ', "-");
     anchor.retain(|c| c.is_alphanumeric() || "-_".contains(c));
-    format!("[{text}](#{anchor})")
+    format!("[{text}]({page}#{anchor})")
 }
 
 /// Joins the lines of a text.

@@ -8,7 +8,8 @@ use serde_json::Value;
 use tower::Service;
 
 use super::{
-    check, link,
+    check, json, link,
+    repeats::shorten,
     schemas::{self, description, entries, items, kind},
     sentence, table,
 };
@@ -112,5 +113,7 @@ async fn the_page_is_current() {
         "\n## Schemas\n",
         &schemas::sections(&all),
     ];
-    check("routes.md", &parts.concat());
+    let (outputs, _) = json::generate();
+    let page = shorten(&parts.concat(), &[], Some(("json-output.md", &outputs)));
+    check("routes.md", &page);
 }
