@@ -14,6 +14,10 @@ concurrency:
 
 jobs:
   checks:
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [.ci/run, cargo xtask check --builds]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # Debian 12 has the oldest supported PostgreSQL and MariaDB, which the tests install as root.
@@ -30,4 +34,5 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+      - run: rustup component add clippy
+      - run: ${{ matrix.command }}

@@ -61,11 +61,18 @@ pub(crate) fn lints(advisories: bool) -> Vec<Step> {
     steps
 }
 
-/// Returns the checks of the facade without features and with each one. The lints check all of them together.
+/// Returns the check of the facade with a selection of features.
+pub(crate) fn facade(selection: &str) -> Step {
+    step(&format!(
+        "clippy --package {FACADE} {selection} -- --deny warnings"
+    ))
+}
+
+/// Returns the checks of the facade with each feature. The lints check all of them together.
 ///
 /// Most features have the core checked again, which takes the most time. So each of its own features shares the check of another one.
 pub(crate) fn features(workspace: &Metadata) -> Vec<Step> {
-    let mut selections = vec!["--no-default-features".into()];
+    let mut selections = Vec::new();
     let facade = workspace
         .packages
         .iter()
@@ -83,12 +90,7 @@ pub(crate) fn features(workspace: &Metadata) -> Vec<Step> {
         ));
     }
     selections.extend(of_core.map(|one| format!("--no-default-features --features log{one}")));
-    let clippy = |features| {
-        step(&format!(
-            "clippy --package {FACADE} {features} -- --deny warnings"
-        ))
-    };
-    selections.into_iter().map(clippy).collect()
+    selections.iter().map(|one| self::facade(one)).collect()
 }
 
 /// Returns the lints of the benchmark's programs for other queues, if those have changed since the last release. They use nothing of

@@ -87,7 +87,7 @@ enum Task {
     Check(CheckArgs),
     /// Run all checks of `.ci/run` except the tests
     ///
-    /// In addition to `check`, this builds the first program of the guide with the latest version of
+    /// It leaves out the checks of single features. In addition to `check`, it builds the first program of the guide with the latest version of
     /// every dependency, resolves the SQLite driver beside other crates that use SQLite, lints the
     /// benchmark's programs for other queues if they have changed, and runs `oldest`. All require network access.
     Ci(CheckArgs),
@@ -179,8 +179,10 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
                 steps.extend(check::lints(args.advisories));
             }
             if !args.lints {
-                steps.extend(check::features(&workspace));
-                if matches!(task, Task::Ci(_)) {
+                steps.push(check::facade("--no-default-features"));
+                if matches!(task, Task::Check(_)) {
+                    steps.extend(check::features(&workspace));
+                } else {
                     steps.extend(check::peers(&workspace));
                     steps.push(check::first_program(&workspace)?);
                     steps.extend(check::beside_sqlite(&workspace)?);
