@@ -180,8 +180,8 @@ impl Leaf {
         matches!(self.phase, Phase::GivenUp)
     }
 
-    /// Treats the result of a wait like one that came in the job's absence. That is right while the handler still gets earlier results
-    /// from that time, since it has yet to do what follows from those.
+    /// If the leaf is a wait that has its result, counts that as one that came in the job's absence. Called when the handler gets
+    /// an earlier result from that absence, so that the steps which follow from the earlier result go first.
     pub(super) fn count_as_missed(&mut self) {
         if let Phase::Ready(_, rank) | Phase::Found(_, rank) = &mut self.phase
             && let Rank::Event(_, was_missed) = rank

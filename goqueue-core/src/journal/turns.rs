@@ -404,7 +404,7 @@ impl State {
             let outer = Vec::from_iter(outer.map(|step| step.number));
             let last = self.leaves.last();
             self.activity.note_event(stamp, was_missed, last, &outer);
-            if was_missed {
+            if was_missed && !leaf.is_live && !leaf.is_overdue {
                 self.leaves.all_mut().for_each(Leaf::count_as_missed);
             }
         }

@@ -230,8 +230,8 @@ async fn a_job_that_comes_in_after_its_lease_is_not_run_nor_counted() {
         }
     };
     worker.run_until(succeeded).await.unwrap();
-    assert_eq!(*ends.lock().unwrap(), [(1, JobOutcome::Succeeded)]);
-    // The worker has released the first delivery before its next claim.
+    assert_eq!(*ends.lock().unwrap(), [(2, JobOutcome::Succeeded)]);
+    // The first delivery was released, which had no effect since its lease had expired.
     let release = Verdict::Release {
         delay: Duration::ZERO,
     };

@@ -186,3 +186,29 @@ async fn a_signal_that_comes_while_a_run_catches_up_does_not_overtake_a_missed_o
     pass(300).await;
     assert_eq!(stage.notes(), ["first", "second", "second has won"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_outer_step_does_not_wait_for_the_steps_inside_it() {
+    for inner in ["c", "c d"] {
+        let stage = Stage::new(async |run: Run| {
+            tokio::try_join!(run.step("a"), run.step("b"))?;
+            let code = || async {
+                for name in run.role.split(' ') {
+                    run.step(name).await?;
+                }
+                Ok::<_, JobError>(())
+            };
+            tokio::time::timeout(SECOND * 3, run.cx.step("outer", code)).await??;
+            sleep(SECOND * 40).await;
+            run.step("end").await
+        });
+        let first = stage.serve(|worker| worker);
+        stage.enqueue(inner).await;
+        pass(20).await;
+        first.abort();
+        stage.serve(|worker| worker);
+        pass(300).await;
+        assert_eq!(stage.notes()[2..].join(" "), format!("{inner} end"));
+        assert_eq!((stage.live(), stage.errors().len()), (0, 0));
+    }
+}
