@@ -87,9 +87,9 @@ enum Task {
     Check(CheckArgs),
     /// Run all checks of `.ci/run` except the tests
     ///
-    /// It leaves out the checks of single features. In addition to `check`, it builds the first program of the guide with the latest version of
-    /// every dependency, resolves the SQLite driver beside other crates that use SQLite, lints the
-    /// benchmark's programs for other queues if they have changed, and runs `oldest`. All require network access.
+    /// This runs the checks of `check`, except those of single features. It also builds the first program of the guide with the
+    /// latest version of every dependency, resolves the SQLite driver beside other crates that use SQLite, lints the benchmark's
+    /// programs for other queues if they have changed, and runs `oldest`. These require network access.
     Ci(CheckArgs),
     /// Check the facade with the stated Rust version and its lowest direct dependencies, for Linux and Windows
     Oldest,

@@ -133,7 +133,10 @@ impl Around for Front {
 #[tokio::test(start_paused = true)]
 async fn released_jobs_keep_their_order() {
     let reasons = ["no slot", "pause", "shutdown", "no grace"];
-    for (reason, failures) in reasons.into_iter().flat_map(|one| [(one, 0), (one, 2)]) {
+    for (reason, failures) in reasons
+        .into_iter()
+        .flat_map(|one| [(one, 0), (one, 2), (one, 6)])
+    {
         let front = Arc::<Mutex<Vec<JobId>>>::default();
         let backend = Front(Arc::new(MemoryDriver::new()), Arc::clone(&front));
         let rig = Rig::on(Arc::new(Wrapped(backend)));
@@ -166,7 +169,7 @@ async fn released_jobs_keep_their_order() {
             "shutdown" | "no grace" => worker.shutdown(),
             _ => {}
         }
-        pass(3).await;
+        pass(4).await;
         let front = front.lock();
         let waiting = jobs[10 - usize::from(is_interrupted)..]
             .iter()

@@ -14,7 +14,7 @@ use crate::{
     context::{JobContext, Plan, RunningJob},
     job::Envelope,
     worker::{
-        Decision, Run, Shared,
+        Decision, HealthStatus, Run, Shared,
         hooks::Refusal,
         settle::{measure, submit},
     },
@@ -74,13 +74,10 @@ async fn after_prefetched(shared: &Shared) {
     if shared.slots.size() > 1 {
         return;
     }
-    let longest = match shared.stop.is_cancelled() {
-        true => shared.settings.lease,
-        // They wait for a second at most, unless they get another slot.
-        false => Duration::from_secs(2),
-    };
-    // Boxed, so that it does not enlarge the future of every job.
-    let _ = Box::pin(timeout(longest, shared.ahead.lock())).await;
+    // A prefetched job waits for a slot for a second at most. If the lock is held for longer although the backend works, a claim
+    // hangs or those jobs have got another slot.
+    let lock = || Box::pin(timeout(Duration::from_secs(2), shared.ahead.lock()));
+    while lock().await.is_err() && shared.health.read().status == HealthStatus::Unhealthy {}
 }
 
 /// Decodes a job, admits it, and calls its handler. Leaves the context of the run in `decoded`.

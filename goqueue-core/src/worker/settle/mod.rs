@@ -19,7 +19,7 @@ use std::{
 use tokio::{
     sync::{Notify, futures::OwnedNotified, mpsc},
     task::JoinSet,
-    time::{Instant, sleep, sleep_until, timeout_at},
+    time::{Instant, sleep, sleep_until},
 };
 
 use self::route::Channel;
@@ -38,7 +38,7 @@ use super::{
     in_place, pass_panic_on,
 };
 use crate::{
-    context::{RunningJob, after},
+    context::RunningJob,
     dead_letter::DeadLetters,
     driver::LeaseOutcome,
     error::{Error, Result},
@@ -277,15 +277,24 @@ async fn try_settle(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
 }
 
 /// Returns jobs that have not started to the front of their queues, in their order. The settler would split them between
-/// its calls at random, so it only gets those that the backend refuses, or whose leases end during an outage.
+/// its calls at random, so it only gets those whose call fails.
+///
+/// A worker with one slot has to keep the order. So it repeats a failed call for the length of a lease, and claims nothing meanwhile.
 pub(super) async fn release(shared: &Shared, mut jobs: Vec<Arc<RunningJob>>) {
-    let until = after(Instant::now(), shared.settings.lease);
+    let began = Instant::now();
+    let is_patient = || shared.slots.size() == 1 && began.elapsed() < shared.settings.lease;
     // From the back, since each call puts its jobs before those of the earlier calls.
     while !jobs.is_empty() {
         let last = jobs.drain(jobs.len().saturating_sub(MAX_GROUP)..);
         let mut group = Vec::from_iter(last.map(|job| Run::released(job, Duration::ZERO)));
-        let release = timeout_at(until, settle_group(shared, &mut group));
-        shared.until_settled(release).await;
+        let (mut backoff, mut _failing) = (TransientBackoff::new(), None);
+        while let Err(error) = try_settle(shared, &mut group).await
+            && error.is_transient()
+            && is_patient()
+        {
+            _failing = Some(shared.health.failing(&error));
+            sleep(backoff.next_pause()).await;
+        }
         for run in group {
             shared.settle.send(run).await;
         }
