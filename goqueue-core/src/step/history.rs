@@ -92,7 +92,7 @@ pub(crate) struct History {
     events: String,
     /// When the retry of the job is due, by the clock of the store. Signals and children may wake it before.
     pub(crate) not_before: Option<u64>,
-    /// For about how many milliseconds the last run has awaited other things beside its steps and waits.
+    /// For about how many milliseconds a run has awaited other things beside its steps and waits.
     #[serde(default)]
     pub(crate) busy_for: u64,
     /// For up to how many milliseconds a run has lasted before it dropped a step or wait. Releases before 0.1.5 do not store it.

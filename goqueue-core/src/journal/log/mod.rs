@@ -84,7 +84,7 @@ pub(super) struct Log {
     /// When that retry is due, by the clock of this process.
     retry_at: Option<Instant>,
     retries: u32,
-    /// For how long the last run, and this one, have awaited other things than leaves.
+    /// For how long an earlier run, and this one, have awaited other things than leaves.
     busy_before: Duration,
     busy_for: u64,
     dropped_after: Option<u64>,

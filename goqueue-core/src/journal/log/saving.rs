@@ -110,7 +110,9 @@ impl Log {
         let has = |is_it: fn(Event) -> bool| events.iter().any(|(event, _)| is_it(*event));
         let mut history = History::default();
         history.not_before = self.not_before;
-        history.busy_for = if self.is_needed { self.busy_for } else { 0 };
+        // This run may end before it has come as far as the earlier ones.
+        let busy_for = self.busy_for.max(self.saved.1.busy_for);
+        history.busy_for = if self.is_needed { busy_for } else { 0 };
         history.dropped_after = self.dropped_after.filter(|_| has(Event::is_drop));
         history.retries = self.retries;
         history.step_retry = (self.step_retry.clone()).filter(|_| has(|one| one == Event::Held));

@@ -212,3 +212,27 @@ async fn a_stored_outer_step_does_not_wait_for_the_steps_inside_it() {
         assert_eq!((stage.live(), stage.errors().len()), (0, 0));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn missed_signals_wait_for_a_timer_although_the_last_run_was_stopped_before_it_ended() {
+    let stage = Stage::new(async |run: Run| {
+        let first = async { tokio::join!(run.cx.wait_for::<()>("first", DAY), sleep(SECOND * 2)) };
+        select! {
+            _ = first => run.step("first").await,
+            _ = run.cx.wait_for::<()>("second", DAY) => run.step("second").await,
+        }
+    });
+    let work_for = async |time| {
+        let worker = stage.worker().build().unwrap();
+        worker.run_until(sleep(time)).await.unwrap();
+    };
+    stage.enqueue("").await;
+    work_for(SECOND * 20).await;
+    for key in ["first", "second"] {
+        pass(60).await;
+        stage.queue.signal(key, ()).await.unwrap();
+    }
+    work_for(SECOND).await;
+    work_for(SECOND * 20).await;
+    assert_eq!(stage.notes(), ["first"]);
+}
