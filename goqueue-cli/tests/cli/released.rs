@@ -48,7 +48,7 @@ fn every_released_flag_is_accepted() {
     }
 }
 
-/// The tests in `schema` compare that list with the output of the command.
+/// The tests in `schema` compare the list of all fields with the output of the command.
 #[test]
 fn every_released_json_field_keeps_its_name_and_type() {
     let fields = json_fields();
