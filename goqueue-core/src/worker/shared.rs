@@ -45,7 +45,7 @@ pub(crate) struct Shared {
     pub(crate) running: RunningSet,
     pub(crate) slots: Slots,
     pub(super) queue_slots: QueueSlots,
-    /// Locked while the worker has jobs ahead of its slots, or is claiming some.
+    /// Locked while the worker has jobs ahead of its slots.
     pub(super) ahead: Arc<tokio::sync::Mutex<()>>,
     /// Notified when a job that is reserved already waits for a slot.
     pub(super) slot_wanted: Notify,

@@ -181,3 +181,31 @@ async fn released_jobs_keep_their_order() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_slot_gives_its_jobs_back_in_order_however_slow_its_claims_are() {
+    for stop_after in (0..40).map(|n| Duration::from_millis(1_000 + n * 7)) {
+        let front = Arc::<Mutex<Vec<JobId>>>::default();
+        let backend = Front(Arc::new(MemoryDriver::new()), Arc::clone(&front));
+        let rig = Rig::on(Arc::new(Wrapped(backend)));
+        let jobs = rig.queue.enqueue_all(tasks(99, "job", 0)).await.unwrap();
+        let layer = from_fn(move |request: JobRequest, next: Next| async move {
+            tokio::select! {
+                () = sleep(Duration::from_millis(40)) => next.run(request).await,
+                () = request.context().cancelled() => Err("interrupted".into()),
+            }
+        });
+        let worker = rig.start(|worker| {
+            let worker = worker.concurrency(1).prefetch(50).layer(layer);
+            worker.shutdown_grace(Duration::ZERO)
+        });
+        sleep(stop_after - Duration::from_millis(30)).await;
+        rig.faults.slow(Op::Claim, Duration::from_secs(3));
+        sleep(Duration::from_millis(30)).await;
+        worker.shutdown();
+        pass(9).await;
+        let (front, left) = (front.lock(), &jobs[rig.runs("job")..]);
+        let left = left.iter().map(|job| job.id()).take(front.len());
+        assert!(front.iter().copied().eq(left), "{stop_after:?}");
+    }
+}

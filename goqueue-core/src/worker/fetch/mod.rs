@@ -88,8 +88,9 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
     let mut last_job = Instant::now();
     loop {
         let ahead = pace.ahead(shared, prefetch.len());
-        prefetch.expect(shared, ahead.jobs).await;
-        let mut slots = match (prefetch.len(), ahead.jobs) {
+        // With one slot, no claim runs beside a job. The jobs that it brings could be released after that job, and pass it.
+        let early = if all_slots.size() > 1 { ahead.jobs } else { 0 };
+        let mut slots = match (prefetch.len(), early) {
             _ if shared.stop.is_cancelled() => return Ok(()),
             (0, 0) => tokio::select! {
                 biased;
@@ -98,9 +99,9 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
             },
             (0, _) => all_slots.take_free_now(),
             // The next free slots are for the jobs that wait.
-            (waiting, _) if waiting <= ahead.jobs / 2 => all_slots.take_none(),
+            (waiting, _) if waiting <= early / 2 => all_slots.take_none(),
             _ => {
-                if prefetch.feed_or_release(shared, ahead.jobs / 2).await {
+                if prefetch.feed_or_release(shared, early / 2).await {
                     pace.reset();
                 }
                 continue;
@@ -420,7 +421,7 @@ async fn start_all(
                 task: shared.tasks.token(),
             });
         } else if !is_given_back && prefetch.len() < room.ahead.jobs {
-            prefetch.add(running, room.ahead.patience);
+            prefetch.add(shared, running, room.ahead.patience).await;
         } else {
             // Also if the driver returned more jobs than requested.
             released.push(running);

@@ -20,7 +20,7 @@ use crate::{
 pub(super) struct Prefetch {
     /// The jobs that have no slot yet, each with the end of its wait.
     jobs: VecDeque<(Arc<RunningJob>, Instant)>,
-    /// Locks `Shared::ahead` while there are such jobs, or while a claim may bring some.
+    /// Locks `Shared::ahead` until those jobs have started or are released.
     in_use: Option<OwnedMutexGuard<()>>,
 }
 
@@ -29,16 +29,10 @@ impl Prefetch {
         self.jobs.len()
     }
 
-    /// Holds the lock if jobs wait, or if the next claim may reserve some `jobs` ahead. Frees it otherwise.
-    pub(super) async fn expect(&mut self, shared: &Shared, jobs: usize) {
-        if jobs + self.len() == 0 {
-            self.in_use = None;
-        } else if self.in_use.is_none() {
+    pub(super) async fn add(&mut self, shared: &Shared, job: Arc<RunningJob>, patience: Duration) {
+        if self.in_use.is_none() {
             self.in_use = Some(Arc::clone(&shared.ahead).lock_owned().await);
         }
-    }
-
-    pub(super) fn add(&mut self, job: Arc<RunningJob>, patience: Duration) {
         self.jobs.push_back((job, Instant::now() + patience));
     }
 
@@ -78,7 +72,7 @@ impl Prefetch {
         if is_stuck {
             self.release(shared).await;
         }
-        self.expect(shared, 0).await;
+        self.in_use.take_if(|_| self.jobs.is_empty());
         is_stuck
     }
 

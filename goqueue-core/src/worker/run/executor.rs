@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::{
     Ready,
@@ -14,7 +14,7 @@ use crate::{
     context::{JobContext, Plan, RunningJob},
     job::Envelope,
     worker::{
-        Decision, HealthStatus, Run, Shared,
+        Decision, Run, Shared,
         hooks::Refusal,
         settle::{measure, submit},
     },
@@ -71,13 +71,9 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
 /// With one slot, waits until the prefetched jobs are released. Each release goes to the front of the queue, so the job that
 /// came before them has to be released last.
 async fn after_prefetched(shared: &Shared) {
-    if shared.slots.size() > 1 {
-        return;
+    if shared.slots.size() == 1 {
+        drop(shared.ahead.lock().await);
     }
-    // A prefetched job waits for a slot for a second at most. If the lock is held for longer although the backend works, a claim
-    // hangs or those jobs have got another slot.
-    let lock = || Box::pin(timeout(Duration::from_secs(2), shared.ahead.lock()));
-    while lock().await.is_err() && shared.health.read().status == HealthStatus::Unhealthy {}
 }
 
 /// Decodes a job, admits it, and calls its handler. Leaves the context of the run in `decoded`.
