@@ -9,7 +9,10 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::phase::{Goal, Leaf, Origin, Phase};
+use super::{
+    phase::{Goal, Leaf, Origin, Phase},
+    twins::Polls,
+};
 use crate::{
     context::Polled,
     step::{Place, history::Id},
@@ -243,6 +246,7 @@ impl Leaves {
             opened_at: Instant::now(),
             origin: None,
             has_rival: false,
+            polls: Polls::default(),
             child: None,
             polled,
             waker: None,

@@ -90,13 +90,6 @@ impl State {
             })
     }
 
-    /// Returns the names of the open steps that are inside other steps.
-    fn inner_steps(&self) -> impl Iterator<Item = &String> {
-        let leaves = self.leaves.named();
-        let inner = leaves.filter(|(_, leaf)| !leaf.goal.is_wait() && !leaf.within.is_empty());
-        inner.map(|(name, _)| name)
-    }
-
     /// Returns the names of the records that leaves need.
     fn unread(&mut self) -> BTreeSet<String> {
         let (mut names, mut assumed) = (BTreeSet::new(), Vec::new());
@@ -226,10 +219,10 @@ impl Work<'_> {
 
     fn learn(&self, state: &mut State, records: &BTreeMap<String, Option<Record>>) -> Result<()> {
         for (name, record) in records {
-            let is_expected =
-                state.records.is_indexed(name) || state.records.may_exist.contains(name);
-            // The index may get the name of an inner step while that is being read.
-            if record.is_some() && (!is_expected || state.inner_steps().any(|step| step == name)) {
+            if record.is_some()
+                && !state.records.is_indexed(name)
+                && !state.records.may_exist.contains(name)
+            {
                 state.records.strays.insert(name.clone());
             }
             let key = || self.key(name);
@@ -313,17 +306,7 @@ impl Work<'_> {
 
     /// Writes records together with the changes of the history, and returns for each whether its condition was met. If the time
     /// is given, the index is written as well.
-    ///
-    /// It is also written while an inner step is open. The history lists that step, but a later run does not come to it if its outer
-    /// step has ended. That run needs the step's record to find this out.
-    pub(super) async fn save(
-        &self,
-        mut writes: Vec<Write>,
-        mut now: Option<u64>,
-    ) -> Result<Vec<bool>> {
-        if now.is_none() && self.journal.lock().inner_steps().next().is_some() {
-            now = Some(Box::pin(Journals::clock(self.cx).estimate(self.store)).await?);
-        }
+    pub(super) async fn save(&self, mut writes: Vec<Write>, now: Option<u64>) -> Result<Vec<bool>> {
         let (job, count) = (self.cx.id(), writes.len());
         let (changes, index) = {
             let mut state = self.journal.lock();
@@ -335,8 +318,6 @@ impl Work<'_> {
                 Vec::from_iter(open.map(|leaf| leaf.id))
             };
             let (pending, open) = (ids(true), ids(false));
-            let inner = Vec::from_iter(state.inner_steps().cloned());
-            state.records.may_exist.extend(inner);
             if pending.len() > 1 {
                 state.log.note_rivals();
             }

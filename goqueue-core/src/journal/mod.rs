@@ -11,7 +11,7 @@
 //! 5. A run may leave the order of the history, since a deploy may have added or removed steps. But a leaf that the history shows as
 //!    given up gets no turn. If the handler needs that leaf, or drops one whose result it had got, the job fails (`stop.rs`).
 //! 6. A wait has one deadline, unless the handler drops it and begins it again with another time. Its name does not depend on the
-//!    order in which a `select!` polls its branches (`naming.rs`).
+//!    order in which a `select!` polls its branches (`naming.rs`). Where it would, the job fails (`twins.rs`).
 //! 7. A run that has to end while its job goes on begins no step. What its handler drops because of that is not recorded.
 //!
 //! The [`State`] of a run has three main parts: the open leaves (`leaves.rs`), what the history says (`log/`), and when the run was
@@ -46,6 +46,7 @@ mod stop;
 mod summary;
 mod tidy;
 mod turns;
+mod twins;
 mod waits;
 mod work;
 

@@ -3,22 +3,17 @@
 //! The waits for one key are numbered. But `select!` polls its branches in a random order, so the order in which two waits begin
 //! may differ between runs. Among waits that were open together, each therefore takes the name whose record has its timeout, or
 //! else its position in the source code. If a deploy has changed both, the order decides. No name depends on a clock, since a later
-//! run is much faster than the first.
+//! run is much faster than the first. `twins.rs` stops a job for which that is not enough.
 
 use super::{
     phase::{Goal, Leaf, Origin},
     state::State,
     waits::later,
 };
-use crate::{
-    context::Polled,
-    job::JobError,
-    step::shown,
-    wait::record::{Ending, Start},
-};
+use crate::wait::record::{Ending, Start};
 
 impl State {
-    fn records_of(&self, name: &str) -> Option<(&Start, Option<&Ending>)> {
+    pub(super) fn records_of(&self, name: &str) -> Option<(&Start, Option<&Ending>)> {
         let known = self.known.get(name)?;
         Some((known.start.as_ref()?, known.ending.as_ref()))
     }
@@ -86,45 +81,4 @@ fn continues(dropped: &Leaf, origin: &Origin, goal: &Goal) -> bool {
     let times = dropped.goal.time().zip(goal.time());
     dropped.origin.as_ref() == Some(origin)
         && times.is_none_or(|(old, new)| old.max(new) / 2 <= old.min(new))
-}
-
-/// A wait for a signal that has just returned.
-#[derive(Debug)]
-pub(super) struct Winner {
-    origin: Origin,
-    goal: Goal,
-    results: u32,
-    /// How many waits have lost against it that nothing tells from it.
-    twins: u32,
-}
-
-impl Winner {
-    pub(super) fn of(leaf: &Leaf) -> Option<Self> {
-        Some(Self {
-            origin: leaf.origin.clone().filter(|_| !leaf.goal.is_message())?,
-            goal: leaf.goal.clone(),
-            results: leaf.results,
-            twins: 0,
-        })
-    }
-
-    pub(super) fn note_loser(&mut self, loser: &Leaf) {
-        let is_twin = loser.origin.as_ref() == Some(&self.origin)
-            && loser.goal.time() == self.goal.time()
-            && loser.results == self.results
-            && loser.polled == Polled::Directly;
-        self.twins += u32::from(is_twin);
-    }
-
-    /// Returns an error if each run could have another winner. More than two such waits are most likely in a `try_join_all`,
-    /// which polls them in a fixed order.
-    pub(super) fn ambiguity(&self) -> Option<JobError> {
-        (self.twins == 1).then(|| {
-            JobError::permanent(format!(
-                "cannot tell two waits `{}` apart, which race with the same timeout from the same line of code; name each by \
-                 putting it into a step, as in `cx.step(\"name\", || cx.wait_for(key, timeout))`",
-                shown(&self.origin.base)
-            ))
-        })
-    }
 }

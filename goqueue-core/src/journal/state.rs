@@ -14,8 +14,8 @@ use super::{
     leaves::{Cause, Leaves},
     load::Records,
     log::Log,
-    naming::Winner,
     phase::{Goal, Leaf, Origin, Phase, Rank},
+    twins::Shuffled,
     work::Task,
 };
 use crate::{
@@ -91,8 +91,8 @@ pub(super) struct State {
     pub(super) watchdog: Option<AbortHandle>,
     /// Whether that poll has lasted so long that the set may be an executor, which blocks the conductor.
     pub(super) is_blocked: bool,
-    /// The wait for a key that has returned in the current poll of the handler.
-    pub(super) winner: Option<Winner>,
+    /// The twin that has returned in the current poll of the handler.
+    pub(super) winner: Option<Shuffled>,
     /// The signals that the handler has got.
     pub(super) signals: BTreeSet<(String, Option<Stamp>)>,
     pub(super) has_repeated_signal: bool,
@@ -146,7 +146,7 @@ impl State {
         }
         self.log.note_begin(name, goal.is_wait(), ends_holds);
         if is_in_handler {
-            self.log.note_inner(&within);
+            self.log.note_inner(name, &within);
             let is_open_wait = |leaf: &Leaf| leaf.is_inside() && leaf.goal.is_wait();
             if is_effect
                 && self.leaves.cause() == Cause::Other
@@ -191,9 +191,7 @@ impl State {
         if is_repeated || !leaf.goal.is_wait() {
             self.activity.note();
         }
-        if let Some(winner) = &mut self.winner {
-            winner.note_loser(leaf);
-        }
+        self.check_loser(name);
         true
     }
 

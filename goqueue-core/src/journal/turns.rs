@@ -8,9 +8,8 @@ use super::{
     idle::{LINGER, Steps},
     leaf::Turn,
     leaves::Cause,
-    naming::Winner,
     phase::{Goal, Leaf, Phase, Rank},
-    state::{Halt, Known, State},
+    state::{Halt, State},
 };
 use crate::{
     context::{Interruption, JobContext, after},
@@ -75,9 +74,7 @@ impl State {
         {
             self.log.keep_drops();
         }
-        if let Some(error) = self.winner.take().and_then(|winner| winner.ambiguity()) {
-            self.halt.get_or_insert(Halt::Failed(error));
-        }
+        self.winner = None;
         self.is_blocked = false;
         self.watchdog.take().inspect(AbortHandle::abort);
     }
@@ -114,6 +111,15 @@ impl State {
                 if event == Event::Outrun || self.is_in_ended_step(id) {
                     self.log.skip();
                     continue;
+                }
+                // Nor to one in a step whose error it gets again. But a later try of that step needs the drops inside.
+                let has_failed = |leaf: &Leaf| {
+                    matches!(leaf.phase, Phase::Ready(Err(_), _))
+                        && self.log.outer_steps(id).any(|outer| outer == leaf.id)
+                };
+                if self.leaves.all().any(has_failed) {
+                    self.log.diverge();
+                    return None;
                 }
                 break;
             };
@@ -153,12 +159,13 @@ impl State {
     }
 
     fn is_in_ended_step(&self, id: Id) -> bool {
-        let known = self.known.iter().find(|(name, _)| Id::of(name) == id);
-        let outer = |known: &Known| self.known.get(known.place()?.within.as_ref()?);
-        let outer = std::iter::successors(known.map(|(_, known)| known), |known| outer(known));
-        // Limited, since a deploy may have swapped two steps.
-        let mut outer = outer.take(self.known.len()).skip(1);
-        outer.any(|step| step.ending.is_some())
+        let ended = || {
+            self.known
+                .iter()
+                .filter(|(_, known)| known.ending.is_some())
+        };
+        let mut outer = self.log.outer_steps(id);
+        outer.any(|step| ended().any(|(name, _)| Id::of(name) == step))
     }
 
     fn choose_new(&mut self, others: usize) -> Choice {
@@ -370,7 +377,7 @@ impl State {
         if leaf.is_inside() {
             let cause = result.as_ref().map_or(Cause::Error, |_| Cause::Value);
             self.leaves.set_cause(cause);
-            self.winner = Winner::of(&leaf);
+            self.winner = self.shuffled(name, &leaf);
         }
         Poll::Ready(result.map(Turn::Ended))
     }

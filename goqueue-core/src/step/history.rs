@@ -25,7 +25,7 @@ pub(crate) fn key(job: JobId) -> RecordKey {
 }
 
 /// Stands for the name of a step or wait, since the names of a job may not fit into one record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Id(u64);
 
 impl Id {
@@ -90,6 +90,9 @@ impl Event {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct History {
     events: String,
+    /// The steps and waits of the events that are inside a step, each with that step. Releases before 0.1.5 do not store them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) outer: Vec<(Id, Id)>,
     /// When the retry of the job is due, by the clock of the store. Signals and children may wake it before.
     pub(crate) not_before: Option<u64>,
     /// For about how many milliseconds a run has awaited other things beside its steps and waits.
@@ -146,6 +149,12 @@ impl History {
             // Writing to a string cannot fail.
             let _ = write!(self.events, "{}{id:0DIGITS$x}", char::from(event as u8));
         }
+    }
+
+    /// Keeps as many pairs as fit beside the events. Each takes the room of three.
+    pub(crate) fn set_outer(&mut self, pairs: impl IntoIterator<Item = (Id, Id)>) {
+        let room = MAX_EVENTS - self.events.len() / (1 + DIGITS);
+        self.outer = Vec::from_iter(pairs.into_iter().take(room / 3));
     }
 }
 

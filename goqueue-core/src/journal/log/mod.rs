@@ -9,6 +9,7 @@ mod tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    iter,
     time::Duration,
 };
 
@@ -90,6 +91,8 @@ pub(super) struct Log {
     dropped_after: Option<u64>,
     unexpected: Vec<Unexpected>,
     lost: BTreeSet<Id>,
+    /// The step around each leaf that has one.
+    outer: BTreeMap<Id, Id>,
     /// How often `has_step` has returned false for each step in this run.
     denials: BTreeMap<Id, usize>,
     /// The steps for which it has done so since the last leaf began, and whether the handler has awaited something else since.
@@ -121,6 +124,7 @@ impl Log {
         }
         let again = (self.expected.iter()).filter(|(event, ..)| *event == Event::Again);
         self.tried_again = again.map(|(_, id, _)| *id).collect();
+        self.outer.extend(history.outer.iter().copied());
         self.not_before = history.not_before;
         self.step_retry = retry_at.and(history.step_retry.clone());
         self.retry_at = retry_at;
@@ -239,13 +243,23 @@ impl Log {
     }
 
     /// Notes that a leaf begins inside these steps.
-    pub(super) fn note_inner(&mut self, within: &[String]) {
-        if let Some((outer, further_out)) = within.split_last()
-            && !self.has_inner(outer)
-        {
-            self.note_inner(further_out);
+    pub(super) fn note_inner(&mut self, name: &str, within: &[String]) {
+        let Some((outer, further_out)) = within.split_last() else {
+            self.outer.remove(&Id::of(name));
+            return;
+        };
+        self.outer.insert(Id::of(name), Id::of(outer));
+        if !self.has_inner(outer) {
+            self.note_inner(outer, further_out);
             self.add(Event::Began, outer, further_out);
         }
+    }
+
+    /// Returns the steps around a leaf, the innermost first.
+    pub(super) fn outer_steps(&self, leaf: Id) -> impl Iterator<Item = Id> {
+        let outer = |id: &Id| self.outer.get(id).copied();
+        // Limited, since a deploy may have swapped two steps.
+        iter::successors(outer(&leaf), outer).take(self.outer.len())
     }
 
     /// Returns whether the code of an open step has begun other leaves.

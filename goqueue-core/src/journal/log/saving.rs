@@ -116,12 +116,17 @@ impl Log {
         history.dropped_after = self.dropped_after.filter(|_| has(Event::is_drop));
         history.retries = self.retries;
         history.step_retry = (self.step_retry.clone()).filter(|_| has(|one| one == Event::Held));
+        let inner = events
+            .iter()
+            .flat_map(|(_, id)| self.outer_steps(*id).chain([*id]));
+        let outer = BTreeMap::from_iter(inner.filter_map(|id| Some((id, *self.outer.get(&id)?))));
         let retries = self.to_retry.iter().map(|id| (Event::Retry, *id));
         let denials = self.all_denials().into_iter();
         let denials = denials.flat_map(|(id, count)| iter::repeat_n((Event::Denied, id), count));
         let lost = self.lost.iter().filter(|_| self.is_needed);
         let lost = lost.map(|id| (Event::Lost, *id));
         history.set_events(retries.chain(events).chain(denials).chain(lost));
+        history.set_outer(outer);
         if history != History::default() || self.saved.1 != History::default() {
             history.restarts = restarts;
         }

@@ -54,29 +54,6 @@ async fn two_waits_for_one_key_keep_their_results_in_any_order_of_polling() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn racing_waits_that_nothing_tells_apart_are_an_error_and_joined_ones_are_not() {
-    let stage = Stage::new(async |run: Run| {
-        let wait = async || run.cx.wait_for::<()>("go", DAY).await;
-        match &*run.role {
-            "race" => tokio::select! {
-                _ = wait() => run.step("left").await,
-                _ = wait() => run.step("right").await,
-            },
-            _ => tokio::try_join!(wait(), wait()).and(run.step("both").await),
-        }
-    });
-    for name in ["race", "join"] {
-        stage.start(name).await;
-    }
-    stage.queue.signal("go", ()).await.unwrap();
-    stage.after(Duration::ZERO).await;
-    assert_eq!(stage.notes(), ["both"]);
-    let errors = stage.errors();
-    let start = "cannot tell two waits `signal:go` apart";
-    assert!(errors[0].starts_with(start), "{errors:?}");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_wait_after_one_that_has_lost_has_its_own_timeout() {
     for name in ["own lines", "one function"] {
         let stage = Stage::new(async |run: Run| {
@@ -222,49 +199,6 @@ async fn a_receive_whose_timeout_shrinks_in_each_round_keeps_its_message() {
     pass(300).await;
     assert_eq!(stage.notes(), ["poll 1", "poll 2", "Some(7)"]);
     assert_eq!((stage.live(), stage.errors()), (0, vec![]));
-}
-
-#[tokio::test(start_paused = true)]
-async fn joined_receives_keep_their_messages_if_a_deploy_moves_their_lines() {
-    static IS_DEPLOYED: AtomicBool = AtomicBool::new(false);
-    let stage = Stage::new(async |run: Run| {
-        let on_line = async |line: usize| match line + usize::from(IS_DEPLOYED.load(Relaxed)) {
-            1 => run.cx.receive::<u8>("key", DAY).await,
-            2 => run.cx.receive::<u8>("key", DAY).await,
-            _ => run.cx.receive::<u8>("key", DAY).await,
-        };
-        let both = tokio::try_join!(on_line(1), on_line(2))?;
-        run.step(&format!("{both:?}")).await?;
-        run.cx.sleep("nap", HOUR).await
-    });
-    for number in [1, 2] {
-        stage.queue.send("key", number).await.unwrap();
-    }
-    stage.start("").await;
-    IS_DEPLOYED.store(true, Relaxed);
-    stage.after(HOUR).await;
-    assert_eq!((stage.notes().len(), stage.live()), (1, 0));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_veto_among_joined_votes_is_no_race() {
-    let stage = Stage::new(async |run: Run| {
-        let vote = async |_| match run.cx.receive("vote", DAY).await? {
-            Some(true) => Ok(()),
-            _ => Err(JobError::from("veto")),
-        };
-        let votes = futures_util::future::try_join_all((0..3).map(vote)).await;
-        run.step(&format!("{}", votes.is_ok())).await
-    });
-    stage.start("").await;
-    for vote in [true, false] {
-        stage.queue.send("vote", vote).await.unwrap();
-    }
-    stage.after(Duration::ZERO).await;
-    assert_eq!(
-        (stage.notes(), stage.errors()),
-        (vec!["false".into()], vec![])
-    );
 }
 
 #[tokio::test(start_paused = true)]

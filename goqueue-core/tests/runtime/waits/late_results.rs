@@ -3,7 +3,11 @@
 use std::pin::pin;
 
 use goqueue_conformance::wrap::{FaultyDriver, Op};
-use tokio::{select, sync::Notify, time::sleep};
+use tokio::{
+    select,
+    sync::Notify,
+    time::{sleep, timeout},
+};
 
 use super::*;
 use crate::rig::pass;
@@ -112,7 +116,7 @@ async fn a_step_whose_error_is_taken_after_a_wait_is_not_repeated() {
 async fn a_step_that_is_given_up_beside_a_wait_and_a_long_step_outlasts_its_worker() {
     let stage = Stage::new(async |run: Run| {
         let (charge, export, approval) = tokio::join!(
-            tokio::time::timeout(SECOND * 6, run.slow("charge", 50)),
+            timeout(SECOND * 6, run.slow("charge", 50)),
             run.slow("export", 40),
             run.cx.wait_for::<()>("approval", SECOND * 30),
         );
@@ -188,27 +192,46 @@ async fn a_signal_that_comes_while_a_run_catches_up_does_not_overtake_a_missed_o
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stored_outer_step_does_not_wait_for_the_steps_inside_it() {
-    for inner in ["c", "c d"] {
+async fn an_outer_step_that_has_ended_does_not_wait_for_the_steps_inside_it() {
+    let roles = [
+        "c",
+        "c d",
+        "fails d",
+        "dropped d",
+        "nested d",
+        "dropped d refuse",
+    ];
+    for role in roles {
         let stage = Stage::new(async |run: Run| {
             tokio::try_join!(run.step("a"), run.step("b"))?;
             let code = || async {
                 for name in run.role.split(' ') {
-                    run.step(name).await?;
+                    match name {
+                        "fails" => drop(run.fails(name, 9).await),
+                        "dropped" => drop(timeout(SECOND, run.slow(name, 9)).await),
+                        "nested" => drop(run.cx.step("middle", || run.step(name)).await),
+                        "refuse" => return Err("refused".into()),
+                        _ => run.step(name).await?,
+                    }
                 }
                 Ok::<_, JobError>(())
             };
-            tokio::time::timeout(SECOND * 3, run.cx.step("outer", code)).await??;
+            if timeout(SECOND * 3, run.cx.step("outer", code))
+                .await?
+                .is_err()
+            {
+                run.step("refuse").await?;
+            }
             sleep(SECOND * 40).await;
             run.step("end").await
         });
         let first = stage.serve(|worker| worker);
-        stage.enqueue(inner).await;
+        stage.enqueue(role).await;
         pass(20).await;
         first.abort();
         stage.serve(|worker| worker);
         pass(300).await;
-        assert_eq!(stage.notes()[2..].join(" "), format!("{inner} end"));
+        assert_eq!(stage.notes()[2..].join(" "), format!("{role} end"));
         assert_eq!((stage.live(), stage.errors().len()), (0, 0));
     }
 }

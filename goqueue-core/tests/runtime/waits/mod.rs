@@ -13,6 +13,7 @@ mod restarts;
 mod rules;
 mod shapes;
 mod stops;
+mod twins;
 
 use std::{sync::Arc, time::Duration};
 

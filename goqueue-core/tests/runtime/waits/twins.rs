@@ -1,0 +1,202 @@
+//! Waits for one key that begin together with the same timeout.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use futures_util::{
+    StreamExt,
+    future::{join_all, try_join_all},
+    stream::FuturesUnordered,
+};
+use tokio::{join, select, try_join};
+
+use super::*;
+
+fn assert_ambiguous(stage: &Stage, name: &str, role: &str) {
+    let (errors, start) = (
+        stage.errors(),
+        format!("cannot tell two waits `{name}` apart"),
+    );
+    assert!(
+        errors.len() == 1 && errors[0].starts_with(&start),
+        "{role}: {errors:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn receives_in_the_branches_of_a_select_fail_before_they_take_a_message() {
+    for role in ["own lines", "one function", "three", "flows", "in a set"] {
+        let stage = Stage::new(async |run: Run| {
+            let receive = async || run.cx.receive::<u8>("key", DAY).await;
+            let flow = async |name: &str| {
+                run.step(&format!("{name} {:?}", receive().await?)).await?;
+                run.cx.sleep(name, HOUR).await
+            };
+            let race = async || select! { got = receive() => got, got = receive() => got };
+            let got = match &*run.role {
+                "own lines" => select! {
+                    got = run.cx.receive::<u8>("key", DAY) => got,
+                    got = run.cx.receive::<u8>("key", DAY) => got,
+                },
+                "one function" => race().await,
+                "three" => select! {
+                    got = receive() => got,
+                    got = receive() => got,
+                    got = receive() => got,
+                },
+                "flows" => select! {
+                    ended = Box::pin(flow("left")) => return ended,
+                    ended = Box::pin(flow("right")) => return ended,
+                },
+                "in a set" => FuturesUnordered::from_iter([race()]).next().await.unwrap(),
+                _ => receive().await,
+            };
+            run.step(&format!("{:?}", got?)).await
+        });
+        stage.queue.send("key", 7).await.unwrap();
+        stage.start(role).await;
+        assert_ambiguous(&stage, "message:key", role);
+        stage.start("alone").await;
+        assert_eq!(stage.notes(), ["Some(7)"], "{role}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn joined_receives_and_named_ones_keep_their_messages() {
+    for role in [
+        "join",
+        "wide join",
+        "join_all",
+        "in a select",
+        "biased",
+        "named",
+    ] {
+        let stage = Stage::new(async |run: Run| {
+            let receive = async || run.cx.receive::<u8>("key", DAY).await;
+            let flow = async |name: &str| {
+                let got = match &*run.role {
+                    "named" => run.cx.step(format!("get {name}"), receive).await?,
+                    _ => receive().await?,
+                };
+                run.step(&format!("{name} {got:?}")).await?;
+                run.cx.sleep(name, HOUR).await
+            };
+            let (left, right, idle) = (flow("left"), flow("right"), async || ());
+            match &*run.role {
+                "join" => try_join!(left, right).map(drop),
+                "wide join" => join!(idle(), left, idle(), idle(), right, idle(), idle()).1,
+                "join_all" => join_all([left, right]).await.remove(0),
+                "in a select" => select! {
+                    both = async { try_join!(left, right) } => both.map(drop),
+                    slept = run.cx.sleep("long", DAY) => slept,
+                },
+                "biased" => select! { biased; one = left => one, one = right => one },
+                _ => select! { one = left => one, one = right => one },
+            }
+        });
+        stage.start(role).await;
+        for number in [1, 2] {
+            stage.queue.send("key", number).await.unwrap();
+            stage.after(SECOND).await;
+        }
+        stage.after(HOUR).await;
+        assert_eq!(
+            (stage.notes().len(), stage.live(), stage.errors()),
+            (2, 0, vec![]),
+            "{role}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waits_for_a_signal_are_an_error_only_if_one_loses_and_nothing_tells_which() {
+    for role in ["race", "three", "own lines", "flows", "veto"] {
+        let stage = Stage::new(async |run: Run| {
+            let wait = async || run.cx.wait_for::<()>("go", DAY).await;
+            let flow = async |name| wait().await.and(run.cx.sleep(name, SECOND).await);
+            let veto = async || wait().await.and(Err::<(), _>("veto".into()));
+            let winner = match &*run.role {
+                "race" => select! { _ = wait() => 1, _ = wait() => 2 },
+                "three" => select! { _ = wait() => 1, _ = wait() => 2, _ = wait() => 3 },
+                "own lines" => select! {
+                    _ = run.cx.wait_for::<()>("go", DAY) => 1,
+                    _ = run.cx.wait_for::<()>("go", DAY) => 2,
+                },
+                "flows" => select! { _ = flow("left") => 0, _ = flow("right") => 0 },
+                _ => try_join!(veto(), veto()).map_or(0, |_| 1),
+            };
+            run.step(&format!("{winner}")).await?;
+            run.cx.sleep("nap", HOUR).await
+        });
+        stage.start(role).await;
+        stage.queue.signal("go", ()).await.unwrap();
+        for time in [SECOND, HOUR, HOUR] {
+            stage.after(time).await;
+        }
+        match role {
+            "race" | "three" => assert_ambiguous(&stage, "signal:go", role),
+            _ => assert_eq!((stage.notes().len(), stage.errors()), (1, vec![]), "{role}"),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deploy_that_moves_their_lines_never_changes_their_results() {
+    static IS_DEPLOYED: AtomicBool = AtomicBool::new(false);
+    for role in ["join", "race"] {
+        let stage = Stage::new(async |run: Run| {
+            let moved = |line: usize| line + usize::from(IS_DEPLOYED.load(Relaxed));
+            let receive = async |line| match moved(line) {
+                1 => run.cx.receive::<u8>("key", DAY).await,
+                2 => run.cx.receive::<u8>("key", DAY).await,
+                _ => run.cx.receive::<u8>("key", DAY).await,
+            };
+            let wait = async |line| match moved(line) {
+                1 => run.cx.wait_for::<()>("key", DAY).await,
+                2 => run.cx.wait_for::<()>("key", DAY).await,
+                _ => run.cx.wait_for::<()>("key", DAY).await,
+            };
+            let result = match &*run.role {
+                "join" => format!("{:?}", try_join!(receive(1), receive(2))?),
+                _ => select! { _ = wait(1) => "left".into(), _ = wait(2) => "right".into() },
+            };
+            run.step(&result).await?;
+            run.cx.sleep("nap", HOUR).await
+        });
+        for number in [1, 2] {
+            stage.queue.send("key", number).await.unwrap();
+        }
+        stage.queue.signal("key", ()).await.unwrap();
+        IS_DEPLOYED.store(false, Relaxed);
+        stage.start(role).await;
+        IS_DEPLOYED.store(true, Relaxed);
+        stage.after(HOUR).await;
+        assert_eq!((stage.notes().len(), stage.live()), (1, 0), "{role}");
+        match role {
+            "join" => assert_eq!(stage.errors(), [""; 0]),
+            _ => assert_ambiguous(&stage, "signal:key", role),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_veto_among_joined_votes_is_no_race() {
+    for voters in ["2", "3", "40"] {
+        let stage = Stage::new(async |run: Run| {
+            let vote = async |_| match run.cx.receive("vote", DAY).await? {
+                Some(true) => Ok(()),
+                _ => Err(JobError::from("veto")),
+            };
+            let votes = try_join_all((0..run.role.parse::<u8>()?).map(vote)).await;
+            run.step(&format!("{}", votes.is_ok())).await
+        });
+        stage.start(voters).await;
+        for vote in [false, true] {
+            stage.queue.send("vote", vote).await.unwrap();
+        }
+        stage.after(Duration::ZERO).await;
+        assert_eq!(
+            (stage.notes(), stage.errors()),
+            (vec!["false".into()], vec![])
+        );
+    }
+}
