@@ -156,6 +156,7 @@ impl Conductor<'_> {
             if self.polls.is_multiple_of(POLLS_AT_ONCE) || !has_budget_remaining() {
                 yield_now().await;
             }
+            self.journal.lock().wake_twins();
             wakes.is_woken.store(false, SeqCst);
             wakes.is_handler_woken.store(false, SeqCst);
             let probe = Arc::new(Probe(Arc::clone(wakes)));
@@ -168,6 +169,12 @@ impl Conductor<'_> {
             }
             // Counted first, since a future that wakes the handler gives up its clone.
             let others = Arc::strong_count(&probe) - 1;
+            let mut state = self.journal.lock();
+            state.stop_watchdog();
+            if state.note_twins(has_budget_remaining()) {
+                wakes.wake_conductor();
+            }
+            drop(state);
             let is_quiet = !wakes.is_woken.load(SeqCst) && has_budget_remaining();
             spins += 1;
             if is_quiet || spins == MAX_SPINS {

@@ -171,7 +171,7 @@ impl<'a> Open<'a> {
             state.watchdog = Some(tokio::spawn(watch(self.cx.clone())).abort_handle());
         }
         state.leaves.note_poll(name, polled, task.waker());
-        let polls_again = state.watch_twins(name) == Some(true);
+        state.twins.note_poll(self.number);
         let is_wait = state
             .leaves
             .get(name)
@@ -187,9 +187,6 @@ impl<'a> Open<'a> {
             )));
         }
         drop(state);
-        if polls_again {
-            task.waker().wake_by_ref();
-        }
         if polled == Polled::Outside {
             self.notify();
         }

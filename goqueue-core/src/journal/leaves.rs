@@ -9,10 +9,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::{
-    phase::{Goal, Leaf, Origin, Phase},
-    twins::Polls,
-};
+use super::phase::{Goal, Leaf, Origin, Phase};
 use crate::{
     context::Polled,
     step::{Place, history::Id},
@@ -246,7 +243,7 @@ impl Leaves {
             opened_at: Instant::now(),
             origin: None,
             has_rival: false,
-            polls: Polls::default(),
+            is_shuffled: false,
             child: None,
             polled,
             waker: None,

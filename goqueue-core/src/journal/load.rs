@@ -21,7 +21,7 @@ use crate::{
     error::Result,
     step::{
         KEEP,
-        history::{self, History},
+        history::{self, History, Id},
         index::{Index, index_key},
         restarts_in,
     },
@@ -207,7 +207,13 @@ impl Work<'_> {
         state.records.index = index;
         state.records.is_outdated = false;
         self.learn(&mut state, &records)?;
+        // The histories of earlier releases lack these pairs.
+        let outer = |(name, known): (&String, &Box<Known>)| {
+            Some((Id::of(name), Id::of(known.place()?.within.as_ref()?)))
+        };
+        let outer = Vec::from_iter(state.known.iter().filter_map(outer));
         state.log.load(history, retry_at);
+        state.log.add_outer(outer);
         state.records.is_loaded = true;
         state.rename_waits();
         state.halt = state.halt.take().or(halt);

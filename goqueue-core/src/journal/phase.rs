@@ -4,7 +4,7 @@ use std::{task::Waker, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{state::Known, twins::Polls};
+use super::state::Known;
 use crate::{
     context::Polled,
     job::JobError,
@@ -144,7 +144,8 @@ pub(super) struct Leaf {
     pub(super) origin: Option<Origin>,
     /// Whether another wait for its key has been open beside it.
     pub(super) has_rival: bool,
-    pub(super) polls: Polls,
+    /// Whether it and such a wait with the same timeout are polled in a random order.
+    pub(super) is_shuffled: bool,
     pub(super) child: Option<Box<NewChild>>,
     pub(super) polled: Polled,
     /// `None` if the handler polls it directly, so that the conductor can count the other users of that waker.

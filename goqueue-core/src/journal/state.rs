@@ -15,7 +15,7 @@ use super::{
     load::Records,
     log::Log,
     phase::{Goal, Leaf, Origin, Phase, Rank},
-    twins::Shuffled,
+    twins::{Shuffled, Twins},
     work::Task,
 };
 use crate::{
@@ -91,6 +91,7 @@ pub(super) struct State {
     pub(super) watchdog: Option<AbortHandle>,
     /// Whether that poll has lasted so long that the set may be an executor, which blocks the conductor.
     pub(super) is_blocked: bool,
+    pub(super) twins: Twins,
     /// The twin that has returned in the current poll of the handler.
     pub(super) winner: Option<Shuffled>,
     /// The signals that the handler has got.
@@ -170,6 +171,9 @@ impl State {
         let number = self.leaves.begin(name, goal, within, polled, revision);
         if let Some(origin) = origin {
             self.leaves.set_origin(name, origin, is_other_call);
+            if is_in_handler {
+                self.watch_twin(name);
+            }
         }
         self.refresh(name);
         number

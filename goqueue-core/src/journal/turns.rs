@@ -75,6 +75,10 @@ impl State {
             self.log.keep_drops();
         }
         self.winner = None;
+        self.stop_watchdog();
+    }
+
+    pub(super) fn stop_watchdog(&mut self) {
         self.is_blocked = false;
         self.watchdog.take().inspect(AbortHandle::abort);
     }
@@ -112,7 +116,8 @@ impl State {
                     self.log.skip();
                     continue;
                 }
-                // Nor to one in a step whose error it gets again. But a later try of that step needs the drops inside.
+                // The leaf does not come either if a step around it returns its stored error. Skipping the event would lose it, but a
+                // later try of that step needs to know which leaves were dropped.
                 let has_failed = |leaf: &Leaf| {
                     matches!(leaf.phase, Phase::Ready(Err(_), _))
                         && self.log.outer_steps(id).any(|outer| outer == leaf.id)

@@ -1,8 +1,11 @@
 //! Stops a job whose waits could swap their results in a later run.
 //!
-//! *Twins* are waits for one key that begin together with the same timeout. A `join!` begins them in the same order in each run, so
-//! that order can name them. A `select!` chooses a random order. To find out which of the two it is, the later twin has itself polled
-//! [`POLLS`] times before either gets a result. A `join!` repeats a pattern of orders in those polls, and a `select!` does not.
+//! *Twins* are waits for one key that begin in one poll of the handler with the same timeout. A `join!` begins them in the same order
+//! in each run, so that order can name them. A `select!` chooses a random order. To find out which of the two it is, the conductor
+//! polls the handler [`POLLS`] times before it gives the next turn. A `join!` repeats a pattern of orders in those polls, and a
+//! `select!` does not.
+
+use std::{collections::BTreeMap, mem};
 
 use super::{
     phase::{Leaf, Origin},
@@ -10,88 +13,140 @@ use super::{
 };
 use crate::{job::JobError, step::shown};
 
-const POLLS: u32 = u64::BITS;
+const POLLS: u32 = u128::BITS;
+/// The longest pattern that is looked for. A longer one changes its order so seldom that it passes as a constant order.
+const LONGEST_PATTERN: u32 = 32;
+/// In how many polls a pattern may be broken. A set changes its order if something else wakes one of its futures.
+const TOLERANCE: u32 = 8;
 
-/// What the polls of a wait have shown.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Polls {
-    count: u32,
-    /// One bit for each poll, which is set if the earlier twin was polled first.
-    orders: u64,
-    /// The number of those bits.
-    samples: u32,
-    /// Whether the wait and a twin are polled in a random order.
-    is_shuffled: bool,
+/// The twins whose order is being watched.
+#[derive(Debug, Default)]
+pub(super) struct Twins {
+    pairs: Vec<Pair>,
+    /// The numbers of the twins that the current poll of the handler has polled, each with its position among them.
+    polled: BTreeMap<u32, usize>,
+    /// The highest number of a leaf before that poll.
+    last_before: u32,
 }
 
-/// A wait that is polled in a random order with its twin.
+#[derive(Debug)]
+struct Pair {
+    /// The numbers of the two leaves.
+    numbers: [u32; 2],
+    /// One bit for each poll, which is set if the first leaf was polled first.
+    orders: u128,
+    polls: u32,
+}
+
+/// A twin that is polled in a random order.
 #[derive(Debug)]
 pub(super) struct Shuffled {
     origin: Origin,
-    /// False if a deploy has moved the call since the wait was stored.
-    has_stored_site: bool,
+    /// Whether a deploy has moved the call since the wait was stored.
+    is_moved: bool,
 }
 
-/// Returns whether the bits have a period of at most half their number.
-fn is_periodic(bits: u64) -> bool {
-    (1..=POLLS / 2).any(|period| (bits ^ (bits >> period)) << period == 0)
+impl Twins {
+    pub(super) fn note_poll(&mut self, number: u32) {
+        if !self.pairs.is_empty() {
+            let position = self.polled.len();
+            self.polled.entry(number).or_insert(position);
+        }
+    }
 }
 
-fn are_twins(one: &Leaf, other: &Leaf) -> bool {
-    let has_same_waker = match (&one.waker, &other.waker) {
-        (Some(one), Some(other)) => one.will_wake(other),
-        (one, other) => one.is_none() && other.is_none(),
-    };
-    one.origin.as_ref().map(|origin| &origin.base)
-        == other.origin.as_ref().map(|origin| &origin.base)
+fn is_random(orders: u128) -> bool {
+    let breaks = |length: u32| ((orders ^ (orders >> length)) << length).count_ones();
+    (1..=LONGEST_PATTERN).all(|length| breaks(length) > TOLERANCE)
+}
+
+fn are_alike(one: &Leaf, other: &Leaf) -> bool {
+    let origins = one.origin.as_ref().zip(other.origin.as_ref());
+    origins.is_some_and(|(one, other)| one.base == other.base)
         && one.goal.time() == other.goal.time()
-        && has_same_waker
 }
 
 impl State {
-    /// Notes the poll of a leaf. If it has an earlier twin, returns whether it has to be polled again.
-    pub(super) fn watch_twins(&mut self, name: &str) -> Option<bool> {
-        let leaf = self.leaves.get_mut(name)?;
-        let polls_before = leaf.polls.count;
-        leaf.polls.count = polls_before.saturating_add(1);
-        let is_watched = |leaf: &&Leaf| leaf.has_rival && leaf.is_inside() && polls_before < POLLS;
-        let leaf = self.leaves.get(name).filter(is_watched)?;
-        let earlier = self
+    /// Watches a wait that has just begun, if it has a twin.
+    pub(super) fn watch_twin(&mut self, name: &str) {
+        let Some(leaf) = self.leaves.get(name).filter(|leaf| leaf.has_rival) else {
+            return;
+        };
+        let together = self.twins.last_before + 1..leaf.number;
+        let twins = self
             .leaves
-            .named()
-            .filter(|(_, other)| other.number < leaf.number && are_twins(leaf, other));
-        let (twin_name, twin) = earlier.max_by_key(|(_, twin)| twin.number)?;
-        // Waits that began together in one `select!` or `join!` are polled equally often.
-        let lead = twin
-            .polls
-            .count
-            .checked_sub(polls_before)
-            .filter(|lead| *lead <= 1)?;
-        let (twin_name, orders) = (twin_name.clone(), leaf.polls.orders << 1 | u64::from(lead));
-        let leaf = self.leaves.get_mut(name)?;
-        leaf.polls.orders = orders;
-        leaf.polls.samples += 1;
-        if leaf.polls.samples == POLLS && !is_periodic(orders) {
-            // Each message goes to one wait, so a swap always matters. Both waits for a signal get the same value.
-            if leaf.goal.is_message() {
-                self.halt.get_or_insert(ambiguity(leaf.origin.as_ref()?));
-            }
-            leaf.polls.is_shuffled = true;
-            self.leaves.get_mut(&twin_name)?.polls.is_shuffled = true;
+            .all()
+            .filter(|other| together.contains(&other.number) && are_alike(leaf, other));
+        if let Some(twin) = twins.map(|twin| twin.number).max() {
+            self.twins.pairs.push(Pair {
+                numbers: [twin, leaf.number],
+                orders: 0,
+                polls: 0,
+            });
         }
-        Some(polls_before + 1 < POLLS)
+    }
+
+    /// Prepares a poll of the handler. Wakes the watched twins, since a set only polls those of its futures that are woken.
+    pub(super) fn wake_twins(&mut self) {
+        self.twins.last_before = self.leaves.last();
+        self.twins.polled.clear();
+        if !self.twins.pairs.is_empty() {
+            let waits = self
+                .leaves
+                .all()
+                .filter(|leaf| leaf.has_rival && leaf.is_inside());
+            waits.for_each(Leaf::wake);
+        }
+    }
+
+    /// Notes the order of the twins in a poll of the handler, and returns whether they need another poll. The poll is not
+    /// complete if it ran out of tokio's budget, since a `select!` then polls none of its branches.
+    pub(super) fn note_twins(&mut self, is_complete: bool) -> bool {
+        for mut pair in mem::take(&mut self.twins.pairs) {
+            match pair.numbers.map(|number| self.twins.polled.get(&number)) {
+                [Some(first), Some(second)] if is_complete => {
+                    pair.orders = pair.orders << 1 | u128::from(first < second);
+                    pair.polls += 1;
+                }
+                // The poll that begins the pair may have come to the first leaf before that was watched.
+                _ if !is_complete || pair.numbers[1] > self.twins.last_before => pair.polls = 0,
+                // The handler has dropped one, or awaits them one after the other.
+                _ => continue,
+            }
+            if pair.polls < POLLS {
+                self.twins.pairs.push(pair);
+            } else if is_random(pair.orders) {
+                self.note_shuffled(pair.numbers[0]);
+            }
+        }
+        !self.twins.pairs.is_empty()
+    }
+
+    fn note_shuffled(&mut self, number: u32) {
+        let Some(leaf) = self.leaves.all().find(|leaf| leaf.number == number) else {
+            return;
+        };
+        // Each message goes to one wait, so a swap always matters. All waits for a signal get the same value.
+        if let Some(origin) = leaf.origin.as_ref().filter(|_| leaf.goal.is_message()) {
+            self.halt.get_or_insert(ambiguity(origin));
+        }
+        let twins = self.leaves.all().filter(|other| are_alike(leaf, other));
+        let twins = Vec::from_iter(twins.map(|twin| twin.number));
+        for leaf in self.leaves.all_mut() {
+            leaf.is_shuffled |= twins.contains(&leaf.number);
+        }
     }
 
     pub(super) fn shuffled(&self, name: &str, leaf: &Leaf) -> Option<Shuffled> {
-        let origin = leaf.origin.clone().filter(|_| leaf.polls.is_shuffled)?;
+        let origin = leaf.origin.clone().filter(|_| leaf.is_shuffled)?;
         let stored_site = self.records_of(name).and_then(|(start, _)| start.site);
         Some(Shuffled {
-            has_stored_site: stored_site.is_none_or(|site| site == origin.site),
+            is_moved: stored_site.is_some_and(|site| site != origin.site),
             origin,
         })
     }
 
-    /// Stops the job if a dropped wait has lost against its twin, and their sites do not tell which one has to win in each run.
+    /// Stops the job if a dropped wait has lost against its twin, and their positions in the source do not tell them apart.
     pub(super) fn check_loser(&mut self, name: &str) {
         let loser = self
             .leaves
@@ -99,9 +154,7 @@ impl State {
             .and_then(|leaf| self.shuffled(name, leaf));
         if let Some((winner, loser)) = self.winner.as_ref().zip(loser)
             && winner.origin.base == loser.origin.base
-            && (winner.origin.site == loser.origin.site
-                || !winner.has_stored_site
-                || !loser.has_stored_site)
+            && (winner.origin.site == loser.origin.site || winner.is_moved || loser.is_moved)
         {
             self.halt.get_or_insert(ambiguity(&loser.origin));
         }
@@ -114,4 +167,22 @@ fn ambiguity(origin: &Origin) -> Halt {
          `cx.step(\"name\", || cx.receive(key, timeout))`",
         shown(&origin.base)
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_rotation_of_a_join_counts_as_random() {
+        for branches in 2..=125 {
+            for apart in 1..branches {
+                let order = |poll: u32| u128::from(poll % branches < apart) << poll;
+                assert!(
+                    !is_random((0..POLLS).map(order).sum()),
+                    "{branches}, {apart}"
+                );
+            }
+        }
+    }
 }

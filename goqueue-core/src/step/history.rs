@@ -90,7 +90,7 @@ impl Event {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct History {
     events: String,
-    /// The steps and waits of the events that are inside a step, each with that step. Releases before 0.1.5 do not store them.
+    /// Pairs of a step or wait and the step around it. Releases before 0.1.5 do not store them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) outer: Vec<(Id, Id)>,
     /// When the retry of the job is due, by the clock of the store. Signals and children may wake it before.
@@ -151,7 +151,7 @@ impl History {
         }
     }
 
-    /// Keeps as many pairs as fit beside the events. Each takes the room of three.
+    /// Keeps as many pairs as fit beside the events. Each takes the room of three events.
     pub(crate) fn set_outer(&mut self, pairs: impl IntoIterator<Item = (Id, Id)>) {
         let room = MAX_EVENTS - self.events.len() / (1 + DIGITS);
         self.outer = Vec::from_iter(pairs.into_iter().take(room / 3));

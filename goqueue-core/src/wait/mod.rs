@@ -30,9 +30,9 @@
 //!   deadline and its first child. It gets a new deadline if the handler gives another time. A `receive` has its whole timeout in
 //!   each round.
 //! - Waits for one key that begin together are told apart by their timeouts, or by their order in a `join!`. A `select!` has no fixed
-//!   order. So the job fails if two of its branches begin a `receive` with the same key and timeout. Two such waits for a signal only
-//!   fail if one loses against the other, and they come from one line of code or a deploy has moved their lines. To name a wait, put it
-//!   into a step.
+//!   order. So the job fails if two of its branches begin a `receive` with the same key and timeout. To name a wait, put it into a step.
+//! - Two such waits for a signal are told apart by their lines in the source code. If they have the same line, or a deploy has moved
+//!   them, the job fails when one wins and the other is dropped.
 //! - Waiting jobs cost an idle worker nothing, except that one worker a day pages through them to clean up.
 //!
 //! Names, keys and the ids of messages have up to 128 bytes, without control characters.
@@ -47,7 +47,7 @@
 //! | --- | --- | --- |
 //! | awaits something else beside a wait for more than five seconds, such as a long `tokio::time::timeout` | That future is dropped, and starts again when the wait has ended. Each worker warns once per job type, unless a stream or a `FuturesUnordered` hides it. | Put it into a step, or use `cx.sleep`. |
 //! | waits while it does not poll a step that has begun, as in the body of a loop over a stream | The job lingers until the wait ends. In a drain, in a group, under a limit, or beside 1,000 lingering jobs, it does so for a minute. Then the step counts as [given up](crate::step), with a warning. | Collect the stream first, or wait inside its items. |
-//! | lets awaits outside of steps decide a race, such as two timers of tokio, or the last awaits of the futures in a `FuturesUnordered` | A later run may have another winner. | Put the await into a step. |
+//! | lets awaits outside of steps decide a race, such as two timers of tokio or the last awaits of the futures in a `FuturesUnordered`, or lets a `select!` choose between two pinned copies of one `wait_for` | A later run may have another winner. | Put the await into a step. |
 //! | spawns tasks whose waits race with each other | Their order may differ between runs. Each worker warns once per job type. | Await them in the handler. |
 //! | looks at the error of a step only after a `join!` with a wait or a call | The step is [retried](crate::step) first, so the handler may never see the error. | Handle the error inside the branch. |
 //! | calls `downcast_ref` on the error of a step, and then waits or is interrupted | Later runs have only the kind and the text of the error, or a `ChildError`. The call returns `None`, with a warning. | Return the cases as the value of the step. |

@@ -124,7 +124,7 @@ impl Log {
         }
         let again = (self.expected.iter()).filter(|(event, ..)| *event == Event::Again);
         self.tried_again = again.map(|(_, id, _)| *id).collect();
-        self.outer.extend(history.outer.iter().copied());
+        self.add_outer(history.outer.iter().copied());
         self.not_before = history.not_before;
         self.step_retry = retry_at.and(history.step_retry.clone());
         self.retry_at = retry_at;
@@ -252,6 +252,13 @@ impl Log {
         if !self.has_inner(outer) {
             self.note_inner(outer, further_out);
             self.add(Event::Began, outer, further_out);
+        }
+    }
+
+    /// Takes pairs of a leaf and the step around it, for the leaves that have no such step yet.
+    pub(super) fn add_outer(&mut self, pairs: impl IntoIterator<Item = (Id, Id)>) {
+        for (leaf, outer) in pairs {
+            self.outer.entry(leaf).or_insert(outer);
         }
     }
 

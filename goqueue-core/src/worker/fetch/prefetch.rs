@@ -63,6 +63,7 @@ impl Prefetch {
             }
             prepare_and_start(shared, jobs);
         }
+        self.in_use.take_if(|_| self.jobs.is_empty());
     }
 
     /// Like [`feed`](Self::feed), but releases all jobs if that ends early. Returns whether it did.
@@ -72,7 +73,6 @@ impl Prefetch {
         if is_stuck {
             self.release(shared).await;
         }
-        self.in_use.take_if(|_| self.jobs.is_empty());
         is_stuck
     }
 
@@ -80,5 +80,6 @@ impl Prefetch {
     pub(super) async fn release(&mut self, shared: &Shared) {
         let jobs = Vec::from_iter(self.jobs.drain(..).map(|(job, _)| job));
         settle::release(shared, jobs).await;
+        self.in_use = None;
     }
 }

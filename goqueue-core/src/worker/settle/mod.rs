@@ -289,7 +289,7 @@ pub(super) async fn release(shared: &Shared, mut jobs: Vec<Arc<RunningJob>>) {
         let mut group = Vec::from_iter(last.map(|job| Run::released(job, Duration::ZERO)));
         let (mut backoff, mut _failing) = (TransientBackoff::new(), None);
         while let Err(error) = try_settle(shared, &mut group).await
-            && !error.is_fatal()
+            && error.is_transient()
             && is_patient()
         {
             _failing = Some(shared.health.failing(&error));

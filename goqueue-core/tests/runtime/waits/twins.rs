@@ -7,7 +7,7 @@ use futures_util::{
     future::{join_all, try_join_all},
     stream::FuturesUnordered,
 };
-use tokio::{join, select, try_join};
+use tokio::{join, select, task::consume_budget, try_join};
 
 use super::*;
 
@@ -24,7 +24,14 @@ fn assert_ambiguous(stage: &Stage, name: &str, role: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn receives_in_the_branches_of_a_select_fail_before_they_take_a_message() {
-    for role in ["own lines", "one function", "three", "flows", "in a set"] {
+    for role in [
+        "own lines",
+        "one function",
+        "three",
+        "flows",
+        "in a set",
+        "two sets",
+    ] {
         let stage = Stage::new(async |run: Run| {
             let receive = async || run.cx.receive::<u8>("key", DAY).await;
             let flow = async |name: &str| {
@@ -48,6 +55,10 @@ async fn receives_in_the_branches_of_a_select_fail_before_they_take_a_message() 
                     ended = Box::pin(flow("right")) => return ended,
                 },
                 "in a set" => FuturesUnordered::from_iter([race()]).next().await.unwrap(),
+                "two sets" => select! {
+                    got = join_all((0..40).map(|_| receive())) => got[0].clone(),
+                    got = join_all((0..40).map(|_| receive())) => got[0].clone(),
+                },
                 _ => receive().await,
             };
             run.step(&format!("{:?}", got?)).await
@@ -67,6 +78,8 @@ async fn joined_receives_and_named_ones_keep_their_messages() {
         "wide join",
         "join_all",
         "in a select",
+        "joined sets",
+        "beside a busy branch",
         "biased",
         "named",
     ] {
@@ -89,6 +102,22 @@ async fn joined_receives_and_named_ones_keep_their_messages() {
                     both = async { try_join!(left, right) } => both.map(drop),
                     slept = run.cx.sleep("long", DAY) => slept,
                 },
+                "joined sets" => {
+                    let sets = [left, right].map(|flow| FuturesUnordered::from_iter([flow]));
+                    let [mut left, mut right] = sets;
+                    join!(left.next(), right.next(), idle()).0.unwrap()
+                }
+                "beside a busy branch" => {
+                    let busy = async {
+                        for _ in 0..3_000 {
+                            consume_budget().await;
+                        }
+                    };
+                    let guard = async |flow| select! { ended = flow => ended, () = run.cx.cancelled() => Ok(()) };
+                    join!(busy, async { try_join!(guard(left), guard(right)) })
+                        .1
+                        .map(drop)
+                }
                 "biased" => select! { biased; one = left => one, one = right => one },
                 _ => select! { one = left => one, one = right => one },
             }
