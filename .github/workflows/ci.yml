@@ -17,7 +17,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [.ci/run, cargo xtask check --builds]
+        command:
+          - .ci/run
+          - cargo xtask check --builds
+          - cargo xtask oldest && cargo xtask test --pass oldest
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # Debian 12 has the oldest supported PostgreSQL and MariaDB, which the tests install as root.

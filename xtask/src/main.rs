@@ -88,8 +88,8 @@ enum Task {
     /// Run all checks of `.ci/run` except the tests
     ///
     /// This runs the checks of `check`, except those of single features. It also builds the first program of the guide with the
-    /// latest version of every dependency, resolves the SQLite driver beside other crates that use SQLite, lints the benchmark's
-    /// programs for other queues if they have changed, and runs `oldest`. These require network access.
+    /// latest version of every dependency, resolves the SQLite driver beside other crates that use SQLite, and lints the
+    /// benchmark's programs for other queues if they have changed. These require network access.
     Ci(CheckArgs),
     /// Check the facade with the stated Rust version and its lowest direct dependencies, for Linux and Windows
     Oldest,
@@ -186,7 +186,6 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
                     steps.extend(check::peers(&workspace));
                     steps.push(check::first_program(&workspace)?);
                     steps.extend(check::beside_sqlite(&workspace)?);
-                    steps.extend(oldest::checks(&workspace)?);
                 }
             }
             check::run(&steps, &workspace).await

@@ -24,9 +24,9 @@ pub(crate) struct Options {
     /// Run the second tier instead of the first: repetitions, other servers, the rigs, the examples and the documentation
     #[arg(long, conflicts_with = "pass")]
     extended: bool,
-    /// Run one pass only
-    #[arg(long, value_parser = PossibleValuesParser::new(PASSES.map(|pass| pass.name)))]
-    pass: Option<String>,
+    /// Run only these passes
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(PASSES.map(|pass| pass.name)))]
+    pass: Vec<String>,
     /// Test only this crate
     #[arg(short, long, value_name = "CRATE")]
     package: Vec<String>,
@@ -49,16 +49,16 @@ pub(crate) struct Options {
 
 impl Options {
     fn selects(&self, pass: &Pass) -> bool {
-        match &self.pass {
-            Some(name) => name == pass.name,
-            None => self.extended == (pass.name != PASSES[0].name),
+        match self.pass.is_empty() {
+            true => self.extended == (pass.name != PASSES[0].name),
+            false => self.pass.iter().any(|name| name == pass.name),
         }
     }
 }
 
 /// Builds the tests, and returns those of the selected crates and names.
 async fn selected(options: &Options, workspace: &Metadata) -> Result<Vec<Test>, Box<dyn Error>> {
-    let is_second_tier = !options.selects(&PASSES[0]);
+    let is_second_tier = PASSES[1..].iter().any(|pass| options.selects(pass));
     let mut tests = build::tests(&options.package, is_second_tier, workspace).await?;
     let is_whole = options.package.is_empty() && options.filters.is_empty();
     if is_whole && let Some(text) = repetitions::outdated(&tests) {
