@@ -52,7 +52,7 @@ impl Activity {
     }
 
     /// Notes that the handler gets the result of a wait, which `was_missed` if it came while no run was there. `last` is the
-    /// highest number of a leaf, and `outer` are those of the steps around the wait.
+    /// highest number of a leaf, and `outer` are those of the open steps that go on because of the result.
     pub(super) fn note_event(&mut self, stamp: Stamp, was_missed: bool, last: u32, outer: &[u32]) {
         match self.caught_up {
             None if !was_missed || stamp == Stamp::default() => return,

@@ -327,9 +327,12 @@ impl Work<'_> {
             if pending.len() > 1 {
                 state.log.note_rivals();
             }
-            let changes = state
-                .log
-                .changes(&pending, &open, self.cx.envelope().restarts);
+            let changes = state.log.changes(
+                &pending,
+                &open,
+                state.catch_up_to_store(),
+                self.cx.envelope().restarts,
+            );
             let failures = changes
                 .failures
                 .iter()

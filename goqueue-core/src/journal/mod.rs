@@ -30,6 +30,7 @@ mod activity;
 mod api;
 mod attempts;
 mod calls;
+mod catch_up;
 mod checks;
 mod conduct;
 mod hooks;

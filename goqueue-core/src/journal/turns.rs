@@ -32,7 +32,7 @@ pub(super) enum Choice {
 }
 
 impl Leaf {
-    fn rank(&self) -> Option<Rank> {
+    pub(super) fn rank(&self) -> Option<Rank> {
         match self.phase {
             Phase::Ready(_, rank) | Phase::Found(_, rank)
                 if self.is_inside() && self.is_listening =>
@@ -174,6 +174,7 @@ impl State {
     }
 
     fn choose_new(&mut self, others: usize) -> Choice {
+        self.resume_catch_up();
         // If an earlier run has stored a wait that follows from the results so far, that run has not missed them.
         let is_stored_follower = |(name, leaf): (&String, &Leaf)| {
             self.activity.is_follower(leaf.number)

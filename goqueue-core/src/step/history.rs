@@ -12,6 +12,7 @@ use crate::{
     job::{JobId, is_zero},
     store::{Store, Write, decode},
     system::hash,
+    wait::record::Stamp,
 };
 
 /// Its name among the steps of its job. No handler can choose it, and earlier releases keep and delete it with the others.
@@ -106,9 +107,20 @@ pub(crate) struct History {
     pub(crate) retries: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) step_retry: Option<StepRetry>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) catch_up: Option<CatchUp>,
     /// How often the job had started afresh when this was stored.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) restarts: u32,
+}
+
+/// How far a run had come with the results that the job had missed, if more of them were left.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct CatchUp {
+    /// The time of the last one that the handler had got.
+    pub(crate) reached: Stamp,
+    /// The open steps that had followed from those results.
+    pub(crate) steps: Vec<Id>,
 }
 
 /// The next try of the steps that have failed beside a wait.

@@ -22,7 +22,7 @@ use crate::{
     job::JobError,
     step::{
         MAX_STEPS, Place,
-        history::{Event, History, Id, StepRetry},
+        history::{CatchUp, Event, History, Id, StepRetry},
     },
     store::millis,
 };
@@ -80,6 +80,8 @@ pub(super) struct Log {
     failures: BTreeMap<String, u32>,
     to_retry: BTreeSet<Id>,
     tried_again: BTreeSet<Id>,
+    /// That of the stored history, until the run has taken it over.
+    catch_up: Option<CatchUp>,
     not_before: Option<u64>,
     step_retry: Option<StepRetry>,
     /// When that retry is due, by the clock of this process.
@@ -125,6 +127,7 @@ impl Log {
         let again = (self.expected.iter()).filter(|(event, ..)| *event == Event::Again);
         self.tried_again = again.map(|(_, id, _)| *id).collect();
         self.add_outer(history.outer.iter().copied());
+        self.catch_up.clone_from(&history.catch_up);
         self.not_before = history.not_before;
         self.step_retry = retry_at.and(history.step_retry.clone());
         self.retry_at = retry_at;
@@ -137,6 +140,10 @@ impl Log {
 
     pub(super) fn revision(&self) -> u32 {
         self.revision
+    }
+
+    pub(super) fn take_catch_up(&mut self) -> Option<CatchUp> {
+        self.catch_up.take()
     }
 
     pub(super) fn busy_before(&self) -> Duration {

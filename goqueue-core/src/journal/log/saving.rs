@@ -7,7 +7,7 @@ use std::{
 
 use super::{Log, drops::KEPT_DROPS, failures::Failure};
 use crate::{
-    step::history::{Event, History, Id},
+    step::history::{CatchUp, Event, History, Id},
     wait::failure::Failed,
 };
 
@@ -88,6 +88,7 @@ impl Log {
         &self,
         pending: &[Id],
         open: &[Id],
+        catch_up: Option<CatchUp>,
         restarts: u32,
     ) -> Changes {
         let (mut events, failures) = match self.is_needed {
@@ -115,6 +116,10 @@ impl Log {
         history.busy_for = if self.is_needed { busy_for } else { 0 };
         history.dropped_after = self.dropped_after.filter(|_| has(Event::is_drop));
         history.retries = self.retries;
+        history.catch_up = self
+            .catch_up
+            .clone()
+            .or(catch_up.filter(|_| self.is_needed));
         history.step_retry = (self.step_retry.clone()).filter(|_| has(|one| one == Event::Held));
         let inner = events
             .iter()

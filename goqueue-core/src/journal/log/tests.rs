@@ -46,7 +46,7 @@ impl Run {
 
     fn next_run(&self) -> Self {
         let mut next = Self::default();
-        let history = self.log.changes(&[], &[], 0).history;
+        let history = self.log.changes(&[], &[], None, 0).history;
         next.log
             .load(history.unwrap_or_else(|| self.log.saved.1.clone()), None);
         next

@@ -259,3 +259,33 @@ async fn missed_signals_wait_for_a_timer_although_the_last_run_was_stopped_befor
     work_for(SECOND * 20).await;
     assert_eq!(stage.notes(), ["first"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_missed_signal_waits_for_the_step_of_an_earlier_one_however_often_that_is_killed() {
+    for kills in 0..3 {
+        let stage = Stage::new(async |run: Run| {
+            let first = async {
+                run.cx.wait_for::<()>("first", DAY).await?;
+                run.slow("pay", 10).await
+            };
+            select! {
+                _ = first => run.step("paid").await,
+                _ = run.cx.wait_for::<()>("second", DAY) => run.step("cancelled").await,
+            }
+        });
+        stage.start("").await;
+        for key in ["first", "second"] {
+            pass(60).await;
+            stage.queue.signal(key, ()).await.unwrap();
+        }
+        for _ in 0..kills {
+            let worker = stage.serve(|worker| worker);
+            pass(5).await;
+            worker.abort();
+            pass(300).await;
+        }
+        stage.serve(|worker| worker);
+        pass(300).await;
+        assert_eq!(stage.notes().join(" "), "pay ".repeat(kills + 1) + "paid");
+    }
+}
