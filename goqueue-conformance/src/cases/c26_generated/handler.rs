@@ -124,11 +124,13 @@ impl Node {
         }
     }
 
+    /// Returns whether it can come to such a leaf.
     fn has(&self, is_meant: fn(Leaf) -> bool) -> bool {
         let any = |nodes: &[Self]| nodes.iter().any(|node| node.has(is_meant));
         match self {
             Self::Leaf(leaf) => is_meant(*leaf),
             Self::Sequence(nodes) | Self::Join(nodes) | Self::TryJoin(nodes) => any(nodes),
+            Self::Catch(nodes) if !nodes[0].has(Leaf::fails) => nodes[0].has(is_meant),
             Self::Select(nodes) | Self::Catch(nodes) => any(&**nodes),
             Self::Stream { members, body, .. } => any(members) || body.has(is_meant),
             Self::Loop(_, node) | Self::Scope(node) => node.has(is_meant),
@@ -238,6 +240,15 @@ impl Leaf {
         ) || self.is_signal()
     }
 
+    fn fails(self) -> bool {
+        matches!(
+            self,
+            Self::Step { fails: true }
+                | Self::SlowStep { fails: true }
+                | Self::Child { fails: true }
+        )
+    }
+
     fn takes_long(self) -> bool {
         self.needs_event() || self == Self::GivenUp
     }
@@ -261,11 +272,9 @@ impl Leaf {
 
     /// Returns its outcome, unless it times out.
     pub(super) fn outcome(self, path: &str) -> Outcome {
-        match self {
-            Self::Step { fails: true }
-            | Self::SlowStep { fails: true }
-            | Self::Child { fails: true } => Err(format!("failed:{path}")),
-            _ => Ok(path.into()),
+        match self.fails() {
+            true => Err(format!("failed:{path}")),
+            false => Ok(path.into()),
         }
     }
 }
