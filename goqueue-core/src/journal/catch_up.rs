@@ -1,7 +1,7 @@
-//! Lets a run continue where an earlier one has stopped catching up with the results that came in the job's absence.
+//! Lets a catch-up outlast its worker.
 //!
-//! A later one of those results waits for the steps that follow from an earlier one. The history lists the earlier result like any
-//! other, so it also has to say which steps those are.
+//! A run gets the results that came in the job's absence in their order. It holds each back while the steps that follow from the
+//! earlier ones are running. The history stores which steps those are, so that the next run holds the result back too.
 
 use super::{
     phase::{Leaf, Phase, Rank},
@@ -13,8 +13,8 @@ use crate::step::history::CatchUp;
 const MAX_STEPS: usize = 200;
 
 impl State {
-    /// Returns what the history has to say, if a missed result may be waiting for its turn.
-    pub(super) fn catch_up_to_store(&self) -> Option<CatchUp> {
+    /// Returns how far this run has come, if a missed result may be waiting for its turn.
+    pub(super) fn catch_up_to_store(&self, run: u32) -> Option<CatchUp> {
         let (reached, _) = self.activity.caught_up()?;
         let may_wait = |leaf: &Leaf| match leaf.rank() {
             Some(Rank::Event(stamp, was_missed)) => was_missed && reached < stamp,
@@ -29,14 +29,15 @@ impl State {
             .all()
             .filter(|leaf| !leaf.goal.is_wait() && self.activity.is_follower(leaf.number));
         self.leaves.all().any(may_wait).then(|| CatchUp {
+            run,
             reached,
             steps: steps.map(|step| step.id).take(MAX_STEPS).collect(),
         })
     }
 
-    /// Takes over what the history says. Called when the run has repeated its events.
+    /// Continues the stored catch-up. Called once the run has come to the end of the history, or has left it.
     pub(super) fn resume_catch_up(&mut self) {
-        if let Some(CatchUp { reached, steps }) = self.log.take_catch_up() {
+        if let Some(CatchUp { reached, steps, .. }) = self.log.take_catch_up() {
             let steps = self.leaves.all().filter(|leaf| steps.contains(&leaf.id));
             let steps = Vec::from_iter(steps.map(|step| step.number));
             self.activity

@@ -243,7 +243,7 @@ impl Leaves {
             opened_at: Instant::now(),
             origin: None,
             has_rival: false,
-            is_shuffled: false,
+            branch: None,
             child: None,
             polled,
             waker: None,

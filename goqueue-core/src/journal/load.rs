@@ -207,12 +207,14 @@ impl Work<'_> {
         state.records.index = index;
         state.records.is_outdated = false;
         self.learn(&mut state, &records)?;
-        // The histories of earlier releases lack these pairs.
-        let outer = |(name, known): (&String, &Box<Known>)| {
-            Some((Id::of(name), Id::of(known.place()?.within.as_ref()?)))
-        };
-        let outer = Vec::from_iter(state.known.iter().filter_map(outer));
+        // If the job has failed since, perhaps by its timeout, holding the results back could use up all its attempts.
+        let run = self.cx.running().run_number();
+        history.catch_up.take_if(|catch_up| catch_up.run != run);
         state.log.load(history, retry_at);
+        // The histories of earlier releases do not name the step around a leaf, but the leaf's record does.
+        let outer = Vec::from_iter(state.known.iter().filter_map(|(name, known)| {
+            Some((Id::of(name), Id::of(known.place()?.within.as_ref()?)))
+        }));
         state.log.add_outer(outer);
         state.records.is_loaded = true;
         state.rename_waits();
@@ -330,7 +332,7 @@ impl Work<'_> {
             let changes = state.log.changes(
                 &pending,
                 &open,
-                state.catch_up_to_store(),
+                state.catch_up_to_store(self.cx.running().run_number()),
                 self.cx.envelope().restarts,
             );
             let failures = changes

@@ -144,8 +144,8 @@ pub(super) struct Leaf {
     pub(super) origin: Option<Origin>,
     /// Whether another wait for its key has been open beside it.
     pub(super) has_rival: bool,
-    /// Whether it and such a wait with the same timeout are polled in a random order.
-    pub(super) is_shuffled: bool,
+    /// If it and its twins are polled in a random order, a number that it shares with those in the same branch of the `select!`.
+    pub(super) branch: Option<u32>,
     pub(super) child: Option<Box<NewChild>>,
     pub(super) polled: Polled,
     /// `None` if the handler polls it directly, so that the conductor can count the other users of that waker.

@@ -116,8 +116,8 @@ impl State {
                     self.log.skip();
                     continue;
                 }
-                // The leaf does not come either if a step around it returns its stored error. Skipping the event would lose it, but a
-                // later try of that step needs to know which leaves were dropped.
+                // The leaf does not come either if a step around it returns its stored error. The run then leaves the history
+                // instead of skipping the event, since a later try of that step needs to know which leaves were dropped.
                 let has_failed = |leaf: &Leaf| {
                     matches!(leaf.phase, Phase::Ready(Err(_), _))
                         && self.log.outer_steps(id).any(|outer| outer == leaf.id)

@@ -2,7 +2,7 @@
 //!
 //! *Twins* are waits for one key that begin in one poll of the handler with the same timeout. A `join!` begins them in the same order
 //! in each run, so that order can name them. A `select!` chooses a random order. To find out which of the two it is, the conductor
-//! polls the handler [`POLLS`] times before it gives the next turn. A `join!` repeats a pattern of orders in those polls, and a
+//! polls the handler at least [`POLLS`] times before it gives the next turn. A `join!` repeats a pattern of orders in those polls, and a
 //! `select!` does not.
 
 use std::{collections::BTreeMap, mem};
@@ -14,7 +14,9 @@ use super::{
 use crate::{job::JobError, step::shown};
 
 const POLLS: u32 = u128::BITS;
-/// The longest pattern that is looked for. A longer one changes its order so seldom that it passes as a constant order.
+/// A `select!` with many branches seldom changes the order of two. So an unclear pair is watched for up to this many polls.
+const MOST_POLLS: u32 = 8 * POLLS;
+/// The longest pattern that is looked for. A `join!` with more branches changes its order so seldom that this is tolerated.
 const LONGEST_PATTERN: u32 = 32;
 /// In how many polls a pattern may be broken. A set changes its order if something else wakes one of its futures.
 const TOLERANCE: u32 = 8;
@@ -42,6 +44,7 @@ struct Pair {
 #[derive(Debug)]
 pub(super) struct Shuffled {
     origin: Origin,
+    branch: u32,
     /// Whether a deploy has moved the call since the wait was stored.
     is_moved: bool,
 }
@@ -55,9 +58,10 @@ impl Twins {
     }
 }
 
-fn is_random(orders: u128) -> bool {
+/// Returns in how many polls the orders differ from the pattern that fits them best.
+fn breaks(orders: u128) -> u32 {
     let breaks = |length: u32| ((orders ^ (orders >> length)) << length).count_ones();
-    (1..=LONGEST_PATTERN).all(|length| breaks(length) > TOLERANCE)
+    (1..=LONGEST_PATTERN).map(breaks).min().unwrap_or(0)
 }
 
 fn are_alike(one: &Leaf, other: &Leaf) -> bool {
@@ -108,20 +112,22 @@ impl State {
                     pair.orders = pair.orders << 1 | u128::from(first < second);
                     pair.polls += 1;
                 }
-                // The poll that begins the pair may have come to the first leaf before that was watched.
+                // In the poll that creates the pair, the first leaf is polled before it is watched.
                 _ if !is_complete || pair.numbers[1] > self.twins.last_before => pair.polls = 0,
                 // The handler has dropped one, or awaits them one after the other.
                 _ => continue,
             }
-            if pair.polls < POLLS {
-                self.twins.pairs.push(pair);
-            } else if is_random(pair.orders) {
-                self.note_shuffled(pair.numbers[0]);
+            let has_enough = pair.polls > 0 && pair.polls.is_multiple_of(POLLS);
+            match has_enough.then(|| breaks(pair.orders)) {
+                Some(breaks) if breaks > TOLERANCE => self.note_shuffled(pair.numbers[1]),
+                Some(breaks) if breaks == 0 || pair.polls == MOST_POLLS => {}
+                _ => self.twins.pairs.push(pair),
             }
         }
         !self.twins.pairs.is_empty()
     }
 
+    /// Notes that the twin with this number is in another branch of a `select!` than the one before it.
     fn note_shuffled(&mut self, number: u32) {
         let Some(leaf) = self.leaves.all().find(|leaf| leaf.number == number) else {
             return;
@@ -132,17 +138,22 @@ impl State {
         }
         let twins = self.leaves.all().filter(|other| are_alike(leaf, other));
         let twins = Vec::from_iter(twins.map(|twin| twin.number));
-        for leaf in self.leaves.all_mut() {
-            leaf.is_shuffled |= twins.contains(&leaf.number);
+        for twin in self
+            .leaves
+            .all_mut()
+            .filter(|leaf| twins.contains(&leaf.number))
+        {
+            *twin.branch.get_or_insert(0) += u32::from(twin.number >= number);
         }
     }
 
     pub(super) fn shuffled(&self, name: &str, leaf: &Leaf) -> Option<Shuffled> {
-        let origin = leaf.origin.clone().filter(|_| leaf.is_shuffled)?;
+        let (branch, origin) = (leaf.branch?, leaf.origin.clone()?);
         let stored_site = self.records_of(name).and_then(|(start, _)| start.site);
         Some(Shuffled {
             is_moved: stored_site.is_some_and(|site| site != origin.site),
             origin,
+            branch,
         })
     }
 
@@ -154,6 +165,7 @@ impl State {
             .and_then(|leaf| self.shuffled(name, leaf));
         if let Some((winner, loser)) = self.winner.as_ref().zip(loser)
             && winner.origin.base == loser.origin.base
+            && winner.branch != loser.branch
             && (winner.origin.site == loser.origin.site || winner.is_moved || loser.is_moved)
         {
             self.halt.get_or_insert(ambiguity(&loser.origin));
@@ -179,7 +191,7 @@ mod tests {
             for apart in 1..branches {
                 let order = |poll: u32| u128::from(poll % branches < apart) << poll;
                 assert!(
-                    !is_random((0..POLLS).map(order).sum()),
+                    breaks((0..POLLS).map(order).sum()) <= TOLERANCE,
                     "{branches}, {apart}"
                 );
             }

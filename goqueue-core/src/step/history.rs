@@ -117,7 +117,9 @@ pub(crate) struct History {
 /// How far a run had come with the results that the job had missed, if more of them were left.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct CatchUp {
-    /// The time of the last one that the handler had got.
+    /// The number of the run. It rises when the job fails, and not when its worker is lost.
+    pub(crate) run: u32,
+    /// The time of the last missed result that the handler had got.
     pub(crate) reached: Stamp,
     /// The open steps that had followed from those results.
     pub(crate) steps: Vec<Id>,

@@ -80,7 +80,7 @@ pub(super) struct Log {
     failures: BTreeMap<String, u32>,
     to_retry: BTreeSet<Id>,
     tried_again: BTreeSet<Id>,
-    /// That of the stored history, until the run has taken it over.
+    /// The stored catch-up, until the run continues it.
     catch_up: Option<CatchUp>,
     not_before: Option<u64>,
     step_retry: Option<StepRetry>,

@@ -289,3 +289,25 @@ async fn a_missed_signal_waits_for_the_step_of_an_earlier_one_however_often_that
         assert_eq!(stage.notes().join(" "), "pay ".repeat(kills + 1) + "paid");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_missed_signal_does_not_wait_again_for_a_step_that_has_made_the_job_time_out() {
+    let stage = Stage::new(async |run: Run| {
+        let first = async {
+            run.cx.wait_for::<()>("first", DAY).await?;
+            run.slow("hangs", 999).await
+        };
+        select! {
+            ended = first => ended,
+            _ = run.cx.wait_for::<()>("second", DAY) => run.step("cancelled").await,
+        }
+    });
+    stage.start("").await;
+    for key in ["first", "second"] {
+        pass(60).await;
+        stage.queue.signal(key, ()).await.unwrap();
+    }
+    stage.serve(|worker| worker.timeout(SECOND * 30));
+    pass(3_700).await;
+    assert_eq!(stage.notes(), ["hangs", "cancelled"]);
+}

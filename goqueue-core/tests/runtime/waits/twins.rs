@@ -138,7 +138,14 @@ async fn joined_receives_and_named_ones_keep_their_messages() {
 
 #[tokio::test(start_paused = true)]
 async fn waits_for_a_signal_are_an_error_only_if_one_loses_and_nothing_tells_which() {
-    for role in ["race", "three", "own lines", "flows", "veto"] {
+    for role in [
+        "race",
+        "three",
+        "own lines",
+        "flows",
+        "veto",
+        "guarded veto",
+    ] {
         let stage = Stage::new(async |run: Run| {
             let wait = async || run.cx.wait_for::<()>("go", DAY).await;
             let flow = async |name| wait().await.and(run.cx.sleep(name, SECOND).await);
@@ -151,6 +158,10 @@ async fn waits_for_a_signal_are_an_error_only_if_one_loses_and_nothing_tells_whi
                     _ = run.cx.wait_for::<()>("go", DAY) => 2,
                 },
                 "flows" => select! { _ = flow("left") => 0, _ = flow("right") => 0 },
+                "guarded veto" => select! {
+                    _ = async { try_join!(veto(), veto(), veto()) } => 1,
+                    _ = run.cx.wait_for::<()>("go", DAY) => 2,
+                },
                 _ => try_join!(veto(), veto()).map_or(0, |_| 1),
             };
             run.step(&format!("{winner}")).await?;
