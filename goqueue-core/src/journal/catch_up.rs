@@ -7,10 +7,17 @@ use super::{
     phase::{Leaf, Phase, Rank},
     state::State,
 };
-use crate::step::history::CatchUp;
+use crate::{context::JobContext, step::history::CatchUp};
 
 /// The most steps in a [`CatchUp`], so that the history fits into its record.
 const MAX_STEPS: usize = 200;
+
+/// Returns false if the job has failed since. That may have been its timeout, and holding the results back again could use up all its
+/// attempts. If the backend counts a lost worker as a failure, only the last attempt does without the catch-up.
+pub(super) fn may_continue(cx: &JobContext, stored: &CatchUp) -> bool {
+    let counts_lost = cx.queue_handle().capabilities().lost_deliveries;
+    stored.run == cx.running().run_number() || !(counts_lost || cx.is_last_attempt())
+}
 
 impl State {
     /// Returns how far this run has come, if a missed result may be waiting for its turn.

@@ -11,6 +11,7 @@ use std::{
 
 use super::{
     Journals,
+    catch_up::may_continue,
     phase::{Goal, Phase},
     state::{Halt, Known, State},
     work::Work,
@@ -207,9 +208,9 @@ impl Work<'_> {
         state.records.index = index;
         state.records.is_outdated = false;
         self.learn(&mut state, &records)?;
-        // If the job has failed since, perhaps by its timeout, holding the results back could use up all its attempts.
-        let run = self.cx.running().run_number();
-        history.catch_up.take_if(|catch_up| catch_up.run != run);
+        history
+            .catch_up
+            .take_if(|stored| !may_continue(self.cx, stored));
         state.log.load(history, retry_at);
         // The histories of earlier releases do not name the step around a leaf, but the leaf's record does.
         let outer = Vec::from_iter(state.known.iter().filter_map(|(name, known)| {

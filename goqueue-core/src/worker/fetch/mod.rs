@@ -88,7 +88,8 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
     let mut last_job = Instant::now();
     loop {
         let ahead = pace.ahead(shared, prefetch.len());
-        // With one slot, no claim runs beside a job. The jobs that it brings could otherwise be released after that job, and overtake it in the queue.
+        // With one slot, no claim runs beside a job. The jobs that it brings could otherwise be released after that job, and
+        // overtake it in the queue.
         let early = if all_slots.size() > 1 { ahead.jobs } else { 0 };
         let mut slots = match (prefetch.len(), early) {
             _ if shared.stop.is_cancelled() => return Ok(()),

@@ -302,7 +302,8 @@ async fn a_missed_signal_does_not_wait_again_for_a_step_that_has_made_the_job_ti
             _ = run.cx.wait_for::<()>("second", DAY) => run.step("cancelled").await,
         }
     });
-    stage.start("").await;
+    stage.enqueue("").await;
+    stage.after(Duration::ZERO).await;
     for key in ["first", "second"] {
         pass(60).await;
         stage.queue.signal(key, ()).await.unwrap();
