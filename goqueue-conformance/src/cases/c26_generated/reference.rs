@@ -17,6 +17,8 @@ use parking_lot::Mutex;
 use super::handler::{Leaf, Node, Outcome, Runtime};
 
 pub(super) const TIMED_OUT: &str = "timeout";
+/// Each run waits again for the timer of every step that was given up. With more, it would not be done before the next event.
+const MOST_GIVEN_UP: usize = 15;
 
 #[derive(Clone, Debug)]
 pub(super) struct Event {
@@ -53,6 +55,7 @@ struct State {
     latest: usize,
     facts: BTreeSet<String>,
     effects: Vec<String>,
+    given_up: usize,
     /// The leaves that have done something in this epoch, which lasts from one event to the next. They may take any time.
     active: Vec<(String, Leaf)>,
     /// Whether a step around other leaves has ended in this epoch. Storing it may take any time as well.
@@ -134,6 +137,7 @@ impl Runtime for Reference {
 
 impl State {
     fn begin(&mut self, path: &str, leaf: Leaf, waker: &Waker) {
+        self.given_up += usize::from(leaf == Leaf::GivenUp);
         if leaf.has_step() {
             self.effects.push(path.into());
         }
@@ -210,8 +214,8 @@ impl Wake for Flag {
 }
 
 impl Script {
-    /// Returns `None` if the handler of this seed does not end, or has a race that no event decides. Only with a virtual clock
-    /// do deadlines pass at given times.
+    /// Returns `None` if the handler of this seed does not end, gives up too many steps, or has a race that no event decides.
+    /// Only with a virtual clock do deadlines pass at given times.
     pub(super) fn of(seed: u64, has_clock: bool) -> Option<Self> {
         let (mut rng, reference) = (Rng::with_seed(seed), Reference::default());
         let handler = Node::generate(&mut rng);
@@ -251,10 +255,11 @@ impl Script {
         let State {
             mut effects,
             has_race,
+            given_up,
             ..
         } = reference.0.into_inner();
         effects.sort();
-        (!has_race).then_some(Self {
+        (!has_race && given_up <= MOST_GIVEN_UP).then_some(Self {
             handler,
             rounds,
             effects,
