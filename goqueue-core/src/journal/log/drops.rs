@@ -80,12 +80,21 @@ impl Log {
         repeated.is_some()
     }
 
-    /// Notes that the handler goes on waiting without the steps that it has dropped. A step beside them may keep the job in memory
-    /// for long, so these drops are stored at once.
+    /// Notes that the handler goes on waiting without the steps that it has dropped, and without the errors that it has caught. A step
+    /// beside them may keep the job in memory for long, so these drops and errors are stored at once.
     pub(in crate::journal) fn keep_drops(&mut self) {
+        let is_tentative = |entry: &Entry| entry.standing == Standing::Tentative;
+        if !self.entries.iter().any(is_tentative) {
+            return;
+        }
+        let held = self.held_failures();
         let is_new = |entry: &&mut Entry| {
-            entry.is_effect
-                && (entry.event, entry.standing) == (Event::Dropped, Standing::Tentative)
+            is_tentative(entry)
+                && match entry.event {
+                    Event::Dropped => entry.is_effect,
+                    Event::Failure => !entry.is_among(&held),
+                    _ => false,
+                }
         };
         for entry in self.entries.iter_mut().filter(is_new) {
             entry.standing = Standing::Caught;

@@ -56,7 +56,7 @@ impl Entry {
         self.failure.as_ref().map(|failure| &failure.error)
     }
 
-    fn is_among(&self, errors: &[(String, JobError)]) -> bool {
+    pub(super) fn is_among(&self, errors: &[(String, JobError)]) -> bool {
         self.error()
             .is_some_and(|own| errors.iter().any(|(_, error)| error.is_clone_of(own)))
     }

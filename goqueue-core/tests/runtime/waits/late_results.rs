@@ -312,3 +312,22 @@ async fn a_missed_signal_does_not_wait_again_for_a_step_that_has_made_the_job_ti
     pass(3_700).await;
     assert_eq!(stage.notes(), ["hangs", "cancelled"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_error_that_is_caught_beside_a_wait_and_a_long_step_outlasts_its_worker() {
+    let stage = Stage::new(async |run: Run| {
+        let push = async { run.fails("push", 9).await.is_ok() };
+        let approval = run.cx.wait_for::<()>("approval", SECOND * 30);
+        let (_, export, approval) = tokio::join!(push, run.slow("export", 40), approval);
+        export.and(approval.map(drop))
+    });
+    let first = stage.serve(|worker| worker);
+    stage.enqueue("").await;
+    pass(20).await;
+    first.abort();
+    stage.serve(|worker| worker);
+    pass(300).await;
+    let mut notes = stage.notes();
+    notes.sort();
+    assert_eq!(notes, ["export", "export", "push"]);
+}
