@@ -7,7 +7,7 @@ use super::{
     phase::{Leaf, Phase, Rank},
     state::State,
 };
-use crate::{context::JobContext, step::history::CatchUp};
+use crate::{context::JobContext, step::history::CatchUp, wait::record::Stamp};
 
 /// The most steps in a [`CatchUp`], so that the history fits into its record.
 const MAX_STEPS: usize = 200;
@@ -37,7 +37,7 @@ impl State {
             .filter(|leaf| !leaf.goal.is_wait() && self.activity.is_follower(leaf.number));
         self.leaves.all().any(may_wait).then(|| CatchUp {
             run,
-            reached,
+            reached: (reached.0, reached.1),
             steps: steps.map(|step| step.id).take(MAX_STEPS).collect(),
         })
     }
@@ -47,6 +47,7 @@ impl State {
         if let Some(CatchUp { reached, steps, .. }) = self.log.take_catch_up() {
             let steps = self.leaves.all().filter(|leaf| steps.contains(&leaf.id));
             let steps = Vec::from_iter(steps.map(|step| step.number));
+            let reached = Stamp(reached.0, reached.1);
             self.activity
                 .note_event(reached, true, self.leaves.last(), &steps);
         }

@@ -12,7 +12,6 @@ use crate::{
     job::{JobId, is_zero},
     store::{Store, Write, decode},
     system::hash,
-    wait::record::Stamp,
 };
 
 /// Its name among the steps of its job. No handler can choose it, and earlier releases keep and delete it with the others.
@@ -119,8 +118,8 @@ pub(crate) struct History {
 pub(crate) struct CatchUp {
     /// The number of the run. It rises when the job fails, and not when its worker is lost.
     pub(crate) run: u32,
-    /// The time of the last missed result that the handler had got.
-    pub(crate) reached: Stamp,
+    /// The stamp of the last missed result that the handler had got.
+    pub(crate) reached: (u64, u64),
     /// The open steps that had followed from those results.
     pub(crate) steps: Vec<Id>,
 }
