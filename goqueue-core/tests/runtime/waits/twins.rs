@@ -145,6 +145,7 @@ async fn waits_for_a_signal_are_an_error_only_if_one_loses_and_nothing_tells_whi
         "flows",
         "veto",
         "guarded veto",
+        "join",
     ] {
         let stage = Stage::new(async |run: Run| {
             let wait = async || run.cx.wait_for::<()>("go", DAY).await;
@@ -158,6 +159,7 @@ async fn waits_for_a_signal_are_an_error_only_if_one_loses_and_nothing_tells_whi
                     _ = run.cx.wait_for::<()>("go", DAY) => 2,
                 },
                 "flows" => select! { _ = flow("left") => 0, _ = flow("right") => 0 },
+                "join" => try_join!(wait(), wait()).map(|_| 0)?,
                 "guarded veto" => select! {
                     _ = async { try_join!(veto(), veto(), veto()) } => 1,
                     _ = run.cx.wait_for::<()>("go", DAY) => 2,
@@ -173,7 +175,10 @@ async fn waits_for_a_signal_are_an_error_only_if_one_loses_and_nothing_tells_whi
             stage.after(time).await;
         }
         match role {
-            "race" | "three" => assert_ambiguous(&stage, "signal:go", role),
+            "race" | "three" => {
+                assert_ambiguous(&stage, "signal:go", role);
+                assert_eq!(stage.notes(), [""; 0], "{role}");
+            }
             _ => assert_eq!((stage.notes().len(), stage.errors()), (1, vec![]), "{role}"),
         }
     }
@@ -220,7 +225,8 @@ async fn a_deploy_that_moves_their_lines_never_changes_their_results() {
 
 #[tokio::test(start_paused = true)]
 async fn a_veto_among_joined_votes_is_no_race() {
-    for voters in ["2", "3", "40"] {
+    let in_both_orders = |voters| [(voters, [true, false]), (voters, [false, true])];
+    for (voters, votes) in ["2", "3", "40"].into_iter().flat_map(in_both_orders) {
         let stage = Stage::new(async |run: Run| {
             let vote = async |_| match run.cx.receive("vote", DAY).await? {
                 Some(true) => Ok(()),
@@ -230,7 +236,7 @@ async fn a_veto_among_joined_votes_is_no_race() {
             run.step(&format!("{}", votes.is_ok())).await
         });
         stage.start(voters).await;
-        for vote in [false, true] {
+        for vote in votes {
             stage.queue.send("vote", vote).await.unwrap();
         }
         stage.after(Duration::ZERO).await;
