@@ -7,14 +7,20 @@
 //! The periodic calls of an idle worker often coincide. If each opened a connection, a fleet would hold most of those that
 //! the server has. So beyond two connections, a few calls a second wait briefly for one. Real load exceeds that at once.
 //!
-//! A connection only works while the runtime that has opened it does, and tests share a pool among runtimes that come and go. So a
-//! call takes the connection of another runtime only if it can open none, and that runtime has been running for a while, as the
-//! threads of a web server do. Otherwise it replaces that connection.
+//! A connection only works while the runtime that has opened it runs. Tests and some web servers share a pool among several runtimes,
+//! any of which may end. Such a pool opens its connections on a background runtime, which lasts as long as the process.
 
 #[cfg(test)]
 mod tests;
 
-use std::{fmt, mem, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    future::pending,
+    io, mem,
+    sync::{LazyLock, mpsc},
+    thread,
+    time::Duration,
+};
 
 use deadpool::{
     Runtime,
@@ -25,10 +31,9 @@ use parking_lot::Mutex;
 use tokio::{
     runtime::{self, Handle},
     sync::{Notify, Semaphore, SemaphorePermit},
-    task::AbortHandle,
     time::{Instant, sleep, timeout},
 };
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::{context::TokioContext, sync::CancellationToken, task::AbortOnDropHandle};
 
 /// Connections that were idle for longer than this are pinged before use.
 const TRUSTED_FOR: Duration = Duration::from_secs(1);
@@ -44,6 +49,21 @@ const PATIENCE: Duration = Duration::from_millis(100);
 const MAX_PATIENT: u32 = 8;
 /// How often the connections are replaced for missing privileges, and in what time.
 const RENEWALS: (u32, Duration) = (5, Duration::from_secs(5));
+
+/// The runtime for the connections of pools that several runtimes use. `None` if it could not be started; such a pool
+/// then replaces its connections at each change of runtime.
+static BACKGROUND: LazyLock<Option<Handle>> = LazyLock::new(|| {
+    let (sender, started) = mpsc::channel();
+    let run = move || -> io::Result<()> {
+        let runtime = runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let _ = sender.send(runtime.handle().clone());
+        runtime.block_on(pending())
+    };
+    let thread = thread::Builder::new().name("goqueue-io".into()).spawn(run);
+    thread.ok().and_then(|_| started.recv().ok())
+});
 
 /// Opens, checks and closes the connections of a [`Pool`].
 pub trait Connector: Send + Sync + 'static {
@@ -96,40 +116,15 @@ pub struct Pool<C: Connector> {
     patient: Mutex<(Instant, u32)>,
     /// The same for [`RENEWALS`].
     renewals: Mutex<(Instant, u32)>,
-    /// The runtimes that have opened connections.
-    homes: Mutex<Vec<Home>>,
-    dropped: CancellationToken,
-    _ends_checks: DropGuard,
-}
-
-/// A runtime, with its task that closes expired connections. That task ends with it.
-#[derive(Clone)]
-struct Home {
-    runtime: runtime::Id,
-    checks: AbortHandle,
-    last_check: LastCheck,
-}
-
-type LastCheck = Arc<Mutex<Option<Instant>>>;
-
-impl Home {
-    fn is_current(&self) -> bool {
-        self.runtime == Handle::current().id()
-    }
-
-    fn has_ended(&self) -> bool {
-        self.checks.is_finished()
-    }
-
-    /// Returns whether it has run long enough for a check, and still runs its tasks.
-    fn is_steady(&self) -> bool {
-        (self.last_check.lock()).is_some_and(|at| at.elapsed() < CHECK_INTERVAL + TRUSTED_FOR)
-    }
+    /// The task that closes expired connections. It runs on the runtime of the connections, and ends with that.
+    checks: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
 struct Manager<C> {
     connector: C,
     limits: PoolLimits,
+    /// The runtime that opens the connections; `None` before the first call.
+    home: Mutex<Option<Handle>>,
     /// Shared by all connections since the last `discard_all`.
     discarded: Mutex<CancellationToken>,
 }
@@ -139,8 +134,6 @@ struct Entry<C: Connector> {
     opened: Instant,
     used: Instant,
     discarded: CancellationToken,
-    /// `None` until it is first handed out.
-    home: Option<Home>,
 }
 
 impl<C: Connector> Manager<C> {
@@ -168,25 +161,25 @@ impl<C: Connector> managed::Manager for Manager<C> {
 
     async fn create(&self) -> Result<Entry<C>, C::Error> {
         let discarded = self.discarded.lock().clone();
+        // Read after `discarded`, which `choose_home` cancels after it has changed the home.
+        let home = self.home.lock().clone().unwrap_or_else(Handle::current);
         // Boxed: connecting needs a large future, which would otherwise be part of every call. Hiding its type also
         // saves the compiler from proving for each caller that it is `Send`.
-        let connection = self.connector.connect().boxed().await?;
+        let connection = TokioContext::new(self.connector.connect().boxed(), home).await?;
         let now = Instant::now();
         Ok(Entry {
             connection,
             opened: now,
             used: now,
             discarded,
-            home: None,
         })
     }
 
     async fn recycle(&self, entry: &mut Entry<C>, _: &Metrics) -> RecycleResult<C::Error> {
-        if entry.discarded.is_cancelled() || entry.home.as_ref().is_some_and(Home::has_ended) {
+        if entry.discarded.is_cancelled() {
             return Err(RecycleError::message("discarded"));
         }
-        // That of another runtime is only checked when it is borrowed.
-        if entry.home.as_ref().is_some_and(|home| !home.is_current()) || self.check(entry).await {
+        if self.check(entry).await {
             return Ok(());
         }
         Err(RecycleError::message("lost"))
@@ -200,6 +193,7 @@ impl<C: Connector> Pool<C> {
         let manager = Manager {
             connector,
             limits,
+            home: Mutex::default(),
             discarded: Mutex::default(),
         };
         let inner = managed::Pool::builder(manager)
@@ -209,16 +203,13 @@ impl<C: Connector> Pool<C> {
             .runtime(Runtime::Tokio1)
             .build()
             .expect("the runtime is set");
-        let dropped = CancellationToken::new();
         Self {
             inner,
             released: Notify::new(),
             lock_waits: Semaphore::new((limits.max_connections as usize * 3 / 4).max(1)),
             patient: Mutex::new((Instant::now(), 0)),
             renewals: Mutex::new((Instant::now(), 0)),
-            homes: Mutex::default(),
-            dropped: dropped.clone(),
-            _ends_checks: dropped.drop_guard(),
+            checks: Mutex::default(),
         }
     }
 
@@ -227,6 +218,7 @@ impl<C: Connector> Pool<C> {
     /// # Errors
     /// If a new connection cannot be opened.
     pub async fn acquire(&self, wait: Duration) -> Result<Option<Pooled<C>>, C::Error> {
+        self.choose_home();
         if !wait.is_zero() && self.would_grow() && self.is_patient() {
             let free = async {
                 while self.would_grow() {
@@ -236,33 +228,12 @@ impl<C: Connector> Pool<C> {
             // Boxed, since it would be part of every call.
             let _ = Box::pin(timeout(PATIENCE, free)).await;
         }
-        let (mut timeouts, mut foreign) = (Timeouts::new(), Vec::new());
-        loop {
-            timeouts.wait = Some(if foreign.is_empty() {
-                wait
-            } else {
-                Duration::ZERO
-            });
-            match self.inner.timeout_get(&timeouts).await {
-                Ok(mut entry) => {
-                    if entry.home.get_or_insert_with(|| self.home()).is_current() {
-                        return Ok(Some(Pooled(Some(entry))));
-                    }
-                    foreign.push(entry);
-                }
-                Err(PoolError::Backend(error)) if foreign.is_empty() => return Err(error),
-                Err(_) if foreign.is_empty() => return Ok(None),
-                Err(_) => {
-                    let mut borrowed = Pooled(foreign.pop());
-                    foreign.clear();
-                    let entry = borrowed.entry();
-                    if entry.home.as_ref().is_some_and(Home::is_steady)
-                        && self.inner.manager().check(entry).await
-                    {
-                        return Ok(Some(borrowed));
-                    }
-                }
-            }
+        let mut timeouts = Timeouts::new();
+        timeouts.wait = Some(wait);
+        match self.inner.timeout_get(&timeouts).await {
+            Ok(entry) => Ok(Some(Pooled(Some(entry)))),
+            Err(PoolError::Backend(error)) => Err(error),
+            Err(_) => Ok(None),
         }
     }
 
@@ -272,22 +243,22 @@ impl<C: Connector> Pool<C> {
         self.lock_waits.try_acquire().ok()
     }
 
-    fn home(&self) -> Home {
-        let mut homes = self.homes.lock();
-        homes.retain(|home| !home.has_ended());
-        if let Some(home) = homes.iter().find(|home| home.is_current()) {
-            return home.clone();
-        }
-        let last_check = LastCheck::default();
-        let checks = close_expired(self.inner.clone(), Arc::clone(&last_check));
-        let checks = tokio::spawn(self.dropped.clone().run_until_cancelled_owned(checks));
-        let home = Home {
-            runtime: Handle::current().id(),
-            checks: checks.abort_handle(),
-            last_check,
+    /// Makes sure that the connections belong to the caller's runtime, or to the background one if another runtime uses them too.
+    fn choose_home(&self) {
+        let (mut checks, current) = (self.checks.lock(), Handle::current());
+        let home = &self.inner.manager().home;
+        let is_home = |runtime: &Handle| home.lock().as_ref().map(Handle::id) == Some(runtime.id());
+        let is_running = checks.as_ref().is_some_and(|task| !task.is_finished());
+        let next = match is_running && !is_home(&current) {
+            true => BACKGROUND.as_ref().unwrap_or(&current),
+            false => &current,
         };
-        homes.push(home.clone());
-        home
+        if !is_running || !is_home(next) {
+            *home.lock() = Some(next.clone());
+            self.discard_all();
+            let task = next.spawn(close_expired(self.inner.clone()));
+            *checks = Some(AbortOnDropHandle::new(task));
+        }
     }
 
     /// Returns whether another call would open a connection beyond the first few.
@@ -356,11 +327,10 @@ fn is_within(counter: &Mutex<(Instant, u32)>, (most, window): (u32, Duration)) -
     *calls <= most
 }
 
-async fn close_expired<C: Connector>(pool: managed::Pool<Manager<C>>, last_check: LastCheck) {
+async fn close_expired<C: Connector>(pool: managed::Pool<Manager<C>>) {
     let limits = pool.manager().limits;
     while !pool.is_closed() {
         sleep(CHECK_INTERVAL.min(limits.idle_timeout / 2)).await;
-        *last_check.lock() = Some(Instant::now());
         let kept = pool.retain(|entry, _| {
             entry.used.elapsed() < limits.idle_timeout
                 && entry.opened.elapsed() < limits.max_lifetime

@@ -10,6 +10,8 @@ struct Server {
     pings: u32,
     closed: Vec<u32>,
     is_silent: bool,
+    /// The runtime that has opened the last connection.
+    runtime: Option<runtime::Id>,
 }
 
 type Shared = Arc<Mutex<Server>>;
@@ -21,6 +23,7 @@ impl Connector for Shared {
     async fn connect(&self) -> Result<Self::Connection, Infallible> {
         let mut server = self.lock();
         server.opened += 1;
+        server.runtime = Some(Handle::current().id());
         Ok((server.opened, Arc::clone(self)))
     }
 
@@ -153,19 +156,32 @@ async fn a_privilege_that_stays_missing_costs_few_logins() {
     }
 }
 
+fn new_runtime() -> runtime::Runtime {
+    let mut builder = runtime::Builder::new_current_thread();
+    builder.enable_time().start_paused(true).build().unwrap()
+}
+
 #[test]
-fn the_connection_of_another_runtime_is_replaced_unless_that_has_been_running_for_a_while() {
-    let runtime = || {
-        let mut builder = runtime::Builder::new_current_thread();
-        builder.enable_time().start_paused(true).build().unwrap()
-    };
-    for (age, is_borrowed) in [(Duration::ZERO, false), (CHECK_INTERVAL + SECOND, true)] {
-        let (first, second) = (runtime(), runtime());
-        let (pool, _server) = first.block_on(async {
+fn several_runtimes_share_connections_that_belong_to_none_of_them() {
+    for age in [Duration::ZERO, CHECK_INTERVAL + SECOND] {
+        let (first, second) = (new_runtime(), new_runtime());
+        let (pool, server) = first.block_on(async {
             let full = full().await;
             sleep(age).await;
             full
         });
-        assert_eq!(second.block_on(call(&pool)) <= 3, is_borrowed);
+        assert_eq!(second.block_on(call(&pool)), 4);
+        assert_eq!(server.lock().runtime, BACKGROUND.as_ref().map(Handle::id));
+        assert_eq!(first.block_on(call(&pool)), 4);
+        drop((first, second));
+        assert_eq!(new_runtime().block_on(call(&pool)), 4);
     }
+}
+
+#[test]
+fn a_runtime_that_follows_one_that_has_ended_opens_its_own_connections() {
+    let (pool, server) = new_runtime().block_on(full());
+    let next = new_runtime();
+    assert_eq!(next.block_on(call(&pool)), 4);
+    assert_eq!(server.lock().runtime, Some(next.handle().id()));
 }

@@ -1,6 +1,6 @@
 //! Keeps the leases of jobs through all three stages.
 //!
-//! Leases are extended on the runtime of the handlers, because the connections of the drivers live there. A job that succeeds
+//! Leases are extended on the runtime of the handlers, because the connections of the drivers usually live there. A job that succeeds
 //! too late to be acknowledged is remembered: if this worker gets it again, it acknowledges the job without running it.
 
 pub(crate) mod running;
