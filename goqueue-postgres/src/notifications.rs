@@ -283,6 +283,13 @@ impl Listener {
     }
 }
 
+/// The runtime of the listener may end while workers wait on another one.
+impl Drop for Listener {
+    fn drop(&mut self) {
+        self.set_listening(false);
+    }
+}
+
 pub(crate) async fn subscribe(
     servers: &Servers,
     turn: usize,

@@ -17,7 +17,9 @@ use goqueue_core::{
 };
 use goqueue_postgres::{PostgresDriver, sqlx::Executor};
 use tokio::{
+    runtime::Runtime,
     sync::Notify,
+    task::spawn_blocking,
     time::{sleep, timeout},
 };
 
@@ -154,6 +156,22 @@ async fn idle_poll_applies_only_while_notifications_arrive() {
     keeps_polling(&database, &url, "").await;
     database.drop().await;
     until("it polls as usual", async || driver.poll_interval() < HOUR).await;
+}
+
+#[tokio::test]
+async fn idle_poll_ends_with_the_runtime_that_listens() {
+    let database = own_database().await;
+    let driver = Arc::new(rarely_polling(&database.url(), "").await);
+    let shared = Arc::clone(&driver);
+    let elsewhere = move || {
+        Runtime::new().unwrap().block_on(async {
+            shared.poll(&[queue("q")], HOUR).await.unwrap();
+            until("it polls rarely", async || shared.poll_interval() == HOUR).await;
+        });
+    };
+    spawn_blocking(elsewhere).await.unwrap();
+    assert!(driver.poll_interval() < HOUR);
+    database.drop().await;
 }
 
 #[tokio::test]
