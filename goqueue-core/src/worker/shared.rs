@@ -45,7 +45,7 @@ pub(crate) struct Shared {
     pub(crate) running: RunningSet,
     pub(crate) slots: Slots,
     pub(super) queue_slots: QueueSlots,
-    /// Locked while the worker has jobs ahead of its slots.
+    /// Locked while a worker with one slot has prefetched jobs.
     pub(super) ahead: Arc<tokio::sync::Mutex<()>>,
     /// Notified when a job that is reserved already waits for a slot.
     pub(super) slot_wanted: Notify,

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
-    Config, JobId, JobRef, JobStatus, QueueName, Result, WorkerHandle,
+    Config, Error, JobId, JobRef, JobStatus, QueueName, Result, WorkerHandle,
     driver::{Driver, LeaseOutcome, QueueShare, ReserveRequest, Settlement, Verdict},
     limit::Limit,
     middleware::{JobRequest, Next, from_fn},
@@ -14,7 +14,7 @@ use goqueue_core::{
 };
 use goqueue_memory::MemoryDriver;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::rig::{Rig, Task, pass};
 
@@ -184,6 +184,7 @@ async fn released_jobs_keep_their_order() {
 
 #[tokio::test(start_paused = true)]
 async fn one_slot_gives_its_jobs_back_in_order_however_slow_its_claims_are() {
+    let mut most_released = 0;
     for stop_after in (0..40).map(|n| Duration::from_millis(1_000 + n * 7)) {
         let front = Arc::<Mutex<Vec<JobId>>>::default();
         let backend = Front(Arc::new(MemoryDriver::new()), Arc::clone(&front));
@@ -207,5 +208,116 @@ async fn one_slot_gives_its_jobs_back_in_order_however_slow_its_claims_are() {
         let (front, left) = (front.lock(), &jobs[rig.runs("job")..]);
         let left = left.iter().map(|job| job.id()).take(front.len());
         assert!(front.iter().copied().eq(left), "{stop_after:?}");
+        most_released = most_released.max(front.len());
     }
+    assert!(most_released > 1, "no job was prefetched");
+}
+
+/// A backend that takes no job back before a time, and says whether that error is transient.
+#[derive(Debug)]
+struct Unwilling(Arc<dyn Driver>, Instant, bool);
+
+#[async_trait]
+impl Around for Unwilling {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
+        if Instant::now() < self.1 && settlements.iter().any(|one| one.verdict != Verdict::Ack) {
+            return Err(Error::Backend {
+                driver: "memory",
+                operation: "settle",
+                transient: self.2,
+                source: "not now".into(),
+            });
+        }
+        self.0.settle(settlements).await
+    }
+}
+
+/// Starts a worker with a lease of 30 s that has to release prefetched jobs. The backend refuses that for some seconds.
+async fn unwilling_for(seconds: u64, is_transient: bool) -> Rig {
+    let until = Instant::now() + Duration::from_secs(seconds);
+    let backend = Unwilling(Arc::new(MemoryDriver::new()), until, is_transient);
+    let rig = Rig::on(Arc::new(Wrapped(backend)));
+    let jobs = tasks(9, "short", 0).chain(tasks(1, "long", 3));
+    let jobs = jobs.chain(tasks(99, "waiting", 0));
+    rig.queue.enqueue_all(jobs).await.unwrap();
+    let lease = Duration::from_secs(30);
+    rig.start(|worker| worker.concurrency(1).prefetch(50).lease(lease));
+    rig
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_slot_keeps_the_order_while_a_release_fails_or_is_refused() {
+    for is_transient in [false, true] {
+        let rig = unwilling_for(25, is_transient).await;
+        pass(24).await;
+        assert_eq!(rig.runs("waiting"), 0, "transient: {is_transient}");
+        pass(3).await;
+        let waiting = Vec::from_iter(tasks(99, "waiting", 0).map(|task| task.0));
+        assert_eq!(rig.started()[10..], waiting, "transient: {is_transient}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_that_is_refused_for_longer_than_a_lease_stops_no_other_job_and_loses_none() {
+    for is_transient in [false, true] {
+        let rig = unwilling_for(600, is_transient).await;
+        pass(120).await;
+        assert!((1..99).contains(&rig.runs("waiting")));
+        pass(600).await;
+        assert_eq!((rig.runs("waiting"), rig.repeated()), (99, 0));
+    }
+}
+
+/// Starts a worker with one slot, whose jobs take 5 ms, and pauses its first queue. Returns when a job of that queue has the slot
+/// and waits for the release of the prefetched ones.
+async fn paused_with_prefetched_jobs(rig: &Rig, queues: &[&str]) -> WorkerHandle {
+    let layer = from_fn(|request: JobRequest, next: Next| async move {
+        sleep(Duration::from_millis(5)).await;
+        next.run(request).await
+    });
+    for queue in queues {
+        let jobs = rig.queue.enqueue_all(tasks(999, queue, 0));
+        jobs.queue(*queue).await.unwrap();
+    }
+    let worker = rig.start(|worker| {
+        let worker = (queues.iter()).fold(worker, |worker, queue| worker.queue(*queue, 1));
+        worker.concurrency(1).prefetch(50).layer(layer)
+    });
+    sleep(Duration::from_millis(600)).await;
+    rig.queue.pause(queues[0]).await.unwrap();
+    // The worker looks for pauses at each full second.
+    sleep(Duration::from_millis(600)).await;
+    let before = rig.runs("");
+    sleep(Duration::from_millis(100)).await;
+    assert_eq!(rig.runs(""), before);
+    worker
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_slot_keeps_the_order_if_its_queue_is_resumed_during_a_slow_release() {
+    let rig = Rig::new();
+    paused_with_prefetched_jobs(&rig, &["paused"]).await;
+    rig.faults.slow(Op::Settle, Duration::from_secs(3));
+    rig.queue.resume("paused").await.unwrap();
+    pass(120).await;
+    let all = Vec::from_iter(tasks(999, "paused", 0).map(|task| task.0));
+    assert_eq!(rig.started(), all);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_given_back_does_not_wait_for_the_backlog_after_the_concurrency_rises() {
+    let rig = Rig::new();
+    let worker = paused_with_prefetched_jobs(&rig, &["paused", "busy"]).await;
+    worker.set_concurrency(4).unwrap();
+    sleep(Duration::from_millis(400)).await;
+    let (inspect, paused) = (
+        rig.queue.inspect().unwrap(),
+        QueueName::new("paused").unwrap(),
+    );
+    assert_eq!(inspect.stats(&paused).await.unwrap().running, 0);
+    assert!(rig.runs("busy") < 999, "the backlog has ended");
 }

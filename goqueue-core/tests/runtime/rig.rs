@@ -115,6 +115,11 @@ impl Rig {
         handle
     }
 
+    /// Returns the tags of all runs, in the order of their starts.
+    pub(crate) fn started(&self) -> Vec<String> {
+        self.started.lock().clone()
+    }
+
     /// Returns how many runs have the tag of an earlier one.
     pub(crate) fn repeated(&self) -> usize {
         let started = self.started.lock();

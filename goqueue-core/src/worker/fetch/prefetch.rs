@@ -20,7 +20,7 @@ use crate::{
 pub(super) struct Prefetch {
     /// The jobs that have no slot yet, each with the end of its wait.
     jobs: VecDeque<(Arc<RunningJob>, Instant)>,
-    /// Locks `Shared::ahead` until those jobs have started or are released.
+    /// With one slot, locks `Shared::ahead` until those jobs have started or are released.
     in_use: Option<OwnedMutexGuard<()>>,
 }
 
@@ -30,7 +30,10 @@ impl Prefetch {
     }
 
     pub(super) async fn add(&mut self, shared: &Shared, job: Arc<RunningJob>, patience: Duration) {
-        if self.in_use.is_none() {
+        if shared.slots.size() > 1 {
+            // With several slots, the list is refilled before it is empty, so the lock would be held for the whole backlog.
+            self.in_use = None;
+        } else if self.in_use.is_none() {
             self.in_use = Some(Arc::clone(&shared.ahead).lock_owned().await);
         }
         self.jobs.push_back((job, Instant::now() + patience));

@@ -16,7 +16,7 @@ use crate::{
     worker::{
         Decision, Run, Shared,
         hooks::Refusal,
-        settle::{measure, submit},
+        settle::{measure, release, submit},
     },
 };
 
@@ -48,10 +48,12 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
         Ok(decision) | Err(Refusal::Decided(decision)) => Run::new(running, decision),
         Err(Refusal::Surplus(decision)) => Run::new(running, decision).unrecorded(),
         Err(Refusal::Passed) => return,
+        Err(Refusal::Later(Duration::ZERO)) if shared.slots.size() == 1 => {
+            after_prefetched(&shared).await;
+            // The job keeps the slot until it is back in its queue, so that no later job is claimed before.
+            return Box::pin(release(&shared, vec![running])).await;
+        }
         Err(Refusal::Later(delay)) => {
-            if delay.is_zero() {
-                after_prefetched(&shared).await;
-            }
             return shared.settle.send(Run::released(running, delay)).await;
         }
         Err(Refusal::InTurn(delay)) => {

@@ -279,21 +279,30 @@ async fn try_settle(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
 /// Returns jobs that have not started to the front of their queues, in their order. The settler would split them between
 /// its calls at random, so it only gets those whose call fails.
 ///
-/// A worker with one slot has to keep the order. So it repeats a failed call for the length of a lease, and claims nothing meanwhile.
+/// A worker with one slot has to keep the order. So it repeats a failed call and claims nothing meanwhile, but only for the
+/// length of a lease: a job that the backend never takes back must not stop the others.
 pub(super) async fn release(shared: &Shared, mut jobs: Vec<Arc<RunningJob>>) {
     let began = Instant::now();
-    let is_patient = || shared.slots.size() == 1 && began.elapsed() < shared.settings.lease;
+    let is_repeated = |error: &Error| {
+        // A refusal seldom ends soon, so a shutdown does not wait for that.
+        let may_end = error.is_transient() || !shared.stop.is_cancelled();
+        shared.slots.size() == 1
+            && may_end
+            && !error.is_fatal()
+            && began.elapsed() < shared.settings.lease
+    };
     // From the back, since each call puts its jobs before those of the earlier calls.
     while !jobs.is_empty() {
         let last = jobs.drain(jobs.len().saturating_sub(MAX_GROUP)..);
         let mut group = Vec::from_iter(last.map(|job| Run::released(job, Duration::ZERO)));
-        let (mut backoff, mut _failing) = (TransientBackoff::new(), None);
+        let (mut backoff, mut failing) = (TransientBackoff::new(), None);
         while let Err(error) = try_settle(shared, &mut group).await
-            && error.is_transient()
-            && is_patient()
+            && is_repeated(&error)
         {
-            _failing = Some(shared.health.failing(&error));
-            sleep(backoff.next_pause()).await;
+            if failing.replace(shared.health.failing(&error)).is_none() {
+                tracing::warn!(%error, "failed to release jobs; retrying before the next claim");
+            }
+            shared.pause_recorder(&mut backoff).await;
         }
         for run in group {
             shared.settle.send(run).await;

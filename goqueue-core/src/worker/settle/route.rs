@@ -110,7 +110,7 @@ impl Shared {
             .is_some_and(|time| time >= LAST_TRIES)
     }
 
-    /// Waits until a recorder tries again.
+    /// Waits until a recorder or a release tries again.
     pub(crate) async fn pause_recorder(&self, backoff: &mut TransientBackoff) {
         sleep(backoff.next_pause().min(LONGEST_PAUSE)).await;
     }
