@@ -1,7 +1,7 @@
 //! A complete service: a job, its handler, and a worker that stops on Ctrl-C.
 //!
 //! ```text
-//! GOQUEUE_DRIVER=sqlite://jobs.db cargo run -p goqueue-examples --example quickstart
+//! GOQUEUE_DRIVER=sqlite://jobs.db cargo run -p goqueue-examples --features sqlite --example quickstart
 //! ```
 //!
 //! It keeps its jobs in the file `jobs.db`, and continues with them after a restart. Without the variable, they are

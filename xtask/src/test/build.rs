@@ -14,10 +14,10 @@ use crate::services::Service;
 /// The features of the facade that no crate of the first tier turns on.
 const FACADE_FEATURES: &str = "--features=goqueue/metrics,goqueue/opentelemetry";
 
-/// Adds the crates of the second tier. Examples and guides leave MySQL out by default, so that they build quickly.
+/// Adds the crates of the second tier. Examples and guides leave some drivers out by default, so that they build quickly.
 const SECOND_TIER: [&str; 2] = [
     "--workspace",
-    "--features=goqueue-http-tests/extended,goqueue-examples/mysql,goqueue-guides/mysql",
+    "--features=goqueue-http-tests/extended,goqueue-examples/mysql,goqueue-examples/sqlite,goqueue-guides/mysql",
 ];
 
 /// Makes the first build of all crates shorter. `CARGO_INCREMENTAL=1` overrides it.
