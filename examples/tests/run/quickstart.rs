@@ -1,5 +1,7 @@
 //! The `quickstart` example: how it starts and stops.
 
+use std::path::Path;
+
 use nix::sys::signal::Signal;
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
@@ -34,8 +36,6 @@ async fn quickstart_works_until_it_is_told_to_stop() {
 #[cfg(feature = "sqlite")]
 #[tokio::test]
 async fn quickstart_continues_after_a_restart() {
-    use std::path::Path;
-
     use goqueue::{Queue, QueueName};
 
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("quickstart.db");
