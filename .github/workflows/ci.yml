@@ -19,7 +19,8 @@ jobs:
       matrix:
         command:
           - .ci/run
-          - cargo xtask check --builds
+          - cargo xtask check --builds && cargo xtask recipes
+          - cargo xtask test --pass newest,mariadb
           - cargo xtask oldest && cargo xtask test --pass oldest
     runs-on: ubuntu-24.04
     timeout-minutes: 90
