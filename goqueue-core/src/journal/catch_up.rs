@@ -10,13 +10,13 @@ use super::{
 use crate::{context::JobContext, step::history::CatchUp, wait::record::Stamp};
 
 /// The most steps in a [`CatchUp`], so that the history fits into its record.
-const MAX_STEPS: usize = 200;
+const MAX_LISTED: usize = 200;
 
 /// Returns false if the job has failed since. That may have been its timeout, and holding the results back again could use up all its
 /// attempts. If the backend counts a lost worker as a failure, only the last attempt does without the catch-up.
 pub(super) fn may_continue(cx: &JobContext, stored: &CatchUp) -> bool {
-    let counts_lost = cx.queue_handle().capabilities().lost_deliveries;
-    stored.run == cx.running().run_number() || !(counts_lost || cx.is_last_attempt())
+    let lost_runs_are_free = cx.queue_handle().capabilities().lost_deliveries;
+    stored.run == cx.running().run_number() || !(lost_runs_are_free || cx.is_last_attempt())
 }
 
 impl State {
@@ -38,7 +38,7 @@ impl State {
         self.leaves.all().any(may_wait).then(|| CatchUp {
             run,
             reached: (reached.0, reached.1),
-            steps: steps.map(|step| step.id).take(MAX_STEPS).collect(),
+            steps: steps.map(|step| step.id).take(MAX_LISTED).collect(),
         })
     }
 

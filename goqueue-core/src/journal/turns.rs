@@ -72,7 +72,7 @@ impl State {
             .all()
             .any(|leaf| leaf.goal.is_wait() && leaf.is_inside())
         {
-            self.log.keep_drops();
+            self.log.keep_drops_and_errors();
         }
         self.winner = None;
         self.stop_watchdog();
@@ -86,7 +86,8 @@ impl State {
     /// `others` is the number of things that the handler may await besides its leaves.
     pub(super) fn choose(&mut self, cx: &JobContext, others: usize) -> Choice {
         if self.halt.is_none() {
-            self.halt = self.stop_if_astray().map(Halt::Failed);
+            let astray = self.stop_if_astray().map(Halt::Failed);
+            self.halt = astray.or_else(|| self.stop_if_swapped());
         }
         if self.halt.is_some() {
             let broken = self.leaves.named().find(|(_, leaf)| {
@@ -160,7 +161,8 @@ impl State {
             return Some(patience.map_or(Choice::Later(Some(until)), |_| Choice::Linger(until)));
         }
         self.log.diverge();
-        None
+        self.halt = self.stop_if_other_winner();
+        self.halt.as_ref().map(|_| Choice::None)
     }
 
     fn is_in_ended_step(&self, id: Id) -> bool {
@@ -383,7 +385,7 @@ impl State {
         if leaf.is_inside() {
             let cause = result.as_ref().map_or(Cause::Error, |_| Cause::Value);
             self.leaves.set_cause(cause);
-            self.winner = self.shuffled(name, &leaf);
+            self.note_winner(name, &leaf);
         }
         Poll::Ready(result.map(Turn::Ended))
     }

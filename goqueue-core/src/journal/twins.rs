@@ -4,11 +4,14 @@
 //! in each run, so that order can name them. A `select!` chooses a random order. To find out which of the two it is, the conductor
 //! polls the handler at least [`POLLS`] times before it gives the next turn. A `join!` repeats a pattern of orders in those polls, and a
 //! `select!` does not.
+//!
+//! A job stops at once if a `select!` has twins that take messages, or drops a twin that could have been the winner. If it keeps
+//! that twin, the job stops in the first run that leaves the history. It also stops if joined twins begin in another order than before.
 
 use std::{collections::BTreeMap, mem};
 
 use super::{
-    phase::{Leaf, Origin},
+    phase::{Leaf, Origin, Phase},
     state::{Halt, State},
 };
 use crate::{job::JobError, step::shown};
@@ -29,6 +32,8 @@ pub(super) struct Twins {
     polled: BTreeMap<u32, usize>,
     /// The highest number of a leaf before that poll.
     last_before: u32,
+    /// A twin that has won a race in this run by chance, so that an earlier run may have had another winner.
+    unsure: Option<Origin>,
 }
 
 #[derive(Debug)]
@@ -47,6 +52,15 @@ pub(super) struct Shuffled {
     branch: u32,
     /// Whether a deploy has moved the call since the wait was stored.
     is_moved: bool,
+}
+
+impl Shuffled {
+    /// Returns whether the two race, and their positions in the source do not tell them apart.
+    fn is_confusable_with(&self, other: &Self) -> bool {
+        self.origin.base == other.origin.base
+            && self.branch != other.branch
+            && (self.origin.site == other.origin.site || self.is_moved || other.is_moved)
+    }
 }
 
 impl Twins {
@@ -147,29 +161,77 @@ impl State {
         }
     }
 
-    pub(super) fn shuffled(&self, name: &str, leaf: &Leaf) -> Option<Shuffled> {
+    fn stored_site(&self, name: &str) -> Option<u32> {
+        self.records_of(name).and_then(|(start, _)| start.site)
+    }
+
+    fn shuffled(&self, name: &str, leaf: &Leaf) -> Option<Shuffled> {
         let (branch, origin) = (leaf.branch?, leaf.origin.clone()?);
-        let stored_site = self.records_of(name).and_then(|(start, _)| start.site);
         Some(Shuffled {
-            is_moved: stored_site.is_some_and(|site| site != origin.site),
+            is_moved: self
+                .stored_site(name)
+                .is_some_and(|site| site != origin.site),
             origin,
             branch,
         })
     }
 
-    /// Stops the job if a dropped wait has lost against its twin, and their positions in the source do not tell them apart.
+    /// Notes that a leaf has returned, and whether it has won against an open twin by chance.
+    pub(super) fn note_winner(&mut self, name: &str, leaf: &Leaf) {
+        self.winner = self.shuffled(name, leaf);
+        let mut rivals =
+            (self.leaves.named()).filter_map(|(name, rival)| self.shuffled(name, rival));
+        if let Some(winner) = &self.winner
+            && rivals.any(|rival| winner.is_confusable_with(&rival))
+        {
+            self.twins.unsure = Some(winner.origin.clone());
+        }
+    }
+
+    /// Stops the job if a dropped wait has lost against a twin that could have been the loser just as well.
     pub(super) fn check_loser(&mut self, name: &str) {
         let loser = self
             .leaves
             .dropped(name)
             .and_then(|leaf| self.shuffled(name, leaf));
         if let Some((winner, loser)) = self.winner.as_ref().zip(loser)
-            && winner.origin.base == loser.origin.base
-            && winner.branch != loser.branch
-            && (winner.origin.site == loser.origin.site || winner.is_moved || loser.is_moved)
+            && winner.is_confusable_with(&loser)
         {
             self.halt.get_or_insert(ambiguity(&loser.origin));
         }
+    }
+
+    /// Returns the stop for a run that leaves the history, if the reason may be that another twin has won.
+    pub(super) fn stop_if_other_winner(&self) -> Option<Halt> {
+        self.twins.unsure.as_ref().map(ambiguity)
+    }
+
+    /// Returns the stop for a run in which a wait is about to get the message of its twin.
+    pub(super) fn stop_if_swapped(&self) -> Option<Halt> {
+        let sites = |(name, leaf): (&String, &Leaf)| {
+            (
+                leaf.origin.as_ref().map(|own| own.site),
+                self.stored_site(name),
+            )
+        };
+        let (_, leaf) = self.leaves.named().find(|&(name, leaf)| {
+            let has_message =
+                matches!(&leaf.phase, Phase::Ready(Ok(ending), _) if ending.message.is_some());
+            let is_other_site = || sites((name, leaf)).0 != self.stored_site(name);
+            leaf.has_rival && leaf.goal.is_message() && has_message && is_other_site()
+        })?;
+        let twins = self
+            .leaves
+            .named()
+            .filter(|(_, twin)| are_alike(leaf, twin));
+        let (mut own, mut stored): (Vec<_>, Vec<_>) = twins.map(sites).unzip();
+        own.sort_unstable();
+        stored.sort_unstable();
+        // If the twins have the stored positions among them, no deploy has moved them. So they have begun in another order.
+        leaf.origin
+            .as_ref()
+            .filter(|_| own == stored)
+            .map(ambiguity)
     }
 }
 

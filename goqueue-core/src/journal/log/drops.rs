@@ -82,7 +82,7 @@ impl Log {
 
     /// Notes that the handler goes on waiting without the steps that it has dropped, and without the errors that it has caught. A step
     /// beside them may keep the job in memory for long, so these drops and errors are stored at once.
-    pub(in crate::journal) fn keep_drops(&mut self) {
+    pub(in crate::journal) fn keep_drops_and_errors(&mut self) {
         let is_tentative = |entry: &Entry| entry.standing == Standing::Tentative;
         if !self.entries.iter().any(is_tentative) {
             return;
@@ -104,7 +104,7 @@ impl Log {
         }
     }
 
-    /// Returns whether [`keep_drops`](Self::keep_drops) has left something to store.
+    /// Returns whether [`keep_drops_and_errors`](Self::keep_drops_and_errors) has left something to store.
     pub(in crate::journal) fn has_unsaved_drops(&self) -> bool {
         !self.is_saved(self.urgent)
     }

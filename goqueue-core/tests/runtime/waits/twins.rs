@@ -1,13 +1,20 @@
 //! Waits for one key that begin together with the same timeout.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::{
+    pin::pin,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use futures_util::{
     StreamExt,
     future::{join_all, try_join_all},
     stream::FuturesUnordered,
 };
-use tokio::{join, select, task::consume_budget, try_join};
+use tokio::{
+    join, select,
+    task::{consume_budget, yield_now},
+    try_join,
+};
 
 use super::*;
 
@@ -244,5 +251,111 @@ async fn a_veto_among_joined_votes_is_no_race() {
             (stage.notes(), stage.errors()),
             (vec!["false".into()], vec![])
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_in_which_the_other_pinned_wait_wins_stops_before_its_step() {
+    for role in ["awaits the loser", "ignores the loser", "awaits it first"] {
+        let stage = Stage::new(async |run: Run| {
+            let wait = async || run.cx.wait_for::<()>("go", DAY).await;
+            let (mut left, mut right) = (pin!(wait()), pin!(wait()));
+            let (winner, loser) = select! {
+                _ = &mut left => ("left", right),
+                _ = &mut right => ("right", left),
+            };
+            match &*run.role {
+                "awaits the loser" => run.step(winner).await.and(loser.await.map(drop))?,
+                "ignores the loser" => run.step(winner).await?,
+                _ => loser.await.map(drop).and(run.step(winner).await)?,
+            }
+            // Each run chooses anew, so one of these runs has the other winner.
+            for nap in 0..60 {
+                run.cx.sleep(format!("nap {nap}"), HOUR).await?;
+            }
+            Ok(())
+        });
+        stage.start(role).await;
+        stage.queue.signal("go", ()).await.unwrap();
+        for _ in 0..62 {
+            stage.after(HOUR).await;
+        }
+        assert_eq!(stage.notes().len(), 1, "{role}");
+        assert_ambiguous(&stage, "signal:go", role);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn joined_receives_that_begin_in_another_order_stop_before_they_use_the_wrong_message() {
+    static IS_LATE: AtomicBool = AtomicBool::new(false);
+    let stage = Stage::new(async |run: Run| {
+        // A `join!` begins its second poll with its second branch.
+        let gate = async || {
+            if IS_LATE.load(Relaxed) {
+                yield_now().await;
+            }
+        };
+        let left = async {
+            gate().await;
+            run.cx.receive::<u8>("key", DAY).await
+        };
+        let right = async {
+            gate().await;
+            run.cx.receive::<u8>("key", DAY).await
+        };
+        let got = try_join!(left, right)?;
+        run.step(&format!("{got:?}")).await?;
+        run.cx.sleep("nap", HOUR).await
+    });
+    for number in [1, 2] {
+        stage.queue.send("key", number).await.unwrap();
+    }
+    stage.start("").await;
+    IS_LATE.store(true, Relaxed);
+    stage.after(HOUR).await;
+    assert_eq!(stage.notes(), ["(Some(1), Some(2))"]);
+    assert_ambiguous(&stage, "message:key", "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_after_a_random_winner_stops_only_if_it_comes_to_another_step() {
+    for role in ["same steps", "other step", "other step inside a step"] {
+        let stage = Stage::new(async |run: Run| {
+            let race = async || {
+                let wait = async || run.cx.wait_for::<()>("go", DAY).await;
+                let (mut left, mut right) = (pin!(wait()), pin!(wait()));
+                let (winner, loser) = select! {
+                    _ = &mut left => ("left", right),
+                    _ = &mut right => ("right", left),
+                };
+                loser.await?;
+                let name = if run.role == "same steps" {
+                    "any"
+                } else {
+                    winner
+                };
+                let tried = run.fails(name, 60).await;
+                run.step("clean up").await?;
+                tried.map_err(|error| JobError::retry_in(HOUR, error.message().to_owned()))
+            };
+            match run.role.ends_with("inside a step") {
+                true => run.cx.step("outer", race).await,
+                false => race().await,
+            }
+        });
+        let job = stage.queue.enqueue(Role(role.into()));
+        job.max_attempts(99).await.unwrap();
+        stage.after(Duration::ZERO).await;
+        stage.queue.signal("go", ()).await.unwrap();
+        for _ in 0..62 {
+            stage.after(HOUR).await;
+        }
+        let mut notes = stage.notes();
+        notes.retain(|note| note != "clean up");
+        notes.dedup();
+        assert_eq!(notes.len(), 1, "{role}: {notes:?}");
+        let errors = stage.errors();
+        let has_stopped = errors.iter().any(|error| error.starts_with("cannot tell"));
+        assert_eq!(has_stopped, role != "same steps", "{role}: {errors:?}");
     }
 }
