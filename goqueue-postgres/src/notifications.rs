@@ -283,7 +283,7 @@ impl Listener {
     }
 }
 
-/// The runtime of the listener may end while workers wait on another one.
+/// The runtime of the listener may end while workers wait on another one. Those then poll as usual.
 impl Drop for Listener {
     fn drop(&mut self) {
         self.set_listening(false);

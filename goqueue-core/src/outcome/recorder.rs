@@ -226,7 +226,7 @@ async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
             break;
         }
         _failing = Some(shared.health.failing(&error));
-        shared.pause_recorder(&mut backoff).await;
+        shared.pause_briefly(&mut backoff).await;
     }
     recorded.append(&mut group);
     recorded

@@ -121,7 +121,7 @@ async fn record_or_release(shared: &Shared, clock: &Clock, runs: &mut [Run]) {
                 .for_each(|run| run.decision = Decision::released_for(delay));
             return;
         }
-        shared.pause_recorder(&mut backoff).await;
+        shared.pause_briefly(&mut backoff).await;
     }
 }
 

@@ -100,7 +100,7 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
             if shared.queue.can_look_up() || !error.is_transient() || shared.must_give_up() {
                 break;
             }
-            shared.pause_recorder(&mut backoff).await;
+            shared.pause_briefly(&mut backoff).await;
         }
         record_or_release(&ledger, &mut runs, shared).await;
         if let Err(error) = delete_payloads(&ledger, &runs).await {
@@ -177,7 +177,7 @@ async fn record_or_release(ledger: &Ledger, runs: &mut [Run], shared: &Shared) {
         }
         has_failed = true;
         _failing = Some(shared.health.failing(&error));
-        shared.pause_recorder(&mut backoff).await;
+        shared.pause_briefly(&mut backoff).await;
     }
 }
 

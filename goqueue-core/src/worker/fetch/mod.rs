@@ -430,7 +430,7 @@ async fn start_all(
     }
     prepare_and_start(shared, ready);
     drop(room);
-    settle::release(shared, released).await;
+    settle::release(shared, released, true).await;
     suspect.is_some()
 }
 

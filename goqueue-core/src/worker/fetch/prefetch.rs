@@ -31,7 +31,7 @@ impl Prefetch {
 
     pub(super) async fn add(&mut self, shared: &Shared, job: Arc<RunningJob>, patience: Duration) {
         if shared.slots.size() > 1 {
-            // With several slots, the list is refilled before it is empty, so the lock would be held for the whole backlog.
+            // With several slots, the list is refilled before it is empty, so a job that waits for the lock would wait for the whole backlog.
             self.in_use = None;
         } else if self.in_use.is_none() {
             self.in_use = Some(Arc::clone(&shared.ahead).lock_owned().await);
@@ -82,7 +82,7 @@ impl Prefetch {
     /// Returns all jobs to the front of their queues.
     pub(super) async fn release(&mut self, shared: &Shared) {
         let jobs = Vec::from_iter(self.jobs.drain(..).map(|(job, _)| job));
-        settle::release(shared, jobs).await;
+        settle::release(shared, jobs, true).await;
         self.in_use = None;
     }
 }

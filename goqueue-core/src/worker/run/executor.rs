@@ -49,9 +49,10 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
         Err(Refusal::Surplus(decision)) => Run::new(running, decision).unrecorded(),
         Err(Refusal::Passed) => return,
         Err(Refusal::Later(Duration::ZERO)) if shared.slots.size() == 1 => {
+            running.attachments.iter().for_each(|value| value.end());
             after_prefetched(&shared).await;
-            // The job keeps the slot until it is back in its queue, so that no later job is claimed before.
-            return Box::pin(release(&shared, vec![running])).await;
+            // Not through the settler: while the job keeps its slot, the worker claims no later job.
+            return Box::pin(release(&shared, vec![running], false)).await;
         }
         Err(Refusal::Later(delay)) => {
             return shared.settle.send(Run::released(running, delay)).await;

@@ -281,13 +281,14 @@ async fn try_settle(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
 ///
 /// A worker with one slot has to keep the order. So it repeats a failed call and claims nothing meanwhile, but only for the
 /// length of a lease: a job that the backend never takes back must not stop the others.
-pub(super) async fn release(shared: &Shared, mut jobs: Vec<Arc<RunningJob>>) {
+///
+/// At a shutdown, the call is only repeated if its error is transient, and `has_follower` says that another release may come after it.
+pub(super) async fn release(shared: &Shared, mut jobs: Vec<Arc<RunningJob>>, has_follower: bool) {
     let began = Instant::now();
     let is_repeated = |error: &Error| {
-        // A refusal seldom ends soon, so a shutdown does not wait for that.
-        let may_end = error.is_transient() || !shared.stop.is_cancelled();
+        let outlasts_stop = has_follower && error.is_transient() && !shared.settled.is_cancelled();
         shared.slots.size() == 1
-            && may_end
+            && (outlasts_stop || !shared.stop.is_cancelled())
             && !error.is_fatal()
             && began.elapsed() < shared.settings.lease
     };
@@ -302,7 +303,7 @@ pub(super) async fn release(shared: &Shared, mut jobs: Vec<Arc<RunningJob>>) {
             if failing.replace(shared.health.failing(&error)).is_none() {
                 tracing::warn!(%error, "failed to release jobs; retrying before the next claim");
             }
-            shared.pause_recorder(&mut backoff).await;
+            shared.pause_briefly(&mut backoff).await;
         }
         for run in group {
             shared.settle.send(run).await;

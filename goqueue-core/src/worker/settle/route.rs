@@ -111,7 +111,7 @@ impl Shared {
     }
 
     /// Waits until a recorder or a release tries again.
-    pub(crate) async fn pause_recorder(&self, backoff: &mut TransientBackoff) {
+    pub(crate) async fn pause_briefly(&self, backoff: &mut TransientBackoff) {
         sleep(backoff.next_pause().min(LONGEST_PAUSE)).await;
     }
 }
