@@ -12,7 +12,11 @@ pub(super) struct Activity {
     active_at: Option<Instant>,
     /// While the run catches up with results that came in its absence: the time that it has reached, and when.
     caught_up: Option<(Stamp, Instant)>,
-    /// The highest number of a leaf when the handler got the first of those results.
+    /// A time of the store by which this run had begun.
+    back_at: Option<u64>,
+    /// The numbers of the steps that an earlier run has begun in its catch-up, and that run's `back_at`.
+    resumed: (Vec<u32>, Option<u64>),
+    /// The highest number of a leaf when the handler got the first missed result.
     last_before: u32,
     /// The numbers of earlier steps that count as followers too: those around the waits that had such results, and new tries.
     early_followers: Vec<u32>,
@@ -73,13 +77,35 @@ impl Activity {
     /// Returns whether the leaf with this number may be at work because of a missed result. One that began before those only
     /// runs because it is repeated.
     pub(super) fn is_follower(&self, number: u32) -> bool {
-        number > self.last_before || self.early_followers.contains(&number)
+        number > self.last_before
+            || self.early_followers.contains(&number)
+            || self.resumed.0.contains(&number)
     }
 
     /// Notes that the results so far were not missed after all.
     pub(super) fn forget_missed(&mut self) {
         self.caught_up = None;
+        self.resumed.0.clear();
         self.early_followers.clear();
+    }
+
+    pub(super) fn note_back(&mut self, at: u64) {
+        self.back_at = Some(at);
+    }
+
+    pub(super) fn back_at(&self) -> Option<u64> {
+        self.back_at
+    }
+
+    pub(super) fn note_resumed(&mut self, steps: Vec<u32>, back_at: Option<u64>) {
+        self.resumed = (steps, back_at);
+    }
+
+    /// Notes the next missed result. If the earlier run had not missed it, that run's steps are no followers any more.
+    pub(super) fn note_next_missed(&mut self, stamp: Stamp) {
+        if self.resumed.1.is_some_and(|back_at| back_at < stamp.0) {
+            self.resumed.0.clear();
+        }
     }
 
     pub(super) fn caught_up(&self) -> Option<(Stamp, Instant)> {

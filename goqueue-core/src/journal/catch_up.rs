@@ -2,12 +2,15 @@
 //!
 //! A run gets the results that came in the job's absence in their order. It holds each back while the steps that follow from the
 //! earlier ones are running. The history stores which steps those are, so that the next run holds the result back too.
+//! A result that came when the job was back does not wait for those steps, just as it waits for no other step of a lost worker.
 
 use super::{
+    Journals,
     phase::{Leaf, Phase, Rank},
     state::State,
+    work::Work,
 };
-use crate::{context::JobContext, step::history::CatchUp, wait::record::Stamp};
+use crate::{context::JobContext, error::Result, step::history::CatchUp, wait::record::Stamp};
 
 /// The most steps in a [`CatchUp`], so that the history fits into its record.
 const MAX_LISTED: usize = 200;
@@ -38,18 +41,39 @@ impl State {
         self.leaves.all().any(may_wait).then(|| CatchUp {
             run,
             reached: (reached.0, reached.1),
+            back_at: self.activity.back_at(),
             steps: steps.map(|step| step.id).take(MAX_LISTED).collect(),
         })
     }
 
     /// Continues the stored catch-up. Called once the run has come to the end of the history, or has left it.
     pub(super) fn resume_catch_up(&mut self) {
-        if let Some(CatchUp { reached, steps, .. }) = self.log.take_catch_up() {
+        if let Some(CatchUp {
+            reached,
+            back_at,
+            steps,
+            ..
+        }) = self.log.take_catch_up()
+        {
             let steps = self.leaves.all().filter(|leaf| steps.contains(&leaf.id));
             let steps = Vec::from_iter(steps.map(|step| step.number));
             let reached = Stamp(reached.0, reached.1);
             self.activity
-                .note_event(reached, true, self.leaves.last(), &steps);
+                .note_event(reached, true, self.leaves.last(), &[]);
+            self.activity.note_resumed(steps, back_at);
         }
+    }
+}
+
+impl Work<'_> {
+    /// Notes when the job was back, if the history that is about to be stored needs that time.
+    pub(super) async fn time_catch_up(&self) -> Result<()> {
+        let run = self.cx.running().run_number();
+        let catch_up = self.journal.lock().catch_up_to_store(run);
+        if catch_up.is_some_and(|one| one.back_at.is_none()) {
+            let now = Journals::clock(self.cx).estimate(self.store).await?;
+            self.journal.lock().activity.note_back(now);
+        }
+        Ok(())
     }
 }

@@ -317,6 +317,7 @@ impl Work<'_> {
     /// is given, the index is written as well.
     pub(super) async fn save(&self, mut writes: Vec<Write>, now: Option<u64>) -> Result<Vec<bool>> {
         let (job, count) = (self.cx.id(), writes.len());
+        Box::pin(self.time_catch_up()).await?;
         let (changes, index) = {
             let mut state = self.journal.lock();
             let state = &mut *state;

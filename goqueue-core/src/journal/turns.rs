@@ -276,6 +276,7 @@ impl State {
 
     /// Holds a result back while the handler is busy with what followed from an earlier one, for as long as the two were apart.
     fn catch_up(&mut self, name: String, stamp: Stamp, others: usize) -> Choice {
+        self.activity.note_next_missed(stamp);
         let Some((reached, at)) = self.activity.caught_up() else {
             return Choice::Leaves(vec![name]);
         };
@@ -404,6 +405,7 @@ impl State {
         };
         let ends_stay = leaf.goal.is_wait() && leaf.is_live;
         let has_steps = || self.leaves.named().any(is_running);
+        let is_urgent = matches!(rank, Rank::Event(..)) && has_steps();
         self.activity.note_result(ends_stay, has_steps);
         let is_rival =
             |(other, rival): (&String, &Leaf)| rival.is_inside() && !leaf.within.contains(other);
@@ -461,6 +463,10 @@ impl State {
             return;
         };
         self.log.note_result(name, leaf, error, place);
+        // A step beside this wait may run for long. If the worker were lost meanwhile, the next run would take this result for a missed one.
+        if is_urgent {
+            self.log.store_soon();
+        }
         if known.may_have_waiter() {
             self.to_leave.push(name.into());
         }

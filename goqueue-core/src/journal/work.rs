@@ -126,8 +126,7 @@ impl State {
             && ((self.log.next().is_none() && self.stray().is_none()) || !leaf.is_inside())
     }
 
-    /// Returns whether the history has to be stored now, because of a dropped step, or because an effect or the end of the run
-    /// waits for that.
+    /// Returns whether the history has to be stored now: it has urgent changes, or an effect or the end of the run waits for it.
     pub(super) fn needs_saving(&self) -> bool {
         let waits_for_it = |leaf: &Leaf| {
             matches!(leaf.phase, Phase::Unread | Phase::New)
@@ -140,12 +139,12 @@ impl State {
             && !self.is_final
             && self.halt.is_none()
             && !self.log.is_saved(self.log.revision());
-        let has_drops = self.log.has_unsaved_drops()
+        let is_urgent = self.log.has_urgent_changes()
             && self
                 .leaves
                 .all()
                 .any(|leaf| leaf.is_inside() && self.serves(leaf));
-        self.records.is_loaded && (is_left || has_drops || self.leaves.all().any(waits_for_it))
+        self.records.is_loaded && (is_left || is_urgent || self.leaves.all().any(waits_for_it))
     }
 
     fn has_waits(&self) -> bool {

@@ -120,6 +120,9 @@ pub(crate) struct CatchUp {
     pub(crate) run: u32,
     /// The stamp of the last missed result that the handler had got.
     pub(crate) reached: (u64, u64),
+    /// A time of the store by which the job was back. The run that has stored this has missed no later result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) back_at: Option<u64>,
     /// The open steps that had followed from those results.
     pub(crate) steps: Vec<Id>,
 }

@@ -104,8 +104,13 @@ impl Log {
         }
     }
 
-    /// Returns whether [`keep_drops_and_errors`](Self::keep_drops_and_errors) has left something to store.
-    pub(in crate::journal) fn has_unsaved_drops(&self) -> bool {
+    /// Has the history stored as it is now, without waiting for the next step or the end of the run.
+    pub(in crate::journal) fn store_soon(&mut self) {
+        self.urgent = self.revision;
+    }
+
+    /// Returns whether the history has changes that must not wait.
+    pub(in crate::journal) fn has_urgent_changes(&self) -> bool {
         !self.is_saved(self.urgent)
     }
 

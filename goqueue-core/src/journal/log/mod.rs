@@ -228,6 +228,10 @@ impl Log {
         self.unexpected.retain(|other| other.name != name);
         let id = Id::of(name);
         self.lost.remove(&id);
+        // The urgent changes may be stored already, but the history also has to name this step before it runs.
+        if !is_wait && self.urgent > 0 && self.urgent == self.revision {
+            self.revision += 1;
+        }
         for (denied, has_awaited) in std::mem::take(&mut self.new_denials) {
             // The handler has done work outside of steps, and this step marks it as done. A later run has to skip that work.
             if denied == id && has_awaited {

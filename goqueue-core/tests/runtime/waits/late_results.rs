@@ -1,6 +1,9 @@
 //! Results that a run learns of late, or that its handler takes late.
 
-use std::pin::pin;
+use std::{
+    pin::pin,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use goqueue_conformance::wrap::{FaultyDriver, Op};
 use tokio::{
@@ -330,4 +333,64 @@ async fn an_error_that_is_caught_beside_a_wait_and_a_long_step_outlasts_its_work
     let mut notes = stage.notes();
     notes.sort();
     assert_eq!(notes, ["export", "export", "push"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_signal_that_comes_after_a_catch_up_was_killed_does_not_wait_for_its_step() {
+    let stage = Stage::new(async |run: Run| {
+        let wait = |key| run.cx.wait_for::<()>(key, DAY);
+        let first = async { wait("first").await.and(run.slow("upload", 9_999).await) };
+        let other = async |key| {
+            wait(key).await?;
+            run.slow(key, 3).await?;
+            run.step(&format!("{key} done")).await
+        };
+        tokio::try_join!(first, other("second"), other("third")).map(drop)
+    });
+    stage.start("").await;
+    for key in ["first", "second"] {
+        pass(20).await;
+        stage.queue.signal(key, ()).await.unwrap();
+    }
+    let worker = stage.serve(|worker| worker.timeout(DAY));
+    pass(5).await;
+    worker.abort();
+    pass(600).await;
+    stage.queue.signal("third", ()).await.unwrap();
+    stage.serve(|worker| worker.timeout(DAY));
+    pass(30).await;
+    assert_eq!(
+        stage.notes().join(", "),
+        "upload, upload, second, second done, third, third done"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn signals_that_a_run_has_got_beside_a_long_step_are_not_missed_after_a_kill() {
+    static IS_SECOND_RUN: AtomicBool = AtomicBool::new(false);
+    let stage = Stage::new(async |run: Run| {
+        let wait = |key| run.cx.wait_for::<()>(key, DAY);
+        let first = async {
+            wait("first").await?;
+            // Only the second run begins this step, as if the first had been killed just before it.
+            match IS_SECOND_RUN.swap(true, Relaxed) {
+                false => std::future::pending().await,
+                true => run.slow("upload", 9_999).await,
+            }
+        };
+        let second = async { wait("second").await.map(|_| run.note("second")) };
+        tokio::try_join!(first, second, run.slow("export", 9_999)).map(drop)
+    });
+    let worker = stage.serve(|worker| worker.timeout(DAY));
+    stage.enqueue("").await;
+    for key in ["first", "second"] {
+        pass(600).await;
+        stage.queue.signal(key, ()).await.unwrap();
+    }
+    pass(5).await;
+    assert_eq!(stage.notes(), ["export", "second"]);
+    worker.abort();
+    stage.serve(|worker| worker.timeout(DAY));
+    pass(120).await;
+    assert!(stage.notes().contains(&"second".into()));
 }
