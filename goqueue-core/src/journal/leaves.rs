@@ -167,10 +167,12 @@ impl Leaves {
         names.filter(|name| !self.used.contains(name))
     }
 
-    /// Takes out the open waits for keys, the oldest first, so that they can get other names.
-    pub(super) fn take_waits(&mut self) -> Vec<Leaf> {
+    /// Takes out some of the open waits for keys, the oldest first, so that they can get other names.
+    pub(super) fn take_waits(&mut self, is_meant: impl Fn(&str, &Leaf) -> bool) -> Vec<Leaf> {
         let mut waits = Vec::new();
-        for (name, leaf) in self.open.extract_if(.., |_, leaf| leaf.origin.is_some()) {
+        for (name, leaf) in self.open.extract_if(.., |name, leaf| {
+            leaf.origin.is_some() && is_meant(name, leaf)
+        }) {
             self.used.remove(&name);
             waits.push(*leaf);
         }

@@ -12,7 +12,7 @@ use std::{
 use super::{
     Journals,
     catch_up::may_continue,
-    phase::{Goal, Phase},
+    phase::{Goal, Leaf, Phase},
     state::{Halt, Known, State},
     work::Work,
 };
@@ -105,9 +105,9 @@ impl State {
             match &leaf.goal {
                 _ if self.known.contains_key(name) => {}
                 Goal::Step => drop(names.insert(name.clone())),
-                // The write of its start finds out if there is one.
+                // The write of its start finds an earlier record. But the names of rivals depend on their records.
                 Goal::Sleep(_) | Goal::SleepUntil(_) | Goal::Signal(..)
-                    if is_new && failure.is_none() =>
+                    if is_new && failure.is_none() && !leaf.has_rival =>
                 {
                     assumed.push(name.clone());
                 }
@@ -141,14 +141,21 @@ impl Work<'_> {
         }
     }
 
-    /// Reads these records, which replace what was known under their names.
+    /// Reads these records, which replace what was known under their names. Rival waits among them may get other names.
     pub(super) async fn read(&self, names: BTreeSet<String>) -> Result<()> {
         let keys = Vec::from_iter(names.iter().map(|name| self.key(name)));
         let records = self.store.read_all_shared(keys).await?;
-        self.learn(
-            &mut self.journal.lock(),
-            &BTreeMap::from_iter(iter::zip(names, records)),
-        )
+        let records = BTreeMap::from_iter(iter::zip(names, records));
+        let mut state = self.journal.lock();
+        self.learn(&mut state, &records)?;
+        let is_read = |name: &str, leaf: &Leaf| leaf.has_rival && records.contains_key(name);
+        let was_stored = |(name, leaf): (&String, &Leaf)| {
+            is_read(name, leaf) && state.records_of(name).is_some()
+        };
+        if state.leaves.named().any(was_stored) {
+            state.rename_waits(is_read);
+        }
+        Ok(())
     }
 
     /// Reads the index and the history together with the first leaves, and then all that the index names.
@@ -218,7 +225,7 @@ impl Work<'_> {
         }));
         state.log.add_outer(outer);
         state.records.is_loaded = true;
-        state.rename_waits();
+        state.rename_waits(|_, _| true);
         state.halt = state.halt.take().or(halt);
         for name in Vec::from_iter(state.leaves.named().map(|(name, _)| name.clone())) {
             state.refresh(&name);

@@ -34,16 +34,7 @@ impl State {
         let names = self.leaves.free_names(&origin.base);
         let mut names = names.filter(|name| !is_of_other_call(name));
         let first = names.next().unwrap_or_default();
-        let likeness = |name: &str| {
-            self.records_of(name).map_or((false, false), |(start, _)| {
-                let until = goal.time().map(|time| later(start.since, time));
-                let has_timeout = start.until() == until;
-                // A deploy can move one call to the former line of another, which must not swap their messages.
-                let has_site =
-                    start.site == Some(origin.site) || (has_timeout && goal.is_message());
-                (has_timeout, has_site)
-            })
-        };
+        let likeness = |name: &str| self.likeness(name, origin, goal);
         // Whether the earlier runs had that wait open at the same time as the first one.
         let is_beside_first = |name: &String| match (self.records_of(name), self.records_of(&first))
         {
@@ -66,11 +57,38 @@ impl State {
         best.1
     }
 
-    /// Names the waits again that have begun before the records were read.
-    pub(super) fn rename_waits(&mut self) {
-        for leaf in self.leaves.take_waits() {
+    /// Returns whether the record with this name has the timeout of a wait, and whether it has its position in the source.
+    fn likeness(&self, name: &str, origin: &Origin, goal: &Goal) -> (bool, bool) {
+        self.records_of(name).map_or((false, false), |(start, _)| {
+            let until = goal.time().map(|time| later(start.since, time));
+            let has_timeout = start.until() == until;
+            // A deploy can move one call to the former line of another, which must not swap their messages.
+            let has_site = start.site == Some(origin.site) || (has_timeout && goal.is_message());
+            (has_timeout, has_site)
+        })
+    }
+
+    /// Names waits again that have begun before their records were read.
+    pub(super) fn rename_waits(&mut self, is_meant: impl Fn(&str, &Leaf) -> bool) {
+        let lacks_record = |(name, leaf): (&String, &Leaf)| {
+            leaf.has_rival && is_meant(name, leaf) && self.records_of(name).is_none()
+        };
+        let is_partial = self.leaves.named().any(lacks_record);
+        let mut waits = self.leaves.take_waits(is_meant);
+        // A lost worker may have stored only some of the waits for a key. The waits that match a record then choose first.
+        waits.sort_by_cached_key(|leaf| {
+            is_partial
+                && !leaf.origin.as_ref().is_some_and(|origin| {
+                    let names = self.leaves.free_names(&origin.base);
+                    let mut names = names.take_while(|name| self.known.contains_key(name));
+                    names.any(|name| self.likeness(&name, origin, &leaf.goal) == (true, true))
+                })
+        });
+        for leaf in waits {
             let name = (leaf.origin.as_ref()).map(|origin| self.name_wait(origin, &leaf.goal));
-            self.leaves.put_back(name.unwrap_or_default(), leaf);
+            let name = name.unwrap_or_default();
+            self.leaves.put_back(name.clone(), leaf);
+            self.refresh(&name);
         }
     }
 }

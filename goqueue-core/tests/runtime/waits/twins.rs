@@ -10,6 +10,7 @@ use futures_util::{
     future::{join_all, try_join_all},
     stream::FuturesUnordered,
 };
+use goqueue_core::driver::{RecordKey, RecordWrite, WriteCondition};
 use tokio::{
     join, select,
     task::{consume_budget, yield_now},
@@ -358,4 +359,56 @@ async fn a_retry_after_a_random_winner_stops_only_if_it_comes_to_another_step() 
         let has_stopped = errors.iter().any(|error| error.starts_with("cannot tell"));
         assert_eq!(has_stopped, role != "same steps", "{role}: {errors:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waits_find_their_records_although_a_lost_worker_has_stored_only_some() {
+    static IS_LATER: AtomicBool = AtomicBool::new(false);
+    for lacks_second in [false, true] {
+        let stage = Stage::new(async |run: Run| {
+            run.step("before").await?;
+            let wait = async |time| run.cx.wait_for::<()>("key", time).await;
+            let winner = match IS_LATER.load(Relaxed) {
+                false => select! { biased; _ = wait(HOUR) => "short", _ = wait(DAY) => "long" },
+                true => select! { biased; _ = wait(DAY) => "long", _ = wait(HOUR) => "short" },
+            };
+            run.step(winner).await
+        });
+        IS_LATER.store(false, Relaxed);
+        stage.start("").await;
+        let store = stage.queue.state_store().unwrap();
+        let records = store.scan(PageRequest::first(99)).await.unwrap().items;
+        let is_lost = |key: &RecordKey| {
+            key.kind == "steps" || (lacks_second && format!("{key:?}").contains("#2"))
+        };
+        let lost = records.into_iter().map(|record| record.key).filter(is_lost);
+        let lost =
+            Vec::from_iter(lost.map(|key| RecordWrite::new(key, WriteCondition::Always, None)));
+        assert!(lost.len() > usize::from(lacks_second));
+        store.write(lost).await.unwrap();
+        IS_LATER.store(true, Relaxed);
+        stage.after(HOUR + SECOND).await;
+        assert_eq!(stage.notes(), ["before", "short"], "{lacks_second}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn joined_receives_keep_their_messages_if_a_deploy_changes_one_timeout() {
+    static IS_DEPLOYED: AtomicBool = AtomicBool::new(false);
+    let stage = Stage::new(async |run: Run| {
+        let first = if IS_DEPLOYED.load(Relaxed) { DAY } else { HOUR };
+        let got = try_join!(
+            run.cx.receive::<u8>("key", first),
+            run.cx.receive::<u8>("key", HOUR)
+        )?;
+        run.cx.sleep("nap", HOUR).await?;
+        run.step(&format!("{got:?}")).await
+    });
+    for number in [1, 2] {
+        stage.queue.send("key", number).await.unwrap();
+    }
+    stage.start("").await;
+    IS_DEPLOYED.store(true, Relaxed);
+    stage.after(HOUR).await;
+    assert_eq!(stage.notes(), ["(Some(1), Some(2))"]);
 }
