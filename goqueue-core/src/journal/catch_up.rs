@@ -4,9 +4,11 @@
 //! earlier ones are running. The history stores which steps those are, so that the next run holds the result back too.
 //! A result that came when the job was back does not wait for those steps, just as it waits for no other step of a lost worker.
 
+use std::time::Duration;
+
 use super::{
     Journals,
-    phase::{Leaf, Phase, Rank},
+    phase::{Goal, Leaf, Phase, Rank},
     state::State,
     work::Work,
 };
@@ -43,6 +45,30 @@ impl State {
             reached: (reached.0, reached.1),
             back_at: self.activity.back_at(),
             steps: steps.map(|step| step.id).take(MAX_LISTED).collect(),
+        })
+    }
+
+    /// Returns how long after the last missed result, which came at `reached`, the result of this wait has come. A sleep, a timeout
+    /// or a child that has begun later counts from its start, since it would have begun and ended earlier without the absence.
+    pub(super) fn time_apart(&self, name: &str, reached: Stamp, stamp: Stamp) -> Duration {
+        let follows_start = |leaf: &Leaf| match (&leaf.goal, &leaf.phase) {
+            (Goal::Signal(..), Phase::Ready(Ok(ending), _)) => ending.is_timeout(),
+            (goal, _) => matches!(goal, Goal::Sleep(_) | Goal::Child),
+        };
+        let records = self
+            .records_of(name)
+            .filter(|_| self.leaves.get(name).is_some_and(follows_start));
+        let since = records.map(|(start, _)| start.since);
+        let since = since.filter(|since| (reached.0..=stamp.0).contains(since));
+        Duration::from_millis(stamp.0.saturating_sub(since.unwrap_or(reached.0)))
+    }
+
+    /// Returns whether a step runs beside this leaf, or is about to.
+    pub(super) fn has_step_beside(&self, leaf: &Leaf) -> bool {
+        self.leaves.named().any(|(name, other)| {
+            matches!(other.phase, Phase::New | Phase::Running)
+                && !other.goal.is_wait()
+                && !leaf.within.contains(name)
         })
     }
 

@@ -280,7 +280,7 @@ impl State {
         let Some((reached, at)) = self.activity.caught_up() else {
             return Choice::Leaves(vec![name]);
         };
-        let mut until = after(at, Duration::from_millis(stamp.0.saturating_sub(reached.0)));
+        let mut until = after(at, self.time_apart(&name, reached, stamp));
         // A running step counts as activity.
         let is_running = self.running_steps().next().is_some();
         let active_at = self.activity.last().filter(|_| !is_running);
@@ -405,7 +405,7 @@ impl State {
         };
         let ends_stay = leaf.goal.is_wait() && leaf.is_live;
         let has_steps = || self.leaves.named().any(is_running);
-        let is_urgent = matches!(rank, Rank::Event(..)) && has_steps();
+        let is_urgent = matches!(rank, Rank::Event(..)) && self.has_step_beside(leaf);
         self.activity.note_result(ends_stay, has_steps);
         let is_rival =
             |(other, rival): (&String, &Leaf)| rival.is_inside() && !leaf.within.contains(other);

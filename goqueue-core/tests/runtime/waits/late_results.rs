@@ -394,3 +394,29 @@ async fn signals_that_a_run_has_got_beside_a_long_step_are_not_missed_after_a_ki
     pass(120).await;
     assert!(stage.notes().contains(&"second".into()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_short_sleep_of_a_late_run_does_not_wait_for_as_long_as_the_job_was_away() {
+    let stage = Stage::new(async |run: Run| {
+        let wait = |key| run.cx.wait_for::<()>(key, DAY);
+        let first = async {
+            wait("first").await?;
+            let nap = async {
+                run.cx.sleep("nap", SECOND).await?;
+                run.step("rested").await
+            };
+            tokio::try_join!(nap, run.slow("check", 10))
+        };
+        let second = async { wait("second").await.and(run.slow("upload", 9_999).await) };
+        tokio::try_join!(first, second).map(drop)
+    });
+    stage.start("").await;
+    for key in ["first", "second"] {
+        pass(5).await;
+        stage.queue.signal(key, ()).await.unwrap();
+    }
+    pass(3_600).await;
+    stage.serve(|worker| worker.timeout(DAY));
+    pass(60).await;
+    assert!(stage.notes().contains(&"rested".into()));
+}
