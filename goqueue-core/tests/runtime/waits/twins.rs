@@ -270,7 +270,7 @@ async fn a_run_in_which_the_other_pinned_wait_wins_stops_before_its_step() {
                 "ignores the loser" => run.step(winner).await?,
                 _ => loser.await.map(drop).and(run.step(winner).await)?,
             }
-            // Each run chooses anew, so one of these runs has the other winner.
+            // Each run chooses again, so one of these runs has the other winner.
             for nap in 0..60 {
                 run.cx.sleep(format!("nap {nap}"), HOUR).await?;
             }
