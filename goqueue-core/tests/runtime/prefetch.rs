@@ -213,6 +213,52 @@ async fn one_slot_gives_its_jobs_back_in_order_however_slow_its_claims_are() {
     assert!(most_released > 1, "no job was prefetched");
 }
 
+#[tokio::test(start_paused = true)]
+async fn jobs_that_were_prefetched_for_several_slots_are_released_in_order_by_one() {
+    let mut most_released = 0;
+    for (lower_after, stop_after) in (0..60).map(|n| (n % 6 * 4, 12 + n / 6 * 4)) {
+        let front = Arc::<Mutex<Vec<JobId>>>::default();
+        let backend = Front(Arc::new(MemoryDriver::new()), Arc::clone(&front));
+        let rig = Rig::on(Arc::new(Wrapped(backend)));
+        let jobs = rig.queue.enqueue_all(tasks(999, "job", 0)).await.unwrap();
+        let layer = from_fn(move |request: JobRequest, next: Next| async move {
+            tokio::select! {
+                () = sleep(Duration::from_millis(10)) => next.run(request).await,
+                () = request.context().cancelled() => Err("interrupted".into()),
+            }
+        });
+        let worker = rig.start(|worker| {
+            let worker = worker.concurrency(2).prefetch(50).layer(layer);
+            worker.shutdown_grace(Duration::ZERO)
+        });
+        pass(1).await;
+        rig.faults.slow(Op::Claim, Duration::from_secs(1));
+        sleep(Duration::from_millis(lower_after)).await;
+        worker.set_concurrency(1).unwrap();
+        sleep(Duration::from_millis(stop_after)).await;
+        rig.faults.fail(Op::Settle, 2);
+        worker.shutdown();
+        pass(9).await;
+        let (front, left) = (front.lock(), &jobs[rig.runs("job")..]);
+        let left = left.iter().map(|job| job.id()).take(front.len());
+        assert!(
+            front.iter().copied().eq(left),
+            "{lower_after}, {stop_after}"
+        );
+        most_released = most_released.max(front.len());
+    }
+    assert!(most_released > 1, "no job was prefetched");
+}
+
+fn refusal(transient: bool) -> Error {
+    Error::Backend {
+        driver: "memory",
+        operation: "settle",
+        transient,
+        source: "not now".into(),
+    }
+}
+
 /// A backend that takes no job back before a time, and says whether that error is transient.
 #[derive(Debug)]
 struct Unwilling(Arc<dyn Driver>, Instant, bool);
@@ -225,12 +271,7 @@ impl Around for Unwilling {
 
     async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
         if Instant::now() < self.1 && settlements.iter().any(|one| one.verdict != Verdict::Ack) {
-            return Err(Error::Backend {
-                driver: "memory",
-                operation: "settle",
-                transient: self.2,
-                source: "not now".into(),
-            });
+            return Err(refusal(self.2));
         }
         self.0.settle(settlements).await
     }
@@ -265,11 +306,64 @@ async fn one_slot_keeps_the_order_while_a_release_fails_or_is_refused() {
 async fn a_release_that_is_refused_for_longer_than_a_lease_stops_no_other_job_and_loses_none() {
     for is_transient in [false, true] {
         let rig = unwilling_for(600, is_transient).await;
-        pass(120).await;
+        pass(40).await;
         assert!((1..99).contains(&rig.runs("waiting")));
-        pass(600).await;
+        pass(80).await;
         assert_eq!((rig.runs("waiting"), rig.repeated()), (99, 0));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_whose_release_is_refused_for_longer_than_a_lease_keep_their_own_order() {
+    for (seconds, is_transient) in [(40, false), (40, true), (55, false), (55, true)] {
+        let until = Instant::now() + Duration::from_secs(seconds);
+        let backend = Unwilling(Arc::new(MemoryDriver::new()), until, is_transient);
+        let rig = Rig::on(Arc::new(Wrapped(backend)));
+        let jobs = tasks(9, "short", 0).chain(tasks(1, "long", 3));
+        let jobs = jobs.chain(tasks(20, "waiting", 0));
+        rig.queue.enqueue_all(jobs).await.unwrap();
+        let lease = Duration::from_secs(30);
+        rig.start(|worker| worker.concurrency(1).prefetch(50).lease(lease));
+        pass(120).await;
+        let waiting = Vec::from_iter(tasks(20, "waiting", 0).map(|task| task.0));
+        assert_eq!(rig.started()[10..], waiting, "{seconds} s");
+    }
+}
+
+/// A backend that refuses to take one job back.
+#[derive(Debug)]
+struct Picky(Arc<dyn Driver>, Arc<Mutex<Option<JobId>>>);
+
+#[async_trait]
+impl Around for Picky {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
+        let refused = *self.1.lock();
+        match settlements.iter().any(|one| Some(one.lease.id) == refused) {
+            true => Err(refusal(false)),
+            false => self.0.settle(settlements).await,
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_refused_at_a_shutdown_leaves_the_others_in_their_order() {
+    let (front, refused) = (Arc::<Mutex<Vec<JobId>>>::default(), Arc::default());
+    let backend = Wrapped(Front(Arc::new(MemoryDriver::new()), Arc::clone(&front)));
+    let backend = Picky(Arc::new(backend), Arc::clone(&refused));
+    let rig = Rig::on(Arc::new(Wrapped(backend)));
+    let jobs = tasks(9, "short", 0).chain(tasks(1, "long", 3));
+    let jobs = rig.queue.enqueue_all(jobs.chain(tasks(20, "waiting", 0)));
+    let mut waiting = Vec::from_iter(jobs.await.unwrap()[10..].iter().map(|job| job.id()));
+    *refused.lock() = Some(waiting.remove(7));
+    let worker = rig.start(|worker| worker.concurrency(1).prefetch(50));
+    sleep(Duration::from_millis(500)).await;
+    worker.shutdown();
+    pass(9).await;
+    assert_eq!(*front.lock(), waiting);
 }
 
 /// Starts a worker with one slot, whose jobs take 5 ms, and pauses its first queue. Returns when a job of that queue has the slot

@@ -88,9 +88,10 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
     let mut last_job = Instant::now();
     loop {
         let ahead = pace.ahead(shared, prefetch.len());
-        // With one slot, no claim runs beside a job. The jobs that it brings could otherwise be released after that job, and
-        // overtake it in the queue.
+        // A worker with one slot only claims when that is free. The job in it may have to be released, and later jobs must not pass it.
         let early = if all_slots.size() > 1 { ahead.jobs } else { 0 };
+        // If the concurrency falls to one during the claim, the release of a running job has to wait for the jobs that it brings.
+        let claim = (early > 0).then(|| shared.unstarted.token());
         let mut slots = match (prefetch.len(), early) {
             _ if shared.stop.is_cancelled() => return Ok(()),
             (0, 0) => tokio::select! {
@@ -192,6 +193,7 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
                     ahead,
                 };
                 had_suspect = start_all(shared, jobs, room, prefetch, grants, asked).await;
+                drop(claim);
                 if had_suspect {
                     pace.reset();
                 }
@@ -221,7 +223,7 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
             }
             Err(error) if must_end(&error, mode) => return Err(error),
             Err(error) => {
-                drop((queue_slots, slots));
+                drop((queue_slots, slots, claim));
                 has_failed = true;
                 shared.health.bad(&error);
                 pace.reset();
@@ -377,6 +379,7 @@ async fn start_all(
     mut grants: Grants,
     asked: Instant,
 ) -> bool {
+    let _unstarted = shared.unstarted.token();
     let is_late = asked.elapsed() >= shared.settings.lease;
     if is_late && !jobs.is_empty() {
         tracing::warn!(
@@ -422,7 +425,7 @@ async fn start_all(
                 task: shared.tasks.token(),
             });
         } else if !is_given_back && prefetch.len() < room.ahead.jobs {
-            prefetch.add(shared, running, room.ahead.patience).await;
+            prefetch.add(shared, running, room.ahead.patience);
         } else {
             // Also if the driver returned more jobs than requested.
             released.push(running);
@@ -430,7 +433,7 @@ async fn start_all(
     }
     prepare_and_start(shared, ready);
     drop(room);
-    settle::release(shared, released, true).await;
+    settle::release_all(shared, released).await;
     suspect.is_some()
 }
 

@@ -5,10 +5,10 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use tokio::{
-    sync::OwnedMutexGuard,
     task::yield_now,
     time::{Instant, timeout_at},
 };
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::prepare_and_start;
 use crate::{
@@ -18,10 +18,16 @@ use crate::{
 
 #[derive(Debug, Default)]
 pub(super) struct Prefetch {
-    /// The jobs that have no slot yet, each with the end of its wait.
-    jobs: VecDeque<(Arc<RunningJob>, Instant)>,
-    /// With one slot, locks `Shared::ahead` until those jobs have started or are released.
-    in_use: Option<OwnedMutexGuard<()>>,
+    jobs: VecDeque<Waiting>,
+}
+
+/// A job that has no slot yet.
+#[derive(Debug)]
+struct Waiting {
+    job: Arc<RunningJob>,
+    /// When it is released if it still has no slot.
+    until: Instant,
+    _unstarted: TaskTrackerToken,
 }
 
 impl Prefetch {
@@ -29,24 +35,22 @@ impl Prefetch {
         self.jobs.len()
     }
 
-    pub(super) async fn add(&mut self, shared: &Shared, job: Arc<RunningJob>, patience: Duration) {
-        if shared.slots.size() > 1 {
-            // With several slots, the list is refilled before it is empty, so a job that waits for the lock would wait for the whole backlog.
-            self.in_use = None;
-        } else if self.in_use.is_none() {
-            self.in_use = Some(Arc::clone(&shared.ahead).lock_owned().await);
-        }
-        self.jobs.push_back((job, Instant::now() + patience));
+    pub(super) fn add(&mut self, shared: &Shared, job: Arc<RunningJob>, patience: Duration) {
+        self.jobs.push_back(Waiting {
+            job,
+            until: Instant::now() + patience,
+            _unstarted: shared.unstarted.token(),
+        });
     }
 
     /// Starts jobs as slots become free, until at most `left` wait. Ends early if the worker stops, or at a job that was stopped or
     /// has waited too long.
     pub(super) async fn feed(&mut self, shared: &Arc<Shared>, left: usize) {
-        let may_start = |(job, _): &&(Arc<RunningJob>, Instant)| {
+        let may_start = |Waiting { job, .. }: &&Waiting| {
             job.interruption().is_none() && Instant::now() < job.expires_at()
         };
         while self.jobs.len() > left
-            && let Some(&(_, until)) = self.jobs.front().filter(may_start)
+            && let Some(&Waiting { until, .. }) = self.jobs.front().filter(may_start)
         {
             // Lets short jobs finish, so that the next ones start together.
             yield_now().await;
@@ -58,15 +62,14 @@ impl Prefetch {
             while self.jobs.front().filter(may_start).is_some()
                 && let Some(slot) = free.fill_one()
             {
-                jobs.extend(self.jobs.pop_front().map(|(running, _)| Ready {
-                    running,
+                jobs.extend(self.jobs.pop_front().map(|waiting| Ready {
+                    running: waiting.job,
                     slot,
                     task: shared.tasks.token(),
                 }));
             }
             prepare_and_start(shared, jobs);
         }
-        self.in_use.take_if(|_| self.jobs.is_empty());
     }
 
     /// Like [`feed`](Self::feed), but releases all jobs if that ends early. Returns whether it did.
@@ -81,8 +84,8 @@ impl Prefetch {
 
     /// Returns all jobs to the front of their queues.
     pub(super) async fn release(&mut self, shared: &Shared) {
-        let jobs = Vec::from_iter(self.jobs.drain(..).map(|(job, _)| job));
-        settle::release(shared, jobs, true).await;
-        self.in_use = None;
+        let jobs = self.jobs.iter().map(|waiting| Arc::clone(&waiting.job));
+        settle::release_all(shared, jobs.collect()).await;
+        self.jobs.clear();
     }
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use tokio::{
-    sync::{Semaphore, SemaphorePermit},
+    sync::{Notify, Semaphore, SemaphorePermit},
     time::{Instant, sleep},
 };
 
@@ -22,6 +22,7 @@ struct Size {
     wanted: AtomicUsize,
     /// How many slots there are beyond the wanted number. They are removed once they are free.
     surplus: AtomicUsize,
+    resized: Notify,
 }
 
 impl Size {
@@ -46,6 +47,7 @@ impl Slots {
         let size = Size {
             wanted: AtomicUsize::new(concurrency),
             surplus: AtomicUsize::new(0),
+            resized: Notify::new(),
         };
         Self(Arc::new(Semaphore::new(concurrency)), Arc::new(size))
     }
@@ -62,6 +64,18 @@ impl Slots {
             self.0.add_permits(more - self.1.take_surplus(more));
         } else {
             self.1.surplus.fetch_add(before - wanted, Relaxed);
+        }
+        self.1.resized.notify_waiters();
+    }
+
+    /// Waits until there is more than one slot, free or not.
+    pub(crate) async fn several(&self) {
+        loop {
+            let resized = self.1.resized.notified();
+            if self.size() > 1 {
+                return;
+            }
+            resized.await;
         }
     }
 

@@ -16,7 +16,7 @@ use crate::{
     worker::{
         Decision, Run, Shared,
         hooks::Refusal,
-        settle::{measure, release, submit},
+        settle::{measure, release_one, submit},
     },
 };
 
@@ -49,10 +49,10 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
         Err(Refusal::Surplus(decision)) => Run::new(running, decision).unrecorded(),
         Err(Refusal::Passed) => return,
         Err(Refusal::Later(Duration::ZERO)) if shared.slots.size() == 1 => {
-            running.attachments.iter().for_each(|value| value.end());
-            after_prefetched(&shared).await;
+            end_attachments(&running);
+            Box::pin(after_later_jobs(&shared)).await;
             // Not through the settler: while the job keeps its slot, the worker claims no later job.
-            return Box::pin(release(&shared, vec![running], false)).await;
+            return Box::pin(release_one(&shared, running)).await;
         }
         Err(Refusal::Later(delay)) => {
             return shared.settle.send(Run::released(running, delay)).await;
@@ -66,17 +66,23 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
     };
     measure(&shared, &mut run, context.as_ref(), started);
     if shared.stop.is_cancelled() && run.decision.verdict == Decision::released().verdict {
-        after_prefetched(&shared).await;
+        Box::pin(after_later_jobs(&shared)).await;
     }
     submit(&shared, run).await;
 }
 
-/// With one slot, waits until the prefetched jobs are released. Each release goes to the front of the queue, so the job that
-/// came before them has to be released last.
-async fn after_prefetched(shared: &Shared) {
-    if shared.slots.size() == 1 {
-        drop(shared.ahead.lock().await);
+/// Waits until the prefetched jobs are released, unless the worker has or gets several slots. On some backends each release goes
+/// to the front of the queue, so the job that came before them has to be released last.
+async fn after_later_jobs(shared: &Shared) {
+    tokio::select! {
+        biased;
+        () = shared.slots.several() => {}
+        () = shared.unstarted.wait() => {}
     }
+}
+
+fn end_attachments(running: &RunningJob) {
+    running.attachments.iter().for_each(|value| value.end());
 }
 
 /// Decodes a job, admits it, and calls its handler. Leaves the context of the run in `decoded`.
@@ -157,10 +163,7 @@ struct Cleanup<'a> {
 
 impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
-        self.running
-            .attachments
-            .iter()
-            .for_each(|value| value.end());
+        end_attachments(&self.running);
         if std::thread::panicking() {
             self.shared.running.remove(&self.running);
         }

@@ -5,6 +5,7 @@
 //! settlement is alone.
 
 mod dead_letter;
+mod release;
 mod result;
 mod route;
 
@@ -13,7 +14,6 @@ use std::{
     pin::Pin,
     slice,
     sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
 };
 
 use tokio::{
@@ -23,13 +23,14 @@ use tokio::{
 };
 
 use self::route::Channel;
+pub(super) use self::{
+    release::{release_all, release_one},
+    result::measure,
+    route::{record, submit},
+};
 pub(crate) use self::{
     result::Run,
     route::{Onward, add_simultaneous},
-};
-pub(super) use self::{
-    result::measure,
-    route::{record, submit},
 };
 use super::{
     Settings, Shared,
@@ -38,7 +39,6 @@ use super::{
     in_place, pass_panic_on,
 };
 use crate::{
-    context::RunningJob,
     dead_letter::DeadLetters,
     driver::LeaseOutcome,
     error::{Error, Result},
@@ -274,41 +274,6 @@ async fn try_settle(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
     finish(shared, group);
     group.clear();
     Ok(())
-}
-
-/// Returns jobs that have not started to the front of their queues, in their order. The settler would split them between
-/// its calls at random, so it only gets those whose call fails.
-///
-/// A worker with one slot has to keep the order. So it repeats a failed call and claims nothing meanwhile, but only for the
-/// length of a lease: a job that the backend never takes back must not stop the others.
-///
-/// At a shutdown, the call is only repeated if its error is transient, and `has_follower` says that another release may come after it.
-pub(super) async fn release(shared: &Shared, mut jobs: Vec<Arc<RunningJob>>, has_follower: bool) {
-    let began = Instant::now();
-    let is_repeated = |error: &Error| {
-        let outlasts_stop = has_follower && error.is_transient() && !shared.settled.is_cancelled();
-        shared.slots.size() == 1
-            && (outlasts_stop || !shared.stop.is_cancelled())
-            && !error.is_fatal()
-            && began.elapsed() < shared.settings.lease
-    };
-    // From the back, since each call puts its jobs before those of the earlier calls.
-    while !jobs.is_empty() {
-        let last = jobs.drain(jobs.len().saturating_sub(MAX_GROUP)..);
-        let mut group = Vec::from_iter(last.map(|job| Run::released(job, Duration::ZERO)));
-        let (mut backoff, mut failing) = (TransientBackoff::new(), None);
-        while let Err(error) = try_settle(shared, &mut group).await
-            && is_repeated(&error)
-        {
-            if failing.replace(shared.health.failing(&error)).is_none() {
-                tracing::warn!(%error, "failed to release jobs; retrying before the next claim");
-            }
-            shared.pause_briefly(&mut backoff).await;
-        }
-        for run in group {
-            shared.settle.send(run).await;
-        }
-    }
 }
 
 /// The pauses between retries, which end early when the backend is reachable again.
