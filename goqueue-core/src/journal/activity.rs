@@ -14,8 +14,10 @@ pub(super) struct Activity {
     caught_up: Option<(Stamp, Instant)>,
     /// A time of the store by which this run had begun.
     back_at: Option<u64>,
-    /// The numbers of the steps that an earlier run has begun in its catch-up, and that run's `back_at`.
-    resumed: (Vec<u32>, Option<u64>),
+    /// The numbers of the steps that an earlier run has begun in its catch-up.
+    resumed_steps: Vec<u32>,
+    /// That run's `back_at`.
+    resumed_back_at: Option<u64>,
     /// The highest number of a leaf when the handler got the first missed result.
     last_before: u32,
     /// The numbers of earlier steps that count as followers too: those around the waits that had such results, and new tries.
@@ -79,13 +81,13 @@ impl Activity {
     pub(super) fn is_follower(&self, number: u32) -> bool {
         number > self.last_before
             || self.early_followers.contains(&number)
-            || self.resumed.0.contains(&number)
+            || self.resumed_steps.contains(&number)
     }
 
     /// Notes that the results so far were not missed after all.
     pub(super) fn forget_missed(&mut self) {
         self.caught_up = None;
-        self.resumed.0.clear();
+        self.resumed_steps.clear();
         self.early_followers.clear();
     }
 
@@ -98,13 +100,16 @@ impl Activity {
     }
 
     pub(super) fn note_resumed(&mut self, steps: Vec<u32>, back_at: Option<u64>) {
-        self.resumed = (steps, back_at);
+        (self.resumed_steps, self.resumed_back_at) = (steps, back_at);
     }
 
     /// Notes the next missed result. If the earlier run had not missed it, that run's steps are no followers any more.
     pub(super) fn note_next_missed(&mut self, stamp: Stamp) {
-        if self.resumed.1.is_some_and(|back_at| back_at < stamp.0) {
-            self.resumed.0.clear();
+        if self
+            .resumed_back_at
+            .is_some_and(|back_at| back_at < stamp.0)
+        {
+            self.resumed_steps.clear();
         }
     }
 

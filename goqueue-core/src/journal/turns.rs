@@ -12,7 +12,7 @@ use super::{
     state::{Halt, State},
 };
 use crate::{
-    context::{Interruption, JobContext, after},
+    context::{Interruption, JobContext, Polled, after},
     job::JobError,
     step::history::{Event, Id},
     system::now_millis,
@@ -258,7 +258,9 @@ impl State {
     /// Returns until when results that came in the job's absence wait for the other things that the handler awaits again. Those
     /// had ended in the last run, and would now let a later result overtake an earlier one.
     fn still_busy(&mut self, others: usize) -> Option<Instant> {
-        if others == 0 || self.log.busy_before().is_zero() {
+        // A set such as `FuturesUnordered` hides what its futures await, and only counts in `others` while the handler polls it.
+        let has_set = || self.leaves.all().any(|leaf| leaf.polled == Polled::InSet);
+        if self.log.busy_before().is_zero() || (others == 0 && !has_set()) {
             return None;
         }
         let missed = self

@@ -5,6 +5,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use goqueue_conformance::wrap::{FaultyDriver, Op};
 use tokio::{
     select,
@@ -419,4 +420,34 @@ async fn a_short_sleep_of_a_late_run_does_not_wait_for_as_long_as_the_job_was_aw
     stage.serve(|worker| worker.timeout(DAY));
     pass(60).await;
     assert!(stage.notes().contains(&"rested".into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn missed_results_wait_for_a_timer_in_a_stream_that_is_not_being_polled() {
+    let stage = Stage::new(async |run: Run| {
+        let cx = &run.cx;
+        let member = async |key: &'static str| {
+            let timer = sleep(MILLI * if key == "second" { 60 } else { 30 });
+            let (signal, ()) = tokio::join!(cx.wait_for::<()>(key, DAY), timer);
+            signal.map(|_| key)
+        };
+        let mut members = FuturesUnordered::from_iter(["first", "second", "third"].map(member));
+        while let Some(key) = members.next().await {
+            run.step(key?).await?;
+            cx.wait_for::<()>("go on", DAY).await?;
+        }
+        Ok(())
+    });
+    stage.enqueue("job").await;
+    for keys in [&[][..], &["first"], &["second", "third", "go on"]] {
+        for key in keys {
+            stage.queue.signal(*key, ()).await.unwrap();
+            pass(1).await;
+        }
+        let worker = stage.serve(|worker| worker);
+        pass(20).await;
+        worker.abort();
+        pass(9).await;
+    }
+    assert_eq!(stage.notes(), ["first", "second", "third"]);
 }
