@@ -97,6 +97,7 @@ impl RecordKind {
         crate::wait::inbox::MESSAGE,
         crate::wait::purges::PURGED,
         crate::wait::purges::PURGING,
+        crate::wait::copies::CHOICE,
         crate::wait::record::CALLER,
         crate::wait::record::WAITER,
         crate::wait::signal::SIGNAL,

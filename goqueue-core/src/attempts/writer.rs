@@ -66,13 +66,11 @@ struct Change {
 
 impl AtEnd for AttemptWriter {
     /// Does nothing for a job that ends with its first attempt.
-    fn ended(
-        &self,
-        Run {
-            running, decision, ..
-        }: &Run,
-    ) {
+    fn ended(&self, run: &Run) {
+        let (running, decision) = (&run.running, &run.decision);
         let (failed, keep) = match &decision.verdict {
+            // The errors belong to the copy that runs.
+            _ if run.is_surplus() => return,
             Verdict::Retry { delay, error } => (
                 Some(FailedAttempt::new(running.attempt(), error)),
                 delay.saturating_add(KEEP),

@@ -14,4 +14,7 @@ pub(crate) struct Parent {
     /// Whether the child may have been pushed before.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_repeated: bool,
+    /// A random number for this push, on a backend where the parent cannot look for an earlier one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) copy: Option<u64>,
 }

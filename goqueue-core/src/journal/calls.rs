@@ -20,7 +20,7 @@ use crate::{
     job::parent::Parent,
     step::{KEEP, history::Id},
     store::Write,
-    system::now_millis,
+    system::{now_millis, random_number},
     wait::{
         call::{take_up, until_settled},
         family,
@@ -107,6 +107,7 @@ impl Work<'_> {
                 queue: caller.queue.clone(),
                 step: name,
                 is_repeated: at.is_none(),
+                copy: (!self.cx.queue_handle().can_look_up()).then(random_number),
             };
             pushes.extend(
                 start

@@ -1,7 +1,8 @@
 //! The parent's side of a call.
 //!
 //! It stores the id of the child, pushes the child, and then registers as its caller. A run that finds the id without the caller
-//! cannot know whether the push took effect, and looks for the child.
+//! cannot know whether the push took effect, and looks for the child. On a backend without lookups it pushes the child again,
+//! and only one of the copies runs (`copies.rs`).
 
 use std::{fmt, time::Duration};
 

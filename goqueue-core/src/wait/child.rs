@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::{
+    copies::{forget_choices, is_chosen},
     record::{Ending, Failure, On, Stamp, Start, caller_key, second_chance_name, start_key},
     wake::{Sleeper, wake},
 };
@@ -65,15 +66,22 @@ impl BeforeRun for Children {
     }
 }
 
-/// Keeps a child from running if it has ended before.
+/// Keeps a child from running if it has ended before, or if another copy of it runs.
 pub(crate) struct StoredEndings;
 
 impl BeforeRun for StoredEndings {
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
         let parent = job.envelope().parent.as_deref()?;
         let admit = move || async move {
+            let store = shared.patient.store("waits")?;
+            if let Some(copy) = parent.copy
+                && !is_chosen(store, job.envelope(), copy).await?
+            {
+                let reason = "another copy of this job has started";
+                return Ok(Err(Refusal::Surplus(Decision::discarded(reason))));
+            }
             let key = step::key(parent.id, &parent.step);
-            let ending = shared.patient.store("waits")?.get::<Ending>(&key).await?;
+            let ending = store.get::<Ending>(&key).await?;
             let ending = ending.filter(|ending| ending.child == Some(job.id()));
             let decision = match ending.map(|ending| ending.failure) {
                 Some(None) => Decision::succeeded(),
@@ -84,7 +92,7 @@ impl BeforeRun for StoredEndings {
             };
             Ok(Err(Refusal::Decided(decision)))
         };
-        (job.attempt() > 1 || parent.is_repeated)
+        (job.attempt() > 1 || parent.is_repeated || parent.copy.is_some())
             .then(|| Box::pin(ask_store(shared, job.running(), admit)) as _)
     }
 }
@@ -126,7 +134,15 @@ async fn record_or_release(shared: &Shared, clock: &Clock, runs: &mut [Run]) {
 }
 
 async fn record(queue: &Queue, clock: &Clock, runs: &[Run]) -> Result<()> {
-    let now = clock.estimate(queue.store("waits")?).await?;
+    let store = queue.store("waits")?;
+    let has_failed = |run: &&Run| {
+        let called = run.running.attachments.get::<Called>();
+        run.decision.outcome != JobOutcome::Succeeded
+            && called.is_some_and(|called| called.parent.copy.is_some())
+    };
+    let failed = runs.iter().filter(has_failed);
+    forget_choices(store, failed.map(|run| run.running.lease().id).collect()).await?;
+    let now = clock.estimate(store).await?;
     end_calls(
         queue,
         &Vec::from_iter(runs.iter().filter_map(|run| end_of(run, now))),

@@ -232,6 +232,7 @@ async fn end(queue: &Queue, caller: &Waiter, child: &Child, failure: Failure) ->
         queue: caller.queue.clone(),
         step: caller.step.clone(),
         is_repeated: false,
+        copy: None,
     };
     let ending = Ending::failed(failure).of_child(child.id);
     end_calls_now(queue, vec![(parent, ending)]).await

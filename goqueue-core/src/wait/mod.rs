@@ -71,6 +71,7 @@
 pub(crate) mod backlog;
 pub(crate) mod call;
 mod child;
+pub(crate) mod copies;
 mod counts;
 pub(crate) mod failure;
 pub(crate) mod family;

@@ -1,10 +1,10 @@
 //! Parents and children that end in unusual ways.
 
 use futures_util::{StreamExt, TryStreamExt};
-use goqueue_conformance::wrap::{FaultyDriver, Op, Wrapped};
+use goqueue_conformance::wrap::{Faults, FaultyDriver, Op, Wrapped};
 use goqueue_core::{
     Envelope, QueueName,
-    driver::{JobState, Selection},
+    driver::{JobState, NewJob, Selection},
 };
 
 use super::{costs::Distant, *};
@@ -112,6 +112,87 @@ async fn a_parent_that_runs_after_its_cancellation_enqueues_no_second_child() {
     let idle = stage.queue.inspect().unwrap().stats(&queue("idle")).await;
     assert_eq!(idle.unwrap().ready, 1);
     assert!(!stage.records().await.contains(&"caller"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_child_runs_once_wherever_its_parent_is_killed_on_a_backend_without_lookups() {
+    for calls in 1..20 {
+        let mut stage = Stage::new(async |run: Run| match &*run.role {
+            "parent" => {
+                let child = run
+                    .cx
+                    .queue_handle()
+                    .enqueue(role("child"))
+                    .queue("children");
+                run.cx.call::<()>("child", child).await?;
+                run.step("done").await
+            }
+            _ => {
+                run.slow("first", 1).await?;
+                run.cx.wait_for::<()>("go on", DAY).await?;
+                run.slow("second", 1).await
+            }
+        });
+        let backend = Arc::clone(stage.queue.driver());
+        let driver = FaultyDriver::new(Arc::clone(&backend));
+        let faults = driver.faults();
+        stage.queue = without_lookups(Arc::new(driver));
+        stage.enqueue("parent").await;
+        faults.cut_after(calls);
+        let killed = stage.serve(|worker| worker.lease(3 * SECOND));
+        pass(1).await;
+        faults.cut().await;
+        killed.abort();
+        stage.queue = without_lookups(backend);
+        stage.serve(|worker| worker);
+        pass(5).await;
+        stage.serve(|worker| worker.queue("children", 1));
+        pass(3).await;
+        stage.queue.signal("go on", ()).await.unwrap();
+        pass(9).await;
+        assert_eq!(stage.notes(), ["first", "second", "done"], "{calls} calls");
+        assert_eq!(stage.live(), 0, "{calls} calls");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_of_a_child_runs_if_the_chosen_one_is_dead_or_outdated() {
+    for (restarts, dies, runs) in [(0, false, 1), (0, true, 2), (1, false, 2)] {
+        let mut stage = Stage::new(move |run: Run| async move {
+            if run.role == "parent" {
+                let child = run.cx.queue_handle().enqueue(role("child"));
+                return run.cx.call("child", child.queue("idle")).await;
+            }
+            run.note("run");
+            match dies {
+                true => Err(JobError::permanent("dead")),
+                false => Err(JobError::snooze(DAY)),
+            }
+        });
+        let backend = Arc::clone(stage.queue.driver());
+        stage.queue = without_lookups(Arc::clone(&backend));
+        stage.enqueue("parent").await;
+        stage.serve(|worker| worker);
+        pass(1).await;
+        let (inspect, idle) = (backend.inspect().unwrap(), queue("idle"));
+        let page = inspect.peek(&idle, JobState::Ready, PageRequest::first(1));
+        let child = page.await.unwrap().items.remove(0);
+        let mut body: serde_json::Value = serde_json::from_slice(&child.body).unwrap();
+        (body["child_of"]["copy"], body["times_restarted"]) = (7.into(), restarts.into());
+        stage.serve(|worker| worker.queue("idle", 1));
+        pass(1).await;
+        let copy = NewJob {
+            id: child.id,
+            queue: idle,
+            body: body.to_string().into(),
+            delay: Duration::ZERO,
+            ordering_key: None,
+            unique: None,
+        };
+        backend.push(vec![copy]).await.unwrap();
+        pass(2).await;
+        assert_eq!(stage.notes().len(), runs, "{restarts} restarts, {dies}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
