@@ -20,7 +20,7 @@ pub(super) struct Activity {
     resumed_back_at: Option<u64>,
     /// The highest number of a leaf when the handler got the first missed result.
     last_before: u32,
-    /// The numbers of earlier steps that count as followers too: those around the waits that had such results, and new tries.
+    /// The numbers of earlier steps that count as followers too: those that such results have let go on, and new tries.
     early_followers: Vec<u32>,
     /// Until when the run holds those results back at first.
     busy_until: Option<Instant>,
@@ -71,8 +71,8 @@ impl Activity {
         }
     }
 
-    /// Notes that a step is tried again. Its last try had ended before the missed results, so later ones of those wait for this try.
-    pub(super) fn note_new_try(&mut self, number: u32) {
+    /// Lets later missed results wait for a step, although it was opened before the first of them.
+    pub(super) fn note_follower(&mut self, number: u32) {
         self.early_followers.push(number);
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::{
     Journals,
+    leaves::Cause,
     phase::{Goal, Leaf, Phase, Rank},
     state::State,
     work::Work,
@@ -61,6 +62,22 @@ impl State {
         let since = records.map(|(start, _)| start.since);
         let since = since.filter(|since| (reached.0..=stamp.0).contains(since));
         Duration::from_millis(stamp.0.saturating_sub(since.unwrap_or(reached.0)))
+    }
+
+    /// Called before each poll of a leaf. A step that the handler had stopped polling, as in a stream, is a follower if a result of
+    /// the catch-up makes the handler poll it again. So are the steps around it.
+    pub(super) fn note_return_to(&mut self, name: &str) {
+        if self.activity.caught_up().is_none() || self.leaves.cause() == Cause::Other {
+            return;
+        }
+        let was_left = |leaf: &&Leaf| leaf.polled_in > 0 && !leaf.is_listening;
+        let step = self.leaves.get(name).filter(was_left);
+        if let Some(step) = step.filter(|leaf| !leaf.goal.is_wait()) {
+            let outer = step.within.iter().filter_map(|name| self.leaves.get(name));
+            for step in outer.chain([step]) {
+                self.activity.note_follower(step.number);
+            }
+        }
     }
 
     /// Returns whether a step runs beside this leaf, or is about to.

@@ -358,8 +358,9 @@ impl State {
                 if self.log.next() == Some((Event::Began, leaf.id)) {
                     self.log.skip();
                 }
+                // The last try had ended before the missed results.
                 if self.log.is_tried_again(leaf.id) {
-                    self.activity.note_new_try(leaf.number);
+                    self.activity.note_follower(leaf.number);
                 }
                 self.activity.note_new_work();
                 return Poll::Ready(Ok(Turn::Begin));

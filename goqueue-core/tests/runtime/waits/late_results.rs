@@ -451,3 +451,29 @@ async fn missed_results_wait_for_a_timer_in_a_stream_that_is_not_being_polled() 
     }
     assert_eq!(stage.notes(), ["first", "second", "third"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_missed_signal_waits_for_a_step_in_a_stream_that_an_earlier_one_has_let_go_on() {
+    let stage = Stage::new(async |run: Run| {
+        let wait = |key| run.cx.wait_for::<()>(key, DAY);
+        let stream = async {
+            let mut members = FuturesUnordered::from_iter([run.slow("slow", 3)]);
+            // Comes to the step without giving it a turn.
+            assert!(futures_util::poll!(members.next()).is_pending());
+            wait("first").await?;
+            members.next().await.transpose()
+        };
+        select! {
+            _ = stream => run.step("stream").await,
+            _ = wait("second") => run.step("second").await,
+        }
+    });
+    stage.start("").await;
+    for key in ["first", "second"] {
+        pass(60).await;
+        stage.queue.signal(key, ()).await.unwrap();
+    }
+    stage.serve(|worker| worker);
+    pass(30).await;
+    assert_eq!(stage.notes(), ["slow", "stream"]);
+}
