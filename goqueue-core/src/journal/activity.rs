@@ -1,6 +1,6 @@
 //! When a run has last done something. That decides whether it is idle, and from when its timeout counts.
 
-use std::{mem, time::Duration};
+use std::{collections::BTreeSet, mem, time::Duration};
 
 use tokio::time::Instant;
 
@@ -22,6 +22,8 @@ pub(super) struct Activity {
     last_before: u32,
     /// The numbers of earlier steps that count as followers too: those that such results have let go on, and new tries.
     early_followers: Vec<u32>,
+    /// The numbers of the steps that the handler was not polling when it got the last such result.
+    unpolled: BTreeSet<u32>,
     /// Until when the run holds those results back at first.
     busy_until: Option<Instant>,
     /// How many other things the handler awaited before its last result.
@@ -76,6 +78,15 @@ impl Activity {
         self.early_followers.push(number);
     }
 
+    pub(super) fn note_unpolled(&mut self, steps: BTreeSet<u32>) {
+        self.unpolled = steps;
+    }
+
+    /// Removes a step from the unpolled ones, and returns whether it was among them.
+    pub(super) fn take_unpolled(&mut self, number: u32) -> bool {
+        self.unpolled.remove(&number)
+    }
+
     /// Returns whether the leaf with this number may be at work because of a missed result. One that began before those only
     /// runs because it is repeated.
     pub(super) fn is_follower(&self, number: u32) -> bool {
@@ -89,6 +100,7 @@ impl Activity {
         self.caught_up = None;
         self.resumed_steps.clear();
         self.early_followers.clear();
+        self.unpolled.clear();
     }
 
     pub(super) fn note_back(&mut self, at: u64) {

@@ -64,19 +64,37 @@ impl State {
         Duration::from_millis(stamp.0.saturating_sub(since.unwrap_or(reached.0)))
     }
 
-    /// Called before each poll of a leaf. A step that the handler had stopped polling, as in a stream, is a follower if a result of
-    /// the catch-up makes the handler poll it again. So are the steps around it.
-    pub(super) fn note_return_to(&mut self, name: &str) {
-        if self.activity.caught_up().is_none() || self.leaves.cause() == Cause::Other {
+    /// Notes that the handler gets the result of a wait, which `was_missed` if it came while no run was there.
+    pub(super) fn note_event(&mut self, wait: &Leaf, stamp: Stamp, was_missed: bool) {
+        let outer = wait.within.iter().filter_map(|name| self.leaves.get(name));
+        let outer = Vec::from_iter(outer.map(|step| step.number));
+        let last = self.leaves.last();
+        self.activity.note_event(stamp, was_missed, last, &outer);
+        if self.activity.caught_up().is_some() {
+            let is_unpolled = |leaf: &&Leaf| !leaf.goal.is_wait() && !leaf.is_listening;
+            let steps = self.leaves.all().filter(is_unpolled);
+            self.activity
+                .note_unpolled(steps.map(|step| step.number).collect());
+        }
+        if was_missed && !wait.is_live && !wait.is_overdue {
+            self.leaves.all_mut().for_each(Leaf::count_as_missed);
+        }
+    }
+
+    /// Called before each poll of a leaf. The handler may have left a step unpolled when it got a missed result, as in a stream. If
+    /// a result then makes it come back to that step, the step is a follower, and so are the steps around it.
+    pub(super) fn note_return_to(&mut self, name: &str, number: u32) {
+        if !self.activity.take_unpolled(number) || self.leaves.cause() == Cause::Other {
             return;
         }
-        let was_left = |leaf: &&Leaf| leaf.polled_in > 0 && !leaf.is_listening;
-        let step = self.leaves.get(name).filter(was_left);
-        if let Some(step) = step.filter(|leaf| !leaf.goal.is_wait()) {
-            let outer = step.within.iter().filter_map(|name| self.leaves.get(name));
-            for step in outer.chain([step]) {
-                self.activity.note_follower(step.number);
-            }
+        let outer = self
+            .leaves
+            .get(name)
+            .into_iter()
+            .flat_map(|step| &step.within);
+        let outer = outer.filter_map(|name| Some(self.leaves.get(name)?.number));
+        for step in outer.chain([number]) {
+            self.activity.note_follower(step);
         }
     }
 

@@ -170,7 +170,7 @@ impl<'a> Open<'a> {
         if polled == Polled::InSet && is_new && state.watchdog.is_none() {
             state.watchdog = Some(tokio::spawn(watch(self.cx.clone())).abort_handle());
         }
-        state.note_return_to(name);
+        state.note_return_to(name, self.number);
         state.leaves.note_poll(name, polled, task.waker());
         state.twins.note_poll(self.number);
         let is_wait = state

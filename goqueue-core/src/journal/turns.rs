@@ -420,13 +420,7 @@ impl State {
             self.activity.forget_missed();
         }
         if let Rank::Event(stamp, was_missed) = rank {
-            let outer = leaf.within.iter().filter_map(|name| self.leaves.get(name));
-            let outer = Vec::from_iter(outer.map(|step| step.number));
-            let last = self.leaves.last();
-            self.activity.note_event(stamp, was_missed, last, &outer);
-            if was_missed && !leaf.is_live && !leaf.is_overdue {
-                self.leaves.all_mut().for_each(Leaf::count_as_missed);
-            }
+            self.note_event(leaf, stamp, was_missed);
         }
         // If an earlier run had gone on after this result, the history would list it.
         if leaf.is_inside()

@@ -5,7 +5,6 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
 use goqueue_conformance::wrap::{FaultyDriver, Op};
 use tokio::{
     select,
@@ -420,60 +419,4 @@ async fn a_short_sleep_of_a_late_run_does_not_wait_for_as_long_as_the_job_was_aw
     stage.serve(|worker| worker.timeout(DAY));
     pass(60).await;
     assert!(stage.notes().contains(&"rested".into()));
-}
-
-#[tokio::test(start_paused = true)]
-async fn missed_results_wait_for_a_timer_in_a_stream_that_is_not_being_polled() {
-    let stage = Stage::new(async |run: Run| {
-        let cx = &run.cx;
-        let member = async |key: &'static str| {
-            let timer = sleep(MILLI * if key == "second" { 60 } else { 30 });
-            let (signal, ()) = tokio::join!(cx.wait_for::<()>(key, DAY), timer);
-            signal.map(|_| key)
-        };
-        let mut members = FuturesUnordered::from_iter(["first", "second", "third"].map(member));
-        while let Some(key) = members.next().await {
-            run.step(key?).await?;
-            cx.wait_for::<()>("go on", DAY).await?;
-        }
-        Ok(())
-    });
-    stage.enqueue("job").await;
-    for keys in [&[][..], &["first"], &["second", "third", "go on"]] {
-        for key in keys {
-            stage.queue.signal(*key, ()).await.unwrap();
-            pass(1).await;
-        }
-        let worker = stage.serve(|worker| worker);
-        pass(20).await;
-        worker.abort();
-        pass(9).await;
-    }
-    assert_eq!(stage.notes(), ["first", "second", "third"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_missed_signal_waits_for_a_step_in_a_stream_that_an_earlier_one_has_let_go_on() {
-    let stage = Stage::new(async |run: Run| {
-        let wait = |key| run.cx.wait_for::<()>(key, DAY);
-        let stream = async {
-            let mut members = FuturesUnordered::from_iter([run.slow("slow", 3)]);
-            // Comes to the step without giving it a turn.
-            assert!(futures_util::poll!(members.next()).is_pending());
-            wait("first").await?;
-            members.next().await.transpose()
-        };
-        select! {
-            _ = stream => run.step("stream").await,
-            _ = wait("second") => run.step("second").await,
-        }
-    });
-    stage.start("").await;
-    for key in ["first", "second"] {
-        pass(60).await;
-        stage.queue.signal(key, ()).await.unwrap();
-    }
-    stage.serve(|worker| worker);
-    pass(30).await;
-    assert_eq!(stage.notes(), ["slow", "stream"]);
 }

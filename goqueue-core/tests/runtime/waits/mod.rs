@@ -13,6 +13,7 @@ mod restarts;
 mod rules;
 mod shapes;
 mod stops;
+mod streams;
 mod twins;
 
 use std::{sync::Arc, time::Duration};
