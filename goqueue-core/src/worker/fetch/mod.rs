@@ -7,12 +7,12 @@ mod prefetch;
 pub(super) mod queue_slots;
 pub(super) mod slots;
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::{
     task::yield_now,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::task::TaskTracker;
 
@@ -23,7 +23,7 @@ use self::{
     slots::FreeSlots,
 };
 use super::{
-    Decision, Ready, Run, Shared,
+    BACKEND_GRACE, Decision, Ready, Run, Shared,
     hooks::{Grants, Rationing},
     run::suspects,
     settle,
@@ -43,6 +43,8 @@ const WAIT_OF_LEASE: u32 = 4;
 /// The wait of a reservation that also asks for jobs ahead. A reservation without any wait would also claim from the
 /// queues that are known to be empty.
 const WAIT_AHEAD: Duration = Duration::from_millis(1);
+/// For how long a stopping worker waits for such a reservation before it releases its other jobs.
+const LAST_CLAIM: Duration = BACKEND_GRACE.saturating_sub(Duration::from_secs(1));
 
 /// How long to wait for free slots to fill a billed call while there is a backlog.
 pub(crate) const GATHER: Duration = Duration::from_millis(100);
@@ -70,8 +72,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode, callers: TaskTracker) -
     let mut prefetch = Prefetch::default();
     let ended = fetch(&shared, mode, &mut prefetch).await;
     // In a task of its own, so that an error is reported even if the release hangs.
-    let worker = Arc::clone(&shared);
-    callers.spawn(async move { prefetch.release(&worker).await });
+    prefetch.release_in(&callers, &shared);
     ended
 }
 
@@ -91,7 +92,7 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
         // A worker with one slot only claims when that is free. The job in it may have to be released, and later jobs must not pass it.
         let early = if all_slots.size() > 1 { ahead.jobs } else { 0 };
         // If the concurrency falls to one during the claim, the release of a running job has to wait for the jobs that it brings.
-        let claim = (early > 0).then(|| shared.unstarted.token());
+        let mut claim = (early > 0).then(|| shared.unstarted.token());
         let mut slots = match (prefetch.len(), early) {
             _ if shared.stop.is_cancelled() => return Ok(()),
             (0, 0) => tokio::select! {
@@ -157,6 +158,12 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
         };
         let feed = async {
             prefetch.feed(shared, 0).await;
+            if claim.is_some() {
+                shared.stop.cancelled().await;
+                sleep(LAST_CLAIM).await;
+                mem::take(prefetch).release_in(&shared.tasks, shared);
+                claim = None;
+            }
             std::future::pending().await
         };
         let reserved = tokio::select! {
@@ -180,7 +187,7 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
                 backoff.reset();
                 // Only after a failed reservation: if reserving works and settling does not, the
                 // settler must keep its backoff.
-                if std::mem::take(&mut has_failed) {
+                if mem::take(&mut has_failed) {
                     shared.settle.reached.notify_waiters();
                 }
                 let is_empty = jobs.is_empty();
@@ -231,7 +238,7 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
                 tokio::select! {
                     biased;
                     () = shared.stop.cancelled() => return Ok(()),
-                    () = tokio::time::sleep(backoff.next_pause()) => {}
+                    () = sleep(backoff.next_pause()) => {}
                 }
             }
         }

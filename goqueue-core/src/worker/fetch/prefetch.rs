@@ -8,7 +8,7 @@ use tokio::{
     task::yield_now,
     time::{Instant, timeout_at},
 };
-use tokio_util::task::task_tracker::TaskTrackerToken;
+use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 use super::prepare_and_start;
 use crate::{
@@ -82,8 +82,14 @@ impl Prefetch {
         is_stuck
     }
 
+    /// Releases all jobs in a task of its own.
+    pub(super) fn release_in(mut self, tasks: &TaskTracker, shared: &Arc<Shared>) {
+        let shared = Arc::clone(shared);
+        tasks.spawn(async move { self.release(&shared).await });
+    }
+
     /// Returns all jobs to the front of their queues.
-    pub(super) async fn release(&mut self, shared: &Shared) {
+    async fn release(&mut self, shared: &Shared) {
         let jobs = self.jobs.iter().map(|waiting| Arc::clone(&waiting.job));
         settle::release_all(shared, jobs.collect()).await;
         self.jobs.clear();

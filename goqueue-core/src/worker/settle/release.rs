@@ -28,6 +28,7 @@ pub(in crate::worker) async fn release_all(shared: &Shared, jobs: Vec<Arc<Runnin
     let released = |job: &Arc<RunningJob>| Run::released(Arc::clone(job), Duration::ZERO);
     let groups = jobs.rchunks(MAX_GROUP).rev();
     let mut groups = Vec::from_iter(groups.map(|jobs| Vec::from_iter(jobs.iter().map(released))));
+    let mut failed = Vec::new();
     while let Some(mut group) = groups.pop() {
         let Err(error) = release(shared, &mut group, began, outlasts_stop).await else {
             continue;
@@ -40,8 +41,14 @@ pub(in crate::worker) async fn release_all(shared: &Shared, jobs: Vec<Arc<Runnin
             // The backend may refuse only one of them.
             let second = group.split_off(group.len() / 2);
             groups.extend([group, second]);
-        } else if !shared.stop.is_cancelled() {
-            // In a shutdown they are kept, so that the worker reports them as abandoned.
+        } else {
+            failed.push((group, error));
+        }
+    }
+    // In a shutdown the worker keeps them, and reports them as abandoned.
+    if !shared.stop.is_cancelled() {
+        // All at once, since a backend may recover them in the order in which their leases expire.
+        for (group, error) in failed {
             give_up(shared, group, &error);
         }
     }
@@ -58,13 +65,21 @@ pub(in crate::worker) async fn release_one(shared: &Shared, job: Arc<RunningJob>
 
 /// Makes the call for a group, which is empty afterwards unless that fails. `outlasts_stop` says which errors lead to another
 /// try even during a shutdown.
+///
+/// A refusal is repeated for a lease from when the whole release `began`. Transient errors have that time anew for each group.
 async fn release(
     shared: &Shared,
     group: &mut Vec<Run>,
     began: Instant,
     outlasts_stop: impl Fn(&Error) -> bool,
 ) -> Result<()> {
+    let own_start = Instant::now();
     let is_repeated = |error: &Error| {
+        let began = if error.is_transient() {
+            own_start
+        } else {
+            began
+        };
         shared.slots.size() == 1
             && (!shared.stop.is_cancelled() || outlasts_stop(error))
             && !error.is_fatal()

@@ -1,0 +1,397 @@
+//! The order of prefetched jobs that go back to their queue, also when calls fail or hang.
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use std::{mem, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use goqueue_conformance::wrap::{Around, Op, Wrapped};
+use goqueue_core::{
+    Error, JobId, QueueName, Result, WorkerHandle,
+    driver::{Driver, LeaseOutcome, Settlement, Verdict},
+    middleware::{JobRequest, Next, from_fn},
+};
+use goqueue_memory::MemoryDriver;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    prefetch::tasks,
+    rig::{Rig, pass},
+};
+
+/// A backend whose released jobs go to the front, as on Redis. Its calls take the longer, the more jobs they have.
+#[derive(Debug)]
+struct Front(Arc<dyn Driver>, Arc<Mutex<Vec<JobId>>>);
+
+#[async_trait]
+impl Around for Front {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
+        sleep(Duration::from_micros(50) * settlements.len() as u32).await;
+        let released = settlements.iter().filter(|one| one.verdict != Verdict::Ack);
+        self.1.lock().splice(..0, released.map(|one| one.lease.id));
+        self.0.settle(settlements).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn released_jobs_keep_their_order() {
+    let reasons = ["no slot", "pause", "shutdown", "no grace"];
+    for (reason, failures) in reasons
+        .into_iter()
+        .flat_map(|one| [(one, 0), (one, 2), (one, 6)])
+    {
+        let front = Arc::<Mutex<Vec<JobId>>>::default();
+        let backend = Front(Arc::new(MemoryDriver::new()), Arc::clone(&front));
+        let rig = Rig::on(Arc::new(Wrapped(backend)));
+        let jobs = tasks(9, "short", 0).chain(tasks(1, "long", 1));
+        let jobs = jobs.chain(tasks(600, "waiting", 0));
+        let long_job = if reason == "no slot" { 5_000 } else { 700 };
+        let layer = from_fn(move |request: JobRequest, next: Next| async move {
+            let cx = request.context();
+            match cx.payload().get().contains("long") {
+                true => tokio::select! {
+                    () = sleep(Duration::from_millis(long_job)) => Ok(()),
+                    () = cx.cancelled() => Err("interrupted".into()),
+                },
+                false => next.run(request).await,
+            }
+        });
+        let is_interrupted = reason == "no grace";
+        let grace = Duration::from_secs(if is_interrupted { 0 } else { 30 });
+        let worker = rig.start(|worker| {
+            let worker = worker.concurrency(1).prefetch(700);
+            worker.shutdown_grace(grace).layer(layer)
+        });
+        // The worker looks for pauses at each full second.
+        sleep(Duration::from_millis(600)).await;
+        let jobs = rig.queue.enqueue_all(jobs).await.unwrap();
+        sleep(Duration::from_millis(100)).await;
+        rig.faults.fail(Op::Settle, failures);
+        match reason {
+            "pause" => rig.queue.pause("default").await.unwrap(),
+            "shutdown" | "no grace" => worker.shutdown(),
+            _ => {}
+        }
+        pass(4).await;
+        let front = front.lock();
+        let waiting = jobs[10 - usize::from(is_interrupted)..]
+            .iter()
+            .map(|job| job.id());
+        assert!(
+            front.iter().copied().eq(waiting),
+            "{reason}, {failures} failed calls: {}",
+            front.len()
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_slot_gives_its_jobs_back_in_order_however_slow_its_claims_are() {
+    let mut most_released = 0;
+    for stop_after in (0..40).map(|n| Duration::from_millis(1_000 + n * 7)) {
+        let front = Arc::<Mutex<Vec<JobId>>>::default();
+        let backend = Front(Arc::new(MemoryDriver::new()), Arc::clone(&front));
+        let rig = Rig::on(Arc::new(Wrapped(backend)));
+        let jobs = rig.queue.enqueue_all(tasks(99, "job", 0)).await.unwrap();
+        let layer = from_fn(move |request: JobRequest, next: Next| async move {
+            tokio::select! {
+                () = sleep(Duration::from_millis(40)) => next.run(request).await,
+                () = request.context().cancelled() => Err("interrupted".into()),
+            }
+        });
+        let worker = rig.start(|worker| {
+            let worker = worker.concurrency(1).prefetch(50).layer(layer);
+            worker.shutdown_grace(Duration::ZERO)
+        });
+        sleep(stop_after - Duration::from_millis(30)).await;
+        rig.faults.slow(Op::Claim, Duration::from_secs(3));
+        sleep(Duration::from_millis(30)).await;
+        worker.shutdown();
+        pass(9).await;
+        let (front, left) = (front.lock(), &jobs[rig.runs("job")..]);
+        let left = left.iter().map(|job| job.id()).take(front.len());
+        assert!(front.iter().copied().eq(left), "{stop_after:?}");
+        most_released = most_released.max(front.len());
+    }
+    assert!(most_released > 1, "no job was prefetched");
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_that_were_prefetched_for_several_slots_are_released_in_order_by_one() {
+    let mut most_released = 0;
+    for (lower_after, stop_after) in (0..60).map(|n| (n % 6 * 4, 12 + n / 6 * 4)) {
+        let front = Arc::<Mutex<Vec<JobId>>>::default();
+        let backend = Front(Arc::new(MemoryDriver::new()), Arc::clone(&front));
+        let rig = Rig::on(Arc::new(Wrapped(backend)));
+        let jobs = rig.queue.enqueue_all(tasks(999, "job", 0)).await.unwrap();
+        let layer = from_fn(move |request: JobRequest, next: Next| async move {
+            tokio::select! {
+                () = sleep(Duration::from_millis(10)) => next.run(request).await,
+                () = request.context().cancelled() => Err("interrupted".into()),
+            }
+        });
+        let worker = rig.start(|worker| {
+            let worker = worker.concurrency(2).prefetch(50).layer(layer);
+            worker.shutdown_grace(Duration::ZERO)
+        });
+        pass(1).await;
+        rig.faults.slow(Op::Claim, Duration::from_secs(1));
+        sleep(Duration::from_millis(lower_after)).await;
+        worker.set_concurrency(1).unwrap();
+        sleep(Duration::from_millis(stop_after)).await;
+        rig.faults.fail(Op::Settle, 2);
+        worker.shutdown();
+        pass(9).await;
+        let (front, left) = (front.lock(), &jobs[rig.runs("job")..]);
+        let left = left.iter().map(|job| job.id()).take(front.len());
+        assert!(
+            front.iter().copied().eq(left),
+            "{lower_after}, {stop_after}"
+        );
+        most_released = most_released.max(front.len());
+    }
+    assert!(most_released > 1, "no job was prefetched");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_that_hangs_in_a_shutdown_keeps_no_other_job_from_being_released() {
+    let mut most_released = 0;
+    for (slots, hangs_for) in (0..30).map(|n| (1 + n % 2, n as u64 / 2 * 8)) {
+        let front = Arc::<Mutex<Vec<JobId>>>::default();
+        let backend = Front(Arc::new(MemoryDriver::new()), Arc::clone(&front));
+        let rig = Rig::on(Arc::new(Wrapped(backend)));
+        let jobs = rig.queue.enqueue_all(tasks(999, "job", 0)).await.unwrap();
+        let layer = from_fn(move |request: JobRequest, next: Next| async move {
+            tokio::select! {
+                () = sleep(Duration::from_millis(10)) => next.run(request).await,
+                () = request.context().cancelled() => Err("interrupted".into()),
+            }
+        });
+        let worker = rig.start(|worker| {
+            let worker = worker.concurrency(2).prefetch(50).layer(layer);
+            worker.shutdown_grace(Duration::ZERO)
+        });
+        pass(1).await;
+        rig.faults.slow(Op::Claim, Duration::MAX);
+        sleep(Duration::from_millis(hangs_for)).await;
+        worker.set_concurrency(slots).unwrap();
+        sleep(Duration::from_millis(15)).await;
+        worker.shutdown();
+        pass(9).await;
+        let front = front.lock();
+        most_released = most_released.max(front.len());
+        assert_eq!(worker.stats().in_flight, 0, "{slots}, {hangs_for}");
+        let left = jobs[rig.runs("job")..].iter().map(|job| job.id());
+        assert!(slots > 1 || front.iter().copied().eq(left.take(front.len())));
+    }
+    assert!(most_released > 2, "no job was prefetched");
+}
+
+fn refusal(transient: bool) -> Error {
+    Error::Backend {
+        driver: "memory",
+        operation: "settle",
+        transient,
+        source: "not now".into(),
+    }
+}
+
+/// A backend that takes no job back before a time, and says whether that error is transient.
+#[derive(Debug)]
+struct Unwilling(Arc<dyn Driver>, Instant, bool);
+
+#[async_trait]
+impl Around for Unwilling {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
+        if Instant::now() < self.1 && settlements.iter().any(|one| one.verdict != Verdict::Ack) {
+            return Err(refusal(self.2));
+        }
+        self.0.settle(settlements).await
+    }
+}
+
+/// Starts a worker with a lease of 30 s that has to release prefetched jobs. The backend refuses that for some seconds.
+async fn unwilling_for(seconds: u64, is_transient: bool) -> Rig {
+    let until = Instant::now() + Duration::from_secs(seconds);
+    let backend = Unwilling(Arc::new(MemoryDriver::new()), until, is_transient);
+    let rig = Rig::on(Arc::new(Wrapped(backend)));
+    let jobs = tasks(9, "short", 0).chain(tasks(1, "long", 3));
+    let jobs = jobs.chain(tasks(99, "waiting", 0));
+    rig.queue.enqueue_all(jobs).await.unwrap();
+    let lease = Duration::from_secs(30);
+    rig.start(|worker| worker.concurrency(1).prefetch(50).lease(lease));
+    rig
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_slot_keeps_the_order_while_a_release_fails_or_is_refused() {
+    for is_transient in [false, true] {
+        let rig = unwilling_for(25, is_transient).await;
+        pass(24).await;
+        assert_eq!(rig.runs("waiting"), 0, "transient: {is_transient}");
+        pass(3).await;
+        let waiting = Vec::from_iter(tasks(99, "waiting", 0).map(|task| task.0));
+        assert_eq!(rig.started()[10..], waiting, "transient: {is_transient}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_that_is_refused_for_longer_than_a_lease_stops_no_other_job_and_loses_none() {
+    for is_transient in [false, true] {
+        let rig = unwilling_for(600, is_transient).await;
+        pass(40).await;
+        assert!((1..99).contains(&rig.runs("waiting")));
+        pass(80).await;
+        assert_eq!((rig.runs("waiting"), rig.repeated()), (99, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_whose_release_is_refused_for_longer_than_a_lease_keep_their_own_order() {
+    for (seconds, is_transient) in [(40, false), (40, true), (55, false), (55, true)] {
+        let until = Instant::now() + Duration::from_secs(seconds);
+        let backend = Unwilling(Arc::new(MemoryDriver::new()), until, is_transient);
+        let rig = Rig::on(Arc::new(Wrapped(backend)));
+        let jobs = tasks(9, "short", 0).chain(tasks(1, "long", 3));
+        let jobs = jobs.chain(tasks(20, "waiting", 0));
+        rig.queue.enqueue_all(jobs).await.unwrap();
+        let lease = Duration::from_secs(30);
+        rig.start(|worker| worker.concurrency(1).prefetch(50).lease(lease));
+        pass(120).await;
+        let waiting = Vec::from_iter(tasks(20, "waiting", 0).map(|task| task.0));
+        assert_eq!(rig.started()[10..], waiting, "{seconds} s");
+    }
+}
+
+/// A backend that refuses to take one job back.
+#[derive(Debug)]
+struct Picky(Arc<dyn Driver>, Arc<Mutex<Option<JobId>>>);
+
+#[async_trait]
+impl Around for Picky {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
+        let refused = *self.1.lock();
+        match settlements.iter().any(|one| Some(one.lease.id) == refused) {
+            true => Err(refusal(false)),
+            false => self.0.settle(settlements).await,
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_refused_at_a_shutdown_leaves_the_others_in_their_order() {
+    let (front, refused) = (Arc::<Mutex<Vec<JobId>>>::default(), Arc::default());
+    let backend = Wrapped(Front(Arc::new(MemoryDriver::new()), Arc::clone(&front)));
+    let backend = Picky(Arc::new(backend), Arc::clone(&refused));
+    let rig = Rig::on(Arc::new(Wrapped(backend)));
+    let jobs = tasks(9, "short", 0).chain(tasks(1, "long", 3));
+    let jobs = rig.queue.enqueue_all(jobs.chain(tasks(20, "waiting", 0)));
+    let mut waiting = Vec::from_iter(jobs.await.unwrap()[10..].iter().map(|job| job.id()));
+    *refused.lock() = Some(waiting.remove(7));
+    let worker = rig.start(|worker| worker.concurrency(1).prefetch(50));
+    sleep(Duration::from_millis(500)).await;
+    worker.shutdown();
+    pass(9).await;
+    assert_eq!(*front.lock(), waiting);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transient_error_after_a_long_refusal_costs_no_other_job_its_lease() {
+    let refused = Arc::default();
+    let backend = Picky(Arc::new(MemoryDriver::new()), Arc::clone(&refused));
+    let rig = Rig::on(Arc::new(Wrapped(Flaky(
+        Arc::new(Wrapped(backend)),
+        Mutex::default(),
+    ))));
+    let jobs = tasks(9, "short", 0).chain(tasks(1, "long", 3));
+    let jobs = rig.queue.enqueue_all(jobs.chain(tasks(20, "waiting", 0)));
+    *refused.lock() = Some(jobs.await.unwrap()[17].id());
+    let lease = Duration::from_secs(30);
+    let worker = rig.start(|worker| worker.concurrency(1).prefetch(50).lease(lease));
+    pass(45).await;
+    let mut waiting = Vec::from_iter(tasks(20, "waiting", 0).map(|task| task.0));
+    waiting.remove(7);
+    assert_eq!(rig.started()[10..], waiting);
+    assert_eq!(worker.stats().lease_lost, 1);
+}
+
+/// A backend whose first call for each part of a refused group fails with a transient error.
+#[derive(Debug)]
+struct Flaky(Arc<dyn Driver>, Mutex<usize>);
+
+#[async_trait]
+impl Around for Flaky {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
+        let is_release = settlements.iter().any(|one| one.verdict != Verdict::Ack);
+        if is_release && mem::replace(&mut *self.1.lock(), settlements.len()) > settlements.len() {
+            return Err(refusal(true));
+        }
+        self.0.settle(settlements).await
+    }
+}
+
+/// Starts a worker with one slot, whose jobs take 5 ms, and pauses its first queue. Returns when a job of that queue has the slot
+/// and waits for the release of the prefetched ones.
+async fn paused_with_prefetched_jobs(rig: &Rig, queues: &[&str]) -> WorkerHandle {
+    let layer = from_fn(|request: JobRequest, next: Next| async move {
+        sleep(Duration::from_millis(5)).await;
+        next.run(request).await
+    });
+    for queue in queues {
+        let jobs = rig.queue.enqueue_all(tasks(999, queue, 0));
+        jobs.queue(*queue).await.unwrap();
+    }
+    let worker = rig.start(|worker| {
+        let worker = (queues.iter()).fold(worker, |worker, queue| worker.queue(*queue, 1));
+        worker.concurrency(1).prefetch(50).layer(layer)
+    });
+    sleep(Duration::from_millis(600)).await;
+    rig.queue.pause(queues[0]).await.unwrap();
+    // The worker looks for pauses at each full second.
+    sleep(Duration::from_millis(600)).await;
+    let before = rig.runs("");
+    sleep(Duration::from_millis(100)).await;
+    assert_eq!(rig.runs(""), before);
+    worker
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_slot_keeps_the_order_if_its_queue_is_resumed_during_a_slow_release() {
+    let rig = Rig::new();
+    paused_with_prefetched_jobs(&rig, &["paused"]).await;
+    rig.faults.slow(Op::Settle, Duration::from_secs(3));
+    rig.queue.resume("paused").await.unwrap();
+    pass(120).await;
+    let all = Vec::from_iter(tasks(999, "paused", 0).map(|task| task.0));
+    assert_eq!(rig.started(), all);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_given_back_does_not_wait_for_the_backlog_after_the_concurrency_rises() {
+    let rig = Rig::new();
+    let worker = paused_with_prefetched_jobs(&rig, &["paused", "busy"]).await;
+    worker.set_concurrency(4).unwrap();
+    sleep(Duration::from_millis(400)).await;
+    let (inspect, paused) = (
+        rig.queue.inspect().unwrap(),
+        QueueName::new("paused").unwrap(),
+    );
+    assert_eq!(inspect.stats(&paused).await.unwrap().running, 0);
+    assert!(rig.runs("busy") < 999, "the backlog has ended");
+}
