@@ -191,6 +191,54 @@ async fn a_claim_that_hangs_in_a_shutdown_keeps_no_other_job_from_being_released
     assert!(most_released > 2, "no job was prefetched");
 }
 
+/// Starts a worker with the default settings on a backlog of short jobs. After a second its calls of these kinds hang. Jobs
+/// that start `short_for` later take a minute.
+async fn hanging(ops: &[Op], short_for: Duration) -> (Rig, WorkerHandle) {
+    let rig = Rig::new();
+    rig.queue.enqueue_all(tasks(999, "job", 0)).await.unwrap();
+    rig.faults.slow(Op::Claim, Duration::from_millis(20));
+    let long_from = Instant::now() + Duration::from_secs(1) + short_for;
+    let layer = from_fn(move |request: JobRequest, next: Next| async move {
+        let millis = if Instant::now() < long_from {
+            10
+        } else {
+            60_000
+        };
+        sleep(Duration::from_millis(millis)).await;
+        next.run(request).await
+    });
+    let worker = rig.start(|worker| worker.concurrency(2).layer(layer));
+    pass(1).await;
+    for op in ops {
+        rig.faults.slow(*op, Duration::MAX);
+    }
+    (rig, worker)
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_without_a_slot_are_released_while_a_claim_hangs() {
+    let mut released = 0;
+    for millis in (0..100).step_by(10) {
+        let (_rig, worker) = hanging(&[Op::Claim], Duration::from_millis(millis)).await;
+        pass(2).await;
+        assert!(worker.stats().in_flight <= 2, "{millis}");
+        released += worker.stats().released;
+    }
+    assert!(released > 0, "no job was reserved ahead");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_that_hangs_does_not_use_up_the_grace_period() {
+    for millis in (0..100).step_by(10) {
+        let (_rig, worker) = hanging(&[Op::Claim, Op::Settle], Duration::from_secs(9)).await;
+        sleep(Duration::from_millis(millis)).await;
+        let stopped = Instant::now();
+        worker.shutdown();
+        worker.ended().await;
+        assert!(stopped.elapsed() < Duration::from_secs(20), "{millis}");
+    }
+}
+
 fn refusal(transient: bool) -> Error {
     Error::Backend {
         driver: "memory",

@@ -24,6 +24,7 @@ mod newer;
 mod old_layout;
 mod permissions;
 mod provider;
+mod recovery;
 mod resp2;
 mod restricted;
 mod runtimes;

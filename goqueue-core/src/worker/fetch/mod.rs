@@ -43,7 +43,9 @@ const WAIT_OF_LEASE: u32 = 4;
 /// The wait of a reservation that also asks for jobs ahead. A reservation without any wait would also claim from the
 /// queues that are known to be empty.
 const WAIT_AHEAD: Duration = Duration::from_millis(1);
-/// For how long a stopping worker waits for such a reservation before it releases its other jobs.
+/// How long prefetched jobs that cannot start wait for the claim in progress, so that they are released in order with its jobs.
+const SLOW_CLAIM: Duration = Duration::from_millis(250);
+/// How long a stopping worker with one slot waits for the claim after that. The rest of `BACKEND_GRACE` is left for the releases.
 const LAST_CLAIM: Duration = BACKEND_GRACE.saturating_sub(Duration::from_secs(1));
 
 /// How long to wait for free slots to fill a billed call while there is a backlog.
@@ -58,7 +60,7 @@ pub(crate) enum Mode {
     Drain,
 }
 
-/// Reserves a job for each free slot and starts them. `callers` gets the task that releases the prefetched jobs at the end.
+/// Reserves a job for each free slot and starts them. `callers` gets the tasks that release prefetched jobs.
 pub(crate) async fn run(shared: Arc<Shared>, mode: Mode, callers: TaskTracker) -> Result<()> {
     let _strict = shared.settings.strict_priorities.then(|| {
         let dispatcher = shared.driver().dispatcher();
@@ -70,13 +72,18 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode, callers: TaskTracker) -
         }
     }
     let mut prefetch = Prefetch::default();
-    let ended = fetch(&shared, mode, &mut prefetch).await;
+    let ended = fetch(&shared, mode, &mut prefetch, &callers).await;
     // In a task of its own, so that an error is reported even if the release hangs.
     prefetch.release_in(&callers, &shared);
     ended
 }
 
-async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Result<()> {
+async fn fetch(
+    shared: &Arc<Shared>,
+    mode: Mode,
+    prefetch: &mut Prefetch,
+    callers: &TaskTracker,
+) -> Result<()> {
     let mut weights = Weights::new(&shared.settings.queues, shared.settings.strict);
     let mut backoff = TransientBackoff::new();
     let full_call = shared.queue.capabilities().batch.full_call;
@@ -91,8 +98,8 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
         let ahead = pace.ahead(shared, prefetch.len());
         // A worker with one slot only claims when that is free. The job in it may have to be released, and later jobs must not pass it.
         let early = if all_slots.size() > 1 { ahead.jobs } else { 0 };
-        // If the concurrency falls to one during the claim, the release of a running job has to wait for the jobs that it brings.
-        let mut claim = (early > 0).then(|| shared.unstarted.token());
+        // If the concurrency falls to one during the claim, this token makes the release of a running job wait for that claim.
+        let mut claim_token = (early > 0).then(|| shared.unstarted.token());
         let mut slots = match (prefetch.len(), early) {
             _ if shared.stop.is_cancelled() => return Ok(()),
             (0, 0) => tokio::select! {
@@ -158,11 +165,17 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
         };
         let feed = async {
             prefetch.feed(shared, 0).await;
-            if claim.is_some() {
+            if prefetch.len() > 0 {
+                sleep(SLOW_CLAIM).await;
+                if all_slots.size() > 1 {
+                    mem::take(prefetch).release_in(callers, shared);
+                }
+            }
+            if claim_token.is_some() {
                 shared.stop.cancelled().await;
                 sleep(LAST_CLAIM).await;
-                mem::take(prefetch).release_in(&shared.tasks, shared);
-                claim = None;
+                mem::take(prefetch).release_in(callers, shared);
+                claim_token = None;
             }
             std::future::pending().await
         };
@@ -200,7 +213,7 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
                     ahead,
                 };
                 had_suspect = start_all(shared, jobs, room, prefetch, grants, asked).await;
-                drop(claim);
+                drop(claim_token);
                 if had_suspect {
                     pace.reset();
                 }
@@ -230,7 +243,7 @@ async fn fetch(shared: &Arc<Shared>, mode: Mode, prefetch: &mut Prefetch) -> Res
             }
             Err(error) if must_end(&error, mode) => return Err(error),
             Err(error) => {
-                drop((queue_slots, slots, claim));
+                drop((queue_slots, slots, claim_token));
                 has_failed = true;
                 shared.health.bad(&error);
                 pace.reset();

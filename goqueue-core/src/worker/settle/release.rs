@@ -3,8 +3,8 @@
 //! The settler would split such jobs between its calls, and on some backends each call puts its jobs before those of the last one.
 //! So they are released here, the last ones first.
 //!
-//! A worker with one slot has to keep the order even if a call fails. It repeats the call and claims nothing meanwhile, but only
-//! for the length of a lease: jobs that the backend never takes back must not stop the others.
+//! A worker with one slot has to keep the order even if a call fails. It repeats the call and claims nothing meanwhile, but it gives
+//! up on a call that has failed for a whole lease: jobs that the backend never takes back must not stop the others.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,19 +18,37 @@ use crate::{
     worker::Shared,
 };
 
+/// When the periods began in which failed calls are repeated. Each lasts for one lease.
+struct Clocks {
+    /// For refusals.
+    began: Instant,
+    /// For transient errors: when the backend has last accepted or refused a call.
+    last_answer: Instant,
+}
+
+impl Clocks {
+    fn start() -> Self {
+        let now = Instant::now();
+        Self {
+            began: now,
+            last_answer: now,
+        }
+    }
+}
+
 /// Releases jobs that have no slot.
 ///
 /// If that fails, a worker with several slots passes them to the settler. One with a single slot lets their leases expire instead,
 /// since the settler's retries would mix them up.
 pub(in crate::worker) async fn release_all(shared: &Shared, jobs: Vec<Arc<RunningJob>>) {
-    let began = Instant::now();
+    let mut clocks = Clocks::start();
     let outlasts_stop = |error: &Error| error.is_transient() && !shared.settled.is_cancelled();
     let released = |job: &Arc<RunningJob>| Run::released(Arc::clone(job), Duration::ZERO);
     let groups = jobs.rchunks(MAX_GROUP).rev();
     let mut groups = Vec::from_iter(groups.map(|jobs| Vec::from_iter(jobs.iter().map(released))));
     let mut failed = Vec::new();
     while let Some(mut group) = groups.pop() {
-        let Err(error) = release(shared, &mut group, began, outlasts_stop).await else {
+        let Err(error) = release(shared, &mut group, &mut clocks, outlasts_stop).await else {
             continue;
         };
         if shared.slots.size() > 1 {
@@ -45,9 +63,9 @@ pub(in crate::worker) async fn release_all(shared: &Shared, jobs: Vec<Arc<Runnin
             failed.push((group, error));
         }
     }
-    // In a shutdown the worker keeps them, and reports them as abandoned.
+    // In a shutdown the worker keeps the failed jobs, and reports them as abandoned.
     if !shared.stop.is_cancelled() {
-        // All at once, since a backend may recover them in the order in which their leases expire.
+        // This ends the renewal of their leases. They have to expire together, or a backend may recover them in another order.
         for (group, error) in failed {
             give_up(shared, group, &error);
         }
@@ -57,7 +75,7 @@ pub(in crate::worker) async fn release_all(shared: &Shared, jobs: Vec<Arc<Runnin
 /// Releases the job that has the only slot. No release has to follow this one, so the settler may take over if it fails.
 pub(in crate::worker) async fn release_one(shared: &Shared, job: Arc<RunningJob>) {
     let mut group = vec![Run::released(job, Duration::ZERO)];
-    let _ = release(shared, &mut group, Instant::now(), |_| false).await;
+    let _ = release(shared, &mut group, &mut Clocks::start(), |_| false).await;
     if let Some(run) = group.pop() {
         shared.settle.send(run).await;
     }
@@ -65,30 +83,30 @@ pub(in crate::worker) async fn release_one(shared: &Shared, job: Arc<RunningJob>
 
 /// Makes the call for a group, which is empty afterwards unless that fails. `outlasts_stop` says which errors lead to another
 /// try even during a shutdown.
-///
-/// A refusal is repeated for a lease from when the whole release `began`. Transient errors have that time anew for each group.
 async fn release(
     shared: &Shared,
     group: &mut Vec<Run>,
-    began: Instant,
+    clocks: &mut Clocks,
     outlasts_stop: impl Fn(&Error) -> bool,
 ) -> Result<()> {
-    let own_start = Instant::now();
-    let is_repeated = |error: &Error| {
-        let began = if error.is_transient() {
-            own_start
-        } else {
-            began
-        };
+    let is_repeated = |error: &Error, since: Instant| {
         shared.slots.size() == 1
             && (!shared.stop.is_cancelled() || outlasts_stop(error))
             && !error.is_fatal()
-            && began.elapsed() < shared.settings.lease
+            && since.elapsed() < shared.settings.lease
     };
     let (mut backoff, mut failing) = (TransientBackoff::new(), None);
     loop {
-        match try_settle(shared, group).await {
-            Err(error) if is_repeated(&error) => {
+        let result = try_settle(shared, group).await;
+        let since = match &result {
+            Err(error) if error.is_transient() => clocks.last_answer,
+            _ => {
+                clocks.last_answer = Instant::now();
+                clocks.began
+            }
+        };
+        match result {
+            Err(error) if is_repeated(&error, since) => {
                 if failing.replace(shared.health.failing(&error)).is_none() {
                     tracing::warn!(%error, "failed to release jobs; retrying before the next claim");
                 }
