@@ -73,6 +73,9 @@ pub(super) trait Runtime: Sync {
     /// Called when a branch has ended, and the others of its node are dropped or, in a stream, not polled for a while.
     fn goes_first(&self, _node: &str, _branch: usize, _is_stream: bool) {}
 
+    /// Called when a branch of a `join_all` or a member of a stream has ended.
+    fn branch_ends(&self, node: &str, branch: usize);
+
     /// Returns whether `select!` polls its second branch first in this run.
     fn is_reversed(&self) -> bool;
 }
@@ -137,6 +140,16 @@ impl Node {
         }
     }
 
+    /// Runs it as a branch of a node, and reports its end. Not if it waits for a timer of tokio, since the history
+    /// does not always keep the order of those.
+    async fn run_branch(&self, on: &dyn Runtime, node: &str, at: usize) -> Outcome {
+        let outcome = self.run(on, format!("{node}{at}/")).await;
+        if !self.has(|leaf| matches!(leaf, Leaf::Plain | Leaf::GivenUp)) {
+            on.branch_ends(node, at);
+        }
+        outcome
+    }
+
     pub(super) fn run<'a>(&'a self, on: &'a dyn Runtime, path: String) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
             let path = &path;
@@ -151,7 +164,8 @@ impl Node {
                     in_turn(Vec::from_iter((0..*rounds).map(|at| run((at, node))))).await?
                 }
                 Self::Join(nodes) => {
-                    let all = join_all(nodes.iter().enumerate().map(run)).await;
+                    let branch = |(at, node): (usize, &'a Self)| node.run_branch(on, path, at);
+                    let all = join_all(Vec::from_iter(nodes.iter().enumerate().map(branch))).await;
                     all.into_iter().collect::<Result<_, _>>()?
                 }
                 Self::TryJoin(nodes) => {
@@ -176,9 +190,9 @@ impl Node {
                     members,
                     body,
                 } => {
-                    let node = format!("{path}m");
+                    let node = &format!("{path}m");
                     let member = |(at, member): (usize, &'a Self)| {
-                        let member = member.run(on, format!("{node}{at}/"));
+                        let member = member.run_branch(on, node, at);
                         async move { (at, member.await) }
                     };
                     let members = Vec::from_iter(members.iter().enumerate().map(member));
@@ -187,7 +201,7 @@ impl Node {
                     while let Some((at, outcome)) = results.next().await {
                         let after = match body.has(Leaf::needs_event) {
                             true => {
-                                on.goes_first(&node, at, true);
+                                on.goes_first(node, at, true);
                                 run((values.len(), body)).await
                             }
                             false => run((at, body)).await,

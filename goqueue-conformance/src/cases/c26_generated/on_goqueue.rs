@@ -70,7 +70,7 @@ pub(super) struct Stages(pub(super) Arc<BTreeMap<u64, Stage>>);
 /// One script, and what has become of it.
 pub(super) struct Stage {
     pub(super) seed: u64,
-    script: Script,
+    pub(super) script: Script,
     /// When the script begins, if the clock is virtual.
     start: Option<Instant>,
     is_away: AtomicBool,
@@ -130,9 +130,11 @@ impl Handler for Generated {
                     cx: &cx,
                     worker,
                     is_reversed: stage.is_reversed.fetch_not(Relaxed),
+                    order: Mutex::default(),
                 };
                 let outcome = stage.script.handler.run(&run, String::new()).await;
-                stage.outcomes.lock().push(outcome);
+                let overtaken = run.order.into_inner().overtaken;
+                stage.outcomes.lock().push(overtaken.map_or(outcome, Err));
                 stage.note("returned".into());
                 Ok(())
             }

@@ -36,12 +36,16 @@ pub(super) struct Round {
     pub(super) facts: BTreeSet<String>,
 }
 
+/// For each node and each of its branches, the number of events before the end of that branch.
+pub(super) type Ends = BTreeMap<(String, usize), usize>;
+
 #[derive(Debug)]
 pub(super) struct Script {
     pub(super) handler: Node,
     pub(super) rounds: Vec<Round>,
     pub(super) effects: Vec<String>,
     pub(super) outcome: Outcome,
+    pub(super) ends: Ends,
 }
 
 #[derive(Default)]
@@ -55,6 +59,7 @@ struct State {
     latest: usize,
     facts: BTreeSet<String>,
     effects: Vec<String>,
+    ends: Ends,
     given_up: usize,
     /// The leaves that have done something in this epoch, which lasts from one event to the next. They may take any time.
     active: Vec<(String, Leaf)>,
@@ -128,6 +133,12 @@ impl Runtime for Reference {
             .iter()
             .any(|(path, (_, event))| is_rival(path) && is_open(*event));
         state.has_race |= has_rival || state.active.iter().any(|(path, _)| is_rival(path));
+    }
+
+    fn branch_ends(&self, node: &str, branch: usize) {
+        let mut state = self.0.lock();
+        let events = state.events;
+        state.ends.insert((node.into(), branch), events);
     }
 
     fn is_reversed(&self) -> bool {
@@ -254,6 +265,7 @@ impl Script {
         drop(run);
         let State {
             mut effects,
+            ends,
             has_race,
             given_up,
             ..
@@ -264,6 +276,7 @@ impl Script {
             rounds,
             effects,
             outcome: outcome?,
+            ends,
         })
     }
 }

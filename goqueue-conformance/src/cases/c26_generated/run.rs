@@ -1,12 +1,13 @@
 //! One run of a generated handler on goqueue.
 
-use std::{future::pending, time::Duration};
+use std::{collections::BTreeMap, future::pending, time::Duration};
 
 use futures_util::future::BoxFuture;
 use goqueue_core::{
     JobContext, JobError,
     wait::{ChildEnd, ChildError},
 };
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
@@ -23,6 +24,16 @@ pub(super) struct Run<'a> {
     pub(super) cx: &'a JobContext,
     pub(super) worker: usize,
     pub(super) is_reversed: bool,
+    pub(super) order: Mutex<Order>,
+}
+
+/// Compares the order in which branches end with that of the reference.
+#[derive(Default)]
+pub(super) struct Order {
+    /// For each node, the latest event by which the reference has ended one of the branches so far.
+    latest: BTreeMap<String, usize>,
+    /// A branch that has ended after one that needed a later event.
+    pub(super) overtaken: Option<String>,
 }
 
 impl Run<'_> {
@@ -166,6 +177,18 @@ impl Runtime for Run<'_> {
             let value = self.cx.step(path, || inner).await;
             value.map_err(|error| error.to_string())
         })
+    }
+
+    fn branch_ends(&self, node: &str, branch: usize) {
+        let Some(&events) = self.stage.script.ends.get(&(node.into(), branch)) else {
+            return;
+        };
+        let mut order = self.order.lock();
+        let latest = order.latest.entry(node.into()).or_default();
+        *latest = events.max(*latest);
+        if events < *latest {
+            order.overtaken = Some(format!("branch {node}{branch} was overtaken"));
+        }
     }
 
     fn is_reversed(&self) -> bool {
