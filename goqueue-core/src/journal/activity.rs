@@ -28,6 +28,9 @@ pub(super) struct Activity {
     busy_until: Option<Instant>,
     /// How many other things the handler awaited before its last result.
     others_before: usize,
+    /// How many earlier polls have a waker that something still keeps: now, and before the last result. Such a thing is no longer
+    /// polled, like the stream of a loop whose body is running.
+    unpolled_awaits: (usize, usize),
     has_new_work: bool,
     is_lingering: bool,
     /// Whether a wait has ended that the job could have been suspended for.
@@ -137,6 +140,17 @@ impl Activity {
 
     pub(super) fn note_others(&mut self, others: usize) {
         self.others_before = others;
+        self.unpolled_awaits.1 = self.unpolled_awaits.0;
+    }
+
+    pub(super) fn note_unpolled_awaits(&mut self, count: usize) {
+        self.unpolled_awaits.0 = count;
+    }
+
+    /// Returns whether the handler has stopped polling something since its last result, and awaits another thing in its place.
+    pub(super) fn awaits_instead(&self, others: usize) -> bool {
+        let (now, before) = self.unpolled_awaits;
+        others > 0 && now > before && others + now > self.others_before + before
     }
 
     /// Returns whether the handler awaits more things besides its leaves than before its last result.

@@ -81,6 +81,22 @@ impl State {
         }
     }
 
+    /// A missed result may go before steps that have had no turn yet. Returns true if the handler has to be polled first, to show
+    /// which of them it has left unpolled.
+    pub(super) fn probe_new_steps(&mut self) -> bool {
+        let is_missed = |leaf: &Leaf| matches!(leaf.rank(), Some(Rank::Event(_, true)));
+        if !self.leaves.all().any(is_missed) {
+            return false;
+        }
+        let is_new = |leaf: &&mut Leaf| leaf.can_begin() && !leaf.goal.is_wait() && !leaf.is_probed;
+        let mut has_probed = false;
+        for step in self.leaves.all_mut().filter(is_new) {
+            (step.is_probed, step.is_listening, has_probed) = (true, false, true);
+            step.wake();
+        }
+        has_probed
+    }
+
     /// Called before each poll of a leaf. The handler may have left a step unpolled when it got a missed result, as in a stream. If
     /// a result then makes it come back to that step, the step is a follower, and so are the steps around it.
     pub(super) fn note_return_to(&mut self, name: &str, number: u32) {

@@ -187,6 +187,11 @@ impl Conductor<'_> {
         let mut state = self.journal.lock();
         state.end_turns();
         state.activity.stop_lingering();
+        // Counts the earlier polls whose waker something still keeps. Each such waker is a `Probe` with a clone of the `Wakes`.
+        let probes = Arc::strong_count(&self.journal.wakes) - 1;
+        state
+            .activity
+            .note_unpolled_awaits(probes.saturating_sub(usize::from(others > 0)));
         let cancel_at = state.cancel_old_losers();
         let first = |until: Option<Instant>| until.into_iter().chain(cancel_at).min();
         match state.choose(self.cx, others) {
@@ -218,6 +223,7 @@ impl Conductor<'_> {
                     Vec::new()
                 };
                 Journals::warn(self.cx, losses, &unused);
+                state.add_pause(others);
                 Next::End(state.suspend(self.cx))
             }
         }

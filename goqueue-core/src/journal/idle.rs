@@ -118,17 +118,6 @@ impl State {
             .any(|leaf| leaf.is_waiting() && matches!(leaf.goal, Goal::Child))
     }
 
-    /// Notes that the handler was woken from outside, this long after its start.
-    pub(super) fn note_wake(&mut self, time: Duration) {
-        // In a set, it has most likely come from a step that is running.
-        if !self
-            .running_steps()
-            .any(|leaf| leaf.polled == Polled::InSet)
-        {
-            self.log.note_busy(time);
-        }
-    }
-
     /// `others` is the number of things that the handler may await besides its leaves. The job may stay in memory for as long
     /// as it waits, if it `is_slotless` and its worker is not draining.
     pub(super) fn idle(&mut self, cx: &JobContext, others: usize, is_slotless: bool) -> Idle {

@@ -251,6 +251,7 @@ impl Leaves {
             waker: None,
             polled_in: 0,
             is_listening: false,
+            is_probed: false,
             has_turn: false,
             is_overdue: false,
             results: self.results.all,

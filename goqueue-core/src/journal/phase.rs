@@ -152,8 +152,10 @@ pub(super) struct Leaf {
     pub(super) waker: Option<Waker>,
     /// The epoch of its last poll.
     pub(super) polled_in: u64,
-    /// False if it has let its turn pass, and was not polled since.
+    /// False if it has let its turn pass or was woken by a probe, and was not polled since.
     pub(super) is_listening: bool,
+    /// Whether the conductor has woken this step without giving it a turn, to see if the handler polls it.
+    pub(super) is_probed: bool,
     pub(super) has_turn: bool,
     /// Whether it has let the turn for its result pass. That result came before all that the handler has begun since.
     pub(super) is_overdue: bool,

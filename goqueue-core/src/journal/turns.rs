@@ -12,7 +12,7 @@ use super::{
     state::{Halt, State},
 };
 use crate::{
-    context::{Interruption, JobContext, Polled, after},
+    context::{Interruption, JobContext, after},
     job::JobError,
     step::history::{Event, Id},
     system::now_millis,
@@ -43,7 +43,7 @@ impl Leaf {
         }
     }
 
-    fn can_begin(&self) -> bool {
+    pub(super) fn can_begin(&self) -> bool {
         matches!(self.phase, Phase::New)
             && self.goal.needs_turn_to_begin()
             && self.is_inside()
@@ -110,6 +110,12 @@ impl State {
                 .any(|leaf| matches!(leaf.phase, Phase::Unread | Phase::Repair))
             {
                 return Some(Choice::Later(None));
+            }
+            if event == Event::Pause {
+                match self.pause(id, others) {
+                    Some(until) => return Some(Choice::Later(Some(until))),
+                    None => continue,
+                }
             }
             let Some((name, leaf)) = self.leaves.named().find(|(_, leaf)| leaf.id == id) else {
                 // The handler need not come to a step whose rival had its result at once, or to a leaf in a step that has ended.
@@ -189,6 +195,9 @@ impl State {
         if let Some(until) = self.still_busy(others) {
             return Choice::Linger(until);
         }
+        if self.probe_new_steps() {
+            return Choice::Poll;
+        }
         let results = || {
             self.leaves
                 .named()
@@ -255,27 +264,6 @@ impl State {
         }
     }
 
-    /// Returns until when results that came in the job's absence wait for the other things that the handler awaits again. Those
-    /// had ended in the last run, and would now let a later result overtake an earlier one.
-    fn still_busy(&mut self, others: usize) -> Option<Instant> {
-        // A set such as `FuturesUnordered` hides what its futures await, and only counts in `others` while the handler polls it.
-        let has_set = || self.leaves.all().any(|leaf| leaf.polled == Polled::InSet);
-        if self.log.busy_before().is_zero() || (others == 0 && !has_set()) {
-            return None;
-        }
-        let missed = self
-            .leaves
-            .all()
-            .filter(|leaf| matches!(leaf.rank(), Some(Rank::Event(_, true))));
-        let missed = Vec::from_iter(missed);
-        // An overdue result was there before the handler began to await those things, so it goes first.
-        if missed.len() < 2 || missed.iter().any(|leaf| leaf.is_overdue) {
-            return None;
-        }
-        self.activity
-            .hold_results(self.log.busy_before().min(LINGER))
-    }
-
     /// Holds a result back while the handler is busy with what followed from an earlier one, for as long as the two were apart.
     fn catch_up(&mut self, name: String, stamp: Stamp, others: usize) -> Choice {
         self.activity.note_next_missed(stamp);
@@ -292,7 +280,7 @@ impl State {
             Steps::Running if self.has_running_follower() => {}
             // Only a result whose leaf was open before can be a rival.
             Steps::Running | Steps::Stalled(_)
-                if self.activity.awaits_more(others)
+                if self.has_new_await(&name, others)
                     && self
                         .leaves
                         .get(&name)

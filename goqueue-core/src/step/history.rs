@@ -2,7 +2,7 @@
 //!
 //! A handler that awaits one step or wait at a time, and catches no error, has no such record.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use crate::{
     driver::{Record, RecordKey},
     error::Result,
     job::{JobId, is_zero},
-    store::{Store, Write, decode},
+    store::{Store, Write, decode, millis},
     system::hash,
 };
 
@@ -32,6 +32,15 @@ impl Id {
     pub(crate) fn of(name: &str) -> Self {
         let hash = hash(super::shown(name).bytes().map(u64::from));
         Self((hash ^ (hash >> 32)) % (1 << (DIGITS * 4)))
+    }
+
+    /// Returns what takes the place of an id in an [`Event::Pause`].
+    pub(crate) fn of_pause(time: Duration) -> Self {
+        Self(millis(time))
+    }
+
+    pub(crate) fn as_pause(self) -> Duration {
+        Duration::from_millis(self.0)
     }
 }
 
@@ -65,6 +74,9 @@ pub(crate) enum Event {
     Again = b'A',
     /// The job has died without the result of this call. If the child is dead when the job runs again, it is retried.
     Retry = b'X',
+    /// The job was suspended here, after other awaits than steps and waits had ended. In place of an id, it has the
+    /// milliseconds for which a later run pauses.
+    Pause = b'W',
 }
 
 impl Event {
@@ -139,9 +151,9 @@ pub(crate) struct StepRetry {
 impl History {
     pub(crate) fn events(&self) -> impl Iterator<Item = (Event, Id)> {
         use Event::*;
-        const ALL: [Event; 13] = [
+        const ALL: [Event; 14] = [
             Result, Failure, Caught, Began, Open, Dropped, Left, Outrun, Held, Denied, Lost, Again,
-            Retry,
+            Retry, Pause,
         ];
         self.events
             .as_bytes()

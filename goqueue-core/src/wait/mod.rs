@@ -41,7 +41,8 @@
 //!
 //! If a handler awaits something else beside a wait, the worker keeps it in memory until it has used no step or wait for
 //! five seconds. The job *lingers*, and the worker runs another one meanwhile. A job with a `FuturesUnordered` of waits, or
-//! a `join_all` of more than 30, lingers too.
+//! a `join_all` of more than 30, lingers too. If the other awaits have ended when the job goes back to its queue, later runs
+//! pause at that point to let them end again. The pauses of a run take up to four seconds in all.
 //!
 //! | the handler | what happens | instead |
 //! | --- | --- | --- |

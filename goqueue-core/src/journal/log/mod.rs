@@ -3,6 +3,7 @@
 
 mod drops;
 mod failures;
+mod pauses;
 mod saving;
 #[cfg(test)]
 mod tests;
@@ -16,7 +17,7 @@ use std::{
 use tokio::time::Instant;
 
 pub(super) use self::failures::is_retried;
-use self::{drops::Unexpected, failures::Failure};
+use self::{drops::Unexpected, failures::Failure, pauses::Pauses};
 use super::{idle::LINGER, phase::Leaf};
 use crate::{
     job::JobError,
@@ -90,6 +91,7 @@ pub(super) struct Log {
     /// For how long an earlier run, and this one, have awaited other things than leaves.
     busy_before: Duration,
     busy_for: u64,
+    pauses: Pauses,
     dropped_after: Option<u64>,
     unexpected: Vec<Unexpected>,
     lost: BTreeSet<Id>,

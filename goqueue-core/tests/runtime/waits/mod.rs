@@ -8,6 +8,7 @@ mod given_up;
 mod identity;
 mod late_results;
 mod messages;
+mod other_awaits;
 mod repair;
 mod restarts;
 mod rules;

@@ -40,28 +40,34 @@ async fn missed_results_wait_for_a_timer_in_a_stream_that_is_not_being_polled() 
 
 #[tokio::test(start_paused = true)]
 async fn a_missed_signal_waits_for_a_step_in_a_stream_that_an_earlier_one_has_let_go_on() {
-    let stage = Stage::new(async |run: Run| {
-        let wait = |key| run.cx.wait_for::<()>(key, DAY);
-        let stream = async {
-            let mut members = FuturesUnordered::from_iter([run.slow("slow", 3)]);
-            // Comes to the step without giving it a turn.
-            assert!(futures_util::poll!(members.next()).is_pending());
-            wait("first").await?;
-            members.next().await.transpose()
-        };
-        select! {
-            _ = stream => run.step("stream").await,
-            _ = wait("second") => run.step("second").await,
+    for opens_first in ["step", "wait"] {
+        let stage = Stage::new(async |run: Run| {
+            let wait = |key| run.cx.wait_for::<()>(key, DAY);
+            let stream = async {
+                let mut first = std::pin::pin!(wait("first"));
+                if run.role == "wait" {
+                    assert!(futures_util::poll!(&mut first).is_pending());
+                }
+                let mut members = FuturesUnordered::from_iter([run.slow("slow", 3)]);
+                // Comes to the step without giving it a turn.
+                assert!(futures_util::poll!(members.next()).is_pending());
+                first.await?;
+                members.next().await.transpose()
+            };
+            select! {
+                _ = stream => run.step("stream").await,
+                _ = wait("second") => run.step("second").await,
+            }
+        });
+        stage.start(opens_first).await;
+        for key in ["first", "second"] {
+            pass(60).await;
+            stage.queue.signal(key, ()).await.unwrap();
         }
-    });
-    stage.start("").await;
-    for key in ["first", "second"] {
-        pass(60).await;
-        stage.queue.signal(key, ()).await.unwrap();
+        stage.serve(|worker| worker);
+        pass(30).await;
+        assert_eq!(stage.notes(), ["slow", "stream"], "{opens_first}");
     }
-    stage.serve(|worker| worker);
-    pass(30).await;
-    assert_eq!(stage.notes(), ["slow", "stream"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -93,4 +99,54 @@ async fn a_missed_signal_does_not_wait_for_a_repeated_step_in_a_stream() {
     stage.serve(|worker| worker);
     pass(10).await;
     assert_eq!(stage.notes(), ["upload", "body", "upload", "second"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missed_signal_waits_for_the_awaits_in_the_body_of_a_loop_over_a_stream() {
+    let stage = Stage::new(async |run: Run| {
+        let wait = |key| run.cx.wait_for::<()>(key, DAY);
+        let stream = async {
+            let mut members = FuturesUnordered::from_iter(["first", "third"].map(wait));
+            members.next().await.transpose()?;
+            for _ in 0..3 {
+                sleep(MILLI * 30).await;
+            }
+            Ok::<_, JobError>(())
+        };
+        select! {
+            _ = stream => run.step("stream").await,
+            _ = wait("second") => run.step("second").await,
+        }
+    });
+    stage.start("").await;
+    for key in ["first", "second"] {
+        pass(20).await;
+        stage.queue.signal(key, ()).await.unwrap();
+    }
+    stage.serve(|worker| worker);
+    pass(9).await;
+    assert_eq!(stage.notes(), ["stream"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missed_result_in_a_stream_does_not_hold_up_a_wait_in_the_body_of_its_loop() {
+    let stage = Stage::new(async |run: Run| {
+        let member = async |key| run.cx.wait_for::<()>(key, DAY).await.map(|_| key);
+        let mut members = FuturesUnordered::from_iter(["first", "second"].map(member));
+        while let Some(key) = members.next().await {
+            let key = key?;
+            let nap = run.cx.sleep(format!("after {key}"), MILLI * 100);
+            tokio::time::timeout(SECOND * 3, nap).await??;
+            run.step(key).await?;
+        }
+        Ok(())
+    });
+    stage.start("").await;
+    for key in ["first", "second"] {
+        pass(20).await;
+        stage.queue.signal(key, ()).await.unwrap();
+    }
+    stage.serve(|worker| worker);
+    pass(9).await;
+    assert_eq!(stage.notes(), ["first", "second"]);
 }
