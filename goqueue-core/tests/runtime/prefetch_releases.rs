@@ -191,12 +191,11 @@ async fn a_claim_that_hangs_in_a_shutdown_keeps_no_other_job_from_being_released
     assert!(most_released > 2, "no job was prefetched");
 }
 
-/// Starts a worker with the default settings on a backlog of short jobs. After a second its calls of these kinds hang. Jobs
+/// Starts a worker with two slots on a backlog of short jobs. After a second its calls of these kinds hang. Jobs
 /// that start `short_for` later take a minute.
 async fn hanging(ops: &[Op], short_for: Duration) -> (Rig, WorkerHandle) {
     let rig = Rig::new();
     rig.queue.enqueue_all(tasks(999, "job", 0)).await.unwrap();
-    rig.faults.slow(Op::Claim, Duration::from_millis(20));
     let long_from = Instant::now() + Duration::from_secs(1) + short_for;
     let layer = from_fn(move |request: JobRequest, next: Next| async move {
         let millis = if Instant::now() < long_from {
@@ -207,7 +206,7 @@ async fn hanging(ops: &[Op], short_for: Duration) -> (Rig, WorkerHandle) {
         sleep(Duration::from_millis(millis)).await;
         next.run(request).await
     });
-    let worker = rig.start(|worker| worker.concurrency(2).layer(layer));
+    let worker = rig.start(|worker| worker.concurrency(2).prefetch(50).layer(layer));
     pass(1).await;
     for op in ops {
         rig.faults.slow(*op, Duration::MAX);
@@ -217,14 +216,16 @@ async fn hanging(ops: &[Op], short_for: Duration) -> (Rig, WorkerHandle) {
 
 #[tokio::test(start_paused = true)]
 async fn jobs_without_a_slot_are_released_while_a_claim_hangs() {
-    let mut released = 0;
+    let mut has_met_claim = false;
     for millis in (0..100).step_by(10) {
         let (_rig, worker) = hanging(&[Op::Claim], Duration::from_millis(millis)).await;
-        pass(2).await;
+        // Without a claim in progress, they are released within a second.
+        sleep(Duration::from_millis(1_100)).await;
+        has_met_claim |= worker.stats().in_flight > 2;
+        pass(1).await;
         assert!(worker.stats().in_flight <= 2, "{millis}");
-        released += worker.stats().released;
     }
-    assert!(released > 0, "no job was reserved ahead");
+    assert!(has_met_claim);
 }
 
 #[tokio::test(start_paused = true)]
@@ -316,6 +317,27 @@ async fn jobs_whose_release_is_refused_for_longer_than_a_lease_keep_their_own_or
         pass(120).await;
         let waiting = Vec::from_iter(tasks(20, "waiting", 0).map(|task| task.0));
         assert_eq!(rig.started()[10..], waiting, "{seconds} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_that_fails_for_longer_than_a_lease_makes_no_dead_letter() {
+    for (most_lost, is_transient) in [(1, false), (1, true), (2, false), (3, false)] {
+        let until = Instant::now() + Duration::from_secs(90);
+        let backend = Unwilling(Arc::new(MemoryDriver::new()), until, is_transient);
+        let rig = Rig::on(Arc::new(Wrapped(backend)));
+        let jobs = tasks(9, "short", 0).chain(tasks(1, "long", 3));
+        let jobs = jobs.chain(tasks(99, "waiting", 0));
+        rig.queue.enqueue_all(jobs).await.unwrap();
+        rig.start(|worker| {
+            let worker = worker.concurrency(1).prefetch(50);
+            worker
+                .lease(Duration::from_secs(30))
+                .max_lost_workers(most_lost)
+        });
+        pass(180).await;
+        let runs = (rig.runs("waiting"), rig.repeated());
+        assert_eq!(runs, (99, 0), "{most_lost}, transient: {is_transient}");
     }
 }
 

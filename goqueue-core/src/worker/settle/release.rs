@@ -15,7 +15,7 @@ use crate::{
     context::RunningJob,
     error::{Error, Result},
     retry::TransientBackoff,
-    worker::Shared,
+    worker::{Shared, fetch::pace::is_harmless},
 };
 
 /// When the periods began in which failed calls are repeated. Each lasts for one lease.
@@ -39,7 +39,7 @@ impl Clocks {
 /// Releases jobs that have no slot.
 ///
 /// If that fails, a worker with several slots passes them to the settler. One with a single slot lets their leases expire instead,
-/// since the settler's retries would mix them up.
+/// since the settler's retries would mix them up. It does not if a lost lease could make them dead letters.
 pub(in crate::worker) async fn release_all(shared: &Shared, jobs: Vec<Arc<RunningJob>>) {
     let mut clocks = Clocks::start();
     let outlasts_stop = |error: &Error| error.is_transient() && !shared.settled.is_cancelled();
@@ -52,9 +52,7 @@ pub(in crate::worker) async fn release_all(shared: &Shared, jobs: Vec<Arc<Runnin
             continue;
         };
         if shared.slots.size() > 1 {
-            for run in group {
-                shared.settle.send(run).await;
-            }
+            pass_to_settler(shared, group).await;
         } else if !error.is_transient() && group.len() > 1 {
             // The backend may refuse only one of them.
             let second = group.split_off(group.len() / 2);
@@ -64,11 +62,22 @@ pub(in crate::worker) async fn release_all(shared: &Shared, jobs: Vec<Arc<Runnin
         }
     }
     // In a shutdown the worker keeps the failed jobs, and reports them as abandoned.
-    if !shared.stop.is_cancelled() {
-        // This ends the renewal of their leases. They have to expire together, or a backend may recover them in another order.
-        for (group, error) in failed {
+    if shared.stop.is_cancelled() {
+        return;
+    }
+    for (group, error) in failed {
+        if is_harmless(&shared.queue, &shared.settings) {
+            // This ends the renewal of their leases. They have to expire together, or a backend may recover them in another order.
             give_up(shared, group, &error);
+        } else {
+            pass_to_settler(shared, group).await;
         }
+    }
+}
+
+async fn pass_to_settler(shared: &Shared, group: Vec<Run>) {
+    for run in group {
+        shared.settle.send(run).await;
     }
 }
 
@@ -76,9 +85,7 @@ pub(in crate::worker) async fn release_all(shared: &Shared, jobs: Vec<Arc<Runnin
 pub(in crate::worker) async fn release_one(shared: &Shared, job: Arc<RunningJob>) {
     let mut group = vec![Run::released(job, Duration::ZERO)];
     let _ = release(shared, &mut group, &mut Clocks::start(), |_| false).await;
-    if let Some(run) = group.pop() {
-        shared.settle.send(run).await;
-    }
+    pass_to_settler(shared, group).await;
 }
 
 /// Makes the call for a group, which is empty afterwards unless that fails. `outlasts_stop` says which errors lead to another
