@@ -139,6 +139,8 @@ impl Runtime for Reference {
         let mut state = self.0.lock();
         let events = state.events;
         state.ends.insert((node.into(), branch), events);
+        // A step around the last leaf has yet to be stored when that leaf ends, and the next event must not race with that.
+        state.facts.insert(format!("branch {node}{branch}"));
     }
 
     fn is_reversed(&self) -> bool {

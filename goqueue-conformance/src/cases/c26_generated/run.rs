@@ -180,6 +180,7 @@ impl Runtime for Run<'_> {
     }
 
     fn branch_ends(&self, node: &str, branch: usize) {
+        self.stage.note(format!("branch {node}{branch}"));
         let Some(&events) = self.stage.script.ends.get(&(node.into(), branch)) else {
             return;
         };
