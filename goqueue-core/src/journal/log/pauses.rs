@@ -1,6 +1,6 @@
 //! Gives a later run time for the other things that the handler awaits beside its waits, such as timers of tokio.
 //!
-//! That run begins those awaits anew, but has all stored results at once. So a result that came long after them would overtake them.
+//! That run begins those awaits again, but has all stored results at once. So a result that came long after them would overtake them.
 //! To prevent that, the run pauses where the job was once suspended, for twice as long as they took there.
 //!
 //! A pause anywhere else could let a timeout of tokio elapse that the earlier runs have met.
