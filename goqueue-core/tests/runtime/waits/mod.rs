@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod additions;
+mod beside_drops;
 mod children;
 pub(crate) mod costs;
 mod given_up;
