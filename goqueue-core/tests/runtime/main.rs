@@ -33,6 +33,7 @@ mod outcome_model;
 mod parsers;
 mod payloads;
 mod prefetch;
+mod prefetch_refusals;
 mod prefetch_releases;
 mod presence;
 mod pushes;

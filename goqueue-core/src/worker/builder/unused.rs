@@ -7,6 +7,7 @@ use crate::{
     dead_letter::DeadLetterMode,
     driver::Feature,
     registry::{Handled, Registry},
+    worker::fetch::pace::may_prefetch,
 };
 
 fn warn(option: &str, reason: &str) {
@@ -49,6 +50,11 @@ impl WorkerBuilder {
             .flat_map(|limit| &limit.queues);
         if settings.prefetch > 0 && limited.any(|queue| self.serves(queue)) {
             warn("prefetch", "the worker serves a queue with a limit");
+        } else if settings.prefetch > 0 && !may_prefetch(settings, settings.concurrency) {
+            warn(
+                "prefetch",
+                "`concurrency` is 1, and `max_lost_workers` is below 3",
+            );
         }
         if self.sink.is_some() && settings.dead_letter == DeadLetterMode::Discard {
             warn(

@@ -39,7 +39,8 @@ impl Clocks {
 /// Releases jobs that have no slot.
 ///
 /// If that fails, a worker with several slots passes them to the settler. One with a single slot lets their leases expire instead,
-/// since the settler's retries would mix them up. It does not if a lost lease could make them dead letters.
+/// since the settler's retries would mix them up. But a job that a lost lease could make a dead letter always goes to the settler.
+/// A worker only prefetches such jobs while it has several slots, or on a backend such as SQS that does not count lost leases apart.
 pub(in crate::worker) async fn release_all(shared: &Shared, jobs: Vec<Arc<RunningJob>>) {
     let mut clocks = Clocks::start();
     let outlasts_stop = |error: &Error| error.is_transient() && !shared.settled.is_cancelled();
