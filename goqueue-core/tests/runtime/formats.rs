@@ -39,7 +39,7 @@ async fn an_unreadable_schedule_is_left_alone() {
     for (odd, why) in [(newer, "newer version"), (json!("damaged"), "invalid type")] {
         let rig = Rig::new().at_full_hour().await;
         write(&rig, "schedule", "odd", &odd).await;
-        rig.start(|w| every(5, "good", every(5, "odd", w)));
+        let worker = rig.start(|w| every(5, "good", every(5, "odd", w)));
         pass(33).await;
         assert!(rig.runs("good") >= 6 && rig.runs("odd") == 0);
         assert_eq!(rig.queue.schedules().await.unwrap().len(), 1);
@@ -57,6 +57,7 @@ async fn an_unreadable_schedule_is_left_alone() {
         rig.queue.delete_schedule("odd").await.unwrap();
         pass(30).await;
         assert!(rig.runs("odd") > 0);
+        worker.shutdown();
     }
 }
 

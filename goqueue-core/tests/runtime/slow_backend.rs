@@ -68,9 +68,8 @@ async fn each_schedule_fires_once_per_time() {
     for millis in [1_100, 6_000] {
         let rig = Rig::slow(millis).at_full_hour().await;
         let names: Vec<_> = ('a'..='l').map(String::from).collect();
-        for _ in 0..2 {
-            rig.start(|w| names.iter().fold(w, |w, name| every(120, name, w)));
-        }
+        let start = |_| rig.start(|w| names.iter().fold(w, |w, name| every(120, name, w)));
+        let workers = [(); 2].map(start);
         pass(600).await;
         for name in &names {
             assert!(
@@ -80,6 +79,9 @@ async fn each_schedule_fires_once_per_time() {
             );
         }
         assert_eq!(rig.repeated(), 0);
+        for worker in workers {
+            worker.shutdown();
+        }
     }
 }
 

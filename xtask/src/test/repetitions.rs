@@ -11,9 +11,16 @@ const REPETITIONS: &[&str] = &[
     "memory c27_endings::every_cause_reaches_every_listener_if_the_caller_is_lost_at_any_call",
     "runtime batches::crashes::a_batch_survives",
     "runtime batches::crashes::a_workflow_survives",
+    "runtime batches::duplicates::the_late_cancellation_of_a_failed_batch",
     "runtime batches::keys::a_batch_is_continued_after_a_kill_at_every_point",
+    "runtime prefetch_releases::a_claim_that_hangs",
+    "runtime prefetch_releases::a_release_that_hangs",
+    "runtime prefetch_releases::jobs_that_were_prefetched",
+    "runtime prefetch_releases::jobs_without_a_slot",
+    "runtime prefetch_releases::one_slot_gives_its_jobs_back",
     "runtime selections::a_job_that_is_leased_for_a_moment",
     "runtime set_schedules::a_caller_that_is_lost_at_any_call",
+    "runtime waits::children::a_child_runs_once_wherever",
     "runtime waits::messages::the_sender_and_the_worker_may_be_lost_at_each_call",
     "runtime waits::given_up::a_step_that_has_timed_out_does_not_run_after",
     "runtime waits::restarts::a_worker_may_be_lost_at_each_call",
@@ -27,6 +34,7 @@ const REPETITIONS: &[&str] = &[
     "c28_selections::a_cancellation_starts_and_fails_no_job",
     "facade scale::",
     "log consumers::a_backlog_of_keys",
+    "memory c12_bulk::failures_within_a_batch",
     "memory c20_batches::a_batch_waits_for_the_members_that_members_add",
     "memory c21_workflows::a_job_runs_once_with_the_outputs",
     "memory c22_limits::no_more_jobs_run_than_the_limit_while_workers_die",
@@ -44,16 +52,24 @@ const REPETITIONS: &[&str] = &[
     "runtime limit_fleets::",
     "runtime limit_shares::a_small_worker",
     "runtime reserving_ahead::an_urgent_job",
+    "runtime reserving_ahead::jobs_of_a_second",
     "runtime reserving_ahead::large_jobs",
+    "runtime reserving_ahead::no_priority_starves",
     "runtime reserving_ahead::rapid_claims",
     "runtime reserving_ahead::slots_stay_busy",
+    "runtime reserving_ahead::the_jobs_of_a_large_claim",
     "runtime set_schedules::the_calls_of_an_idle_worker",
+    "runtime siblings::the_backlog_of_a_busy_sibling",
     "runtime waits::costs::",
     "runtime waits::identity::a_tolerated_failure",
     "runtime waits::messages::unread_messages_have_a_bound",
     "runtime waits::restarts::a_job_that_starts_afresh_handles_each_message",
     "web dashboard::selecting::a_filtered_list_of_batches",
     "web dashboard::work::only_the_members_of_a_batch",
+    // With a worker that runs for hours of virtual time.
+    "log handlers::a_handler_that_hangs",
+    "runtime batches::duplicates::rows_stay_unique",
+    "runtime waits::given_up::a_pinned_step",
     // On each backend, after it has run in memory.
     "facade plain::pairs::no_job_disappears_on_any_backend",
     // At the other isolation levels, and through an outbox.
@@ -61,13 +77,14 @@ const REPETITIONS: &[&str] = &[
     "shared::copies_of_rows_are_current_at_serializable",
     "shared::copies_of_rows_are_current_through_an_outbox",
     // The conformance suite once more, on the drivers that check the suite itself.
+    "log defaults::subscriptions_work_without_active_and_ready",
     "suite mutants::every_",
 ];
 
 /// The clauses of the conformance suite for features that the core builds on the driver's calls.
 const OF_THE_CORE: &[&str] = &[
     "::c04_", "::c07_", "::c08_", "::c09_", "::c13_", "::c17_", "::c18_", "::c19_", "::c20_",
-    "::c21_", "::c22_", "::c26_", "::c27_",
+    "::c21_", "::c22_", "::c26_", "::c27_", "::c28_",
 ];
 
 /// The last part of the name of a test of the command, if it runs on several backends.
