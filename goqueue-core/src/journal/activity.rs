@@ -28,8 +28,8 @@ pub(super) struct Activity {
     busy_until: Option<Instant>,
     /// How many other things the handler awaited before its last result.
     others_before: usize,
-    /// How many earlier polls have a waker that something still keeps: now, and before the last result. Such a thing is no longer
-    /// polled, like the stream of a loop whose body is running.
+    /// The number of earlier polls whose waker is still kept by a future that the handler no longer polls, like the stream of a loop
+    /// whose body is running. The first number is the current one, and the second is from before the last result.
     unpolled_awaits: (usize, usize),
     has_new_work: bool,
     is_lingering: bool,

@@ -38,7 +38,7 @@ impl State {
 
     /// Returns whether the handler has begun to await something since its last result, which the result of this leaf could overtake.
     pub(super) fn has_new_await(&self, name: &str, others: usize) -> bool {
-        // A new set of leaves is no such thing, and a leaf in the stream that the handler has left overtakes nothing.
+        // A new set of leaves does not count as a new await. A leaf in a stream that the handler no longer polls cannot overtake one.
         let is_in_new_set =
             |leaf: &Leaf| leaf.polled == Polled::InSet && !self.leaves.has_result_since(leaf);
         let is_polled = |leaf| self.leaves.is_polled(leaf);
