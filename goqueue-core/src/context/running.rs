@@ -61,7 +61,7 @@ pub(crate) struct RunningJob {
     pub(crate) is_refused: AtomicBool,
     /// Whether the job only waits for a sink or the state store.
     pub(crate) has_ended: AtomicBool,
-    /// Whether its settlement has been sent, which ends the lease.
+    /// Whether a settlement has been sent that may have ended the lease.
     pub(crate) is_settling: AtomicBool,
     /// The slot of its worker, and that of its queue.
     slots: Mutex<(Option<Slot>, Option<Slot>)>,

@@ -107,3 +107,19 @@ async fn nothing_is_prefetched_under_a_limit() {
     sleep(Duration::from_millis(500)).await;
     assert_eq!((rig.runs("long"), worker.stats().in_flight), (1, 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_prefetched_if_a_crash_would_make_dead_letters_of_it() {
+    for (slots, most_lost) in [(1, 1), (4, 1), (1, 2), (4, 2)] {
+        let rig = Rig::new();
+        let jobs = tasks(40, "short", 0).chain(tasks(99, "long", 60));
+        rig.queue.enqueue_all(jobs).await.unwrap();
+        let worker = rig.start(|worker| {
+            let worker = worker.concurrency(slots).prefetch(50);
+            worker.max_lost_workers(most_lost)
+        });
+        sleep(Duration::from_millis(500)).await;
+        let has_prefetched = worker.stats().in_flight > slots as u64;
+        assert_eq!(has_prefetched, most_lost > 1, "{slots}, {most_lost}");
+    }
+}

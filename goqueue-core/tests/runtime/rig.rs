@@ -103,13 +103,17 @@ impl Rig {
         self
     }
 
-    pub(crate) fn start(&self, set: impl FnOnce(WorkerBuilder) -> WorkerBuilder) -> WorkerHandle {
+    pub(crate) fn build(&self, set: impl FnOnce(WorkerBuilder) -> WorkerBuilder) -> Worker {
         let worker = Worker::builder(&self.queue)
             .only_registered()
             .register::<Task>();
-        let worker = set(worker.state(Arc::clone(&self.started)))
+        set(worker.state(Arc::clone(&self.started)))
             .build()
-            .unwrap();
+            .unwrap()
+    }
+
+    pub(crate) fn start(&self, set: impl FnOnce(WorkerBuilder) -> WorkerBuilder) -> WorkerHandle {
+        let worker = self.build(set);
         let handle = worker.handle();
         tokio::spawn(worker.run());
         handle

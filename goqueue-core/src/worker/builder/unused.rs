@@ -50,11 +50,8 @@ impl WorkerBuilder {
             .flat_map(|limit| &limit.queues);
         if settings.prefetch > 0 && limited.any(|queue| self.serves(queue)) {
             warn("prefetch", "the worker serves a queue with a limit");
-        } else if settings.prefetch > 0 && !may_prefetch(settings, settings.concurrency) {
-            warn(
-                "prefetch",
-                "`concurrency` is 1, and `max_lost_workers` is below 3",
-            );
+        } else if settings.prefetch > 0 && !may_prefetch(settings) {
+            warn("prefetch", "`max_lost_workers` is 1");
         }
         if self.sink.is_some() && settings.dead_letter == DeadLetterMode::Discard {
             warn(

@@ -99,7 +99,7 @@ impl Pace {
                 }
             }
             0 => Ahead::default(),
-            _ if !may_prefetch(&shared.settings, slots) => Ahead::default(),
+            _ if !may_prefetch(&shared.settings) => Ahead::default(),
             most => Ahead {
                 jobs: jobs_within(time.max(PREFETCHED)).min(most),
                 patience: PATIENCE.1,
@@ -113,17 +113,12 @@ pub(crate) fn is_harmless(queue: &Queue, settings: &Settings) -> bool {
     let can = queue.capabilities();
     can.release_without_attempt
         && can.lost_deliveries
-        && tolerates_lost_lease(settings)
+        // Otherwise one crash would make all those jobs run alone, or make them dead letters.
+        && settings.max_lost_workers > 2
         && queue.optional_store().is_some()
 }
 
-/// Returns whether `worker.prefetch` applies. If a worker with one slot cannot release its jobs, it keeps their order by letting
-/// their leases expire. So the jobs have to tolerate that.
-pub(crate) fn may_prefetch(settings: &Settings, slots: usize) -> bool {
-    slots > 1 || tolerates_lost_lease(settings)
-}
-
-/// Returns false if one lost lease makes a job run alone, or makes it a dead letter.
-fn tolerates_lost_lease(settings: &Settings) -> bool {
-    settings.max_lost_workers > 2
+/// Returns whether `worker.prefetch` applies. It does not if one crash would make dead letters of all the jobs that wait for a slot.
+pub(crate) fn may_prefetch(settings: &Settings) -> bool {
+    settings.max_lost_workers > 1
 }

@@ -2,7 +2,11 @@
 //!
 //! They wait here, and are admitted like any other job once they have a slot. So no feature knows of them.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use tokio::{
     task::yield_now,
@@ -43,11 +47,13 @@ impl Prefetch {
         });
     }
 
-    /// Starts jobs as slots become free, until at most `left` wait. Ends early if the worker stops, or at a job that was stopped or
-    /// has waited too long.
+    /// Starts jobs as slots become free, until at most `left` wait. Ends early if the worker stops, or at a job that was stopped,
+    /// has waited too long, or may have been released.
     pub(super) async fn feed(&mut self, shared: &Arc<Shared>, left: usize) {
         let may_start = |Waiting { job, .. }: &&Waiting| {
-            job.interruption().is_none() && Instant::now() < job.expires_at()
+            job.interruption().is_none()
+                && Instant::now() < job.expires_at()
+                && !job.is_settling.load(Relaxed)
         };
         while self.jobs.len() > left
             && let Some(&Waiting { until, .. }) = self.jobs.front().filter(may_start)
@@ -72,26 +78,33 @@ impl Prefetch {
         }
     }
 
-    /// Like [`feed`](Self::feed), but releases all jobs if that ends early. Returns whether it did.
+    /// Like [`feed`](Self::feed), but returns all jobs to the front of their queues if that ends early. Returns whether it
+    /// has ended early. With one slot, jobs that the backend does not take back stay here.
     pub(super) async fn feed_or_release(&mut self, shared: &Arc<Shared>, left: usize) -> bool {
         self.feed(shared, left).await;
-        let is_stuck = self.jobs.len() > left;
-        if is_stuck {
-            self.release(shared).await;
+        if self.jobs.len() <= left {
+            return false;
         }
-        is_stuck
+        let mut kept = Self::default();
+        for job in settle::release_or_keep(shared, self.running_jobs()).await {
+            // The failed release has started no job for the time of a lease, so the jobs get as long before the next release.
+            kept.add(shared, job, shared.settings.lease);
+        }
+        // Only now, so that `Shared::unstarted` is never empty while jobs are kept.
+        *self = kept;
+        true
     }
 
     /// Releases all jobs in a task of its own.
-    pub(super) fn release_in(mut self, tasks: &TaskTracker, shared: &Arc<Shared>) {
+    pub(super) fn release_in(self, tasks: &TaskTracker, shared: &Arc<Shared>) {
         let shared = Arc::clone(shared);
-        tasks.spawn(async move { self.release(&shared).await });
+        tasks.spawn(async move {
+            settle::release_all(&shared, self.running_jobs()).await;
+            drop(self);
+        });
     }
 
-    /// Returns all jobs to the front of their queues.
-    async fn release(&mut self, shared: &Shared) {
-        let jobs = self.jobs.iter().map(|waiting| Arc::clone(&waiting.job));
-        settle::release_all(shared, jobs.collect()).await;
-        self.jobs.clear();
+    fn running_jobs(&self) -> Vec<Arc<RunningJob>> {
+        Vec::from_iter(self.jobs.iter().map(|waiting| Arc::clone(&waiting.job)))
     }
 }

@@ -104,7 +104,13 @@ async fn extend_due(shared: &Shared, lease: Duration) -> bool {
             && !job.is_in_place()
     });
     due.sort_unstable_by_key(|job| job.expires_at());
-    let calls = due.chunks(CHUNK).map(|jobs| extend(shared, jobs, lease));
+    extend_now(shared, &due).await
+}
+
+/// Extends the leases of these jobs, and stops those that have lost theirs. Returns whether all calls succeeded.
+pub(super) async fn extend_now(shared: &Shared, jobs: &[Arc<RunningJob>]) -> bool {
+    let lease = shared.settings.lease;
+    let calls = jobs.chunks(CHUNK).map(|jobs| extend(shared, jobs, lease));
     let calls: Vec<_> = calls.collect();
     stream::iter(calls)
         .buffer_unordered(CALLS)

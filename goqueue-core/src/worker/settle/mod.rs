@@ -24,7 +24,7 @@ use tokio::{
 
 use self::route::Channel;
 pub(super) use self::{
-    release::{release_all, release_one},
+    release::{release_all, release_one, release_or_keep},
     result::measure,
     route::{record, submit},
 };
