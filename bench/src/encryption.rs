@@ -68,8 +68,9 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
                 name,
                 "x plain jobs",
                 ratio,
-                // The stored job is 40 % larger, and the cipher shares the cores with the server.
-                Target::AtLeast(0.5),
+                // The stored job is 40 % larger, and the cipher shares the cores with the server. On a fast machine, that
+                // halves the rate of bulk calls on Redis.
+                Target::AtLeast(0.4),
             ));
         }
         let name = format!("{backend}: plain, but as large as encrypted, both");

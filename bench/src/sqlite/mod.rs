@@ -67,7 +67,8 @@ impl Sql for Bare {
         one_caller: &[Target::OfBaseline(0.5)],
         many_callers: &[Target::OfBaseline(7.0)],
         bulk: &[Target::OfBaseline(0.4)],
-        drain: &[Target::OfBaseline(0.8)],
+        // For the same reasons, the drain reaches 0.8 to 0.9 of the baseline, depending on the machine.
+        drain: &[Target::OfBaseline(0.7)],
         latency: |call| call + 0.2,
         latency_across: 10.0,
         idle: f64::INFINITY,
