@@ -72,6 +72,7 @@ const REPETITIONS: &[&str] = &[
     "runtime waits::given_up::a_pinned_step",
     // On each backend, after it has run in memory.
     "facade plain::pairs::no_job_disappears_on_any_backend",
+    "postgres refused_releases::",
     // At the other isolation levels, and through an outbox.
     "shared::copies_of_rows_are_current_at_repeatable_read",
     "shared::copies_of_rows_are_current_at_serializable",
