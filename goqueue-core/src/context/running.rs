@@ -145,6 +145,11 @@ impl RunningJob {
         self.envelope.lock().take();
     }
 
+    /// Ends what features hold for a run of this job, such as a permit.
+    pub(crate) fn end_attachments(&self) {
+        self.attachments.iter().for_each(|value| value.end());
+    }
+
     pub(crate) fn occupy(&self, slot: Slot) {
         self.slots.lock().0 = Some(slot);
     }

@@ -143,6 +143,17 @@ impl Rationing for Limits {
         }
     }
 
+    async fn grant_one(&self, queue: &QueueName, permits: &mut Grants) -> bool {
+        let all = Arc::clone(&self.queues.borrow());
+        let Some(limited) = all.iter().find(|one| one.name == *queue) else {
+            return true;
+        };
+        let mut entry = Entry::new(limited, false, Instant::now());
+        let refused = entry.take_permit().await;
+        permits.push((queue.clone(), std::mem::take(&mut entry.permits)));
+        refused.is_none()
+    }
+
     fn applies_to(&self, queue: &QueueName) -> bool {
         self.queues.borrow().iter().any(|one| one.name == *queue)
     }

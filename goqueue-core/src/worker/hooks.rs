@@ -79,6 +79,9 @@ pub(crate) trait Rationing: Send + Sync {
         grants: &mut Grants,
     ) -> Result<Vec<Reserved>>;
 
+    /// Adds a grant for one job that the worker has already, if its queue needs one. Returns false if there is no room.
+    async fn grant_one(&self, queue: &QueueName, grants: &mut Grants) -> bool;
+
     /// Returns whether the jobs of this queue need a grant.
     fn applies_to(&self, queue: &QueueName) -> bool;
 

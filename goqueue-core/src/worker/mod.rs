@@ -351,6 +351,7 @@ async fn wind_down(shared: &Shared, callers: &TaskTracker, settling: &TaskTracke
         // Needed after any grace period, to release the jobs of the last reservation.
         callers.wait().await;
         shared.tasks.wait().await;
+        shared.settle.kept.ended().await;
         shared.settle.close();
         settling.wait().await;
         // Features may have started work for the last jobs that were settled.

@@ -20,6 +20,7 @@ mod held_groups;
 mod history;
 mod hooks;
 mod idle;
+mod kept_jobs;
 mod kinds;
 mod leases;
 mod life_cycle;

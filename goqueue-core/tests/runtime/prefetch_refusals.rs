@@ -21,7 +21,7 @@ use crate::{
     rig::{Rig, pass},
 };
 
-fn refusal(transient: bool) -> Error {
+pub(crate) fn refusal(transient: bool) -> Error {
     Error::Backend {
         driver: "memory",
         operation: "settle",
@@ -66,7 +66,8 @@ async fn one_slot_keeps_the_order_while_a_release_fails_or_is_refused() {
     for is_transient in [false, true] {
         let rig = unwilling_for(25, is_transient).await;
         pass(24).await;
-        assert_eq!(rig.runs("waiting"), 0, "transient: {is_transient}");
+        // After a refusal, no call can be on its way that would release a running job.
+        assert_eq!(rig.runs("waiting"), if is_transient { 0 } else { 99 });
         pass(3).await;
         let waiting = Vec::from_iter(tasks(99, "waiting", 0).map(|task| task.0));
         assert_eq!(rig.started()[10..], waiting, "transient: {is_transient}");
@@ -74,22 +75,17 @@ async fn one_slot_keeps_the_order_while_a_release_fails_or_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_that_is_refused_for_longer_than_a_lease_stops_no_other_job_and_loses_none() {
-    let rig = unwilling_for(600, false).await;
-    pass(40).await;
-    assert_eq!((rig.runs("waiting"), rig.repeated()), (99, 0));
+async fn a_release_that_fails_for_longer_than_a_lease_stops_no_job_and_keeps_the_order() {
+    for (is_transient, seconds) in [(false, 5), (true, 65)] {
+        let rig = unwilling_for(600, is_transient).await;
+        pass(seconds).await;
+        let waiting = Vec::from_iter(tasks(99, "waiting", 0).map(|task| task.0));
+        assert_eq!(rig.started()[10..], waiting, "transient: {is_transient}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_slot_goes_on_in_order_as_soon_as_a_long_transient_failure_ends() {
-    let rig = unwilling_for(600, true).await;
-    pass(602).await;
-    let waiting = Vec::from_iter(tasks(99, "waiting", 0).map(|task| task.0));
-    assert_eq!(rig.started()[10..], waiting);
-}
-
-#[tokio::test(start_paused = true)]
-async fn slow_jobs_that_are_not_taken_back_run_for_half_of_the_time() {
+async fn slow_jobs_that_are_not_taken_back_run_without_a_break() {
     let until = Instant::now() + Duration::from_secs(9_999);
     let backend = Unwilling(Arc::new(MemoryDriver::new()), until, false);
     let rig = Rig::on(Arc::new(Wrapped(backend)));
@@ -97,7 +93,7 @@ async fn slow_jobs_that_are_not_taken_back_run_for_half_of_the_time() {
     rig.queue.enqueue_all(jobs).await.unwrap();
     let lease = Duration::from_secs(30);
     rig.start(|worker| worker.concurrency(1).prefetch(50).lease(lease));
-    pass(180).await;
+    pass(80).await;
     let slow = Vec::from_iter(tasks(40, "slow", 2).map(|task| task.0));
     assert_eq!(rig.started()[9..], slow);
 }

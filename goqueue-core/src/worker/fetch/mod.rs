@@ -5,14 +5,14 @@
 pub(super) mod pace;
 mod prefetch;
 pub(super) mod queue_slots;
+mod reservation;
 pub(super) mod slots;
 
 use std::{mem, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
 use tokio::{
     task::yield_now,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 use tokio_util::task::TaskTracker;
 
@@ -20,6 +20,7 @@ use self::{
     pace::{Ahead, Pace},
     prefetch::Prefetch,
     queue_slots::{FreeQueueSlots, FullQueues},
+    reservation::{reserve, reserve_last},
     slots::FreeSlots,
 };
 use super::{
@@ -43,6 +44,8 @@ const WAIT_OF_LEASE: u32 = 4;
 /// The wait of a reservation that also asks for jobs ahead. A reservation without any wait would also claim from the
 /// queues that are known to be empty.
 const WAIT_AHEAD: Duration = Duration::from_millis(1);
+/// How often the fetcher looks at a queue again while the worker keeps jobs that it has failed to release.
+const WAIT_FOR_KEPT: Duration = Duration::from_millis(250);
 /// How long prefetched jobs that cannot start wait for the claim in progress, so that they are released in order with its jobs.
 const SLOW_CLAIM: Duration = Duration::from_millis(250);
 /// How long a stopping worker with one slot waits for the claim after that. The rest of `BACKEND_GRACE` is left for the releases.
@@ -122,13 +125,17 @@ async fn fetch(
         }
         shared.stats.load.now(false);
         let (queue_slots, full_queues) = shared.queue_slots.take_free();
+        let has_kept = has_kept_jobs(shared);
         // Read before the reservation: a job that ends during it may have enqueued another one.
-        let was_idle = mode == Mode::Drain && full_queues.is_empty() && shared.running.is_idle();
+        let was_idle =
+            mode == Mode::Drain && full_queues.is_empty() && !has_kept && shared.running.is_idle();
         // After a failure, find out quickly whether the backend is available again.
         let wait = if mode == Mode::Drain || has_failed {
             Duration::ZERO
         } else if ahead.jobs > 0 {
             WAIT_AHEAD
+        } else if has_kept {
+            WAIT_FOR_KEPT.min(longest_wait(shared))
         } else {
             longest_wait(shared)
         };
@@ -232,7 +239,7 @@ async fn fetch(
                 }
                 if is_empty
                     && mode == Mode::Drain
-                    && !may_have_more(shared, &full_queues, was_idle).await?
+                    && !may_have_more(shared, &full_queues, was_idle, has_kept).await?
                 {
                     for hook in shared.hooks.background.iter().filter(|_| !had_jobs) {
                         let work = hook.after_empty_drain(shared);
@@ -262,11 +269,18 @@ pub(super) fn longest_wait(shared: &Shared) -> Duration {
     WAIT.min(shared.settings.lease / WAIT_OF_LEASE)
 }
 
+/// Returns whether the worker keeps jobs of a queue that is served now.
+fn has_kept_jobs(shared: &Shared) -> bool {
+    let mut queues = shared.settings.queues.iter();
+    queues.any(|(queue, _)| shared.settle.kept.holds_back(queue) && shared.serves(queue))
+}
+
 /// In a drain, waits until there may be jobs again. Returns false if there are none left or the worker stops.
 async fn may_have_more(
     shared: &Shared,
     full_queues: &FullQueues<'_>,
     was_idle: bool,
+    has_kept: bool,
 ) -> Result<bool> {
     let has_more = async {
         let withheld = async {
@@ -282,6 +296,7 @@ async fn may_have_more(
             biased;
             () = shared.running.changed() => Ok(true),
             () = full_queues.any_has_room() => Ok(true),
+            () = sleep(WAIT_FOR_KEPT), if has_kept => Ok(true),
             // An error shows again when the worker is idle.
             Ok(true) = withheld => Ok(true),
         }
@@ -290,76 +305,12 @@ async fn may_have_more(
     has_more.unwrap_or(Ok(false))
 }
 
-/// Makes a reservation that ends a drain if it is empty, and so must miss no job that is due.
-async fn reserve_last(
-    shared: &Shared,
-    request: ReserveRequest,
-    weights: &mut Weights,
-    queue_slots: &FreeQueueSlots<'_>,
-    grants: &mut Grants,
-) -> Result<Vec<Reserved>> {
-    let mut is_maintained = false;
-    loop {
-        // A reservation that is interrupted may have missed jobs.
-        let change = shared.claim_token();
-        rationing(shared).inspect(|rationing| rationing.expect_jobs());
-        let jobs = reserve(shared, request.clone(), weights, queue_slots, grants).await?;
-        if !jobs.is_empty()
-            || shared.stop.is_cancelled()
-            || (is_maintained && !change.is_cancelled())
-        {
-            return Ok(jobs);
-        }
-        // A driver may leave due jobs and expired leases to its maintenance.
-        let done = shared
-            .driver()
-            .maintain(&shared.settings.queue_names())
-            .await?;
-        is_maintained = done.promoted == 0 && done.recovered == 0;
-    }
-}
-
 pub(super) fn rationing(shared: &Shared) -> Option<&dyn Rationing> {
     shared
         .hooks
         .before_claim
         .iter()
         .find_map(|hook| hook.rationing())
-}
-
-/// Reserves jobs of the queues that are served now.
-async fn reserve(
-    shared: &Shared,
-    mut request: ReserveRequest,
-    weights: &mut Weights,
-    queue_slots: &FreeQueueSlots<'_>,
-    grants: &mut Grants,
-) -> Result<Vec<Reserved>> {
-    let change = shared.claim_token();
-    if !shared.has_read_watched() {
-        shared.read_watched().await?;
-    }
-    request.cancel = change.clone();
-    request.queues = weights.shares(
-        request.max,
-        |queue| shared.serves(queue),
-        |queue| queue_slots.room(queue),
-    );
-    if request.queues.is_empty() {
-        // Ends early when a queue is resumed, or has a free slot again.
-        let _ = timeout(request.wait, request.cancel.cancelled()).await;
-        return Ok(Vec::new());
-    }
-    let mut jobs = match rationing(shared) {
-        Some(rationing) => rationing.reserve(request, weights, grants).await?,
-        None => shared.driver().reserve_by(request, weights).await?,
-    };
-    if !jobs.is_empty() && shared.catch_up().await && change.is_cancelled() {
-        // A queue was paused or got a limit while the worker was dormant.
-        let release = |job: Reserved| shared.driver().release(job.lease);
-        join_all(jobs.drain(..).map(release)).await;
-    }
-    Ok(jobs)
 }
 
 /// Records the load of the worker from a reservation.

@@ -2,11 +2,7 @@
 //!
 //! They wait here, and are admitted like any other job once they have a slot. So no feature knows of them.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{collections::VecDeque, mem, sync::Arc, time::Duration};
 
 use tokio::{
     task::yield_now,
@@ -47,13 +43,11 @@ impl Prefetch {
         });
     }
 
-    /// Starts jobs as slots become free, until at most `left` wait. Ends early if the worker stops, or at a job that was stopped,
-    /// has waited too long, or may have been released.
+    /// Starts jobs as slots become free, until at most `left` wait. Ends early if the worker stops, or at a job that was stopped or
+    /// has waited too long.
     pub(super) async fn feed(&mut self, shared: &Arc<Shared>, left: usize) {
         let may_start = |Waiting { job, .. }: &&Waiting| {
-            job.interruption().is_none()
-                && Instant::now() < job.expires_at()
-                && !job.is_settling.load(Relaxed)
+            job.interruption().is_none() && Instant::now() < job.expires_at()
         };
         while self.jobs.len() > left
             && let Some(&Waiting { until, .. }) = self.jobs.front().filter(may_start)
@@ -78,33 +72,25 @@ impl Prefetch {
         }
     }
 
-    /// Like [`feed`](Self::feed), but returns all jobs to the front of their queues if that ends early. Returns whether it
-    /// has ended early. With one slot, jobs that the backend does not take back stay here.
+    /// Like [`feed`](Self::feed), but releases all jobs if that ends early. Returns whether it did.
     pub(super) async fn feed_or_release(&mut self, shared: &Arc<Shared>, left: usize) -> bool {
         self.feed(shared, left).await;
-        if self.jobs.len() <= left {
-            return false;
+        let is_stuck = self.jobs.len() > left;
+        if is_stuck {
+            mem::take(self).release(shared).await;
         }
-        let mut kept = Self::default();
-        for job in settle::release_or_keep(shared, self.running_jobs()).await {
-            // The failed release has started no job for the time of a lease, so the jobs get as long before the next release.
-            kept.add(shared, job, shared.settings.lease);
-        }
-        // Only now, so that `Shared::unstarted` is never empty while jobs are kept.
-        *self = kept;
-        true
+        is_stuck
     }
 
     /// Releases all jobs in a task of its own.
     pub(super) fn release_in(self, tasks: &TaskTracker, shared: &Arc<Shared>) {
         let shared = Arc::clone(shared);
-        tasks.spawn(async move {
-            settle::release_all(&shared, self.running_jobs()).await;
-            drop(self);
-        });
+        tasks.spawn(async move { self.release(&shared).await });
     }
 
-    fn running_jobs(&self) -> Vec<Arc<RunningJob>> {
-        Vec::from_iter(self.jobs.iter().map(|waiting| Arc::clone(&waiting.job)))
+    /// Returns all jobs to the front of their queues. They count as unstarted until that is done.
+    async fn release(self, shared: &Arc<Shared>) {
+        let jobs = self.jobs.iter().map(|waiting| Arc::clone(&waiting.job));
+        settle::release_all(shared, jobs.collect()).await;
     }
 }

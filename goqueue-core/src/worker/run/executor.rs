@@ -16,7 +16,7 @@ use crate::{
     worker::{
         Decision, Run, Shared,
         hooks::Refusal,
-        settle::{measure, release_one, submit},
+        settle::{measure, release_all, submit},
     },
 };
 
@@ -49,10 +49,14 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
         Err(Refusal::Surplus(decision)) => Run::new(running, decision).unrecorded(),
         Err(Refusal::Passed) => return,
         Err(Refusal::Later(Duration::ZERO)) if shared.slots.size() == 1 => {
-            end_attachments(&running);
+            running.end_attachments();
             Box::pin(after_later_jobs(&shared)).await;
+            if shared.stop.is_cancelled() {
+                let run = Run::released(running, Duration::ZERO);
+                return shared.settle.send(run).await;
+            }
             // Not through the settler: while the job keeps its slot, the worker claims no later job.
-            return Box::pin(release_one(&shared, running)).await;
+            return Box::pin(release_all(&shared, vec![running])).await;
         }
         Err(Refusal::Later(delay)) => {
             return shared.settle.send(Run::released(running, delay)).await;
@@ -74,15 +78,17 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
 /// Waits until the prefetched jobs are released, unless the worker has or gets several slots. On some backends each release goes
 /// to the front of the queue, so the job that came before them has to be released last.
 async fn after_later_jobs(shared: &Shared) {
+    let released = async {
+        shared.unstarted.wait().await;
+        if shared.stop.is_cancelled() {
+            shared.settle.kept.ended().await;
+        }
+    };
     tokio::select! {
         biased;
         () = shared.slots.several() => {}
-        () = shared.unstarted.wait() => {}
+        () = released => {}
     }
-}
-
-fn end_attachments(running: &RunningJob) {
-    running.attachments.iter().for_each(|value| value.end());
 }
 
 /// Decodes a job, admits it, and calls its handler. Leaves the context of the run in `decoded`.
@@ -163,7 +169,7 @@ struct Cleanup<'a> {
 
 impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
-        end_attachments(&self.running);
+        self.running.end_attachments();
         if std::thread::panicking() {
             self.shared.running.remove(&self.running);
         }

@@ -5,6 +5,7 @@
 //! settlement is alone.
 
 mod dead_letter;
+mod kept;
 mod release;
 mod result;
 mod route;
@@ -22,9 +23,10 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use self::route::Channel;
+use self::{kept::Kept, route::Channel};
 pub(super) use self::{
-    release::{release_all, release_one, release_or_keep},
+    kept::reclaim,
+    release::release_all,
     result::measure,
     route::{record, submit},
 };
@@ -71,6 +73,7 @@ pub(super) struct Stage {
     settler: Channel,
     /// Notified when reserving works again after a failure.
     pub(super) reached: Arc<Notify>,
+    pub(super) kept: Kept,
 }
 
 /// The other ends of the channels of this stage.
@@ -101,6 +104,7 @@ impl Stage {
             recorders,
             settler,
             reached: Arc::default(),
+            kept: Kept::new(),
         };
         (
             stage,
