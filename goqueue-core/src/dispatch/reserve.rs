@@ -78,10 +78,17 @@ impl dyn Driver {
     /// If the backend cannot be reached, or if such jobs stay locked for a minute.
     pub async fn reserve(&self, request: ReserveRequest) -> Result<Vec<Reserved>> {
         let mut weights = Weights::in_order(&request.queues);
-        self.reserve_by(request, &mut weights).await
+        let waiting = self.dispatcher().waiters.wait(&request);
+        let found = self.claim_or_wait(&request, &mut weights, &waiting).await;
+        let (found, unwanted) = waiting.end(found, request.max);
+        if let Some(job) = unwanted {
+            self.release(job.lease).await;
+        }
+        found
     }
 
-    /// Like [`reserve`](Self::reserve), but `weights` divides the room that the shares leave.
+    /// Like [`reserve`](Self::reserve), but `weights` divides the room that the shares leave. If a push has passed its job
+    /// directly during a claim, the result can have one job too many, which the caller has to release.
     pub(crate) async fn reserve_by(
         &self,
         request: ReserveRequest,
@@ -89,11 +96,7 @@ impl dyn Driver {
     ) -> Result<Vec<Reserved>> {
         let waiting = self.dispatcher().waiters.wait(&request);
         let found = self.claim_or_wait(&request, weights, &waiting).await;
-        let (found, unwanted) = waiting.end(found, request.max);
-        if let Some(job) = unwanted {
-            self.release(job.lease).await;
-        }
-        found
+        waiting.end(found, usize::MAX).0
     }
 
     async fn claim_or_wait(
@@ -238,7 +241,7 @@ impl dyn Driver {
     }
 
     /// Releases a job that no worker waits for anymore.
-    pub(crate) async fn release(&self, lease: Lease) {
+    pub(super) async fn release(&self, lease: Lease) {
         let (id, delay) = (lease.id, Duration::ZERO);
         let (lease, verdict) = (lease.without_place(), Verdict::Release { delay });
         if let Err(error) = self.settle(vec![Settlement { lease, verdict }]).await {

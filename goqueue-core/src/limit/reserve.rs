@@ -97,6 +97,7 @@ impl Rationing for Limits {
     /// Grants a permit for each job of a limited queue.
     async fn reserve(
         &self,
+        shared: &Arc<Shared>,
         mut request: ReserveRequest,
         weights: &mut Weights,
         permits: &mut Grants,
@@ -110,7 +111,9 @@ impl Rationing for Limits {
         }
         let now = Instant::now();
         if limited.iter().any(|queue| queue.is_ready(now)) {
-            let jobs = self.claim(&limited, &mut request, weights, permits).await?;
+            let jobs = self
+                .claim(shared, &limited, &mut request, weights, permits)
+                .await?;
             if !jobs.is_empty() {
                 return Ok(jobs);
             }
@@ -141,6 +144,13 @@ impl Rationing for Limits {
             never = interrupt, if waits => never,
             jobs = driver.reserve_by(request, weights) => jobs,
         }
+    }
+
+    fn may_have_room(&self, queue: &QueueName) -> bool {
+        let (all, now) = (Arc::clone(&self.queues.borrow()), Instant::now());
+        let limited = all.iter().filter(|one| one.name == *queue);
+        let mut pools = limited.flat_map(|one| one.pools.iter());
+        pools.all(|pool| pool.lock().ready_at(now).is_some_and(|at| at <= now))
     }
 
     async fn grant_one(&self, queue: &QueueName, permits: &mut Grants) -> bool {
@@ -196,6 +206,7 @@ impl Limits {
     /// Gets permits, and claims from all queues once.
     async fn claim(
         &self,
+        shared: &Arc<Shared>,
         limited: &[&Limited],
         request: &mut ReserveRequest,
         weights: &mut Weights,
@@ -221,7 +232,7 @@ impl Limits {
         let refused = join_all(Vec::from_iter(probed.map(Entry::take_permit))).await;
         for queue in Vec::from_iter(refused.into_iter().flatten()) {
             if let Some(at) = jobs.iter().position(|job| job.lease.queue == queue.name) {
-                driver.release(jobs.remove(at).lease).await;
+                shared.give_back(vec![jobs.remove(at)], now).await;
             }
             queue.backlog.lock().forget();
         }

@@ -74,10 +74,14 @@ pub(crate) trait Rationing: Send + Sync {
     /// Reserves jobs as the driver does. May end without a job before the wait is over.
     async fn reserve(
         &self,
+        shared: &Arc<Shared>,
         request: ReserveRequest,
         weights: &mut Weights,
         grants: &mut Grants,
     ) -> Result<Vec<Reserved>>;
+
+    /// Returns false if a job of this queue is known to get no grant now.
+    fn may_have_room(&self, queue: &QueueName) -> bool;
 
     /// Adds a grant for one job that the worker has already, if its queue needs one. Returns false if there is no room.
     async fn grant_one(&self, queue: &QueueName, grants: &mut Grants) -> bool;

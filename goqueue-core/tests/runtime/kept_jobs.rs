@@ -259,3 +259,66 @@ async fn a_release_that_takes_effect_late_repeats_no_job() {
         assert_eq!((rig.runs("kept"), rig.repeated()), (9, 0), "{delay:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn kept_jobs_get_their_share_of_a_rate_that_another_queue_uses_too() {
+    let rig = rig_with(Fault::Refused);
+    behind_long_job(&rig, 12, 0).await;
+    rig.start(|worker| one_slot(worker).prefetch(50));
+    sleep(Duration::from_millis(500)).await;
+    let limit = Limit::new(["stuck", "other"]).rate("1/2s".parse().unwrap());
+    rig.queue.set_limit("limit", limit).await.unwrap();
+    enqueue(&rig, "other", 99, "other", 0).await;
+    pass(60).await;
+    assert_all_in_order(&rig, 12, "kept");
+    assert!(rig.runs("other") >= 12);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_under_a_limit_claims_four_times_a_second_while_it_waits_for_kept_jobs() {
+    let rig = rig_with(Fault::Transient);
+    behind_long_job(&rig, 12, 0).await;
+    tokio::spawn(rig.build(|worker| one_slot(worker).prefetch(50)).drain());
+    sleep(Duration::from_millis(500)).await;
+    let limit = Limit::new(["stuck"]).concurrency(5);
+    rig.queue.set_limit("limit", limit).await.unwrap();
+    rig.faults.slow(Op::Claim, Duration::from_millis(1));
+    pass(5).await;
+    let before = rig.faults.calls(Op::Claim);
+    pass(10).await;
+    assert!(rig.faults.calls(Op::Claim) - before <= 40);
+    pass(60).await;
+    assert_all_in_order(&rig, 12, "kept");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_finds_its_limit_full_keeps_its_place() {
+    let rig = rig_with(Fault::Refused);
+    let limit = Limit::new(["stuck", "third"]).concurrency(1);
+    rig.queue.set_limit("limit", limit).await.unwrap();
+    enqueue(&rig, "third", 1, "third", 5).await;
+    rig.process().start(|worker| worker.queue("third", 1));
+    pass(1).await;
+    enqueue(&rig, "stuck", 5, "job", 0).await;
+    let worker = rig.start(one_slot);
+    pass(3).await;
+    assert_eq!((rig.runs("job"), worker.stats().in_flight), (0, 1));
+    pass(9).await;
+    assert_all_in_order(&rig, 5, "job");
+    assert_eq!(worker.stats().released, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_releases_the_job_of_another_queue() {
+    for fault in [Fault::Refused, Fault::Transient] {
+        let rig = rig_with(fault);
+        enqueue(&rig, "stuck", 500, "job", 0).await;
+        let worker = rig.start(|worker| slowed(worker).shutdown_grace(Duration::ZERO));
+        pause(&rig, &worker).await;
+        enqueue(&rig, "other", 1, "other", 99).await;
+        pass(1).await;
+        worker.shutdown();
+        worker.ended().await;
+        assert_eq!((rig.runs("other"), worker.stats().released), (1, 1));
+    }
+}

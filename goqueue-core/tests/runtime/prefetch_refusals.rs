@@ -6,7 +6,7 @@ use std::{mem, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
-    Error, JobId, Result,
+    Error, JobId, QueueName, Result,
     driver::{Driver, LeaseOutcome, Settlement, Verdict},
     middleware::{JobRequest, Next, from_fn},
     telemetry::JobOutcome,
@@ -196,6 +196,23 @@ async fn the_jobs_of_a_paused_queue_keep_their_order_however_long_their_release_
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_jobs_of_a_paused_queue_go_back_as_soon_as_the_backend_takes_them() {
+    for is_transient in [false, true] {
+        let rig = unwilling_for(100, is_transient).await;
+        sleep(Duration::from_millis(500)).await;
+        rig.queue.pause("default").await.unwrap();
+        let (inspect, queue) = (
+            rig.queue.inspect().unwrap(),
+            QueueName::new("default").unwrap(),
+        );
+        pass(99).await;
+        assert!(inspect.stats(&queue).await.unwrap().running > 0);
+        pass(2).await;
+        assert_eq!(inspect.stats(&queue).await.unwrap().running, 0);
+    }
+}
+
 /// Lets the calls of a worker fail, this many of each kind.
 fn fail_all(rig: &Rig, calls: usize) {
     for op in [Op::Ping, Op::Claim, Op::Extend, Op::Settle, Op::Maintain] {
@@ -209,6 +226,9 @@ async fn one_slot_keeps_the_order_through_an_outage_of_several_leases() {
     sleep(Duration::from_millis(500)).await;
     fail_all(&rig, 99_999);
     pass(100).await;
+    // As in a failover, where the old server answers a ping but takes no write.
+    rig.faults.fail(Op::Ping, 0);
+    pass(5).await;
     fail_all(&rig, 0);
     pass(30).await;
     // The job that was running has lost its lease, and may run again.

@@ -97,7 +97,7 @@ impl WorkerBuilder {
     /// Sets the maximum number of jobs running at once.
     ///
     /// With 1, the jobs of a queue start in their order, even if the backend fails to take back one that has not started. The
-    /// worker then runs that job itself: at once after a refusal, and after two leases of transient errors. Its other queues go on.
+    /// worker then runs that job itself: at once if the error is permanent, or else after two leases. Its other queues go on.
     pub fn concurrency(mut self, jobs: usize) -> Self {
         self.settings.concurrency = jobs;
         self

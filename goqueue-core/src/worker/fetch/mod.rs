@@ -298,7 +298,7 @@ async fn may_have_more(
             () = full_queues.any_has_room() => Ok(true),
             () = sleep(WAIT_FOR_KEPT), if has_kept => Ok(true),
             // An error shows again when the worker is idle.
-            Ok(true) = withheld => Ok(true),
+            Ok(true) = withheld, if !has_kept => Ok(true),
         }
     };
     let has_more = shared.stop.run_until_cancelled(has_more).await;

@@ -1,6 +1,6 @@
 //! One reservation: which queues it asks, and where their jobs come from.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use tokio::time::{Instant, timeout};
 
@@ -57,8 +57,12 @@ pub(super) async fn reserve(
     request.cancel = change.clone();
     request.queues = weights.shares(
         request.max,
-        |queue| shared.serves(queue) && !shared.settle.kept.is_closed(queue),
-        |queue| queue_slots.room(queue),
+        |queue| shared.serves(queue),
+        // As a full queue, it saves up the turns that it misses.
+        |queue| match is_closed(shared, queue) {
+            true => 0,
+            false => queue_slots.room(queue),
+        },
     );
     if request.queues.is_empty() {
         // Ends early when a queue is resumed, or has a free slot again.
@@ -68,7 +72,7 @@ pub(super) async fn reserve(
     let kept = leave_out_kept(shared, &mut request);
     let mut jobs = match rationing(shared) {
         _ if request.queues.is_empty() => Vec::new(),
-        Some(rationing) => rationing.reserve(request, weights, grants).await?,
+        Some(rationing) => rationing.reserve(shared, request, weights, grants).await?,
         None => shared.driver().reserve_by(request, weights).await?,
     };
     if let Some(queue) = kept.filter(|_| jobs.is_empty()) {
@@ -83,14 +87,20 @@ pub(super) async fn reserve(
     }
     if !jobs.is_empty() && shared.catch_up().await && change.is_cancelled() {
         // A queue was paused or got a limit while the worker was dormant.
-        let held = jobs.drain(..).map(|job| shared.running.add(job, asked));
-        settle::release_all(shared, held.collect()).await;
+        shared.give_back(mem::take(&mut jobs), asked).await;
     }
     Ok(jobs)
 }
 
-/// Takes the queues whose first job is kept by the worker out of a request, and returns the one that is next in turn. The request
-/// then only asks the queues whose turn is earlier, and does not wait for their jobs.
+/// Returns whether the worker keeps jobs of this queue, and none of them can start now.
+fn is_closed(shared: &Shared, queue: &QueueName) -> bool {
+    let kept = &shared.settle.kept;
+    let lacks_room = || rationing(shared).is_some_and(|rationing| !rationing.may_have_room(queue));
+    kept.holds_back(queue) && (!kept.may_reclaim(queue) || lacks_room())
+}
+
+/// Removes the queues with kept jobs from a request, and returns the one of them that is next in turn. The request then only asks
+/// the queues whose turn is earlier, and does not wait for their jobs. If the returned queue has a share, no turn is earlier.
 fn leave_out_kept(shared: &Shared, request: &mut ReserveRequest) -> Option<QueueName> {
     let mut next: Option<QueueShare> = None;
     request.queues.retain(|from| {

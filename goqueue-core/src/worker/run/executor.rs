@@ -50,11 +50,7 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
         Err(Refusal::Passed) => return,
         Err(Refusal::Later(Duration::ZERO)) if shared.slots.size() == 1 => {
             running.end_attachments();
-            Box::pin(after_later_jobs(&shared)).await;
-            if shared.stop.is_cancelled() {
-                let run = Run::released(running, Duration::ZERO);
-                return shared.settle.send(run).await;
-            }
+            Box::pin(after_later_jobs(&shared, &running)).await;
             // Not through the settler: while the job keeps its slot, the worker claims no later job.
             return Box::pin(release_all(&shared, vec![running])).await;
         }
@@ -70,18 +66,19 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
     };
     measure(&shared, &mut run, context.as_ref(), started);
     if shared.stop.is_cancelled() && run.decision.verdict == Decision::released().verdict {
-        Box::pin(after_later_jobs(&shared)).await;
+        Box::pin(after_later_jobs(&shared, &run.running)).await;
     }
     submit(&shared, run).await;
 }
 
 /// Waits until the prefetched jobs are released, unless the worker has or gets several slots. On some backends each release goes
-/// to the front of the queue, so the job that came before them has to be released last.
-async fn after_later_jobs(shared: &Shared) {
+/// to the front of the queue, so the job that came before them has to be released last. In a shutdown, that includes the jobs of
+/// its queue whose release has failed.
+async fn after_later_jobs(shared: &Shared, job: &RunningJob) {
     let released = async {
         shared.unstarted.wait().await;
         if shared.stop.is_cancelled() {
-            shared.settle.kept.ended().await;
+            shared.settle.kept.ended_in(&job.lease().queue).await;
         }
     };
     tokio::select! {

@@ -15,9 +15,9 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tokio_util::task::TaskTracker;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Run, finish, give_up, release::release};
+use super::{Run, give_up, release::release};
 use crate::{
     context::{Interruption, after},
     driver::Reserved,
@@ -27,10 +27,13 @@ use crate::{
     worker::{Shared, lease},
 };
 
-/// Once releases have failed for the time of a lease, the next ones are this many leases apart, so that the jobs can start between them.
+/// No job starts during a release, or for a lease after a transient error. So once releases have failed for the time of a lease,
+/// the next ones are this many leases apart, unless the queue is paused.
 const LEASES_BETWEEN_TRIES: u32 = 4;
-/// How long a job waits if it got no permit, or if its lease could not be extended.
-const NEXT_RECLAIM: Duration = Duration::from_secs(1);
+/// How long a job waits at least if it got no permit. After a longer time, other queues of its limit would take the next one.
+const AFTER_NO_PERMIT: Duration = Duration::from_millis(10);
+/// How long it waits if its lease could not be extended.
+const AFTER_ERROR: Duration = Duration::from_secs(1);
 
 /// The kept jobs of a worker.
 #[derive(Debug)]
@@ -50,6 +53,8 @@ struct Front {
     next_try: Instant,
     /// No job starts before this time.
     closed_until: Instant,
+    /// Cancelled when the task ends.
+    ended: CancellationToken,
 }
 
 impl Front {
@@ -61,6 +66,7 @@ impl Front {
             first_failure: now,
             next_try: now,
             closed_until: now,
+            ended: CancellationToken::new(),
         }
     }
 
@@ -113,14 +119,21 @@ impl Kept {
         self.with(queue, |front| front.holds_back()) == Some(true)
     }
 
-    /// Returns whether the worker can neither claim nor reclaim a job of this queue now.
-    pub(in crate::worker) fn is_closed(&self, queue: &QueueName) -> bool {
-        self.with(queue, |front| front.holds_back() && front.first().is_none()) == Some(true)
+    /// Returns whether the first kept job of this queue may start now.
+    pub(in crate::worker) fn may_reclaim(&self, queue: &QueueName) -> bool {
+        self.with(queue, |front| front.first().is_some()) == Some(true)
     }
 
     /// Waits until a stopping worker has released or abandoned all kept jobs.
     pub(in crate::worker) async fn ended(&self) {
         self.tasks.wait().await;
+    }
+
+    /// Like [`ended`](Self::ended), but only for the jobs of one queue.
+    pub(in crate::worker) async fn ended_in(&self, queue: &QueueName) {
+        if let Some(ended) = self.with(queue, |front| front.ended.clone()) {
+            ended.cancelled().await;
+        }
     }
 }
 
@@ -148,33 +161,39 @@ pub(super) fn add(shared: &Arc<Shared>, runs: Vec<Run>, error: Option<&Error>) {
 /// Repeats the release of the kept jobs of a queue until none is left.
 async fn repeat(shared: Arc<Shared>, queue: QueueName) {
     let (kept, lease) = (&shared.settle.kept, shared.settings.lease);
-    let (mut backoff, mut failing) = (TransientBackoff::new(), None);
+    let (mut backoff, mut failing, mut reachable_since) = (TransientBackoff::new(), None, None);
     loop {
         let pause = shared.pause_briefly(&mut backoff);
-        let is_stopping = shared.stop.run_until_cancelled(pause).await.is_none();
+        let is_last = shared.stop.run_until_cancelled(pause).await.is_none();
+        let may_rest = !is_last && shared.serves(&queue);
         let mut runs = {
             let mut queues = kept.queues.lock();
             let Some(front) = queues.get_mut(&queue).filter(|front| front.holds_back()) else {
-                queues.remove(&queue);
+                queues.remove(&queue).inspect(|front| front.ended.cancel());
                 return;
             };
-            if !is_stopping && Instant::now() < front.next_try && !front.runs.iter().any(is_lost) {
+            if may_rest && Instant::now() < front.next_try && !front.runs.iter().any(is_lost) {
                 continue;
             }
             front.is_releasing = true;
             mem::take(&mut front.runs)
         };
-        // After an outage, the backend may take jobs back although their leases have expired. A drain does not wait for that: it
-        // ends with the error of its next claim.
-        let gives_up_lost = runs.iter().any(is_lost)
-            && !is_stopping
-            && (shared.is_draining() || shared.driver().ping().await.is_ok());
-        let error = release(&shared, &mut runs).await.err();
+        let has_lost = !is_last && runs.iter().any(is_lost);
+        reachable_since = match has_lost && shared.driver().ping().await.is_ok() {
+            true => reachable_since.or(Some(Instant::now())),
+            false => None,
+        };
+        let error = release(&shared, &mut runs, is_last).await.err();
         if let Some(error) = &error {
             if failing.replace(shared.health.failing(error)).is_none() {
                 tracing::warn!(%error, %queue, "failed to release jobs; keeping them in front of their queue");
             }
-            let lost = runs.extract_if(.., |run| gives_up_lost && is_lost(run));
+            // After an outage, the backend may take jobs back in order although their leases have expired. So those are only given up
+            // once it has answered pings for the time of a lease. A drain does not wait: it ends with the error of its next claim.
+            let is_hopeless = !error.is_transient()
+                || shared.is_draining()
+                || reachable_since.is_some_and(|since| since.elapsed() >= lease);
+            let lost = runs.extract_if(.., |run| is_hopeless && is_lost(run));
             give_up(&shared, lost.collect(), error);
         }
         kept.with(&queue, |front| {
@@ -199,15 +218,19 @@ pub(in crate::worker) async fn reclaim(
         let run = front.first()?;
         Some((Arc::clone(&run.running), run.failures))
     })??;
-    let is_leased = permit.await && lease::extend_now(shared, slice::from_ref(&job)).await;
-    let mut run = kept.with(queue, |front| {
-        if !is_leased {
-            front.close_for(NEXT_RECLAIM);
+    if !permit.await {
+        kept.with(queue, |front| front.close_for(AFTER_NO_PERMIT));
+        return None;
+    }
+    let is_extended = lease::extend_now(shared, slice::from_ref(&job)).await;
+    kept.with(queue, |front| {
+        if !is_extended {
+            front.close_for(AFTER_ERROR);
         }
-        // A release that has failed meanwhile may have taken effect after the extension.
+        // With more failures, another release was tried meanwhile, which may have taken effect after the extension.
         let first = front.first()?;
         (first.running.key == job.key && first.failures == failures).then(|| front.runs.remove(0))
     })??;
-    finish(shared, slice::from_mut(&mut run));
+    shared.running.remove(&job);
     Some(job.reserved().clone())
 }

@@ -345,7 +345,9 @@ fn finish(shared: &Shared, runs: &mut [Run]) {
         hook.settled(shared, runs);
     }
     for run in runs {
-        shared.stats.count(run.decision.outcome);
+        if run.is_counted {
+            shared.stats.count(run.decision.outcome);
+        }
         if let Some(metrics) = &mut run.metrics {
             metrics.outcome = run.decision.outcome;
             for on_complete in &shared.settle.on_complete {

@@ -5,24 +5,44 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{MAX_GROUP, Run, kept, try_settle};
-use crate::{context::RunningJob, error::Result, retry::TransientBackoff, worker::Shared};
+use tokio::time::Instant;
 
-/// Releases jobs that must not start now. They come before all jobs that were released earlier.
+use super::{MAX_GROUP, Run, kept, try_settle};
+use crate::{
+    context::RunningJob, driver::Reserved, error::Result, retry::TransientBackoff, worker::Shared,
+};
+
+/// Releases jobs that must not start now. To keep the order of a queue, callers have to release its later jobs first.
 pub(in crate::worker) async fn release_all(shared: &Arc<Shared>, jobs: Vec<Arc<RunningJob>>) {
     let released = |job| Run::released(job, Duration::ZERO);
-    let mut runs = Vec::from_iter(jobs.into_iter().map(released));
-    let is_behind_kept = |run: &mut Run| shared.settle.kept.holds_back(&run.running.lease().queue);
-    kept::add(shared, runs.extract_if(.., is_behind_kept).collect(), None);
-    if let Err(error) = release(shared, &mut runs).await {
+    release_or_keep(shared, jobs.into_iter().map(released).collect()).await;
+}
+
+impl Shared {
+    /// Undoes a claim that began at `asked`. Its jobs do not count as released in the statistics.
+    pub(crate) async fn give_back(self: &Arc<Self>, jobs: Vec<Reserved>, asked: Instant) {
+        let uncounted = |job| {
+            let mut run = Run::released(self.running.add(job, asked), Duration::ZERO);
+            run.is_counted = false;
+            run
+        };
+        release_or_keep(self, jobs.into_iter().map(uncounted).collect()).await;
+    }
+}
+
+async fn release_or_keep(shared: &Arc<Shared>, mut runs: Vec<Run>) {
+    let joins_kept = |run: &mut Run| shared.settle.kept.holds_back(&run.running.lease().queue);
+    kept::add(shared, runs.extract_if(.., joins_kept).collect(), None);
+    if let Err(error) = release(shared, &mut runs, false).await {
         kept::add(shared, runs, Some(&error));
     }
 }
 
-/// Makes the calls. After an error, `runs` has the jobs that the worker has to keep.
+/// Sends the releases to the backend in groups. After an error, `runs` has the jobs that the worker has to keep.
 ///
-/// A stopping worker keeps none. It repeats a call after a transient error, and abandons the single jobs that the backend refuses.
-pub(super) async fn release(shared: &Shared, runs: &mut Vec<Run>) -> Result<()> {
+/// `is_last` marks the last try of a stopping worker, which repeats a call after a transient error. It splits a group that the backend
+/// refuses, and abandons the single jobs that are still refused.
+pub(super) async fn release(shared: &Shared, runs: &mut Vec<Run>, is_last: bool) -> Result<()> {
     let (mut most, mut backoff) = (MAX_GROUP, TransientBackoff::new());
     while !runs.is_empty() && !shared.settled.is_cancelled() {
         let mut group = runs.split_off(runs.len().saturating_sub(most));
@@ -30,12 +50,11 @@ pub(super) async fn release(shared: &Shared, runs: &mut Vec<Run>) -> Result<()> 
             most = MAX_GROUP.min(most * 2);
             continue;
         };
-        let is_stopping = shared.stop.is_cancelled();
-        if !keeps_order(shared) || (error.is_fatal() && !is_stopping) {
+        if !keeps_order(shared) || error.is_fatal() {
             for run in group {
                 shared.settle.send(run).await;
             }
-        } else if !is_stopping {
+        } else if !is_last {
             runs.append(&mut group);
             return Err(error);
         } else if error.is_transient() {

@@ -25,6 +25,8 @@ pub(crate) struct Run {
     /// How many calls with this settlement failed. Each may have taken effect nevertheless.
     pub(super) failures: u32,
     pub(super) is_for_recorders: bool,
+    /// Whether the statistics of the worker count its outcome.
+    pub(super) is_counted: bool,
     /// Whether the job keeps its place in its group while it is released with a delay.
     keeps_place: bool,
 }
@@ -48,6 +50,7 @@ impl Run {
             metrics: None,
             failures: 0,
             is_for_recorders: true,
+            is_counted: true,
             keeps_place: false,
         }
     }
