@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
     QueueName, Result, WorkerBuilder, WorkerHandle,
-    driver::{Driver, LeaseOutcome, QueueShare, ReserveRequest, Settlement, Verdict},
+    driver::{Driver, Lease, LeaseOutcome, QueueShare, ReserveRequest, Settlement, Verdict},
     limit::Limit,
     middleware::{JobRequest, Next, from_fn},
 };
@@ -28,6 +28,8 @@ enum Fault {
     Transient,
     /// The calls from the 30th second on take effect this much later, although they have failed.
     Late(Duration),
+    /// From the 10th second on, calls that extend a lease of the queue hang too.
+    Locked,
 }
 
 #[derive(Debug)]
@@ -37,6 +39,14 @@ struct Stuck(Arc<dyn Driver>, Fault, Instant);
 impl Around for Stuck {
     fn inner(&self) -> &Arc<dyn Driver> {
         &self.0
+    }
+
+    async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>> {
+        let is_locked = matches!(self.1, Fault::Locked) && self.2.elapsed().as_secs() >= 10;
+        if is_locked && leases.iter().any(|lease| lease.queue.as_str() == "stuck") {
+            return std::future::pending().await;
+        }
+        self.0.extend(leases, by).await
     }
 
     async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
@@ -321,4 +331,15 @@ async fn a_shutdown_releases_the_job_of_another_queue() {
         worker.ended().await;
         assert_eq!((rig.runs("other"), worker.stats().released), (1, 1));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_on_a_kept_job_costs_no_other_job_its_lease() {
+    let rig = rig_with(Fault::Locked);
+    behind_long_job(&rig, 9, 0).await;
+    rig.start(|worker| one_slot(worker).prefetch(50));
+    pass(5).await;
+    enqueue(&rig, "other", 1, "other", 99).await;
+    pass(300).await;
+    assert_eq!((rig.runs("other"), rig.runs("kept")), (1, 9));
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goqueue_core::{Handler, Job, JobContext, JobResult, Queue, Worker};
+use goqueue_core::{Handler, Job, JobContext, JobResult, Queue, Worker, limit::Limit};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::mpsc,
@@ -59,5 +59,47 @@ async fn prefetched_jobs_run_in_order_if_every_release_is_refused() {
     assert!(has_refused);
     let report = timeout(HANG, drain).await.unwrap().unwrap().unwrap();
     assert_eq!(report.finished, u64::from(JOBS));
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn a_job_that_is_not_taken_back_holds_up_no_other_queue_and_keeps_its_place() {
+    let database = Database::new().await;
+    let queue = Queue::new(database.driver().await);
+    let start = |queue: &Queue, names: &[&str], sender| {
+        let worker = Worker::builder(queue).only_registered().state(sender);
+        let worker = (names.iter()).fold(worker, |worker, name| worker.queue(*name, 1));
+        let worker = worker.register::<Report>().concurrency(1).build().unwrap();
+        let handle = worker.handle();
+        tokio::spawn(worker.run());
+        handle
+    };
+    // Another process fills the limit: its second job waits for room in the channel.
+    let limit = Limit::new(["default", "blocker"]).concurrency(1);
+    queue.set_limit("limit", limit).await.unwrap();
+    let jobs = queue.enqueue_all((0..2).map(Report));
+    jobs.queue("blocker").await.unwrap();
+    let (sender, mut blocked) = mpsc::channel::<u32>(1);
+    let blocker = start(&Queue::new(database.driver().await), &["blocker"], sender);
+    let is_blocked = async || blocker.stats().finished() == 1 && blocker.stats().in_flight == 1;
+    until("the limit is full", is_blocked).await;
+
+    queue.enqueue_all((0..5).map(Report)).await.unwrap();
+    database.run(REFUSE).await;
+    let (sender, mut reports) = mpsc::channel::<u32>(1);
+    let worker = start(&queue, &["default", "other"], sender);
+    let has_refused = async || database.number(HAS_REFUSED).await == 1;
+    until("a release is refused", has_refused).await;
+    queue.enqueue(Report(9)).queue("other").await.unwrap();
+    assert_eq!(timeout(HANG, reports.recv()).await.unwrap(), Some(9));
+
+    blocked.recv().await.unwrap();
+    for number in 0..5 {
+        assert_eq!(timeout(HANG, reports.recv()).await.unwrap(), Some(number));
+    }
+    for worker in [worker, blocker] {
+        worker.shutdown();
+        worker.ended().await;
+    }
     database.drop().await;
 }
