@@ -26,7 +26,10 @@ use crate::{
     error::Result,
     job::{JobId, QueueName},
     queue::Queue,
-    step,
+    step::{
+        self,
+        history::{self, Event, History},
+    },
     store::{Clock, millis},
     telemetry::JobOutcome,
     wait::{inbox, wake::run_now},
@@ -109,10 +112,30 @@ impl Journals {
 
 #[async_trait]
 impl AtEnd for Journals {
-    /// Lets the task store its values after a timeout or a panic, before the job can run again.
-    async fn failed(&self, _: &Shared, job: &RunningJob) {
-        if let Some(journal) = job.attachments.get::<Journal>() {
-            work::until_idle(journal).await;
+    /// Lets the task store its values after a timeout or a panic, before the job can run again. Then deletes its recent drops, so
+    /// that those steps run again.
+    async fn failed(&self, shared: &Shared, job: &RunningJob) {
+        let Some(journal) = job.attachments.get::<Journal>() else {
+            return;
+        };
+        work::until_idle(journal).await;
+        {
+            let mut state = journal.lock();
+            if state.suspension.is_some() || state.log.saved_recent_drops().is_empty() {
+                return;
+            }
+            state.log.forget_recent_drops(|_| true);
+        }
+        let delete = |history: &mut History| {
+            let events = history
+                .events()
+                .filter(|(event, _)| *event != Event::Recent);
+            history.set_events(Vec::from_iter(events));
+        };
+        let (queue, id) = (&shared.queue, job.lease().id);
+        let edit = async { history::edit(queue.store("steps")?, &[id], delete).await };
+        if let Err(error) = Box::pin(queue.within_deadline("update steps", edit)).await {
+            tracing::debug!(%error, job = %id, "failed to forget dropped steps; the next run may skip them too");
         }
     }
 

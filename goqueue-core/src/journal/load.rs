@@ -31,6 +31,7 @@ use crate::{
         failure::failed_step,
         record::{Ending, START, Start, Waiter, second_chance_name, start_name},
     },
+    worker::Shared,
 };
 
 /// Which records the job has.
@@ -337,6 +338,11 @@ impl Work<'_> {
             let (pending, open) = (ids(true), ids(false));
             if pending.len() > 1 {
                 state.log.note_rivals();
+            }
+            // The application may have dropped a step because it shuts down together with its worker.
+            if Shared::of(self.cx).is_none_or(|worker| worker.stop.is_cancelled()) {
+                let saved = state.log.saved_recent_drops();
+                state.log.forget_recent_drops(|id| !saved.contains(&id));
             }
             let changes = state.log.changes(
                 &pending,

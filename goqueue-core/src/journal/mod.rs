@@ -6,10 +6,12 @@
 //! 2. The handler gets one result at a time. It gets them in the order of the history, and after that in the order of their times.
 //! 3. Before a step or a call begins, the history is stored with all that the handler has seen so far: the order of results, the
 //!    errors that it has caught, the leaves that it has dropped, and the answers of `has_step`. A handler that awaits one leaf at a
-//!    time and does none of that has no history. A history also has pauses for other awaits (`log/pauses.rs`).
+//!    time and does none of that has no history. A history also has pauses for other awaits (`log/pauses.rs`). The drop of a running
+//!    step is stored at once (`log/recent.rs`).
 //! 4. While a run repeats the history, no step or call begins and no wait is stored. The exception is a step with leaves inside.
 //! 5. A run may leave the order of the history, since a deploy may have added or removed steps. But a leaf that the history shows as
-//!    given up gets no turn. If the handler needs that leaf, or drops one whose result it had got, the job fails (`stop.rs`).
+//!    given up gets no turn. If the handler needs that leaf, drops one whose result it had got, or drops a step that had to wait
+//!    for the history for most of its time, the job fails (`stop.rs`).
 //! 6. A wait has one deadline, unless the handler drops it and begins it again with another time. Its name does not depend on the
 //!    order in which a `select!` polls its branches (`naming.rs`). Where it would, the job fails (`twins.rs`).
 //! 7. A run that has to end while its job goes on begins no step. What its handler drops because of that is not recorded.

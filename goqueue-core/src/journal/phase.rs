@@ -107,7 +107,8 @@ pub(super) enum Phase {
     Unread,
     /// The call has a child that is to be [taken up](crate::wait::call::take_up).
     Repair,
-    /// An earlier run has dropped it for good, so it stays pending until the handler drops it again.
+    /// An earlier run has dropped it, so it stays pending until the handler drops it again. After a recent drop, it only does so
+    /// for a while.
     GivenUp,
     /// The step is to be run, the child to be pushed, or the wait to be stored.
     New,

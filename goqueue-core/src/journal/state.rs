@@ -292,6 +292,7 @@ impl State {
                     rank,
                 )
             }
+            (None, None) if leaf.is_inside() && self.log.holds_back(leaf.id) => Phase::GivenUp,
             (None, None) => Phase::New,
             (None, Some(_)) if !leaf.goal.is_wait() || needs_deadline => Phase::New,
             (None, Some(start)) if leaf.goal.fits(&start.on) => Phase::Unchecked,

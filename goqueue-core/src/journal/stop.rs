@@ -2,15 +2,28 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::{idle::LINGER, phase::Phase, state::State};
 use crate::{
-    context::JobContext,
+    context::{JobContext, after},
     job::JobError,
     step::{history::Id, shown},
 };
 
 /// For how long a run waits for a drop whose time is unknown, if its job has no timeout.
 const UNKNOWN_DROP: Duration = Duration::from_secs(3600);
+
+/// What is known of a leaf that only this run has dropped.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Stray {
+    /// An earlier run has got its result.
+    Ended,
+    /// Likewise, but the drop came before the records were read.
+    Unread,
+    /// It is a step that had to wait while the run repeated other drops.
+    Starved,
+}
 
 impl State {
     /// Returns for how long the handler may take to drop a leaf that an earlier run has dropped.
@@ -19,21 +32,37 @@ impl State {
         known.unwrap_or(UNKNOWN_DROP).saturating_add(LINGER)
     }
 
-    /// Returns a leaf that the handler has dropped in this run, although an earlier run has got its result. Also returns whether
-    /// the drop came before the records were read.
-    pub(super) fn stray(&self) -> Option<(&str, bool)> {
+    /// Lets the steps run whose recent drops the handler has not repeated in time. Returns when to do so for the next one.
+    pub(super) fn free_held_steps(&mut self, cx: &JobContext) -> Option<Instant> {
+        let held = (self.leaves.named())
+            .filter(|(_, leaf)| leaf.is_given_up() && self.log.holds_back(leaf.id))
+            .map(|(name, leaf)| (after(leaf.opened_at, self.patience(cx)), name.clone()));
+        let (due, later): (Vec<_>, Vec<_>) = held.partition(|(until, _)| *until <= Instant::now());
+        for (_, name) in due {
+            self.log.forget_recent_drops(|id| id == Id::of(&name));
+            self.refresh(&name);
+        }
+        later.into_iter().map(|(until, _)| until).min()
+    }
+
+    /// Returns a leaf that the handler has dropped in this run, although the earlier runs have not.
+    pub(super) fn stray(&self) -> Option<(&str, Stray)> {
         let mut drops = self.log.unexpected_drops().iter();
         let stray = drops.find(|drop| {
             let has_value = |name| self.known.get(name).is_some_and(|one| one.ending.is_some());
             self.log.position(Id::of(&drop.name)).is_some()
                 || (drop.is_step && has_value(&drop.name))
         });
-        stray.map(|drop| (shown(&drop.name), drop.was_unread))
+        let stray = stray.map(|drop| match drop.was_unread {
+            true => (shown(&drop.name), Stray::Unread),
+            false => (shown(&drop.name), Stray::Ended),
+        });
+        stray.or_else(|| Some((shown(self.log.starved_step()?), Stray::Starved)))
     }
 
     /// Returns the error for a run that has such a leaf, and is about to do more than repeat results.
     pub(super) fn stop_if_astray(&self) -> Option<JobError> {
-        let (name, was_unread) = self.stray()?;
+        let (name, stray) = self.stray()?;
         self.leaves.all().find(|leaf| {
             let is_old = matches!(
                 leaf.phase,
@@ -41,26 +70,32 @@ impl State {
             );
             leaf.is_inside() && leaf.is_listening && !is_old
         })?;
-        Some(has_dropped(name, was_unread))
+        Some(has_dropped(name, stray))
     }
 
     /// Returns the error for a run that has such a leaf, and whose handler has succeeded. One that has not waited for the records
     /// may simply have had nothing left to do.
     pub(super) fn stop_if_ended_astray(&self) -> Option<JobError> {
-        let (name, was_unread) = self.stray()?;
-        (!was_unread).then(|| has_dropped(name, false))
+        let (name, stray) = self.stray()?;
+        (stray != Stray::Unread).then(|| has_dropped(name, stray))
     }
 }
 
-fn has_dropped(name: &str, was_unread: bool) -> JobError {
+fn has_dropped(name: &str, stray: Stray) -> JobError {
+    let what = match stray {
+        Stray::Starved => format!(
+            "this run has dropped step `{name}` after waiting for the timeout of another step"
+        ),
+        _ => format!("they have got the result of step `{name}`, but this run has dropped it"),
+    };
     let text = format!(
-        "cannot repeat the earlier runs of the job: they have got the result of step `{name}`, but this run has dropped it; give \
-         the timeout around it more time, or use `cx.step_with(name).timeout(…)`"
+        "cannot repeat the earlier runs of the job: {what}; give the timeout around it more time, or use \
+         `cx.step_with(name).timeout(…)`"
     );
-    // The state store may answer sooner in the next run.
-    match was_unread {
-        true => JobError::from(text),
-        false => JobError::permanent(text),
+    match stray {
+        // The state store may answer sooner in the next run.
+        Stray::Unread => JobError::from(text),
+        _ => JobError::permanent(text),
     }
 }
 

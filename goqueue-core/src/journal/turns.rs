@@ -95,8 +95,16 @@ impl State {
             });
             return broken.map_or(Choice::None, |(name, _)| Choice::Leaves(vec![name.clone()]));
         }
-        self.choose_as_before(cx, others)
-            .unwrap_or_else(|| self.choose_new(others))
+        let held_until = self.free_held_steps(cx);
+        let choice = self.choose_as_before(cx, others);
+        match (
+            choice.unwrap_or_else(|| self.choose_new(others)),
+            held_until,
+        ) {
+            (Choice::None, Some(until)) if self.halt.is_none() => Choice::Linger(until),
+            (Choice::Later(at), Some(until)) => Choice::Later(Some(at.unwrap_or(until).min(until))),
+            (choice, _) => choice,
+        }
     }
 
     /// Follows the history. Returns `None` at its end, and if the handler goes another way.

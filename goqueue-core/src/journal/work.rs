@@ -120,10 +120,15 @@ pub(super) async fn until(time: Option<Instant>) {
 impl State {
     /// Returns whether waits may be stored and checked. While the run repeats earlier ones, it may be about to drop them.
     pub(super) fn serves(&self, leaf: &Leaf) -> bool {
-        self.halt.is_none()
-            && !self.is_closing
-            && !self.has_ended
-            && ((self.log.next().is_none() && self.stray().is_none()) || !leaf.is_inside())
+        self.goes_on() && (self.is_past_history() || !leaf.is_inside())
+    }
+
+    fn goes_on(&self) -> bool {
+        self.halt.is_none() && !self.is_closing && !self.has_ended
+    }
+
+    fn is_past_history(&self) -> bool {
+        self.log.next().is_none() && self.stray().is_none()
     }
 
     /// Returns whether the history has to be stored now: it has urgent changes, or an effect or the end of the run waits for it.
@@ -139,11 +144,7 @@ impl State {
             && !self.is_final
             && self.halt.is_none()
             && !self.log.is_saved(self.log.revision());
-        let is_urgent = self.log.has_urgent_changes()
-            && self
-                .leaves
-                .all()
-                .any(|leaf| leaf.is_inside() && self.serves(leaf));
+        let is_urgent = self.log.has_urgent_changes() && self.goes_on() && self.is_past_history();
         self.records.is_loaded && (is_left || is_urgent || self.leaves.all().any(waits_for_it))
     }
 
@@ -158,7 +159,7 @@ impl State {
             Phase::Unread | Phase::Repair => self.may_read(leaf),
             Phase::New => !leaf.goal.needs_turn_to_begin() && self.serves(leaf),
             Phase::Unchecked | Phase::Claiming(..) => self.serves(leaf),
-            Phase::Pushing => self.halt.is_none() && !self.is_closing && !self.has_ended,
+            Phase::Pushing => self.goes_on(),
             _ => false,
         };
         !self.values.is_empty()
@@ -171,8 +172,7 @@ impl State {
 
     /// A step outside the handler cannot be held up, and so is tried even after the run was halted or has ended.
     pub(super) fn may_read(&self, leaf: &Leaf) -> bool {
-        (self.halt.is_none() && !self.is_closing && !self.has_ended)
-            || !(leaf.is_inside() || leaf.goal.is_wait())
+        self.goes_on() || !(leaf.is_inside() || leaf.goal.is_wait())
     }
 
     /// Returns the next deadline if there are waits to watch, and whether others can end one of them.

@@ -62,6 +62,8 @@ pub(crate) enum Event {
     Dropped = b'D',
     /// Like `Dropped`, but only steps have followed and no wait. It is tried again if the job fails with an error that is not a step's.
     Left = b'E',
+    /// Like `Dropped`, but nothing has followed yet, so it has no place in the order. A later run holds the step back for a while.
+    Recent = b'T',
     /// The handler has dropped the running step because of the result before this event.
     Outrun = b'O',
     /// The step has failed beside a wait, and the handler still has the error. It is tried again when its [`StepRetry`] is due.
@@ -151,9 +153,9 @@ pub(crate) struct StepRetry {
 impl History {
     pub(crate) fn events(&self) -> impl Iterator<Item = (Event, Id)> {
         use Event::*;
-        const ALL: [Event; 14] = [
+        const ALL: [Event; 15] = [
             Result, Failure, Caught, Began, Open, Dropped, Left, Outrun, Held, Denied, Lost, Again,
-            Retry, Pause,
+            Retry, Pause, Recent,
         ];
         self.events
             .as_bytes()

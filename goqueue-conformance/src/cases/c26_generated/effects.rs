@@ -1,12 +1,19 @@
 //! Counts the effects of one handler, and knows which of them the end of a worker may repeat.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
+
+use tokio::time::Instant;
+
+/// The most time that a worker needs to store that a step was dropped.
+const STORED_WITHIN: Duration = Duration::from_secs(1);
 
 /// A step that has begun, and that a later run may not know of.
 struct Unstored {
     worker: usize,
     /// When the handler has got its error or has given it up.
     left_at: Option<u64>,
+    /// When the handler has dropped its future.
+    dropped_at: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -28,10 +35,12 @@ impl Effects {
 
     /// Notes the effect of a step that the handler has come to at `asked_at`. Returns false if it is repeated without an excuse.
     pub(super) fn note(&mut self, path: &str, worker: usize, asked_at: u64) -> bool {
-        let left_at = None;
-        let before = self
-            .unstored
-            .insert(path.into(), Unstored { worker, left_at });
+        let step = Unstored {
+            worker,
+            left_at: None,
+            dropped_at: None,
+        };
+        let before = self.unstored.insert(path.into(), step);
         // This effect may follow from the earlier errors of its run, so those have to be stored by now.
         self.unstored.retain(|_, step| {
             step.worker != worker || step.left_at.is_none_or(|time| time > asked_at)
@@ -62,6 +71,19 @@ impl Effects {
         if let Some(step) = self.unstored.get_mut(path) {
             step.left_at = Some(now);
         }
+    }
+
+    pub(super) fn note_dropped(&mut self, path: &str) {
+        if let Some(step) = self.unstored.get_mut(path) {
+            step.dropped_at = Some(Instant::now());
+        }
+    }
+
+    /// Notes that a worker is killed or told to stop. That excuses no step which was dropped some time before.
+    pub(super) fn note_end_of_worker(&mut self, worker: usize) {
+        self.unstored.retain(|_, step| {
+            step.worker != worker || (step.dropped_at).is_none_or(|at| at.elapsed() < STORED_WITHIN)
+        });
     }
 
     /// Notes that a worker has suspended the job, which stores all that the handler has seen.

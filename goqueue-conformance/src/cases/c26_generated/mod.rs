@@ -125,20 +125,22 @@ async fn run_workers(p: &Parts<'_>, stages: &Stages, seed: u64, has_stalls: bool
     loop {
         sleep_until(event_at).await;
         event_at += GAP;
-        number += 1;
         match rng.u8(..3) {
             0 => continue,
             1 => {
                 faults.cut_after(rng.usize(1..60));
                 let _ = timeout(GAP / 10, faults.until_cut()).await;
                 faults.cut().await;
+                stages.note_end_of_worker(number);
                 worker.drop_future().await;
             }
             _ => {
                 sleep(Duration::from_millis(rng.u64(..500))).await;
+                stages.note_end_of_worker(number);
                 worker.stop(GAP).await;
             }
         }
+        number += 1;
         (worker, faults) = start_worker(p, stages, number);
     }
 }

@@ -97,6 +97,12 @@ impl Stages {
         Some(GAP - Duration::from_millis(since_end as u64))
     }
 
+    pub(super) fn note_end_of_worker(&self, worker: usize) {
+        for stage in self.0.values() {
+            stage.effects.lock().note_end_of_worker(worker);
+        }
+    }
+
     pub(super) fn note_end(&self, run: &JobMetrics, worker: usize) {
         for stage in self.0.values() {
             let is_parent = stage.id.get() == Some(&run.id);

@@ -1,6 +1,6 @@
 //! One run of a generated handler on goqueue.
 
-use std::{collections::BTreeMap, future::pending, time::Duration};
+use std::{collections::BTreeMap, future::pending, mem, time::Duration};
 
 use futures_util::future::BoxFuture;
 use goqueue_core::{
@@ -36,12 +36,22 @@ pub(super) struct Order {
     pub(super) overtaken: Option<String>,
 }
 
+/// Notes that the code of a step is dropped before its end.
+struct Running<'a>(&'a Stage, &'a str);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.effects.lock().note_dropped(self.1);
+    }
+}
+
 impl Run<'_> {
     async fn step(&self, path: &str, leaf: Leaf) -> Result<String, JobError> {
         let asked_at = self.stage.effects.lock().tick();
         let code = async || {
             let is_first = self.stage.effects.lock().note(path, self.worker, asked_at);
             self.stage.note(format!("began {path}"));
+            let running = Running(self.stage, path);
             match leaf {
                 Leaf::GivenUp => pending().await,
                 Leaf::SlowStep { .. } => {
@@ -54,6 +64,7 @@ impl Run<'_> {
                 }
                 _ => {}
             }
+            mem::forget(running);
             match is_first {
                 true => leaf.outcome(path),
                 false => Ok("repeated".into()),

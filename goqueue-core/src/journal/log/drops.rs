@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::{Entry, Log, Standing};
 use crate::{
     journal::{
@@ -21,14 +23,18 @@ use crate::{
 pub(super) const KEPT_DROPS: usize = 3;
 /// The most drops that a run notes.
 const MAX_DROPS: usize = 2 * MAX_STEPS;
+/// Drops that are less than this far apart count as having the same cause.
+const SAME_TIME: Duration = Duration::from_millis(10);
 
-/// A drop that the history does not have, of a leaf that has not run.
+/// A drop that the history does not have, of a leaf that has not run or has had too little time.
 #[derive(Debug)]
 pub(in crate::journal) struct Unexpected {
     pub(in crate::journal) name: String,
     pub(in crate::journal) is_step: bool,
     /// Whether its records were still being read.
     pub(in crate::journal) was_unread: bool,
+    /// When it was dropped, if it is a step that has spent most of its time waiting for the run to repeat other drops.
+    starved_at: Option<Instant>,
 }
 
 impl Log {
@@ -46,8 +52,10 @@ impl Log {
         if !leaf.goal.needs_turn_to_begin() && cause != Cause::Error {
             self.lost.insert(leaf.id);
         }
-        let repeated = self.repeat(leaf.id, Event::is_drop);
-        let repeated = repeated.filter(|event| event.is_drop());
+        let (now, was_held_up) = (Instant::now(), self.has_held_up(leaf));
+        let is_following = self.next().is_some();
+        let listed = self.repeat(leaf.id, Event::is_drop);
+        let repeated = listed.filter(|event| event.is_drop());
         let event = match (repeated, cause) {
             (Some(Event::Outrun), _) => Event::Outrun,
             (Some(_), _) | (None, Cause::Other) => Event::Dropped,
@@ -64,20 +72,65 @@ impl Log {
             let after = millis(after).max(1_000).next_power_of_two();
             self.dropped_after = self.dropped_after.max(Some(after));
         }
-        if repeated.is_none() && !has_run {
+        if is_following && matches!(repeated, Some(Event::Dropped | Event::Left)) {
+            self.repeated_at.push(now);
+        }
+        let was_recent = repeated.is_none() && self.recent.remove(&leaf.id);
+        let is_starved = was_held_up && event == Event::Dropped && listed.is_none() && !was_recent;
+        if (repeated.is_none() && !has_run) || is_starved {
             self.unexpected.push(Unexpected {
                 name: name.into(),
                 is_step,
                 was_unread: matches!(leaf.phase, Phase::Unread),
+                starved_at: is_starved.then_some(now),
             });
         }
+        // Of a step with leaves inside, only those are held back.
+        let is_recent =
+            event == Event::Dropped && (was_recent || (has_run && !self.has_inner(name)));
         let drops = self.entries.iter().filter(|entry| entry.event.is_drop());
         if drops.count() < MAX_DROPS {
             let entry = self.add(event, name, &leaf.within);
             entry.standing = standing_of(repeated);
             entry.is_effect = leaf.goal.needs_turn_to_begin();
+            entry.is_recent = is_recent;
+            if entry.is_recent_drop() && !was_recent {
+                self.store_soon();
+            }
         }
         repeated.is_some()
+    }
+
+    /// Returns whether a step has spent most of its time waiting for the run to repeat drops.
+    fn has_held_up(&self, step: &Leaf) -> bool {
+        let free_since = match self.next() {
+            Some((Event::Dropped | Event::Left, _)) => Some(Instant::now()),
+            _ => self.repeated_at.last().copied(),
+        };
+        !step.goal.is_wait()
+            && matches!(step.phase, Phase::New | Phase::Running)
+            && free_since.is_some_and(|since| since - step.opened_at > since.elapsed())
+    }
+
+    /// Returns a step whose timeout has most likely elapsed only because the run has held it up.
+    ///
+    /// That leaves out a step which no run has begun, if it was dropped together with a leaf that the earlier runs have dropped.
+    /// It was inside the same timeout, and this run has only come to it sooner.
+    pub(in crate::journal) fn starved_step(&self) -> Option<&str> {
+        let has_begun = |id| {
+            self.saved
+                .1
+                .with(|event| event == Event::Open)
+                .any(|open| open == id)
+        };
+        let is_alone = |at: Instant| {
+            let mut others = self.repeated_at.iter();
+            others.all(|other| at.max(*other) - at.min(*other) >= SAME_TIME)
+        };
+        let starved = self.unexpected.iter().find(|drop| {
+            (drop.starved_at).is_some_and(|at| is_alone(at) || has_begun(Id::of(&drop.name)))
+        });
+        starved.map(|drop| &*drop.name)
     }
 
     /// Notes that the handler goes on waiting without the steps that it has dropped, and without the errors that it has caught. A step

@@ -251,6 +251,7 @@ impl Log {
                 false => Standing::Tentative,
             };
         }
+        self.forget_recent_drops(|_| true);
         if dies {
             self.retries = 0;
         }

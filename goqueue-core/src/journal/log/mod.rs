@@ -4,6 +4,7 @@
 mod drops;
 mod failures;
 mod pauses;
+mod recent;
 mod saving;
 #[cfg(test)]
 mod tests;
@@ -54,6 +55,8 @@ struct Entry {
     is_effect: bool,
     /// Set on such a drop once a later step or call has succeeded, perhaps as its fallback.
     is_replaced: bool,
+    /// Whether it is the drop of a running step, and counts as [`recent`] while it is tentative.
+    is_recent: bool,
     /// Whether it is the result of a wait for a signal or a message.
     is_answer: bool,
 }
@@ -93,7 +96,11 @@ pub(super) struct Log {
     busy_for: u64,
     pauses: Pauses,
     dropped_after: Option<u64>,
+    /// When the handler has dropped leaves again that the run had to wait for.
+    repeated_at: Vec<Instant>,
     unexpected: Vec<Unexpected>,
+    /// The recent drops of an earlier run that this one has yet to repeat.
+    recent: BTreeSet<Id>,
     lost: BTreeSet<Id>,
     /// The step around each leaf that has one.
     outer: BTreeMap<Id, Id>,
@@ -115,11 +122,12 @@ impl Log {
     /// Takes the stored history. `retry_at` is the time of its [`StepRetry`], unless that is due.
     pub(super) fn load(&mut self, history: History, retry_at: Option<Instant>) {
         for (position, (event, id)) in history.events().enumerate() {
-            self.is_needed |= event != Event::Denied;
+            self.is_needed |= !matches!(event, Event::Denied | Event::Recent);
             match event {
                 Event::Denied => {}
                 Event::Retry => drop(self.to_retry.insert(id)),
                 Event::Lost => drop(self.lost.insert(id)),
+                Event::Recent => drop(self.recent.insert(id)),
                 Event::Held if retry_at.is_none() => {
                     self.expected.push_back((Event::Again, id, position));
                 }
@@ -219,6 +227,7 @@ impl Log {
             revision: self.revision,
             is_replaced: false,
             is_effect: false,
+            is_recent: false,
             is_answer: false,
         });
         &mut self.entries[at]

@@ -29,6 +29,7 @@ impl Log {
             self.is_needed
                 || self.not_before != history.not_before
                 || self.all_denials() != denials_in(history)
+                || self.recent_drops() != self.saved_recent_drops()
         };
         *saved >= revision || !is_needed()
     }
@@ -60,7 +61,8 @@ impl Log {
                 let may_run = closed.get(outer);
                 may_run.is_some_and(|may_run| !(*may_run && entry.is_effect && event.is_drop()))
             };
-            if entry.within.iter().any(skips)
+            if entry.is_recent_drop()
+                || entry.within.iter().any(skips)
                 || (entry.event == Event::Began && closed.remove(&entry.name).is_some())
             {
                 continue;
@@ -108,13 +110,17 @@ impl Log {
             events.extend(pending.iter().map(|id| (Event::Began, *id)));
             events.extend(open.iter().map(|id| (Event::Open, *id)));
         }
+        let recent = self.recent_drops().into_iter();
+        events.extend(recent.map(|id| (Event::Recent, id)));
         let has = |is_it: fn(Event) -> bool| events.iter().any(|(event, _)| is_it(*event));
         let mut history = History::default();
         history.not_before = self.not_before;
         // This run may end before it has come as far as the earlier ones.
         let busy_for = self.busy_for.max(self.saved.1.busy_for);
         history.busy_for = if self.is_needed { busy_for } else { 0 };
-        history.dropped_after = self.dropped_after.filter(|_| has(Event::is_drop));
+        history.dropped_after = self
+            .dropped_after
+            .filter(|_| has(|one| one.is_drop() || one == Event::Recent));
         history.retries = self.retries;
         history.catch_up = self
             .catch_up

@@ -2,8 +2,14 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use futures_util::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
 use goqueue_conformance::wrap::{Faults, FaultyDriver};
-use tokio::time::{sleep, timeout};
+use goqueue_core::{QueueName, driver::Selection};
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::rig::pass;
@@ -129,5 +135,157 @@ async fn a_panic_does_not_bring_back_a_step_that_another_one_has_replaced() {
     let mut notes = stage.notes();
     notes.sort();
     assert_eq!(notes, ["bank a", "bank b", "long"]);
+    assert_eq!((stage.live(), stage.errors()), (0, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_has_timed_out_does_not_run_again_although_nothing_has_followed() {
+    for (is_set, is_inner) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut stage = Stage::new(move |run| async move {
+            let member = async |name| match name {
+                "long" => timeout(SECOND * 61, run.slow(name, 60)).await.is_ok(),
+                _ if is_inner => {
+                    let outer = run.cx.step("outer", || run.slow(name, NEVER));
+                    timeout(SECOND * 6, outer).await.is_ok()
+                }
+                _ => timeout(SECOND * 6, run.slow(name, NEVER)).await.is_ok(),
+            };
+            let members = ["bank a", "long"].map(member);
+            let mut in_time = match is_set {
+                true => FuturesUnordered::from_iter(members).collect().await,
+                false => join_all(members).await,
+            };
+            in_time.sort_unstable();
+            run.step(&format!("{in_time:?}")).await
+        });
+        let notes = killed_after(30, &mut stage).await;
+        assert_eq!(notes, ["[false, true]", "long"], "{is_set}, {is_inner}");
+        assert_eq!((stage.live(), stage.errors()), (0, vec![]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kill_between_two_tries_repeats_none_of_the_earlier_ones() {
+    for (seconds, left) in [(10, 2), (30, 1), (50, 0)] {
+        let mut stage = Stage::new(async |run: Run| {
+            for _ in 0..3 {
+                let _ = timeout(SECOND * 6, run.slow("bank a", NEVER)).await;
+                sleep(SECOND * 14).await;
+            }
+            run.step("bank b").await
+        });
+        let mut notes = vec!["bank a"; left];
+        notes.push("bank b");
+        assert_eq!(killed_after(seconds, &mut stage).await, notes, "{seconds}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_is_held_back_begins_although_the_step_beside_it_waits_for_it() {
+    let is_first = Arc::new(AtomicBool::new(true));
+    let mut stage = Stage::new(move |run| {
+        let is_first = is_first.swap(false, Relaxed);
+        async move {
+            let (limit, produced) = (if is_first { 6 } else { NEVER }, Notify::new());
+            let producer = async {
+                let ended = timeout(SECOND * limit as u32, run.slow("produce", 9)).await;
+                ended.inspect(|_| produced.notify_one())
+            };
+            let consume = || produced.notified().map(Ok::<_, JobError>);
+            tokio::join!(producer, run.cx.step("consume", consume)).1
+        }
+    });
+    assert_eq!(killed_after(30, &mut stage).await, ["produce"]);
+    assert_eq!((stage.live(), stage.errors()), (0, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_is_dropped_while_its_worker_stops_is_not_held_back() {
+    let shutdown = CancellationToken::new();
+    let token = shutdown.clone();
+    let stage = Stage::new(move |run| {
+        let token = Some(token.clone()).filter(|token| !token.is_cancelled());
+        async move {
+            let token = token.unwrap_or_default();
+            let upload = token.run_until_cancelled(run.slow("upload", 900));
+            tokio::join!(upload, run.slow("long", 900)).1
+        }
+    });
+    stage.enqueue("").await;
+    let worker = stage.worker().build().unwrap();
+    let worker = tokio::spawn(worker.run_until(shutdown.clone().cancelled_owned()));
+    pass(600).await;
+    shutdown.cancel();
+    worker.await.unwrap().unwrap();
+    stage.notes();
+    stage.serve(|worker| worker);
+    pass(1).await;
+    assert_eq!(stage.notes().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retry_of_a_dead_letter_runs_the_step_whose_drop_has_led_to_a_panic() {
+    let is_first = Arc::new(AtomicBool::new(true));
+    let stage = Stage::new(move |run| {
+        let is_first = is_first.swap(false, Relaxed);
+        async move {
+            let needed = run.slow("needed", if is_first { NEVER } else { 0 });
+            let (needed, long) = tokio::join!(timeout(SECOND * 6, needed), run.slow("long", 9));
+            needed.unwrap().and(long)
+        }
+    });
+    let id = stage.start("").await;
+    assert_eq!(stage.errors().len(), 1);
+    stage.notes();
+    let (inspect, queue) = (
+        stage.queue.inspect().unwrap(),
+        QueueName::new("default").unwrap(),
+    );
+    inspect
+        .requeue_dead(&queue, Selection::Ids(vec![id]))
+        .await
+        .unwrap();
+    stage.after(SECOND).await;
+    assert_eq!(stage.notes(), ["needed"]);
+    assert_eq!((stage.live(), stage.errors()), (0, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_stops_if_it_has_used_up_the_timeout_of_a_step_by_waiting_for_a_drop() {
+    // The next run waits 20 s to give up `bank a` again, and that counts towards the limit of `card`.
+    for (limit, begun) in [(15, vec![]), (20, vec![]), (25, vec!["card"])] {
+        let mut stage = Stage::new(move |run| async move {
+            let pay = async {
+                let _ = timeout(SECOND * 20, run.slow("bank a", NEVER)).await;
+                run.step("bank b").await
+            };
+            let beside = async {
+                run.slow("first", 18).await?;
+                match timeout(SECOND * limit, run.slow("card", 9)).await {
+                    Ok(paid) => paid,
+                    Err(_) => run.step("other card").await,
+                }
+            };
+            tokio::try_join!(pay, beside).map(drop)
+        });
+        assert_eq!(killed_after(22, &mut stage).await, begun, "{limit}");
+        let errors = stage.errors();
+        assert!(
+            errors[0].contains("dropped step `card` after waiting"),
+            "{errors:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_has_had_most_of_its_time_may_time_out_after_a_repeated_drop() {
+    let mut stage = Stage::new(async |run: Run| {
+        let pay = async |limit, first, second| {
+            let _ = timeout(SECOND * limit, run.slow(first, NEVER)).await;
+            run.step(second).await
+        };
+        tokio::try_join!(pay(6, "bank a", "bank b"), pay(60, "card", "other card")).map(drop)
+    });
+    assert_eq!(killed_after(30, &mut stage).await, ["card", "other card"]);
     assert_eq!((stage.live(), stage.errors()), (0, vec![]));
 }

@@ -1,0 +1,42 @@
+//! The running steps that a handler has dropped, while nothing has followed from that.
+//!
+//! Such a *recent* drop is stored at once, since the handler may be busy for long before its next effect. But it does not give the
+//! step up. Its cause may not come again, such as a shutdown of the application. So a later run holds only that step back, and lets it
+//! run if the handler does not drop it in time. After a failure of the job, the step runs again at once.
+
+use std::collections::BTreeSet;
+
+use super::{Entry, Log, Standing};
+use crate::step::history::{Event, Id};
+
+impl Entry {
+    pub(super) fn is_recent_drop(&self) -> bool {
+        self.is_recent && self.standing == Standing::Tentative
+    }
+}
+
+impl Log {
+    /// Returns the steps that the next run has to hold back.
+    pub(super) fn recent_drops(&self) -> BTreeSet<Id> {
+        let own = self.entries.iter().filter(|entry| entry.is_recent_drop());
+        let earlier = self.recent.iter().copied();
+        own.map(|entry| entry.id).chain(earlier).collect()
+    }
+
+    pub(in crate::journal) fn saved_recent_drops(&self) -> BTreeSet<Id> {
+        self.saved.1.with(|event| event == Event::Recent).collect()
+    }
+
+    /// Returns whether this run has to hold a step back.
+    pub(in crate::journal) fn holds_back(&self, step: Id) -> bool {
+        self.recent.contains(&step)
+    }
+
+    /// Forgets the recent drops of some steps, which then run again.
+    pub(in crate::journal) fn forget_recent_drops(&mut self, is_meant: impl Fn(Id) -> bool) {
+        self.recent.retain(|id| !is_meant(*id));
+        for entry in &mut self.entries {
+            entry.is_recent &= !is_meant(entry.id);
+        }
+    }
+}
