@@ -87,8 +87,8 @@ impl dyn Driver {
         found
     }
 
-    /// Like [`reserve`](Self::reserve), but `weights` divides the room that the shares leave. If a push has passed its job
-    /// directly during a claim, the result can have one job too many, which the caller has to release.
+    /// Like [`reserve`](Self::reserve), but `weights` divides the room that the shares leave. If a job arrives by direct
+    /// dispatch during a claim, the result can have one job too many, which the caller has to release.
     pub(crate) async fn reserve_by(
         &self,
         request: ReserveRequest,

@@ -16,7 +16,7 @@ use crate::{
 const MAX_SAVINGS: f64 = 32.0;
 
 /// The weights and credits of some queues.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Weights {
     /// In order of preference.
     queues: Vec<Entry>,
@@ -26,7 +26,7 @@ pub(crate) struct Weights {
     pub(crate) is_rapid: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Entry {
     name: QueueName,
     weight: u32,

@@ -279,9 +279,11 @@ async fn kept_jobs_get_their_share_of_a_rate_that_another_queue_uses_too() {
     let limit = Limit::new(["stuck", "other"]).rate("1/2s".parse().unwrap());
     rig.queue.set_limit("limit", limit).await.unwrap();
     enqueue(&rig, "other", 99, "other", 0).await;
-    pass(60).await;
+    pass(22).await;
+    let runs = [rig.runs("kept"), rig.runs("other")];
+    assert!(runs.iter().all(|runs| (4..=6).contains(runs)), "{runs:?}");
+    pass(40).await;
     assert_all_in_order(&rig, 12, "kept");
-    assert!(rig.runs("other") >= 12);
 }
 
 #[tokio::test(start_paused = true)]
@@ -342,4 +344,35 @@ async fn a_lock_on_a_kept_job_costs_no_other_job_its_lease() {
     enqueue(&rig, "other", 1, "other", 99).await;
     pass(300).await;
     assert_eq!((rig.runs("other"), rig.runs("kept")), (1, 9));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kept_job_leaves_the_slot_of_its_queue_free() {
+    let rig = rig_with(Fault::Refused);
+    enqueue(&rig, "other", 20, "short", 0).await;
+    enqueue(&rig, "other", 1, "long", 3).await;
+    enqueue(&rig, "stuck", 5, "kept", 0).await;
+    let worker = rig.start(|worker| {
+        let worker = worker.queue("other", 2).queue("stuck", 1).strict();
+        let worker = worker.queue_concurrency("stuck", 1);
+        worker.concurrency(1).prefetch(50)
+    });
+    pass(2).await;
+    assert!(!worker.is_ready(), "no release has failed");
+    pass(3).await;
+    assert_all_in_order(&rig, 5, "kept");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_saves_up_no_turns_while_its_kept_jobs_cannot_start() {
+    let rig = rig_with(Fault::Transient);
+    behind_long_job(&rig, 99, 1).await;
+    rig.start(|worker| one_slot(worker).prefetch(50));
+    pass(55).await;
+    enqueue(&rig, "other", 99, "other", 1).await;
+    pass(10).await;
+    assert!(rig.runs("kept") > 0);
+    let before = rig.runs("other");
+    pass(20).await;
+    assert!((9..=11).contains(&(rig.runs("other") - before)));
 }

@@ -96,8 +96,9 @@ impl WorkerBuilder {
 
     /// Sets the maximum number of jobs running at once.
     ///
-    /// With 1, the jobs of a queue start in their order, even if the backend fails to take back one that has not started. The
-    /// worker then runs that job itself: at once if the error is permanent, or else after two leases. Its other queues go on.
+    /// With 1, a job keeps its place in its queue even if the worker has reserved it too early and fails to release it. The worker
+    /// then runs that job itself: at once if the error is permanent, or after about two leases if it is transient. Its other queues
+    /// go on meanwhile.
     pub fn concurrency(mut self, jobs: usize) -> Self {
         self.settings.concurrency = jobs;
         self

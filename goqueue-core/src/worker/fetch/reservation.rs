@@ -4,7 +4,7 @@ use std::{mem, sync::Arc};
 
 use tokio::time::{Instant, timeout};
 
-use super::{WAIT_AHEAD, queue_slots::FreeQueueSlots, rationing};
+use super::{WAIT_AHEAD, has_kept_jobs, queue_slots::FreeQueueSlots, rationing};
 use crate::{
     dispatch::Weights,
     driver::{QueueShare, ReserveRequest, Reserved},
@@ -55,26 +55,26 @@ pub(super) async fn reserve(
         shared.read_watched().await?;
     }
     request.cancel = change.clone();
+    let turns = has_kept_jobs(shared).then(|| weights.clone());
     request.queues = weights.shares(
         request.max,
-        |queue| shared.serves(queue),
-        // As a full queue, it saves up the turns that it misses.
-        |queue| match is_closed(shared, queue) {
-            true => 0,
-            false => queue_slots.room(queue),
-        },
+        |queue| shared.serves(queue) && !is_closed(shared, queue),
+        |queue| queue_slots.room(queue),
     );
     if request.queues.is_empty() {
         // Ends early when a queue is resumed, or has a free slot again.
         let _ = timeout(request.wait, request.cancel.cancelled()).await;
         return Ok(Vec::new());
     }
-    let kept = leave_out_kept(shared, &mut request);
+    let (kept, most) = (leave_out_kept(shared, &mut request), request.max);
     let mut jobs = match rationing(shared) {
         _ if request.queues.is_empty() => Vec::new(),
         Some(rationing) => rationing.reserve(shared, request, weights, grants).await?,
         None => shared.driver().reserve_by(request, weights).await?,
     };
+    if jobs.len() > most && shared.queue.capabilities().direct_dispatch {
+        shared.give_back(jobs.split_off(most), asked).await;
+    }
     if let Some(queue) = kept.filter(|_| jobs.is_empty()) {
         let permit = async {
             match rationing(shared) {
@@ -84,6 +84,10 @@ pub(super) async fn reserve(
         };
         let reclaim = Box::pin(settle::reclaim(shared, &queue, permit));
         jobs.extend(shared.stop.run_until_cancelled(reclaim).await.flatten());
+    }
+    if let Some(turns) = turns.filter(|_| jobs.is_empty()) {
+        // Otherwise the same queue could always have its turn while a shared limit is full.
+        *weights = turns;
     }
     if !jobs.is_empty() && shared.catch_up().await && change.is_cancelled() {
         // A queue was paused or got a limit while the worker was dormant.
@@ -100,7 +104,7 @@ fn is_closed(shared: &Shared, queue: &QueueName) -> bool {
 }
 
 /// Removes the queues with kept jobs from a request, and returns the one of them that is next in turn. The request then only asks
-/// the queues whose turn is earlier, and does not wait for their jobs. If the returned queue has a share, no turn is earlier.
+/// the queues whose turn is earlier, and does not wait for their jobs. If the returned queue has a share, the request is left empty.
 fn leave_out_kept(shared: &Shared, request: &mut ReserveRequest) -> Option<QueueName> {
     let mut next: Option<QueueShare> = None;
     request.queues.retain(|from| {

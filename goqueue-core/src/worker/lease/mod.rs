@@ -104,7 +104,7 @@ async fn extend_due(shared: &Shared, lease: Duration) -> bool {
             && !job.is_in_place()
     });
     due.sort_unstable_by_key(|job| job.expires_at());
-    // Whatever keeps the backend from settling a job, such as a lock, must not cost the other jobs their leases.
+    // Refused jobs get a call of their own: a lock on one of them must not cost the other jobs their leases.
     let refused = Vec::from_iter(due.extract_if(.., |job| job.is_refused.load(Relaxed)));
     tokio::join!(extend_now(shared, &due), extend_now(shared, &refused)) == (true, true)
 }

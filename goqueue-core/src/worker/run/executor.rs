@@ -72,8 +72,8 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
 }
 
 /// Waits until the prefetched jobs are released, unless the worker has or gets several slots. On some backends each release goes
-/// to the front of the queue, so the job that came before them has to be released last. In a shutdown, that includes the jobs of
-/// its queue whose release has failed.
+/// to the front of the queue, so the job that came before them has to be released last. In a shutdown, it also waits for the kept
+/// jobs of its queue.
 async fn after_later_jobs(shared: &Shared, job: &RunningJob) {
     let released = async {
         shared.unstarted.wait().await;

@@ -27,12 +27,12 @@ use crate::{
     worker::{Shared, lease},
 };
 
-/// No job starts during a release, or for a lease after a transient error. So once releases have failed for the time of a lease,
-/// the next ones are this many leases apart, unless the queue is paused.
+/// Each failed release keeps the jobs from starting for up to a lease. So after a lease of failures, the tries are this many leases
+/// apart, which leaves time to run the jobs. That does not apply to a paused queue.
 const LEASES_BETWEEN_TRIES: u32 = 4;
-/// How long a job waits at least if it got no permit. After a longer time, other queues of its limit would take the next one.
+/// How long a kept job waits if it got no permit. It is short, or other queues of the limit would take the next permit.
 const AFTER_NO_PERMIT: Duration = Duration::from_millis(10);
-/// How long it waits if its lease could not be extended.
+/// How long a kept job waits if its lease could not be extended.
 const AFTER_ERROR: Duration = Duration::from_secs(1);
 
 /// The kept jobs of a worker.
@@ -154,6 +154,8 @@ pub(super) fn add(shared: &Arc<Shared>, runs: Vec<Run>, error: Option<&Error>) {
         error.inspect(|error| front.note_failure(error, shared.settings.lease));
         front.runs.insert(0, run);
         drop(queues);
+        // Only now, since a free slot starts the next claim.
+        job.free_slot();
         shared.running.set_aside(&job);
     }
 }
@@ -227,7 +229,7 @@ pub(in crate::worker) async fn reclaim(
         if !is_extended {
             front.close_for(AFTER_ERROR);
         }
-        // With more failures, another release was tried meanwhile, which may have taken effect after the extension.
+        // If `failures` has grown, another release was tried meanwhile, which may have taken effect after the extension.
         let first = front.first()?;
         (first.running.key == job.key && first.failures == failures).then(|| front.runs.remove(0))
     })??;

@@ -345,7 +345,7 @@ fn finish(shared: &Shared, runs: &mut [Run]) {
         hook.settled(shared, runs);
     }
     for run in runs {
-        if run.is_counted {
+        if run.is_counted || run.decision.outcome != JobOutcome::Released {
             shared.stats.count(run.decision.outcome);
         }
         if let Some(metrics) = &mut run.metrics {

@@ -40,11 +40,11 @@ async fn release_or_keep(shared: &Arc<Shared>, mut runs: Vec<Run>) {
 
 /// Sends the releases to the backend in groups. After an error, `runs` has the jobs that the worker has to keep.
 ///
-/// `is_last` marks the last try of a stopping worker, which repeats a call after a transient error. It splits a group that the backend
+/// `is_last` marks the last try of a stopping worker, which repeats a call for some seconds after a transient error. It splits a group that the backend
 /// refuses, and abandons the single jobs that are still refused.
 pub(super) async fn release(shared: &Shared, runs: &mut Vec<Run>, is_last: bool) -> Result<()> {
     let (mut most, mut backoff) = (MAX_GROUP, TransientBackoff::new());
-    while !runs.is_empty() && !shared.settled.is_cancelled() {
+    while !runs.is_empty() {
         let mut group = runs.split_off(runs.len().saturating_sub(most));
         let Err(error) = try_settle(shared, &mut group).await else {
             most = MAX_GROUP.min(most * 2);
@@ -57,6 +57,8 @@ pub(super) async fn release(shared: &Shared, runs: &mut Vec<Run>, is_last: bool)
         } else if !is_last {
             runs.append(&mut group);
             return Err(error);
+        } else if error.is_transient() && shared.must_give_up() {
+            runs.clear();
         } else if error.is_transient() {
             runs.append(&mut group);
             shared.pause_briefly(&mut backoff).await;

@@ -25,7 +25,7 @@ pub(crate) struct Run {
     /// How many calls with this settlement failed. Each may have taken effect nevertheless.
     pub(super) failures: u32,
     pub(super) is_for_recorders: bool,
-    /// Whether the statistics of the worker count its outcome.
+    /// Whether the statistics of the worker count it if it is released.
     pub(super) is_counted: bool,
     /// Whether the job keeps its place in its group while it is released with a delay.
     keeps_place: bool,

@@ -103,7 +103,8 @@ impl<'a> Onward<'a> {
 }
 
 impl Shared {
-    /// Returns whether a recorder whose write has failed must give up and release its jobs, since the worker is stopping.
+    /// Returns whether a recorder or a release whose call has failed must give up, since the worker is stopping. A recorder then
+    /// releases its jobs.
     pub(crate) fn must_give_up(&self) -> bool {
         self.running
             .stopped_for()
