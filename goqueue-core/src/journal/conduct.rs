@@ -82,7 +82,8 @@ enum Next {
     Poll,
     /// Waits for a change, or until then.
     Wait(Option<Instant>),
-    /// Likewise, but the handler may well be idle. Has whether steps may be running.
+    /// Likewise, but the handler may well be idle. Has whether the job may free its slot. It must not while it repeats what an
+    /// earlier run has waited for: on a busy worker, each run would then end without a slot at the same point.
     Linger(Instant, bool),
     TakeSlot,
     End(JobError),
@@ -124,7 +125,7 @@ pub(super) async fn run(
         let stop = match next {
             Next::Poll => None,
             Next::Wait(until) => conductor.wait(until).await,
-            Next::Linger(until, may_run) => Box::pin(conductor.linger(until, may_run)).await,
+            Next::Linger(until, frees) => Box::pin(conductor.linger(until, frees)).await,
             Next::TakeSlot => Box::pin(conductor.take_slot()).await,
             Next::End(error) => Some(error),
         };
@@ -205,7 +206,7 @@ impl Conductor<'_> {
             Choice::Later(until) => return Next::Wait(first(until)),
             Choice::Linger(until) => {
                 state.activity.linger();
-                return Next::Linger(until, true);
+                return Next::Linger(until, false);
             }
             Choice::None => {}
         }
@@ -214,7 +215,7 @@ impl Conductor<'_> {
             Idle::Unknown => Next::Poll,
             Idle::Perhaps(until) => {
                 state.activity.linger();
-                Next::Linger(first(Some(until)).unwrap_or(until), false)
+                Next::Linger(first(Some(until)).unwrap_or(until), !state.awaits_drop())
             }
             Idle::Yes(losses) => {
                 let unused = if others == 0 {
@@ -242,20 +243,19 @@ impl Conductor<'_> {
         None
     }
 
-    /// Waits without keeping other jobs from running, such as its children.
-    async fn linger(&mut self, mut until: Instant, may_run: bool) -> Option<JobError> {
+    /// Waits for a change. If it `frees_slot`, it does not keep other jobs from running meanwhile, such as its children.
+    async fn linger(&mut self, mut until: Instant, frees_slot: bool) -> Option<JobError> {
         let Some(worker) = Shared::of(self.cx) else {
             return self.wait(Some(until)).await;
         };
-        let (active_at, has_steps, has_children) = {
+        let (active_at, has_steps) = {
             let state = self.journal.lock();
             (
                 state.activity.last(),
                 state.running_steps().next().is_some(),
-                state.has_children(),
             )
         };
-        let frees_slot = self.slotless.is_none() && (has_children || !has_steps || !may_run);
+        let frees_slot = frees_slot && self.slotless.is_none();
         if let Some(at) = active_at.filter(|_| frees_slot).map(|at| at + KEEPS_SLOT) {
             match Instant::now() < at {
                 true => until = until.min(at),

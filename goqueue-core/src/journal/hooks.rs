@@ -135,7 +135,7 @@ impl AtEnd for Journals {
         let (queue, id) = (&shared.queue, job.lease().id);
         let edit = async { history::edit(queue.store("steps")?, &[id], delete).await };
         if let Err(error) = Box::pin(queue.within_deadline("update steps", edit)).await {
-            tracing::debug!(%error, job = %id, "failed to forget dropped steps; the next run may skip them too");
+            tracing::debug!(%error, job = %id, "failed to forget dropped steps; the next run may hold them back");
         }
     }
 

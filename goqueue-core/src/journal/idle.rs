@@ -112,6 +112,12 @@ impl State {
         steps.map(|(_, leaf)| leaf)
     }
 
+    /// Returns whether the run waits for the handler to drop a leaf again.
+    pub(super) fn awaits_drop(&self) -> bool {
+        let is_awaited = |leaf: &Leaf| leaf.is_given_up() && self.leaves.is_polled(leaf);
+        self.leaves.all().any(is_awaited)
+    }
+
     pub(super) fn has_children(&self) -> bool {
         self.leaves
             .all()
@@ -287,7 +293,10 @@ impl State {
 
     /// Notes the answer of a run that is not suspended, and returns the one that counts.
     pub(super) fn answer(&mut self, cx: &JobContext, answer: JobResult) -> JobResult {
-        let answer = answer.and_then(|()| self.stop_if_ended_astray().map_or(Ok(()), Err));
+        // As a halt, so that the history stays as it is.
+        if let Some(error) = self.stop_if_ended_astray().filter(|_| answer.is_ok()) {
+            self.halt = Some(Halt::Failed(error));
+        }
         let error = match (answer, &self.halt) {
             // The handler may have taken the error of the store for that of its step.
             (Err(error), _) if matches!(error.kind(), JobErrorKind::Snooze(_)) => error,

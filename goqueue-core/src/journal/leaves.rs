@@ -253,6 +253,7 @@ impl Leaves {
             is_listening: false,
             is_probed: false,
             has_turn: false,
+            was_held: false,
             is_overdue: false,
             results: self.results.all,
             revision,

@@ -15,6 +15,7 @@ use super::{
     load::Records,
     log::Log,
     phase::{Goal, Leaf, Origin, Phase, Rank},
+    stop::drops_held,
     twins::{Shuffled, Twins},
     work::Task,
 };
@@ -188,6 +189,9 @@ impl State {
         // The end of the run or a stop has caused this drop, so a later run must not repeat it.
         if !job.is_in_handler() || (cause == Cause::Other && knows_of_stop(job)) {
             return true;
+        }
+        if leaf.was_held && cause == Cause::Other {
+            self.halt.get_or_insert(Halt::Failed(drops_held(name)));
         }
         let is_repeated = self.log.note_drop(name, leaf, cause, job.started.elapsed());
         // The handler may have waited long for this drop, and needs time for what follows. A loop that drops a wait at each tick

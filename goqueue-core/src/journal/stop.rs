@@ -41,6 +41,9 @@ impl State {
         for (_, name) in due {
             self.log.forget_recent_drops(|id| id == Id::of(&name));
             self.refresh(&name);
+            if let Some(step) = self.leaves.get_mut(&name) {
+                step.was_held = true;
+            }
         }
         later.into_iter().map(|(until, _)| until).min()
     }
@@ -63,6 +66,10 @@ impl State {
     /// Returns the error for a run that has such a leaf, and is about to do more than repeat results.
     pub(super) fn stop_if_astray(&self) -> Option<JobError> {
         let (name, stray) = self.stray()?;
+        // Until the history ends, the handler may yet begin such a step again.
+        if stray == Stray::Starved && self.log.next().is_some() {
+            return None;
+        }
         self.leaves.all().find(|leaf| {
             let is_old = matches!(
                 leaf.phase,
@@ -105,5 +112,13 @@ pub(super) fn awaits_given_up(name: &str) -> JobError {
     JobError::permanent(format!(
         "cannot repeat the earlier runs of the job: they have given up step `{name}`, but this run awaits it; to let it run \
          again, retry the dead letter with `--from-step '{name}'`"
+    ))
+}
+
+/// Returns the error for a run whose handler drops a step that the run has held back in vain. The next attempt does not hold it back.
+pub(super) fn drops_held(name: &str) -> JobError {
+    JobError::from(format!(
+        "step `{}` has timed out after a late start, since an earlier run had dropped it",
+        shown(name)
     ))
 }

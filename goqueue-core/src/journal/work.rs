@@ -144,8 +144,16 @@ impl State {
             && !self.is_final
             && self.halt.is_none()
             && !self.log.is_saved(self.log.revision());
-        let is_urgent = self.log.has_urgent_changes() && self.goes_on() && self.is_past_history();
+        let is_urgent = self.log.has_urgent_changes()
+            && self
+                .leaves
+                .all()
+                .any(|leaf| leaf.is_inside() && self.serves(leaf));
         self.records.is_loaded && (is_left || is_urgent || self.leaves.all().any(waits_for_it))
+    }
+
+    fn has_drop_to_store(&self) -> bool {
+        self.log.has_new_drop() && self.goes_on() && self.is_past_history()
     }
 
     fn has_waits(&self) -> bool {
@@ -167,6 +175,7 @@ impl State {
                 && (!self.to_cancel.is_empty() || (!self.to_leave.is_empty() && !self.is_final)))
             || self.leaves.all().any(needs_call)
             || self.needs_saving()
+            || self.has_drop_to_store()
             || self.needs_index()
     }
 
@@ -307,25 +316,33 @@ impl<'a> Work<'a> {
     ///
     /// What steps alone do not need is boxed, so that the task of a job with only steps stays small.
     async fn round(&self, polls: bool) {
-        let (values, needs_saving, needs_waiters) = {
+        let (values, needs_saving, has_drop, needs_waiters) = {
             let mut state = self.journal.lock();
+            let has_drop = state.has_drop_to_store();
+            if has_drop {
+                state.log.note_try_to_store();
+            }
             state.storing = Vec::from_iter(state.values.iter().map(|(name, _)| name.clone()));
             (
                 mem::take(&mut state.values),
                 state.needs_saving(),
+                has_drop,
                 state.needs_waiters(),
             )
         };
         // A signal that was sent before a step has ended must not lose against it.
         let polls = polls || !values.is_empty();
         let rest = async {
-            if needs_saving || needs_waiters {
+            if needs_saving || has_drop || needs_waiters {
                 let save = async {
                     if needs_saving {
-                        self.save_history().await
-                    } else {
-                        Ok(())
+                        return self.save_history().await;
                     }
+                    // An error must not end the run, which would then forget the drop.
+                    if has_drop && let Err(error) = Box::pin(self.save(Vec::new(), None)).await {
+                        tracing::debug!(%error, job = %self.cx.id(), "failed to store a dropped step");
+                    }
+                    Ok(())
                 };
                 let (loaded, waiters, saved) =
                     Box::pin(join3(self.load(), self.read_waiters(), save)).await;

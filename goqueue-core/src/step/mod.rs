@@ -43,8 +43,8 @@
 //! | has done none of that when its worker stops or is lost | The next run keeps the step pending for at least as long as the earlier one did. If the handler has not dropped it by then, it runs again. |
 //!
 //! While a run waits for such a timeout again, the steps that came after it have to wait too. If that makes a
-//! `tokio::time::timeout` around one of them elapse, the job becomes a dead letter. The timeout of
-//! [`step_with`](crate::JobContext::step_with) has neither of these problems.
+//! `tokio::time::timeout` around one of them elapse, the job becomes a dead letter. Later runs do not
+//! wait for the timeout of [`step_with`](crate::JobContext::step_with), so prefer that one.
 //!
 //! A step that the handler drops because it was [told to stop](crate::JobContext::stopping) is not given up. Once
 //! [`cancelled`](crate::JobContext::cancelled) has resolved, further steps only run if the job was really cancelled.

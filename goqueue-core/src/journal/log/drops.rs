@@ -26,7 +26,7 @@ const MAX_DROPS: usize = 2 * MAX_STEPS;
 /// Drops that are less than this far apart count as having the same cause.
 const SAME_TIME: Duration = Duration::from_millis(10);
 
-/// A drop that the history does not have, of a leaf that has not run or has had too little time.
+/// A drop that the history does not have. Its leaf has not run, or has lost most of its time to the repetition of the history.
 #[derive(Debug)]
 pub(in crate::journal) struct Unexpected {
     pub(in crate::journal) name: String,
@@ -52,7 +52,7 @@ impl Log {
         if !leaf.goal.needs_turn_to_begin() && cause != Cause::Error {
             self.lost.insert(leaf.id);
         }
-        let (now, was_held_up) = (Instant::now(), self.has_held_up(leaf));
+        let (now, was_held_up) = (Instant::now(), self.has_held_up(name, leaf));
         let is_following = self.next().is_some();
         let listed = self.repeat(leaf.id, Event::is_drop);
         let repeated = listed.filter(|event| event.is_drop());
@@ -72,10 +72,10 @@ impl Log {
             let after = millis(after).max(1_000).next_power_of_two();
             self.dropped_after = self.dropped_after.max(Some(after));
         }
+        let was_recent = repeated.is_none() && self.recent.remove(&leaf.id);
         if is_following && matches!(repeated, Some(Event::Dropped | Event::Left)) {
             self.repeated_at.push(now);
         }
-        let was_recent = repeated.is_none() && self.recent.remove(&leaf.id);
         let is_starved = was_held_up && event == Event::Dropped && listed.is_none() && !was_recent;
         if (repeated.is_none() && !has_run) || is_starved {
             self.unexpected.push(Unexpected {
@@ -85,7 +85,7 @@ impl Log {
                 starved_at: is_starved.then_some(now),
             });
         }
-        // Of a step with leaves inside, only those are held back.
+        // A step with leaves inside is not held back itself, since its inner steps are.
         let is_recent =
             event == Event::Dropped && (was_recent || (has_run && !self.has_inner(name)));
         let drops = self.entries.iter().filter(|entry| entry.event.is_drop());
@@ -94,15 +94,14 @@ impl Log {
             entry.standing = standing_of(repeated);
             entry.is_effect = leaf.goal.needs_turn_to_begin();
             entry.is_recent = is_recent;
-            if entry.is_recent_drop() && !was_recent {
-                self.store_soon();
-            }
+            let is_new = entry.is_recent_drop() && !was_recent;
+            self.has_new_drop |= is_new;
         }
         repeated.is_some()
     }
 
     /// Returns whether a step has spent most of its time waiting for the run to repeat drops.
-    fn has_held_up(&self, step: &Leaf) -> bool {
+    fn has_held_up(&self, name: &str, step: &Leaf) -> bool {
         let free_since = match self.next() {
             Some((Event::Dropped | Event::Left, _)) => Some(Instant::now()),
             _ => self.repeated_at.last().copied(),
@@ -110,12 +109,14 @@ impl Log {
         !step.goal.is_wait()
             && matches!(step.phase, Phase::New | Phase::Running)
             && free_since.is_some_and(|since| since - step.opened_at > since.elapsed())
+            // The drops inside it have taken as long in the earlier runs.
+            && !self.has_inner(name)
     }
 
     /// Returns a step whose timeout has most likely elapsed only because the run has held it up.
     ///
-    /// That leaves out a step which no run has begun, if it was dropped together with a leaf that the earlier runs have dropped.
-    /// It was inside the same timeout, and this run has only come to it sooner.
+    /// There is one exception: the step is inside the timeout of a leaf that the earlier runs have dropped, and they have not come to
+    /// the step before that elapsed. It shows in that no run has begun the step, and both are dropped at the same time.
     pub(in crate::journal) fn starved_step(&self) -> Option<&str> {
         let has_begun = |id| {
             self.saved

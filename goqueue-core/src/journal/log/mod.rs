@@ -55,7 +55,7 @@ struct Entry {
     is_effect: bool,
     /// Set on such a drop once a later step or call has succeeded, perhaps as its fallback.
     is_replaced: bool,
-    /// Whether it is the drop of a running step, and counts as [`recent`] while it is tentative.
+    /// Whether it is the drop of a running step. Until something follows from it, that is a [`recent`] drop.
     is_recent: bool,
     /// Whether it is the result of a wait for a signal or a message.
     is_answer: bool,
@@ -96,11 +96,13 @@ pub(super) struct Log {
     busy_for: u64,
     pauses: Pauses,
     dropped_after: Option<u64>,
-    /// When the handler has dropped leaves again that the run had to wait for.
+    /// The times at which the handler has repeated a drop of the history. Until each, the other leaves had to wait.
     repeated_at: Vec<Instant>,
     unexpected: Vec<Unexpected>,
     /// The recent drops of an earlier run that this one has yet to repeat.
     recent: BTreeSet<Id>,
+    /// Whether this run has a recent drop that it has not tried to store.
+    has_new_drop: bool,
     lost: BTreeSet<Id>,
     /// The step around each leaf that has one.
     outer: BTreeMap<Id, Id>,

@@ -27,6 +27,15 @@ impl Log {
         self.saved.1.with(|event| event == Event::Recent).collect()
     }
 
+    /// Returns whether a recent drop is to be stored. There is only one try, since no effect waits for it.
+    pub(in crate::journal) fn has_new_drop(&self) -> bool {
+        self.has_new_drop && self.recent_drops() != self.saved_recent_drops()
+    }
+
+    pub(in crate::journal) fn note_try_to_store(&mut self) {
+        self.has_new_drop = false;
+    }
+
     /// Returns whether this run has to hold a step back.
     pub(in crate::journal) fn holds_back(&self, step: Id) -> bool {
         self.recent.contains(&step)

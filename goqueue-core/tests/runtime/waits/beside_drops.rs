@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use futures_util::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
-use goqueue_conformance::wrap::{Faults, FaultyDriver};
+use goqueue_conformance::wrap::{Faults, FaultyDriver, Op};
 use goqueue_core::{QueueName, driver::Selection};
 use tokio::{
     sync::Notify,
@@ -35,6 +35,12 @@ async fn killed_after(seconds: u64, stage: &mut Stage) -> Vec<String> {
     let mut notes = stage.notes();
     notes.sort();
     notes
+}
+
+async fn retry_dead_letters(stage: &Stage) {
+    let (inspect, queue) = (stage.queue.inspect().unwrap(), QueueName::new("default"));
+    let retried = inspect.requeue_dead(&queue.unwrap(), Selection::All).await;
+    assert_eq!(retried.unwrap(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -234,17 +240,10 @@ async fn the_retry_of_a_dead_letter_runs_the_step_whose_drop_has_led_to_a_panic(
             needed.unwrap().and(long)
         }
     });
-    let id = stage.start("").await;
+    stage.start("").await;
     assert_eq!(stage.errors().len(), 1);
     stage.notes();
-    let (inspect, queue) = (
-        stage.queue.inspect().unwrap(),
-        QueueName::new("default").unwrap(),
-    );
-    inspect
-        .requeue_dead(&queue, Selection::Ids(vec![id]))
-        .await
-        .unwrap();
+    retry_dead_letters(&stage).await;
     stage.after(SECOND).await;
     assert_eq!(stage.notes(), ["needed"]);
     assert_eq!((stage.live(), stage.errors()), (0, vec![]));
@@ -288,4 +287,131 @@ async fn a_step_that_has_had_most_of_its_time_may_time_out_after_a_repeated_drop
     });
     assert_eq!(killed_after(30, &mut stage).await, ["card", "other card"]);
     assert_eq!((stage.live(), stage.errors()), (0, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retry_of_a_job_that_has_ended_astray_does_not_bring_back_a_step() {
+    let mut stage = Stage::new(async |run: Run| {
+        let pay = async {
+            let _ = timeout(SECOND * 20, run.slow("bank a", NEVER)).await;
+            run.step("bank b").await
+        };
+        let beside = async {
+            run.slow("first", 18).await?;
+            let paid = timeout(SECOND * 25, run.slow("card", 9)).await;
+            paid.unwrap_or(Ok(()))
+        };
+        tokio::try_join!(pay, beside).map(drop)
+    });
+    assert_eq!(killed_after(22, &mut stage).await, ["card"]);
+    retry_dead_letters(&stage).await;
+    stage.after(HOUR).await;
+    assert!(stage.notes().iter().all(|note| note == "card"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_is_tried_in_a_loop_may_time_out_while_a_run_repeats_a_drop() {
+    let mut stage = Stage::new(async |run: Run| {
+        let pay = async {
+            let _ = timeout(SECOND * 20, run.slow("bank a", NEVER)).await;
+            run.slow("bank b", 30).await
+        };
+        let beside = async {
+            run.slow("first", 18).await?;
+            loop {
+                match timeout(SECOND * 12, run.slow("card", 4)).await {
+                    Ok(paid) => return paid,
+                    Err(_) => sleep(SECOND).await,
+                }
+            }
+        };
+        tokio::try_join!(pay, beside).map(drop)
+    });
+    assert_eq!(killed_after(21, &mut stage).await, ["bank b", "card"]);
+    assert_eq!((stage.live(), stage.errors()), (0, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_may_time_out_after_a_repeated_drop_inside_it() {
+    let mut stage = Stage::new(async |run: Run| {
+        let pay = run.cx.step("pay", async || {
+            let _ = timeout(SECOND * 20, run.slow("bank a", NEVER)).await;
+            run.slow("bank b", NEVER).await
+        });
+        match timeout(SECOND * 30, pay).await {
+            Ok(paid) => paid,
+            Err(_) => run.step("invoice").await,
+        }
+    });
+    assert_eq!(killed_after(25, &mut stage).await, ["bank b", "invoice"]);
+    assert_eq!((stage.live(), stage.errors()), (0, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_was_held_back_in_vain_gets_its_whole_timeout_in_the_next_attempt() {
+    let is_first = Arc::new(AtomicBool::new(true));
+    let mut stage = Stage::new(move |run| {
+        let is_first = is_first.swap(false, Relaxed);
+        async move {
+            let upload = async {
+                tokio::select! {
+                    done = timeout(SECOND * 30, run.slow("upload", 15)) => match done {
+                        Ok(done) => done,
+                        Err(_) => run.step("give up").await,
+                    },
+                    () = pass(if is_first { 10 } else { NEVER }) => Err("shutting down".into()),
+                }
+            };
+            let (upload, long) = tokio::join!(upload, run.slow("long", 60));
+            upload.and(long)
+        }
+    });
+    assert_eq!(
+        killed_after(12, &mut stage).await,
+        ["long", "upload", "upload"]
+    );
+    assert_eq!((stage.live(), stage.errors()), (0, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drop_during_an_outage_of_the_state_store_repeats_no_step() {
+    let mut stage = Stage::new(async |run: Run| {
+        let pay = timeout(SECOND * 6, run.slow("bank a", NEVER));
+        tokio::join!(pay, run.slow("long", 60)).1?;
+        run.step("bank b").await
+    });
+    let driver = FaultyDriver::new(Arc::clone(stage.queue.driver()));
+    let faults = driver.faults();
+    stage.enqueue("").await;
+    stage.queue = Queue::new(driver);
+    stage.serve(|worker| worker);
+    pass(5).await;
+    faults.fail(Op::StateWrite, 99_999);
+    pass(15).await;
+    faults.fail(Op::StateWrite, 0);
+    pass(200).await;
+    let mut notes = stage.notes();
+    notes.sort();
+    assert_eq!(notes, ["bank a", "bank b", "long"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_that_repeats_a_drop_keeps_its_slot_on_a_busy_worker() {
+    let stage = Stage::new(async |run: Run| {
+        if run.role == "other" {
+            pass(60).await;
+            return Ok(());
+        }
+        let _ = timeout(SECOND * 6, run.slow("upload", NEVER)).await;
+        run.cx.sleep("nap", HOUR).await?;
+        run.step("after").await
+    });
+    stage.start("").await;
+    stage.test.advance(HOUR);
+    stage.serve(|worker| worker.concurrency(1));
+    pass(1).await;
+    let others = stage.queue.enqueue_all((0..99).map(|_| role("other")));
+    others.await.unwrap();
+    pass(6).await;
+    assert_eq!(stage.notes(), ["upload", "after"]);
 }
