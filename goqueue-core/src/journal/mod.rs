@@ -48,6 +48,7 @@ mod restart;
 mod state;
 mod stop;
 mod summary;
+mod tails;
 mod tidy;
 mod turns;
 mod twins;

@@ -1,6 +1,6 @@
 //! Keeps results from overtaking the other things that a handler awaits, such as timers of tokio.
 
-use std::time::Duration;
+use std::{task::Waker, time::Duration};
 
 use tokio::time::Instant;
 
@@ -9,7 +9,7 @@ use super::{
     phase::{Leaf, Rank},
     state::State,
 };
-use crate::{context::Polled, step::history::Id};
+use crate::{context::Polled, step::history::Event};
 
 impl State {
     /// Notes that the handler was woken from outside, this long after its start.
@@ -36,6 +36,25 @@ impl State {
         self.leaves.all().any(|leaf| leaf.polled == Polled::InSet)
     }
 
+    /// Returns whether a future in a set is in its [tail](super::tails). The handler then has to be polled again.
+    pub(super) fn probe_tails(&mut self, is_handler_woken: impl Fn() -> bool) -> bool {
+        let has_leaf = |future: &Waker| {
+            let mut wakers = self.leaves.all().filter_map(|leaf| leaf.waker.as_ref());
+            wakers.any(|waker| waker.data() == future.data())
+        };
+        self.tails.probe(has_leaf, is_handler_woken)
+    }
+
+    /// Called before a result is noted. Keeps it behind the tails before it, and watches for a tail after it.
+    pub(super) fn note_tails(&mut self, leaf: &Leaf, rank: Rank) {
+        if leaf.is_inside() {
+            self.log.add_pause_before(leaf, rank, &self.tails);
+        }
+        if let (Polled::InSet, Some(future)) = (leaf.polled, &leaf.waker) {
+            self.tails.note_result(future.clone());
+        }
+    }
+
     /// Returns whether the handler has begun to await something since its last result, which the result of this leaf could overtake.
     pub(super) fn has_new_await(&self, name: &str, others: usize) -> bool {
         // A new set of leaves does not count as a new await. A leaf in a stream that the handler no longer polls cannot overtake one.
@@ -43,6 +62,7 @@ impl State {
             |leaf: &Leaf| leaf.polled == Polled::InSet && !self.leaves.has_result_since(leaf);
         let is_polled = |leaf| self.leaves.is_polled(leaf);
         self.activity.awaits_more(others)
+            || self.tails.is_pending()
             || (self.activity.awaits_instead(others)
                 && self.leaves.get(name).is_some_and(is_polled)
                 && !self.leaves.all().any(is_in_new_set))
@@ -60,13 +80,16 @@ impl State {
             && others == usize::from(has_set)
             && (has_lingered || !has_set)
         {
-            self.log.add_pause(has_set);
+            self.log.add_last_pauses(has_set, &self.tails);
         }
     }
 
     /// Returns until when the run waits at a pause of its history. The timeout of the job starts again afterwards.
-    pub(super) fn pause(&mut self, id: Id, others: usize) -> Option<Instant> {
-        let until = self.log.repeat_pause(id, others > 0 || self.has_set())?;
+    pub(super) fn pause(&mut self, event: Event, others: usize) -> Option<Instant> {
+        let until = self.log.repeat_pause(match event {
+            Event::Tails => self.tails.is_pending(),
+            _ => others > 0 || self.has_set(),
+        })?;
         self.activity.linger();
         Some(until)
     }

@@ -119,8 +119,8 @@ impl State {
             {
                 return Some(Choice::Later(None));
             }
-            if event == Event::Pause {
-                match self.pause(id, others) {
+            if event.is_pause() {
+                match self.pause(event, others) {
                     Some(until) => return Some(Choice::Later(Some(until))),
                     None => continue,
                 }
@@ -398,6 +398,7 @@ impl State {
         error: Option<&JobError>,
         rank: Rank,
     ) {
+        self.note_tails(leaf, rank);
         self.leaves.count_result(leaf);
         let is_running = |(name, other): (&String, &Leaf)| {
             matches!(other.phase, Phase::Running) && !leaf.within.contains(name)

@@ -16,6 +16,7 @@ mod rules;
 mod shapes;
 mod stops;
 mod streams;
+mod tails;
 mod twins;
 
 use std::{sync::Arc, time::Duration};
