@@ -82,9 +82,13 @@ enum Next {
     Poll,
     /// Waits for a change, or until then.
     Wait(Option<Instant>),
-    /// Likewise, but the handler may well be idle. Has whether the job may free its slot. It must not while it repeats what an
-    /// earlier run has waited for: on a busy worker, each run would then end without a slot at the same point.
-    Linger(Instant, bool),
+    /// Likewise, but the time does not count towards the timeout of the job.
+    Linger {
+        until: Instant,
+        /// False while the run repeats what an earlier one has waited for. Otherwise each run on a busy worker would end there,
+        /// for lack of a slot.
+        frees_slot: bool,
+    },
     TakeSlot,
     End(JobError),
 }
@@ -128,7 +132,9 @@ pub(super) async fn run(
         let stop = match next {
             Next::Poll => None,
             Next::Wait(until) => conductor.wait(until).await,
-            Next::Linger(until, frees) => Box::pin(conductor.linger(until, frees)).await,
+            Next::Linger { until, frees_slot } => {
+                Box::pin(conductor.linger(until, frees_slot)).await
+            }
             Next::TakeSlot => Box::pin(conductor.take_slot()).await,
             Next::End(error) => Some(error),
         };
@@ -214,7 +220,10 @@ impl Conductor<'_> {
             Choice::Later(until) => return Next::Wait(first(until)),
             Choice::Linger(until) => {
                 state.activity.linger();
-                return Next::Linger(until, false);
+                return Next::Linger {
+                    until,
+                    frees_slot: false,
+                };
             }
             Choice::None => {}
         }
@@ -223,7 +232,10 @@ impl Conductor<'_> {
             Idle::Unknown => Next::Poll,
             Idle::Perhaps(until) => {
                 state.activity.linger();
-                Next::Linger(first(Some(until)).unwrap_or(until), !state.awaits_drop())
+                Next::Linger {
+                    until: first(Some(until)).unwrap_or(until),
+                    frees_slot: !state.awaits_drop(),
+                }
             }
             Idle::Yes(losses) => {
                 let unused = if others == 0 {

@@ -42,16 +42,14 @@ impl State {
             let mut wakers = self.leaves.all().filter_map(|leaf| leaf.waker.as_ref());
             wakers.any(|waker| waker.data() == future.data())
         };
+        self.tails.note_last_leaf(self.leaves.last());
         self.tails.probe(has_leaf, is_handler_woken)
     }
 
-    /// Called before a result is noted. Keeps it behind the tails before it, and watches for a tail after it.
-    pub(super) fn note_tails(&mut self, leaf: &Leaf, rank: Rank) {
-        if leaf.is_inside() {
-            self.log.add_pause_before(leaf, rank, &self.tails);
-        }
+    /// Called when a leaf returns, since its future may go on to a tail.
+    pub(super) fn watch_tail(&mut self, leaf: &Leaf) {
         if let (Polled::InSet, Some(future)) = (leaf.polled, &leaf.waker) {
-            self.tails.note_result(future.clone());
+            self.tails.note_result(future.clone(), self.leaves.last());
         }
     }
 
@@ -62,7 +60,6 @@ impl State {
             |leaf: &Leaf| leaf.polled == Polled::InSet && !self.leaves.has_result_since(leaf);
         let is_polled = |leaf| self.leaves.is_polled(leaf);
         self.activity.awaits_more(others)
-            || self.tails.is_pending()
             || (self.activity.awaits_instead(others)
                 && self.leaves.get(name).is_some_and(is_polled)
                 && !self.leaves.all().any(is_in_new_set))
@@ -86,10 +83,16 @@ impl State {
 
     /// Returns until when the run waits at a pause of its history. The timeout of the job starts again afterwards.
     pub(super) fn pause(&mut self, event: Event, others: usize) -> Option<Instant> {
-        let until = self.log.repeat_pause(match event {
+        let is_busy = match event {
             Event::Tails => self.tails.is_pending(),
             _ => others > 0 || self.has_set(),
-        })?;
+        };
+        // A step that has yet to run needs the whole time of a timeout around it.
+        let has_new_step = self
+            .leaves
+            .all()
+            .any(|leaf| leaf.can_begin() && !leaf.goal.is_wait());
+        let until = self.log.repeat_pause(is_busy && !has_new_step)?;
         self.activity.linger();
         Some(until)
     }

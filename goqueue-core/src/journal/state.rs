@@ -192,7 +192,7 @@ impl State {
         if !job.is_in_handler() || (cause == Cause::Other && knows_of_stop(job)) {
             return true;
         }
-        if leaf.was_held && cause == Cause::Other {
+        if leaf.was_held && cause == Cause::Other && !cx.is_last_attempt() {
             self.halt.get_or_insert(Halt::Failed(drops_held(name)));
         }
         let is_repeated = self.log.note_drop(name, leaf, cause, job.started.elapsed());

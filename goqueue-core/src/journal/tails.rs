@@ -12,14 +12,23 @@ use tokio::time::Instant;
 pub(super) struct Tails {
     /// The wakers of the futures that may be in a tail.
     futures: Vec<Waker>,
+    /// The future that has got a result in the current poll of the handler, and the highest number of a leaf before that.
+    newest: Option<(Waker, u32)>,
     is_pending: bool,
     /// When the last tail was found to have ended.
     ended_at: Option<Instant>,
 }
 
 impl Tails {
-    pub(super) fn note_result(&mut self, future: Waker) {
-        self.futures.push(future);
+    pub(super) fn note_result(&mut self, future: Waker, last_leaf: u32) {
+        self.newest = Some((future, last_leaf));
+    }
+
+    /// Called after each poll of the handler. If a result has led to new leaves, its future has either ended or gone on to those,
+    /// perhaps in a set of its own.
+    pub(super) fn note_last_leaf(&mut self, last_leaf: u32) {
+        let newest = self.newest.take().filter(|(_, last)| *last == last_leaf);
+        self.futures.extend(newest.map(|(future, _)| future));
     }
 
     /// Finds out whether a tail is pending. If so, its future was woken, and the handler has to be polled again.

@@ -96,11 +96,15 @@ impl State {
             return broken.map_or(Choice::None, |(name, _)| Choice::Leaves(vec![name.clone()]));
         }
         let held_until = self.free_held_steps(cx);
-        let choice = self.choose_as_before(cx, others);
-        match (
-            choice.unwrap_or_else(|| self.choose_new(others)),
-            held_until,
-        ) {
+        let choice = self.choose_as_before(cx, others).unwrap_or_else(|| {
+            // Some drops only count as astray at the end of the history.
+            self.halt = self.stop_if_astray().map(Halt::Failed);
+            match self.halt {
+                Some(_) => Choice::None,
+                None => self.choose_new(others),
+            }
+        });
+        match (choice, held_until) {
             (Choice::None, Some(until)) if self.halt.is_none() => Choice::Linger(until),
             (Choice::Later(at), Some(until)) => Choice::Later(Some(at.unwrap_or(until).min(until))),
             (choice, _) => choice,
@@ -386,6 +390,7 @@ impl State {
             let cause = result.as_ref().map_or(Cause::Error, |_| Cause::Value);
             self.leaves.set_cause(cause);
             self.note_winner(name, &leaf);
+            self.watch_tail(&leaf);
         }
         Poll::Ready(result.map(Turn::Ended))
     }
@@ -398,7 +403,9 @@ impl State {
         error: Option<&JobError>,
         rank: Rank,
     ) {
-        self.note_tails(leaf, rank);
+        if leaf.is_inside() {
+            self.log.add_pause_before(leaf, &self.tails);
+        }
         self.leaves.count_result(leaf);
         let is_running = |(name, other): (&String, &Leaf)| {
             matches!(other.phase, Phase::Running) && !leaf.within.contains(name)

@@ -109,14 +109,14 @@ impl Log {
         !step.goal.is_wait()
             && matches!(step.phase, Phase::New | Phase::Running)
             && free_since.is_some_and(|since| since - step.opened_at > since.elapsed())
-            // The drops inside it have taken as long in the earlier runs.
+            // An outer step loses no time, since the earlier runs have waited for the drops inside it too.
             && !self.has_inner(name)
     }
 
     /// Returns a step whose timeout has most likely elapsed only because the run has held it up.
     ///
-    /// There is one exception: the step is inside the timeout of a leaf that the earlier runs have dropped, and they have not come to
-    /// the step before that elapsed. It shows in that no run has begun the step, and both are dropped at the same time.
+    /// A step does not count if no run has begun it, and it is dropped at the same time as a leaf whose drop is repeated. Then one
+    /// timeout is around both, and in the earlier runs it has elapsed before the handler came to that step.
     pub(in crate::journal) fn starved_step(&self) -> Option<&str> {
         let has_begun = |id| {
             self.saved

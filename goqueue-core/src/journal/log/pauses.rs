@@ -4,10 +4,11 @@
 //! To prevent that, the run pauses:
 //!
 //! - where the job was once suspended, for twice as long as they took there;
-//! - before a result that came during a [tail](crate::journal::tails), for as long as that result took;
-//! - before a result that came after the tails, until they have ended again.
+//! - before a result that came while a [tail](crate::journal::tails) was pending;
+//! - before the first result after such a tail, until no tail is pending.
 //!
-//! A pause before a result is no longer than that result took, or it could let a timeout of tokio elapse that the earlier runs have met.
+//! The last two kinds are no longer than the time between that result and the event before it. Otherwise they could let a timeout of
+//! tokio elapse that the earlier runs have met.
 
 use std::time::Duration;
 
@@ -15,11 +16,7 @@ use tokio::time::Instant;
 
 use super::Log;
 use crate::{
-    journal::{
-        idle::LINGER,
-        phase::{Leaf, Rank},
-        tails::Tails,
-    },
+    journal::{idle::LINGER, phase::Leaf, tails::Tails},
     step::{
         MAX_STEPS,
         history::{Event, Id},
@@ -76,16 +73,14 @@ impl Log {
     }
 
     /// Adds a pause before the result of this leaf, if a tail has been pending since the last event.
-    pub(in crate::journal) fn add_pause_before(&mut self, leaf: &Leaf, rank: Rank, tails: &Tails) {
+    pub(in crate::journal) fn add_pause_before(&mut self, leaf: &Leaf, tails: &Tails) {
         let since = (self.pauses.last_event).map_or(leaf.opened_at, |at| at.max(leaf.opened_at));
-        let (event, time) = match rank {
-            _ if tails.is_pending() => (Event::Pause, since.elapsed().saturating_sub(LATE)),
-            _ if tails.ended_at() <= Some(since) => return,
-            // The run has held this result back only until the tails had ended, however long it took to come.
-            Rank::Event(_, true) => (Event::Tails, MOST),
-            _ => (Event::Tails, since.elapsed()),
-        };
-        self.add_pause(event, time, &leaf.within);
+        if tails.is_pending() {
+            let time = since.elapsed().saturating_sub(LATE);
+            self.add_pause(Event::Pause, time, &leaf.within);
+        } else if tails.ended_at() > Some(since) {
+            self.add_pause(Event::Tails, since.elapsed(), &leaf.within);
+        }
     }
 
     fn add_pause(&mut self, event: Event, time: Duration, within: &[String]) {

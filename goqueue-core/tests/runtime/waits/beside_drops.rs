@@ -252,11 +252,15 @@ async fn the_retry_of_a_dead_letter_runs_the_step_whose_drop_has_led_to_a_panic(
 #[tokio::test(start_paused = true)]
 async fn a_run_stops_if_it_has_used_up_the_timeout_of_a_step_by_waiting_for_a_drop() {
     // The next run waits 20 s to give up `bank a` again, and that counts towards the limit of `card`.
-    for (limit, begun) in [(15, vec![]), (20, vec![]), (25, vec!["card"])] {
+    let cases = [(15, vec![]), (20, vec![]), (25, vec!["card"])];
+    for ((limit, begun), last) in cases
+        .into_iter()
+        .flat_map(|case| [(case.clone(), 0), (case, 30)])
+    {
         let mut stage = Stage::new(move |run| async move {
             let pay = async {
                 let _ = timeout(SECOND * 20, run.slow("bank a", NEVER)).await;
-                run.step("bank b").await
+                run.slow("bank b", last).await
             };
             let beside = async {
                 run.slow("first", 18).await?;
@@ -267,7 +271,10 @@ async fn a_run_stops_if_it_has_used_up_the_timeout_of_a_step_by_waiting_for_a_dr
             };
             tokio::try_join!(pay, beside).map(drop)
         });
-        assert_eq!(killed_after(22, &mut stage).await, begun, "{limit}");
+        let mut notes = killed_after(22, &mut stage).await;
+        // If it takes long, it was running at the kill.
+        notes.retain(|note| last == 0 || note != "bank b");
+        assert_eq!(notes, begun, "{limit}, {last}");
         let errors = stage.errors();
         assert!(
             errors[0].contains("dropped step `card` after waiting"),

@@ -79,43 +79,41 @@ async fn random_steps_with_tails_keep_their_order_and_meet_their_timeouts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_signal_stays_behind_a_tail_whether_it_finds_its_job_in_memory_or_is_missed() {
-    for is_missed in [false, true] {
-        let stage = Stage::new(async |run: Run| {
-            let members = [("slow", 300), ("quick", 0)].map(async |(key, tail)| {
-                run.cx.wait_for::<()>(key, DAY).await?;
-                if tail > 0 {
-                    sleep(MILLI * tail).await;
-                }
-                Ok::<_, JobError>(key)
-            });
-            let ends: Vec<_> = stream::iter(members).buffer_unordered(2).collect().await;
-            let ends = ends.into_iter().collect::<Result<Vec<_>, _>>()?;
-            run.step(ends[0]).await?;
-            run.cx.sleep("nap", SECOND * 20).await?;
-            run.step(&format!("still {}", ends[0])).await
+async fn a_signal_that_finds_its_job_in_memory_stays_behind_a_tail() {
+    let stage = Stage::new(async |run: Run| {
+        let members = [("slow", 300), ("quick", 0)].map(async |(key, tail)| {
+            run.cx.wait_for::<()>(key, DAY).await?;
+            if tail > 0 {
+                sleep(MILLI * tail).await;
+            }
+            Ok::<_, JobError>(key)
         });
-        stage.start("").await;
-        if !is_missed {
-            stage.serve(|worker| worker);
-        }
-        for key in ["slow", "quick"] {
-            stage.queue.signal(key, ()).await.unwrap();
-            pass(2).await;
-        }
-        stage.serve(|worker| worker);
-        pass(30).await;
-        assert_eq!(stage.notes(), ["slow", "still slow"], "{is_missed}");
+        let ends: Vec<_> = stream::iter(members).buffer_unordered(2).collect().await;
+        let first = ends[0].clone()?;
+        run.step(first).await?;
+        run.cx.sleep("nap", SECOND * 20).await?;
+        run.step(&format!("still {first}")).await
+    });
+    stage.enqueue("").await;
+    stage.serve(|worker| worker);
+    for key in ["slow", "quick"] {
+        pass(2).await;
+        stage.queue.signal(key, ()).await.unwrap();
     }
+    pass(30).await;
+    assert_eq!(stage.notes(), ["slow", "still slow"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn awaits_before_the_steps_of_a_set_add_no_pause() {
+async fn a_set_inside_a_set_and_awaits_before_steps_add_no_pause() {
     let stage = Stage::new(async |run: Run| {
         let began = Instant::now();
         let member = async |at: usize| {
             sleep(MILLI * 10).await;
-            bid(&run, at, 700 + at as u32 * 90).await
+            bid(&run, at * 10, 700 + at as u32 * 90).await?;
+            let inner = Vec::from_iter((1..4).map(|n| bid(&run, at * 10 + n, 400 * n as u32)));
+            let ends: Vec<_> = stream::iter(inner).buffer_unordered(9).collect().await;
+            ends.into_iter().collect::<JobResult>()
         };
         let members = Vec::from_iter((0..9).map(member));
         let ends: Vec<_> = stream::iter(members).buffer_unordered(9).collect().await;
@@ -156,4 +154,48 @@ async fn a_tail_may_take_much_longer_in_a_later_run() {
         stage.after(HOUR).await;
         assert_eq!(stage.notes(), ["0", "0"], "{is_wait}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pauses_leave_a_step_that_is_retried_its_whole_timeout() {
+    let stage = Stage::new(async |run: Run| {
+        let members = [100, 1_300, 2_500, 3_000].map(async |millis| {
+            let work = async || {
+                sleep(MILLI * millis).await;
+                match millis == 3_000 && run.cx.attempt() == 1 {
+                    true => Err("declined"),
+                    false => Ok(()),
+                }
+            };
+            timeout(SECOND * 5, run.cx.step(millis.to_string(), work)).await??;
+            sleep(MILLI * 1_500).await;
+            Ok(())
+        });
+        let ends: Vec<JobResult> = stream::iter(members).buffer_unordered(9).collect().await;
+        ends.into_iter().collect()
+    });
+    stage.enqueue("").await;
+    stage.after(HOUR).await;
+    stage.after(HOUR).await;
+    assert_eq!((stage.live(), stage.errors()), (0, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_get_further_under_a_timeout_around_the_whole_set() {
+    let stage = Stage::new(async |run: Run| {
+        let member = async |at: usize| {
+            bid(&run, at, 600 + at as u32).await?;
+            sleep(MILLI * 200).await;
+            Ok(())
+        };
+        let members = Vec::from_iter((0..20).map(member));
+        let ends = stream::iter(members).buffer_unordered(4).collect();
+        let ends: Vec<JobResult> = timeout(MILLI * 2_050, ends).await?;
+        ends.into_iter().collect()
+    });
+    stage.enqueue("").await;
+    for _ in 0..5 {
+        stage.after(HOUR).await;
+    }
+    assert_eq!((stage.live(), stage.errors()), (0, vec![]));
 }
