@@ -98,8 +98,6 @@ struct Conductor<'a> {
     cx: &'a JobContext,
     began: Instant,
     polls: u32,
-    /// Whether the last poll was only for a probe of the tails.
-    has_probed: bool,
     /// Set while the job has no slot.
     slotless: Option<Slotless>,
     /// Its wait for a new one, and when that ends.
@@ -117,7 +115,6 @@ pub(super) async fn run(
         cx,
         began: Instant::now(),
         polls: 0,
-        has_probed: false,
         slotless: None,
         slot: None,
     };
@@ -197,11 +194,6 @@ impl Conductor<'_> {
         let mut state = self.journal.lock();
         state.end_turns();
         state.activity.stop_lingering();
-        let is_woken = || self.journal.wakes.is_handler_woken.load(SeqCst);
-        self.has_probed = !self.has_probed && state.probe_tails(is_woken);
-        if self.has_probed {
-            return Next::Poll;
-        }
         // Counts the earlier polls whose waker something still keeps. Each such waker is a `Probe` with a clone of the `Wakes`.
         let probes = Arc::strong_count(&self.journal.wakes) - 1;
         state

@@ -48,7 +48,6 @@ mod restart;
 mod state;
 mod stop;
 mod summary;
-mod tails;
 mod tidy;
 mod turns;
 mod twins;

@@ -1,6 +1,6 @@
 //! Keeps results from overtaking the other things that a handler awaits, such as timers of tokio.
 
-use std::{task::Waker, time::Duration};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -9,7 +9,7 @@ use super::{
     phase::{Leaf, Rank},
     state::State,
 };
-use crate::{context::Polled, step::history::Event};
+use crate::{context::Polled, step::history::Id};
 
 impl State {
     /// Notes that the handler was woken from outside, this long after its start.
@@ -36,23 +36,6 @@ impl State {
         self.leaves.all().any(|leaf| leaf.polled == Polled::InSet)
     }
 
-    /// Returns whether a future in a set is in its [tail](super::tails). The handler then has to be polled again.
-    pub(super) fn probe_tails(&mut self, is_handler_woken: impl Fn() -> bool) -> bool {
-        let has_leaf = |future: &Waker| {
-            let mut wakers = self.leaves.all().filter_map(|leaf| leaf.waker.as_ref());
-            wakers.any(|waker| waker.data() == future.data())
-        };
-        self.tails.note_last_leaf(self.leaves.last());
-        self.tails.probe(has_leaf, is_handler_woken)
-    }
-
-    /// Called when a leaf returns, since its future may go on to a tail.
-    pub(super) fn watch_tail(&mut self, leaf: &Leaf) {
-        if let (Polled::InSet, Some(future)) = (leaf.polled, &leaf.waker) {
-            self.tails.note_result(future.clone(), self.leaves.last());
-        }
-    }
-
     /// Returns whether the handler has begun to await something since its last result, which the result of this leaf could overtake.
     pub(super) fn has_new_await(&self, name: &str, others: usize) -> bool {
         // A new set of leaves does not count as a new await. A leaf in a stream that the handler no longer polls cannot overtake one.
@@ -77,22 +60,13 @@ impl State {
             && others == usize::from(has_set)
             && (has_lingered || !has_set)
         {
-            self.log.add_last_pauses(has_set, &self.tails);
+            self.log.add_pause(has_set);
         }
     }
 
     /// Returns until when the run waits at a pause of its history. The timeout of the job starts again afterwards.
-    pub(super) fn pause(&mut self, event: Event, others: usize) -> Option<Instant> {
-        let is_busy = match event {
-            Event::Tails => self.tails.is_pending(),
-            _ => others > 0 || self.has_set(),
-        };
-        // A step that has yet to run needs the whole time of a timeout around it.
-        let has_new_step = self
-            .leaves
-            .all()
-            .any(|leaf| leaf.can_begin() && !leaf.goal.is_wait());
-        let until = self.log.repeat_pause(is_busy && !has_new_step)?;
+    pub(super) fn pause(&mut self, id: Id, others: usize) -> Option<Instant> {
+        let until = self.log.repeat_pause(id, others > 0 || self.has_set())?;
         self.activity.linger();
         Some(until)
     }

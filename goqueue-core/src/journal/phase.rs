@@ -158,7 +158,7 @@ pub(super) struct Leaf {
     /// Whether the conductor has woken this step without giving it a turn, to see if the handler polls it.
     pub(super) is_probed: bool,
     pub(super) has_turn: bool,
-    /// Whether the run has held this step back in vain, because an earlier run had dropped it.
+    /// Whether the run has held this step back after a recent drop, and the handler has not repeated that drop in time.
     pub(super) was_held: bool,
     /// Whether it has let the turn for its result pass. That result came before all that the handler has begun since.
     pub(super) is_overdue: bool,

@@ -16,7 +16,6 @@ use super::{
     log::Log,
     phase::{Goal, Leaf, Origin, Phase, Rank},
     stop::drops_held,
-    tails::Tails,
     twins::{Shuffled, Twins},
     work::Task,
 };
@@ -93,7 +92,6 @@ pub(super) struct State {
     pub(super) watchdog: Option<AbortHandle>,
     /// Whether that poll has lasted so long that the set may be an executor, which blocks the conductor.
     pub(super) is_blocked: bool,
-    pub(super) tails: Tails,
     pub(super) twins: Twins,
     /// The twin that has returned in the current poll of the handler.
     pub(super) winner: Option<Shuffled>,

@@ -115,7 +115,7 @@ pub(super) fn awaits_given_up(name: &str) -> JobError {
     ))
 }
 
-/// Returns the error for a run whose handler drops a step that the run has held back in vain. The next attempt does not hold it back.
+/// Returns the error for a step that was held back, began late, and has then timed out. The next attempt gives it its whole time.
 pub(super) fn drops_held(name: &str) -> JobError {
     JobError::from(format!(
         "step `{}` has timed out after a late start, since an earlier run had dropped it",

@@ -97,7 +97,7 @@ impl State {
         }
         let held_until = self.free_held_steps(cx);
         let choice = self.choose_as_before(cx, others).unwrap_or_else(|| {
-            // Some drops only count as astray at the end of the history.
+            // A starved step only stops the run at the end of the history, which may have come just now.
             self.halt = self.stop_if_astray().map(Halt::Failed);
             match self.halt {
                 Some(_) => Choice::None,
@@ -123,8 +123,8 @@ impl State {
             {
                 return Some(Choice::Later(None));
             }
-            if event.is_pause() {
-                match self.pause(event, others) {
+            if event == Event::Pause {
+                match self.pause(id, others) {
                     Some(until) => return Some(Choice::Later(Some(until))),
                     None => continue,
                 }
@@ -390,7 +390,6 @@ impl State {
             let cause = result.as_ref().map_or(Cause::Error, |_| Cause::Value);
             self.leaves.set_cause(cause);
             self.note_winner(name, &leaf);
-            self.watch_tail(&leaf);
         }
         Poll::Ready(result.map(Turn::Ended))
     }
@@ -403,9 +402,6 @@ impl State {
         error: Option<&JobError>,
         rank: Rank,
     ) {
-        if leaf.is_inside() {
-            self.log.add_pause_before(leaf, &self.tails);
-        }
         self.leaves.count_result(leaf);
         let is_running = |(name, other): (&String, &Leaf)| {
             matches!(other.phase, Phase::Running) && !leaf.within.contains(name)

@@ -34,7 +34,7 @@ impl Id {
         Self((hash ^ (hash >> 32)) % (1 << (DIGITS * 4)))
     }
 
-    /// Returns what takes the place of an id in a pause.
+    /// Returns what takes the place of an id in an [`Event::Pause`].
     pub(crate) fn of_pause(time: Duration) -> Self {
         Self(millis(time))
     }
@@ -76,11 +76,9 @@ pub(crate) enum Event {
     Again = b'A',
     /// The job has died without the result of this call. If the child is dead when the job runs again, it is retried.
     Retry = b'X',
-    /// The handler was busy here with other awaits than steps and waits. In place of an id, it has the milliseconds for which a
-    /// later run pauses.
+    /// The job was suspended here, after other awaits than steps and waits had ended. In place of an id, it has the
+    /// milliseconds for which a later run pauses.
     Pause = b'W',
-    /// Like `Pause`, but a later run goes on as soon as no future in a set is busy with such an await.
-    Tails = b'V',
 }
 
 impl Event {
@@ -96,10 +94,6 @@ impl Event {
     /// Returns whether it only says that the handler has come to the leaf.
     pub(crate) fn is_start(self) -> bool {
         matches!(self, Self::Began | Self::Open)
-    }
-
-    pub(crate) fn is_pause(self) -> bool {
-        matches!(self, Self::Pause | Self::Tails)
     }
 
     pub(crate) fn is_drop(self) -> bool {
@@ -159,9 +153,9 @@ pub(crate) struct StepRetry {
 impl History {
     pub(crate) fn events(&self) -> impl Iterator<Item = (Event, Id)> {
         use Event::*;
-        const ALL: [Event; 16] = [
+        const ALL: [Event; 15] = [
             Result, Failure, Caught, Began, Open, Dropped, Left, Outrun, Held, Denied, Lost, Again,
-            Retry, Pause, Tails, Recent,
+            Retry, Pause, Recent,
         ];
         self.events
             .as_bytes()

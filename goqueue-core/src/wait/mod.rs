@@ -42,15 +42,13 @@
 //! If a handler awaits something else beside a wait, the worker keeps it in memory until it has used no step or wait for
 //! five seconds. The job *lingers*, and the worker runs another one meanwhile. A job with a `FuturesUnordered` of waits, or
 //! a `join_all` of more than 30, lingers too. If the other awaits have ended when the job goes back to its queue, later runs
-//! pause at that point to let them end again. They also pause if a future in such a set has awaited something else after a step or
-//! a wait, so that the futures end in the same order. The pauses of a run take up to four seconds in all. A run makes none
-//! after that, or while a step is ready to begin.
+//! pause at that point to let them end again. The pauses of a run take up to four seconds in all.
 //!
 //! | the handler | what happens | instead |
 //! | --- | --- | --- |
 //! | awaits something else beside a wait for more than five seconds, such as a long `tokio::time::timeout` | That future is dropped, and starts again when the wait has ended. Each worker warns once per job type, unless a stream or a `FuturesUnordered` hides it. | Put it into a step, or use `cx.sleep`. |
 //! | waits while it does not poll a step that has begun, as in the body of a loop over a stream | The job lingers until the wait ends. In a drain, in a group, under a limit, or beside 1,000 lingering jobs, it does so for a minute. Then the step counts as [given up](crate::step), with a warning. | Collect the stream first, or wait inside its items. |
-//! | lets awaits outside of steps decide a race, such as two requests, a timer of tokio against a step that is not dropped when it loses, or a channel that lets two calls of `receive` begin at once | A later run may have another winner. | Put the await into a step. |
+//! | lets awaits outside of steps decide a race, such as two timers of tokio, the last awaits of the futures in a `FuturesUnordered`, or a channel that lets two calls of `receive` begin at once | A later run may have another winner. | Put the await into a step. |
 //! | lets a `select!` choose between two waits with the same signal, timeout and line of code | The job becomes a dead letter: at once if the loser is dropped, and otherwise when a later run comes to other steps, even after a deploy. | Put each wait into a step. |
 //! | spawns tasks whose waits race with each other | Their order may differ between runs. Each worker warns once per job type. | Await them in the handler. |
 //! | looks at the error of a step only after a `join!` with a wait or a call | The step is [retried](crate::step) first, so the handler may never see the error. | Handle the error inside the branch. |

@@ -115,8 +115,8 @@ impl Log {
 
     /// Returns a step whose timeout has most likely elapsed only because the run has held it up.
     ///
-    /// A step does not count if no run has begun it, and it is dropped at the same time as a leaf whose drop is repeated. Then one
-    /// timeout is around both, and in the earlier runs it has elapsed before the handler came to that step.
+    /// There is an exception. With one timeout around a `join!`, this run may come to a step that the earlier ones did not reach
+    /// before the timeout. Such a step has never begun, and is dropped at the same time as the leaves whose drops are repeated.
     pub(in crate::journal) fn starved_step(&self) -> Option<&str> {
         let has_begun = |id| {
             self.saved

@@ -251,10 +251,6 @@ impl Log {
                 false => Standing::Tentative,
             };
         }
-        // A timeout around several steps has failed the job. With the same pauses, its retry might get no further.
-        if self.entries.iter().any(Entry::is_recent_drop) {
-            self.entries.retain(|entry| !entry.event.is_pause());
-        }
         self.forget_recent_drops(|_| true);
         if dies {
             self.retries = 0;

@@ -218,7 +218,6 @@ impl Log {
 
     fn add(&mut self, event: Event, name: &str, within: &[String]) -> &mut Entry {
         self.revision += 1;
-        self.pauses.last_event = Some(Instant::now());
         let at = self.entries.len();
         self.entries.push(Entry {
             event,

@@ -86,7 +86,7 @@ pub(super) async fn reserve(
         jobs.extend(shared.stop.run_until_cancelled(reclaim).await.flatten());
     }
     if let Some(turns) = turns.filter(|_| jobs.is_empty()) {
-        // Otherwise the same queue could always have its turn while a shared limit is full.
+        // An empty reservation uses up no turn. Otherwise one queue could get all its turns while a shared limit is full.
         *weights = turns;
     }
     if !jobs.is_empty() && shared.catch_up().await && change.is_cancelled() {

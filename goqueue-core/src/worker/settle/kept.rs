@@ -27,8 +27,8 @@ use crate::{
     worker::{Shared, lease},
 };
 
-/// Each failed release keeps the jobs from starting for up to a lease. So after a lease of failures, the tries are this many leases
-/// apart, which leaves time to run the jobs. That does not apply to a paused queue.
+/// Each failed release keeps the jobs from starting for up to a lease. So once releases have failed for the time of a lease, the
+/// tries are this many leases apart, which leaves time to run the jobs. That does not apply to a paused queue.
 const LEASES_BETWEEN_TRIES: u32 = 4;
 /// How long a kept job waits if it got no permit. It is short, or other queues of the limit would take the next permit.
 const AFTER_NO_PERMIT: Duration = Duration::from_millis(10);
@@ -154,7 +154,7 @@ pub(super) fn add(shared: &Arc<Shared>, runs: Vec<Run>, error: Option<&Error>) {
         error.inspect(|error| front.note_failure(error, shared.settings.lease));
         front.runs.insert(0, run);
         drop(queues);
-        // Only now, since a free slot starts the next claim.
+        // Only once the job is kept, since a free slot starts the next claim.
         job.free_slot();
         shared.running.set_aside(&job);
     }

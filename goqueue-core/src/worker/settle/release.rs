@@ -40,8 +40,8 @@ async fn release_or_keep(shared: &Arc<Shared>, mut runs: Vec<Run>) {
 
 /// Sends the releases to the backend in groups. After an error, `runs` has the jobs that the worker has to keep.
 ///
-/// `is_last` marks the last try of a stopping worker, which repeats a call for some seconds after a transient error. It splits a group that the backend
-/// refuses, and abandons the single jobs that are still refused.
+/// `is_last` marks the last try of a stopping worker. Then a call with a transient error is repeated for some seconds. A group that
+/// the backend refuses is split, and the single jobs that are still refused are abandoned.
 pub(super) async fn release(shared: &Shared, runs: &mut Vec<Run>, is_last: bool) -> Result<()> {
     let (mut most, mut backoff) = (MAX_GROUP, TransientBackoff::new());
     while !runs.is_empty() {

@@ -22,7 +22,7 @@ use crate::{
     worker::{Decision, Shared},
 };
 
-/// How long the recorders of a stopping worker try, and the maximum pause between two tries. Together shorter than it
+/// How long the recorders and releases of a stopping worker try, and the maximum pause between two tries. Together shorter than it
 /// waits for its last settlements.
 const LAST_TRIES: Duration = Duration::from_secs(3);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
