@@ -4,7 +4,7 @@
 //! ([`BatchLimits::single_pushes`]). Later jobs are collected, and sent as one call when one of
 //! these ends. So a single caller never waits, and many callers share round trips and commits.
 
-use std::{collections::HashMap, mem, sync::Arc};
+use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -12,12 +12,14 @@ use tokio::{
     runtime::{self, Handle},
     sync::oneshot,
     task::yield_now,
+    time::{Instant, sleep},
 };
 
-use super::waiters::Recipient;
+use super::{reserve::warn_of_unreleased, waiters::Recipient};
 use crate::{
-    driver::{BatchLimits, Driver, NewJob, PushOutcome},
+    driver::{BatchLimits, Driver, Lease, NewJob, PushOutcome},
     error::{Error, Result},
+    retry::TransientBackoff,
 };
 
 /// The single jobs that wait for their call. Separate for each runtime, so that one that is not running delays no
@@ -123,12 +125,14 @@ impl dyn Driver {
     async fn push_to(self: &Arc<Self>, job: NewJob, recipient: Recipient) -> Result<PushOutcome> {
         let driver = Arc::clone(self);
         let pushed = tokio::spawn(async move {
-            let reserved = driver.push_leased(job, recipient.lease()).await?;
+            let duration = recipient.lease();
+            let reserved = driver.push_leased(job, duration).await?;
             // Without a lease the job is ready, and dropping the recipient wakes the reservation.
             if let Some(reserved) = reserved
                 && let Err(unwanted) = recipient.pass(reserved)
+                && driver.release(unwanted.lease.clone()).await.is_err()
             {
-                driver.release(unwanted.lease).await;
+                tokio::spawn(driver.repeat_release(unwanted.lease, duration));
             }
             Ok(PushOutcome::Stored)
         });
@@ -140,6 +144,22 @@ impl dyn Driver {
                 source: error.into(),
             })
         })
+    }
+
+    /// Repeats the release of a job that has missed its reservation, until the `duration` of its lease has passed.
+    async fn repeat_release(self: Arc<Self>, lease: Lease, duration: Duration) {
+        let began = Instant::now();
+        let mut backoff = TransientBackoff::new();
+        loop {
+            sleep(backoff.next_pause()).await;
+            match self.release(lease.clone()).await {
+                Ok(()) => return,
+                Err(error) if error.is_fatal() || began.elapsed() >= duration => {
+                    return warn_of_unreleased(&lease, &error);
+                }
+                Err(_) => {}
+            }
+        }
     }
 
     async fn push_gathered(self: &Arc<Self>, job: NewJob) -> Result<PushOutcome> {

@@ -81,8 +81,10 @@ impl dyn Driver {
         let waiting = self.dispatcher().waiters.wait(&request);
         let found = self.claim_or_wait(&request, &mut weights, &waiting).await;
         let (found, unwanted) = waiting.end(found, request.max);
-        if let Some(job) = unwanted {
-            self.release(job.lease).await;
+        if let Some(job) = unwanted
+            && let Err(error) = self.release(job.lease.clone()).await
+        {
+            warn_of_unreleased(&job.lease, &error);
         }
         found
     }
@@ -158,7 +160,9 @@ impl dyn Driver {
                 return long_poll.wait_for_jobs(request).await;
             }
             let pause = found.next.map_or(left, |next| next.max(SHORTEST_PAUSE));
-            waiting.open();
+            if !weights.keeps_order {
+                waiting.open();
+            }
             tokio::select! {
                 biased;
                 () = request.cancel.cancelled() => return Ok(Vec::new()),
@@ -241,16 +245,19 @@ impl dyn Driver {
     }
 
     /// Releases a job that no worker waits for anymore.
-    pub(super) async fn release(&self, lease: Lease) {
-        let (id, delay) = (lease.id, Duration::ZERO);
+    pub(super) async fn release(&self, lease: Lease) -> Result<()> {
+        let delay = Duration::ZERO;
         let (lease, verdict) = (lease.without_place(), Verdict::Release { delay });
-        if let Err(error) = self.settle(vec![Settlement { lease, verdict }]).await {
-            tracing::warn!(
-                %error, job = %id,
-                "failed to release undelivered job; it runs when its lease expires"
-            );
-        }
+        let settled = self.settle(vec![Settlement { lease, verdict }]).await;
+        settled.map(drop)
     }
+}
+
+pub(super) fn warn_of_unreleased(lease: &Lease, error: &Error) {
+    tracing::warn!(
+        %error, job = %lease.id,
+        "failed to release undelivered job; it runs when its lease expires"
+    );
 }
 
 /// The queues of a reservation that may have more jobs, each with the unused part of its share.

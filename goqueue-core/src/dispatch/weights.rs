@@ -24,6 +24,9 @@ pub(crate) struct Weights {
     strict: bool,
     /// Whether the next reservation follows within a few round trips.
     pub(crate) is_rapid: bool,
+    /// Whether the jobs have to start in the order of their queue. A push then passes none directly: if the reservation ended during
+    /// that push, the job would have to be released, and later ones would pass it if that failed.
+    pub(crate) keeps_order: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -54,6 +57,7 @@ impl Weights {
             queues,
             strict,
             is_rapid: false,
+            keeps_order: false,
         }
     }
 

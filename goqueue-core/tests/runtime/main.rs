@@ -8,6 +8,7 @@ mod by_name;
 #[cfg(all(feature = "compression", feature = "encryption"))]
 mod codecs;
 mod deploys;
+mod direct_dispatch;
 mod dormancy;
 mod endings;
 mod envelope_golden;

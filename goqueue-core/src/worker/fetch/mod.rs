@@ -151,6 +151,7 @@ async fn fetch(
             ..ReserveRequest::new(Vec::new(), most, shared.settings.lease)
         };
         weights.is_rapid = ahead.jobs > 0;
+        weights.keeps_order = all_slots.size() == 1;
         let asked = Instant::now();
         let mut grants = Grants::new();
         let reservation = async {
