@@ -271,6 +271,12 @@ impl Driver for MemoryDriver {
         Ok(leases.iter().map(extend).collect())
     }
 
+    async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
+        let mut store = self.change(leases.iter().map(|lease| &lease.queue))?;
+        let replace = |lease: &Lease| store.queue(&lease.queue).replace_token(lease);
+        Ok(leases.iter().map(replace).collect())
+    }
+
     async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {
         let mut store = self.change([&lease.queue])?;
         Ok(store.queue(&lease.queue).restart(lease, body))

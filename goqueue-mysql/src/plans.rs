@@ -270,6 +270,8 @@ async fn every_statement_uses_its_index(variable: &str) {
             .await,
         "PRIMARY",
     );
+    let replace = sql!("replace_tokens", PREFIX, leases = leases, step = 1);
+    uses(&tables.explain(replace).await, "PRIMARY");
     uses(
         &tables
             .explain(sql!("extend", PREFIX, leases = leases, lease = 1))

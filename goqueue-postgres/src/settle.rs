@@ -32,6 +32,24 @@ impl PostgresDriver {
         outcomes(leases.iter(), &rows)
     }
 
+    pub(crate) async fn replace_job_tokens(&self, leases: &[Lease]) -> Result<Vec<Lease>> {
+        let (seqs, tokens) = keys(leases.iter());
+        let replace = || {
+            sqlx::query(sql::REPLACE_TOKENS)
+                .bind(seqs.clone())
+                .bind(tokens.clone())
+        };
+        self.connections().rows("extend", replace).await?;
+        let mut leases = leases.to_vec();
+        for lease in &mut leases {
+            if let Some(old) = Delivery::of(lease) {
+                let token = old.token + 1;
+                lease.token = Delivery { token, ..*old }.into();
+            }
+        }
+        Ok(leases)
+    }
+
     pub(crate) async fn restart_job(&self, lease: &Lease, body: &[u8]) -> Result<LeaseOutcome> {
         let (seqs, tokens) = keys([lease].into_iter());
         let restart = || {

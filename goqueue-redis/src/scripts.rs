@@ -47,6 +47,7 @@ scripts! {
         "ready, scheduled, running, leases, waiting, moving, old_ready, old_scheduled, old_leases, ids",
         "record" "route" "priority" "due" "claim";
     EXTEND: "leases, waiting", "extend";
+    REPLACE_TOKENS: "running, leases, waiting, ids", "replace_tokens";
     RESTART: "running, leases, waiting", "record" "restart";
     ACK: "running, leases, waiting, ids", "ack";
     SETTLE:

@@ -50,6 +50,8 @@ macro_rules! for_each_case {
                 a_stale_dead_letter_changes_nothing,
                 a_stale_extension_changes_nothing,
                 a_stale_lease_next_to_the_current_one_is_lost,
+                a_replaced_token_is_stale,
+                replacing_a_stale_token_changes_nothing,
                 a_settled_lease_is_lost,
                 an_unknown_lease_is_lost,
                 an_expired_lease_returns_what_happened_to_the_job,

@@ -109,6 +109,11 @@ impl Driver for FaultyDriver {
             .await
     }
 
+    async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
+        self.through(Op::Extend, self.inner.replace_tokens(leases))
+            .await
+    }
+
     async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {
         self.through(Op::Settle, self.inner.restart(lease, body))
             .await

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
-    QueueName, Result, WorkerBuilder, WorkerHandle,
+    Error, QueueName, Result, WorkerBuilder, WorkerHandle,
     driver::{Driver, Lease, LeaseOutcome, QueueShare, ReserveRequest, Settlement, Verdict},
     limit::Limit,
     middleware::{JobRequest, Next, from_fn},
@@ -26,10 +26,16 @@ const LEASE: Duration = Duration::from_secs(30);
 enum Fault {
     Refused,
     Transient,
-    /// The calls from the 30th second on take effect this much later, although they have failed.
+    /// The calls take effect this much later, although they have failed.
     Late(Duration),
     /// From the 10th second on, calls that extend a lease of the queue hang too.
     Locked,
+    /// Each call takes ten seconds to fail.
+    Slow,
+    /// Until the 20th second, the replies to new tokens are lost too.
+    Unanswered,
+    /// Like `Late`, by ten seconds, and the driver cannot replace tokens.
+    LateAndUnsupported,
 }
 
 #[derive(Debug)]
@@ -49,15 +55,33 @@ impl Around for Stuck {
         self.0.extend(leases, by).await
     }
 
+    async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
+        if let Fault::LateAndUnsupported = self.1 {
+            let (driver, capability) = ("memory", "tokens");
+            return Err(Error::Unsupported { driver, capability });
+        }
+        let leases = self.0.replace_tokens(leases).await?;
+        match self.1 {
+            Fault::Unanswered if self.2.elapsed().as_secs() < 20 => Err(refusal(true)),
+            _ => Ok(leases),
+        }
+    }
+
     async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
         let is_stuck =
             |one: &Settlement| one.verdict != Verdict::Ack && one.lease.queue.as_str() == "stuck";
         if !settlements.iter().any(is_stuck) {
             return self.0.settle(settlements).await;
         }
-        if let Fault::Late(delay) = self.1
-            && self.2.elapsed() >= LEASE
-        {
+        if let Fault::Slow = self.1 {
+            pass(10).await;
+        }
+        let delay = match self.1 {
+            Fault::Late(delay) => Some(delay),
+            Fault::LateAndUnsupported => Some(Duration::from_secs(10)),
+            _ => None,
+        };
+        if let Some(delay) = delay {
             let backend = Arc::clone(&self.0);
             tokio::spawn(async move {
                 sleep(delay).await;
@@ -132,7 +156,7 @@ async fn a_job_of_a_paused_queue_holds_up_no_other_queue_and_runs_after_the_resu
             pass(paused_for).await;
             assert_eq!(rig.runs("job"), before);
             rig.queue.resume("stuck").await.unwrap();
-            pass(if let Fault::Refused = fault { 3 } else { 63 }).await;
+            pass(3).await;
             assert_all_in_order(&rig, 500, "job");
             assert!(worker.is_ready());
             assert_eq!(worker.stats().lease_lost, 0);
@@ -175,7 +199,8 @@ async fn other_queues_go_on_while_releases_fail_with_a_transient_error() {
     pass(5).await;
     enqueue(&rig, "other", 99, "other", 0).await;
     pass(1).await;
-    assert_eq!((rig.runs("other"), rig.runs("kept")), (99, 0));
+    assert_all_in_order(&rig, 99, "other");
+    assert_all_in_order(&rig, 99, "kept");
 }
 
 #[tokio::test(start_paused = true)]
@@ -245,12 +270,14 @@ async fn a_kept_job_waits_for_a_limit() {
 #[tokio::test(start_paused = true)]
 async fn a_kept_job_can_be_cancelled() {
     let rig = rig_with(Fault::Transient);
-    behind_long_job(&rig, 0, 0).await;
+    enqueue(&rig, "stuck", 20, "short", 0).await;
+    enqueue(&rig, "stuck", 1, "long", 9).await;
     let jobs = rig.queue.enqueue_all(tasks(3, "kept", 0)).queue("stuck");
     let jobs = jobs.await.unwrap();
     let worker = rig.start(|worker| one_slot(worker).prefetch(50));
     pass(5).await;
-    assert_eq!(worker.stats().in_flight, 3);
+    assert_eq!(worker.stats().in_flight, 4);
+    assert!(!worker.is_ready(), "no release has failed");
     rig.queue.job("stuck", jobs[1].id()).cancel().await.unwrap();
     pass(65).await;
     assert_eq!(rig.started()[21..], ["kept 0", "kept 2"]);
@@ -259,14 +286,27 @@ async fn a_kept_job_can_be_cancelled() {
 
 #[tokio::test(start_paused = true)]
 async fn a_release_that_takes_effect_late_repeats_no_job() {
-    for delay in [1, 10, 29].map(Duration::from_secs) {
-        let rig = rig_with(Fault::Late(delay));
+    let late = [1, 10, 29, 35, 70, 200].map(|delay| Fault::Late(Duration::from_secs(delay)));
+    for fault in late.into_iter().chain([Fault::LateAndUnsupported]) {
+        let rig = rig_with(fault);
         behind_long_job(&rig, 9, 20).await;
         rig.start(|worker| one_slot(worker).prefetch(50));
         pass(5).await;
         rig.process().start(one_slot);
         pass(300).await;
-        assert_eq!((rig.runs("kept"), rig.repeated()), (9, 0), "{delay:?}");
+        assert_eq!((rig.runs("kept"), rig.repeated()), (9, 0), "{fault:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_keep_their_order_if_releases_are_slow_or_new_tokens_are_not_confirmed() {
+    for fault in [Fault::Slow, Fault::Unanswered] {
+        let rig = rig_with(fault);
+        behind_long_job(&rig, 40, 1).await;
+        let worker = rig.start(|worker| one_slot(worker).prefetch(50));
+        pass(80).await;
+        assert_all_in_order(&rig, 40, "kept");
+        assert_eq!(worker.stats().lease_lost, 0, "{fault:?}");
     }
 }
 

@@ -66,9 +66,6 @@ async fn one_slot_keeps_the_order_while_a_release_fails_or_is_refused() {
     for is_transient in [false, true] {
         let rig = unwilling_for(25, is_transient).await;
         pass(24).await;
-        // After a refusal, no call can be on its way that would release a running job.
-        assert_eq!(rig.runs("waiting"), if is_transient { 0 } else { 99 });
-        pass(3).await;
         let waiting = Vec::from_iter(tasks(99, "waiting", 0).map(|task| task.0));
         assert_eq!(rig.started()[10..], waiting, "transient: {is_transient}");
     }

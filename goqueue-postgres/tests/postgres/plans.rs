@@ -14,10 +14,11 @@ use crate::{
 };
 
 /// The files with slots, and the statements that are made of them.
-const FILLED: [(&str, &str); 29] = [
+const FILLED: [(&str, &str); 30] = [
     ("ack", sql::ACK),
     ("ack_ordered", sql::ACK_ORDERED),
     ("extend", sql::EXTEND),
+    ("replace_tokens", sql::REPLACE_TOKENS),
     ("restart", sql::RESTART),
     ("claim", sql::CLAIM),
     ("claim priority", sql::CLAIM_PRIORITY),

@@ -5,6 +5,8 @@
 //!
 //! - A task for each such queue repeats the release.
 //! - When the queue has its turn, the fetcher *reclaims* the first job: it extends the lease, and admits the job like a new one.
+//!
+//! A release that has failed may still reach the backend, so its jobs get [new tokens](super::fence) before either.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -17,19 +19,21 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Run, give_up, release::release};
+use super::{
+    Run,
+    fence::{Fence, is_in_doubt, renew_at_stop},
+    release::release,
+};
 use crate::{
-    context::{Interruption, after},
+    context::after,
     driver::Reserved,
-    error::Error,
     job::QueueName,
     retry::TransientBackoff,
     worker::{Shared, lease},
 };
 
-/// Each failed release keeps the jobs from starting for up to a lease. So once releases have failed for the time of a lease, the
-/// tries are this many leases apart, which leaves time to run the jobs. That does not apply to a paused queue.
-const LEASES_BETWEEN_TRIES: u32 = 4;
+/// No kept job can start during a release. So the pause after a failed one is this many times as long, unless the queue is paused.
+const REST_PER_TRY: u32 = 4;
 /// How long a kept job waits if it got no permit. It is short, or other queues of the limit would take the next permit.
 const AFTER_NO_PERMIT: Duration = Duration::from_millis(10);
 /// How long a kept job waits if its lease could not be extended.
@@ -46,11 +50,10 @@ pub(in crate::worker) struct Kept {
 /// The kept jobs of one queue.
 #[derive(Debug)]
 struct Front {
-    /// In the order in which they have to start, without those of a release in progress.
+    /// In the order in which they have to start, without those that the task has taken.
     runs: Vec<Run>,
-    is_releasing: bool,
-    first_failure: Instant,
-    next_try: Instant,
+    /// Whether the task has taken the jobs for a call.
+    is_taken: bool,
     /// No job starts before this time.
     closed_until: Instant,
     /// Cancelled when the task ends.
@@ -59,44 +62,27 @@ struct Front {
 
 impl Front {
     fn new() -> Self {
-        let now = Instant::now();
         Self {
             runs: Vec::new(),
-            is_releasing: false,
-            first_failure: now,
-            next_try: now,
-            closed_until: now,
+            is_taken: false,
+            closed_until: Instant::now(),
             ended: CancellationToken::new(),
         }
     }
 
     fn holds_back(&self) -> bool {
-        self.is_releasing || !self.runs.is_empty()
+        self.is_taken || !self.runs.is_empty()
     }
 
     /// Returns the first job if it may start now.
     fn first(&self) -> Option<&Run> {
-        let is_open = !self.is_releasing && self.closed_until <= Instant::now();
-        self.runs.first().filter(|run| is_open && !is_lost(run))
+        let is_open = !self.is_taken && self.closed_until <= Instant::now();
+        self.runs.first().filter(|run| is_open && !is_in_doubt(run))
     }
 
     fn close_for(&mut self, time: Duration) {
         self.closed_until = self.closed_until.max(after(Instant::now(), time));
     }
-
-    fn note_failure(&mut self, error: &Error, lease: Duration) {
-        if error.is_transient() {
-            // The call may still be on its way, and would then release a job that is running.
-            self.close_for(lease);
-        }
-        if self.first_failure.elapsed() >= lease {
-            self.next_try = after(Instant::now(), lease.saturating_mul(LEASES_BETWEEN_TRIES));
-        }
-    }
-}
-
-fn is_lost(run: &Run) -> bool {
-    run.running.interruption() == Some(Interruption::LeaseLost)
 }
 
 impl Kept {
@@ -112,6 +98,20 @@ impl Kept {
 
     fn with<T>(&self, queue: &QueueName, work: impl FnOnce(&mut Front) -> T) -> Option<T> {
         self.queues.lock().get_mut(queue).map(work)
+    }
+
+    /// Takes the jobs of a queue for its task, unless there is nothing to do yet. If none are left, the task has to end.
+    fn take(&self, queue: &QueueName, is_release_due: bool) -> Option<Vec<Run>> {
+        let mut queues = self.queues.lock();
+        let Some(front) = queues.get_mut(queue).filter(|front| front.holds_back()) else {
+            queues.remove(queue).inspect(|front| front.ended.cancel());
+            return None;
+        };
+        front.is_taken = is_release_due || front.runs.iter().any(is_in_doubt);
+        Some(match front.is_taken {
+            true => mem::take(&mut front.runs),
+            false => Vec::new(),
+        })
     }
 
     /// Returns whether the worker must not claim from this queue.
@@ -137,13 +137,14 @@ impl Kept {
     }
 }
 
-/// Puts jobs before those that are kept already. `error` is that of their release, if one was tried.
-pub(super) fn add(shared: &Arc<Shared>, runs: Vec<Run>, error: Option<&Error>) {
+/// Puts jobs before those that are kept already.
+pub(super) fn add(shared: &Arc<Shared>, runs: Vec<Run>) {
     let kept = &shared.settle.kept;
     for run in runs.into_iter().rev() {
         let job = Arc::clone(&run.running);
         job.end_attachments();
-        let (queue, mut queues) = (&job.lease().queue, kept.queues.lock());
+        let queue = &job.lease().queue;
+        let mut queues = kept.queues.lock();
         let front = match queues.entry(queue.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
@@ -151,7 +152,6 @@ pub(super) fn add(shared: &Arc<Shared>, runs: Vec<Run>, error: Option<&Error>) {
                 entry.insert(Front::new())
             }
         };
-        error.inspect(|error| front.note_failure(error, shared.settings.lease));
         front.runs.insert(0, run);
         drop(queues);
         // Only once the job is kept, since a free slot starts the next claim.
@@ -160,51 +160,49 @@ pub(super) fn add(shared: &Arc<Shared>, runs: Vec<Run>, error: Option<&Error>) {
     }
 }
 
-/// Repeats the release of the kept jobs of a queue until none is left.
+/// Repeats the release of the kept jobs of a queue until none is left. After each failure, the jobs get new tokens, and then some
+/// time in which they can start.
 async fn repeat(shared: Arc<Shared>, queue: QueueName) {
-    let (kept, lease) = (&shared.settle.kept, shared.settings.lease);
-    let (mut backoff, mut failing, mut reachable_since) = (TransientBackoff::new(), None, None);
+    let kept = &shared.settle.kept;
+    let mut backoff = TransientBackoff::new();
+    let mut fence = Fence::default();
+    let mut failing = None;
+    let mut rest = Duration::ZERO;
+    let mut next_release = Instant::now();
     loop {
-        let pause = shared.pause_briefly(&mut backoff);
-        let is_last = shared.stop.run_until_cancelled(pause).await.is_none();
-        let may_rest = !is_last && shared.serves(&queue);
-        let mut runs = {
-            let mut queues = kept.queues.lock();
-            let Some(front) = queues.get_mut(&queue).filter(|front| front.holds_back()) else {
-                queues.remove(&queue).inspect(|front| front.ended.cancel());
-                return;
-            };
-            if may_rest && Instant::now() < front.next_try && !front.runs.iter().any(is_lost) {
-                continue;
-            }
-            front.is_releasing = true;
-            mem::take(&mut front.runs)
+        let is_last = shared.stop.is_cancelled();
+        let is_due = is_last || next_release <= Instant::now() || !shared.serves(&queue);
+        let Some(mut runs) = kept.take(&queue, is_due) else {
+            return;
         };
-        let has_lost = !is_last && runs.iter().any(is_lost);
-        reachable_since = match has_lost && shared.driver().ping().await.is_ok() {
-            true => reachable_since.or(Some(Instant::now())),
-            false => None,
-        };
-        let error = release(&shared, &mut runs, is_last).await.err();
-        if let Some(error) = &error {
-            if failing.replace(shared.health.failing(error)).is_none() {
-                tracing::warn!(%error, %queue, "failed to release jobs; keeping them in front of their queue");
-            }
-            // After an outage, the backend may take jobs back in order although their leases have expired. So those are only given up
-            // once it has answered pings for the time of a lease. A drain does not wait: it ends with the error of its next claim.
-            let is_hopeless = !error.is_transient()
-                || shared.is_draining()
-                || reachable_since.is_some_and(|since| since.elapsed() >= lease);
-            let lost = runs.extract_if(.., |run| is_hopeless && is_lost(run));
-            give_up(&shared, lost.collect(), error);
+        let mut result = Ok(());
+        let mut pauses = true;
+        if is_last {
+            renew_at_stop(&shared, &mut runs).await;
+            result = release(&shared, &mut runs, true).await;
+            pauses = false;
+        } else if runs.iter().any(is_in_doubt) {
+            result = fence.renew(&shared, &mut runs).await;
+            next_release = after(Instant::now(), rest);
+        } else if !runs.is_empty() {
+            let began = Instant::now();
+            result = release(&shared, &mut runs, false).await;
+            rest = began.elapsed() * REST_PER_TRY;
+            pauses = false;
+        }
+        if let Err(error) = result
+            && failing.replace(shared.health.failing(&error)).is_none()
+        {
+            tracing::warn!(%error, %queue, "failed to release jobs; keeping them in front of their queue");
         }
         kept.with(&queue, |front| {
-            front.is_releasing = false;
-            if let Some(error) = &error {
-                front.note_failure(error, lease);
-                front.runs.append(&mut runs);
-            }
+            front.is_taken = false;
+            front.runs.append(&mut runs);
         });
+        if pauses {
+            let pause = shared.pause_briefly(&mut backoff);
+            shared.stop.run_until_cancelled(pause).await;
+        }
     }
 }
 
@@ -216,10 +214,7 @@ pub(in crate::worker) async fn reclaim(
     permit: impl Future<Output = bool>,
 ) -> Option<Reserved> {
     let kept = &shared.settle.kept;
-    let (job, failures) = kept.with(queue, |front| {
-        let run = front.first()?;
-        Some((Arc::clone(&run.running), run.failures))
-    })??;
+    let job = kept.with(queue, |front| Some(Arc::clone(&front.first()?.running)))??;
     if !permit.await {
         kept.with(queue, |front| front.close_for(AFTER_NO_PERMIT));
         return None;
@@ -229,9 +224,8 @@ pub(in crate::worker) async fn reclaim(
         if !is_extended {
             front.close_for(AFTER_ERROR);
         }
-        // If `failures` has grown, another release was tried meanwhile, which may have taken effect after the extension.
-        let first = front.first()?;
-        (first.running.key == job.key && first.failures == failures).then(|| front.runs.remove(0))
+        // If a release was tried meanwhile, the job has another token and another key by now.
+        (front.first()?.running.key == job.key).then(|| front.runs.remove(0))
     })??;
     shared.running.remove(&job);
     Some(job.reserved().clone())

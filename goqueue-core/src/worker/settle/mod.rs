@@ -5,6 +5,7 @@
 //! settlement is alone.
 
 mod dead_letter;
+mod fence;
 mod kept;
 mod release;
 mod result;

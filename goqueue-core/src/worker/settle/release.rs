@@ -32,9 +32,9 @@ impl Shared {
 
 async fn release_or_keep(shared: &Arc<Shared>, mut runs: Vec<Run>) {
     let joins_kept = |run: &mut Run| shared.settle.kept.holds_back(&run.running.lease().queue);
-    kept::add(shared, runs.extract_if(.., joins_kept).collect(), None);
-    if let Err(error) = release(shared, &mut runs, false).await {
-        kept::add(shared, runs, Some(&error));
+    kept::add(shared, runs.extract_if(.., joins_kept).collect());
+    if release(shared, &mut runs, false).await.is_err() {
+        kept::add(shared, runs);
     }
 }
 

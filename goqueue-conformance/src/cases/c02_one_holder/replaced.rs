@@ -1,0 +1,109 @@
+//! Leases that get another token.
+
+use std::time::Duration;
+
+use goqueue_core::{
+    Error,
+    driver::{Lease, LeaseOutcome, UniqueCapability, Verdict},
+};
+
+use crate::{
+    check::{not_applicable, promise},
+    harness::Harness,
+    tools::{Bench, Client, FAR},
+};
+
+async fn is_supported(client: &Client) -> bool {
+    let replaced = client.driver.replace_tokens(Vec::new()).await;
+    !matches!(replaced, Err(Error::Unsupported { .. }))
+}
+
+async fn replace(client: &Client, leases: &[Lease]) -> Vec<Lease> {
+    let replaced = client.driver.replace_tokens(leases.to_vec()).await;
+    promise!(
+        replaced.as_ref().is_ok_and(|new| new.len() == leases.len()),
+        "replacing tokens returns one lease for each";
+        "{replaced:?}"
+    );
+    replaced.unwrap_or_default()
+}
+
+async fn cannot_release(client: &Client, stale: &Lease) {
+    let delay = Duration::ZERO;
+    let outcome = client.settle(stale, Verdict::Release { delay }).await;
+    promise!(
+        outcome == LeaseOutcome::Lost,
+        "a release with a stale token is lost";
+        "{outcome:?}"
+    );
+}
+
+pub(crate) async fn a_replaced_token_is_stale(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    let client = b.client();
+    if !is_supported(&client).await {
+        return not_applicable("the driver does not replace tokens");
+    }
+    client.put("plain").await;
+    let mut keyed = match b.can().unique {
+        UniqueCapability::Exact => client.unique("key", Duration::ZERO),
+        _ => client.job("keyed"),
+    };
+    keyed.ordering_key = b.can().ordering.then(|| "key".into());
+    client.store(keyed.clone()).await;
+    let first = Vec::from_iter(client.take(2).await.into_iter().map(|job| job.lease));
+    replace(&client, &first).await;
+    // As if the reply had been lost.
+    let second = replace(&client, &first).await;
+    let third = replace(&client, &second).await;
+    replace(&client, &first).await;
+    for stale in first.iter().chain(&second) {
+        cannot_release(&client, stale).await;
+    }
+    client.finds_nothing("both jobs are still leased").await;
+    client.holds("both jobs are running", [0, 0, 2, 0]).await;
+    for lease in &third {
+        client.release(lease, Duration::ZERO).await;
+    }
+    let jobs = client.take(2).await;
+    promise!(
+        jobs.iter().all(|job| (job.attempt, job.lost) == (1, 0)),
+        "replacing a token counts no attempt";
+        "{jobs:?}"
+    );
+    for lease in replace(
+        &client,
+        &Vec::from_iter(jobs.into_iter().map(|job| job.lease)),
+    )
+    .await
+    {
+        client.ack(&lease).await;
+    }
+    // Both of its keys are free.
+    client.store(keyed).await;
+    client.ack(&client.take_one().await.lease).await;
+    client.is_over(0).await;
+}
+
+pub(crate) async fn replacing_a_stale_token_changes_nothing(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    let client = b.client();
+    if !is_supported(&client).await {
+        return not_applicable("the driver does not replace tokens");
+    }
+    client.put("job").await;
+    let released = client.take_one().await.lease;
+    client.release(&released, Duration::ZERO).await;
+    let held = client.take_one().await.lease;
+    for stale in replace(&client, &[released]).await {
+        let outcome = client.extend(&stale, FAR).await;
+        promise!(
+            outcome == LeaseOutcome::Lost,
+            "the lease that replaces a stale one is stale too";
+            "{outcome:?}"
+        );
+        cannot_release(&client, &stale).await;
+    }
+    client.ack(&held).await;
+    client.is_over(0).await;
+}
