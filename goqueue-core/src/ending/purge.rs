@@ -115,11 +115,14 @@ impl Purge<'_> {
         Intention::store(self.queue, Ends::new(self.name, Cause::Purged, jobs)).await
     }
 
-    /// Returns whether a job stays because the purge itself may have released it, such as the callback of a purged batch.
+    /// Returns whether a job stays because this purge, or one beside it, may have released it, such as the callback of a purged batch.
     fn is_released(&self, job: &Ties) -> bool {
         let is_dependent =
             (job.batch.as_ref()).is_some_and(|of| matches!(of.role, Role::Dependent(_)));
-        is_dependent && self.recorded.is_some_and(|at| job.enqueued_at >= at)
+        // Within the first millisecond, it may have been in the queue before the purge.
+        let is_later =
+            job.enqueued_at > self.started || self.recorded.is_some_and(|at| job.enqueued_at >= at);
+        is_dependent && is_later
     }
 
     /// Returns whether a job is left to a later stage, and notes that.

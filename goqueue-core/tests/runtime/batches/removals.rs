@@ -327,3 +327,26 @@ async fn a_job_whose_payload_is_lost_counts_as_cancelled() {
     assert_eq!(app.notes(), "first end");
     assert_eq!(counts(flow.status().await).1, [1, 0, 1, 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn two_purges_that_overlap_leave_the_callbacks_that_they_release() {
+    for point in 0..12 {
+        let app = App::succeeding();
+        for _ in 0..3 {
+            let mut flow = app.queue.workflow("w").on_end(tag("end"));
+            flow.add("a", tag("a"));
+            flow.enqueue().await.unwrap();
+        }
+        // With a delayed job, a purge goes through the queue a second time.
+        app.queue.enqueue(tag("later")).delay(MINUTE).await.unwrap();
+        sleep(CALL).await;
+        let (first, _) = slow(&app);
+        let (second, faults) = slow(&app);
+        for op in [Op::State, Op::StateWrite] {
+            faults.slow(op, CALL * (1 + point * 3));
+        }
+        let purged = tokio::try_join!(purge(&first), purge(&second)).unwrap();
+        app.drain_after(MINUTE).await;
+        assert_eq!((purged.0 + purged.1, app.count("end")), (4, 3), "{point}");
+    }
+}
