@@ -82,6 +82,8 @@ pub(crate) enum Call {
     Purge(usize),
     Select(Selected),
     RetryDead(Key),
+    /// A worker requeues the child of a retried parent, without having listed its dead letter.
+    RetryChild(Key),
     DeleteDead(Key),
     RunNow(Key),
     SetConcurrency(u32),

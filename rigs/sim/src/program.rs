@@ -85,6 +85,8 @@ spec! {
         /// The concurrency of the first queue.
         queue_slots: Option<usize>,
         prefetch: u16,
+        /// Whether `reserve_ahead` is off.
+        is_on_demand: bool,
         strict: bool,
         only_queue: Option<usize>,
     }

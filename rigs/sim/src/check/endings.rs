@@ -242,8 +242,11 @@ fn check_deletion(model: &Model<'_>, key: Key, op: &Op, found: &mut Found) {
         return;
     };
     let is_seen_again = |later: &&Op| {
-        let is_letter =
-            matches!(later.call, Call::RetryDead(of) | Call::DeleteDead(of) if of == key);
+        let is_letter = match later.call {
+            Call::RetryDead(of) | Call::DeleteDead(of) => of == key,
+            Call::RetryChild(of) => of == key && later.reply == Some(Reply::Done),
+            _ => false,
+        };
         is_letter && later.from > op.to
     };
     if op.has_succeeded()

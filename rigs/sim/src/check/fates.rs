@@ -351,7 +351,8 @@ impl Model<'_> {
         let soon = op.from..op.to + self.setup.round_trip.0 * 10 + TICK;
         let is_woken =
             life.may_be_woken() && life.passes.iter().any(|pass| soon.contains(&pass.start));
-        due > op.to
+        // Lines of the same instant differ by nanoseconds, which say nothing about a time that was computed from one.
+        due.as_micros() > op.to.as_micros()
             && !is_woken
             && !self.may_run_now(life)
             && !self.is_touched(life, (life.offered.0, op.to))

@@ -185,7 +185,9 @@ impl<'a> Model<'a> {
                     .map(|lives| lives[0]);
                 first.inspect(|life| self.lives[*life].pushes.push((at, told.clone())));
             }
-            Event::Asked(Call::RetryDead(key)) => self.requeue(*key, at, pid),
+            Event::Asked(Call::RetryDead(key) | Call::RetryChild(key)) => {
+                self.requeue(*key, at, pid)
+            }
             _ => {}
         }
     }

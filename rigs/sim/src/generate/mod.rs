@@ -323,6 +323,7 @@ impl Generator {
             // Drawn from a copy of the generator, so that the rest of each seed's program stays the same.
             queue_slots: Some(fastrand::Rng::with_seed(!self.rng.get_seed()).usize(1..12))
                 .filter(|slots| *slots < 4 && !self.is_real),
+            is_on_demand: fastrand::Rng::with_seed(self.rng.get_seed().rotate_left(7)).u8(..5) == 0,
             strict: self.chance(15),
             only_queue: self.chance(20).then(|| self.rng.usize(..2)),
         }

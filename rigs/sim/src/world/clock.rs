@@ -126,6 +126,7 @@ impl World {
             if now >= busy_until
                 && !is_running
                 && self.steps.is_empty()
+                && self.remote_work.is_empty()
                 && self.network.is_calm(now)
             {
                 return true;

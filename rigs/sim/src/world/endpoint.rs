@@ -97,7 +97,7 @@ impl Process {
                 .is_some()
             {
                 let serve = Arc::clone(&self.world).serve(id, ticket, work);
-                self.world.steps.spawn(serve);
+                self.world.remote_work.spawn(serve);
             }
         }
         let request = cx.step(STEP, || ready(Ok::<_, JobError>(new))).await?;

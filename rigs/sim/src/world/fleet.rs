@@ -236,6 +236,7 @@ impl Process {
             } else {
                 0
             })
+            .reserve_ahead(!spec.is_on_demand)
             .lease(self.world.lease())
             .shutdown_grace(GRACE)
             .unknown_job_timeout(setup.unknown_job_timeout.0)

@@ -99,6 +99,8 @@ pub(crate) struct World {
     fleet: fleet::Fleet,
     /// The steps in progress.
     steps: TaskTracker,
+    /// The work of the endpoint in progress. The end of the steps does not wait for it, since a schedule may never let it rest.
+    remote_work: TaskTracker,
     pids: AtomicU32,
     known: Mutex<Known>,
 }
@@ -188,6 +190,7 @@ impl World {
             traffic: Mutex::default(),
             fleet: fleet::Fleet::default(),
             steps: TaskTracker::new(),
+            remote_work: TaskTracker::new(),
             pids: AtomicU32::new(OBSERVER + 1),
             known: Mutex::default(),
         }))

@@ -68,7 +68,7 @@ impl Process {
             return requeue.await;
         };
         let asker = self.asker();
-        asker.note(Event::Asked(Call::RetryDead(child)));
+        asker.note(Event::Asked(Call::RetryChild(child)));
         let requeued = requeue.await;
         asker.note(Event::Answered(match &requeued {
             Ok(count) => done_if(*count > 0),
@@ -310,6 +310,8 @@ impl World {
             return;
         }
         self.wait_for_steps().await;
+        self.remote_work.close();
+        self.remote_work.wait().await;
         let keeps_store = keeps_store || from.store != from.jobs || !self.specs.batches.is_empty();
         let store = if keeps_store {
             from.store
