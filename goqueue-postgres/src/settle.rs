@@ -15,6 +15,10 @@ use crate::{
     sql,
 };
 
+/// How much a replaced token grows. `end_leases.sql` tells jobs apart by `seq # token`. The jobs of a claim share their token, so a
+/// change of its low bits would give two of them the same number.
+const TOKEN_STEP: i64 = 1 << 32;
+
 impl PostgresDriver {
     pub(crate) async fn extend_leases(
         &self,
@@ -38,12 +42,13 @@ impl PostgresDriver {
             sqlx::query(sql::REPLACE_TOKENS)
                 .bind(seqs.clone())
                 .bind(tokens.clone())
+                .bind(TOKEN_STEP)
         };
         self.connections().rows("extend", replace).await?;
         let mut leases = leases.to_vec();
         for lease in &mut leases {
             if let Some(old) = Delivery::of(lease) {
-                let token = old.token + 1;
+                let token = old.token + TOKEN_STEP;
                 lease.token = Delivery { token, ..*old }.into();
             }
         }

@@ -52,6 +52,7 @@ macro_rules! for_each_case {
                 a_stale_lease_next_to_the_current_one_is_lost,
                 a_replaced_token_is_stale,
                 replacing_a_stale_token_changes_nothing,
+                jobs_with_replaced_tokens_get_their_own_verdicts,
                 a_settled_lease_is_lost,
                 an_unknown_lease_is_lost,
                 an_expired_lease_returns_what_happened_to_the_job,

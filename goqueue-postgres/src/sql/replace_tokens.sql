@@ -1,3 +1,3 @@
--- Gives valid leases the next token. Tokens are random, so no other delivery has that one.
-UPDATE goqueue_jobs SET token = token + 1
+-- Adds $3 to the tokens of valid leases.
+UPDATE goqueue_jobs SET token = token + $3
 WHERE {held_leases}

@@ -1,10 +1,10 @@
 //! Leases that get another token.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use goqueue_core::{
     Error,
-    driver::{Lease, LeaseOutcome, UniqueCapability, Verdict},
+    driver::{Lease, LeaseOutcome, Settlement, UniqueCapability, Verdict},
 };
 
 use crate::{
@@ -106,4 +106,33 @@ pub(crate) async fn replacing_a_stale_token_changes_nothing(h: &dyn Harness) {
     }
     client.ack(&held).await;
     client.is_over(0).await;
+}
+
+pub(crate) async fn jobs_with_replaced_tokens_get_their_own_verdicts(h: &dyn Harness) {
+    const JOBS: usize = 32;
+    let b = Bench::new(h).await;
+    let client = b.client();
+    if !is_supported(&client).await {
+        return not_applicable("the driver does not replace tokens");
+    }
+    let jobs = (0..JOBS).map(|_| client.job("job"));
+    client.push_all(jobs.collect()).await;
+    let (mut settlements, mut released) = (Vec::new(), BTreeSet::new());
+    for (number, job) in client.take(JOBS).await.into_iter().enumerate() {
+        let mut lease = job.lease;
+        for _ in 0..number % 3 {
+            lease = replace(&client, &[lease]).await.remove(0);
+        }
+        let delay = if number % 2 == 0 { FAR } else { Duration::ZERO };
+        released.extend(delay.is_zero().then_some(lease.id));
+        let verdict = Verdict::Release { delay };
+        settlements.push(Settlement { lease, verdict });
+    }
+    let settled = client.driver.settle(settlements).await;
+    let ready = BTreeSet::from_iter(client.reserve(JOBS).await.iter().map(|job| job.lease.id));
+    promise!(
+        ready == released,
+        "exactly the jobs that were released without a delay are ready";
+        "{ready:?} instead of {released:?}, after {settled:?}"
+    );
 }
