@@ -32,8 +32,10 @@ enum Fault {
     Locked,
     /// Each call takes ten seconds to fail.
     Slow,
-    /// Until the 20th second, the replies to new tokens are lost too.
+    /// Releases work from the 5th second on, but the replies to new tokens are lost until the 20th.
     Unanswered,
+    /// Releases work from the 5th second on, but new tokens are never given.
+    NoTokens(fn() -> Error),
     /// Like `Late`, by ten seconds, and the driver cannot replace tokens.
     LateAndUnsupported,
 }
@@ -56,9 +58,10 @@ impl Around for Stuck {
     }
 
     async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
-        if let Fault::LateAndUnsupported = self.1 {
-            let (driver, capability) = ("memory", "tokens");
-            return Err(Error::Unsupported { driver, capability });
+        match self.1 {
+            Fault::LateAndUnsupported => return Err(unsupported()),
+            Fault::NoTokens(error) => return Err(error()),
+            _ => {}
         }
         let leases = self.0.replace_tokens(leases).await?;
         match self.1 {
@@ -70,7 +73,9 @@ impl Around for Stuck {
     async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
         let is_stuck =
             |one: &Settlement| one.verdict != Verdict::Ack && one.lease.queue.as_str() == "stuck";
-        if !settlements.iter().any(is_stuck) {
+        let is_over = matches!(self.1, Fault::NoTokens(_) | Fault::Unanswered)
+            && self.2.elapsed().as_secs() >= 5;
+        if is_over || !settlements.iter().any(is_stuck) {
             return self.0.settle(settlements).await;
         }
         if let Fault::Slow = self.1 {
@@ -89,6 +94,13 @@ impl Around for Stuck {
             });
         }
         Err(refusal(!matches!(self.1, Fault::Refused)))
+    }
+}
+
+fn unsupported() -> Error {
+    Error::Unsupported {
+        driver: "memory",
+        capability: "tokens",
     }
 }
 
@@ -415,4 +427,47 @@ async fn a_queue_saves_up_no_turns_while_its_kept_jobs_cannot_start() {
     let before = rig.runs("other");
     pass(20).await;
     assert!((9..=11).contains(&(rig.runs("other") - before)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_keeps_the_order_while_new_tokens_are_not_confirmed() {
+    let rig = rig_with(Fault::Unanswered);
+    behind_long_job(&rig, 99, 0).await;
+    let worker = rig.build(|worker| one_slot(worker).prefetch(50));
+    timeout(LEASE, worker.drain()).await.unwrap().unwrap();
+    assert_all_in_order(&rig, 99, "kept");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_counts_no_job_as_released_whose_new_token_it_has_missed() {
+    let rig = rig_with(Fault::Unanswered);
+    behind_long_job(&rig, 9, 0).await;
+    let worker = rig.start(|worker| one_slot(worker).prefetch(50).shutdown_grace(Duration::ZERO));
+    pass(5).await;
+    worker.shutdown();
+    worker.ended().await;
+    assert_eq!(worker.stats().released, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_goes_on_if_its_jobs_never_get_new_tokens() {
+    for error in [|| refusal(false), || refusal(true)] {
+        let rig = rig_with(Fault::NoTokens(error));
+        behind_long_job(&rig, 99, 0).await;
+        rig.start(|worker| one_slot(worker).prefetch(50));
+        pass(40).await;
+        assert_eq!((rig.runs("kept"), rig.repeated()), (99, 0), "{}", error());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_waits_for_the_release_of_jobs_that_get_no_new_tokens() {
+    for error in [|| refusal(false), || refusal(true), unsupported] {
+        let rig = rig_with(Fault::NoTokens(error));
+        behind_long_job(&rig, 9, 0).await;
+        rig.faults.slow(Op::Settle, Duration::from_secs(2));
+        let worker = rig.build(|worker| one_slot(worker).prefetch(50));
+        timeout(LEASE * 2, worker.drain()).await.unwrap().unwrap();
+        assert_eq!((rig.runs("kept"), rig.repeated()), (9, 0), "{}", error());
+    }
 }

@@ -7,7 +7,7 @@ use std::{mem, slice};
 
 use tokio::time::{Instant, timeout};
 
-use super::{MAX_GROUP, Run, confirm, finish, give_up};
+use super::{MAX_GROUP, Run, confirm, finish, give_up, release::leave_to_settler};
 use crate::{
     context::Interruption,
     driver::{Lease, LeaseOutcome, Reserved},
@@ -28,38 +28,36 @@ fn is_lost(run: &Run) -> bool {
 /// Replaces the tokens of the kept jobs of one queue.
 #[derive(Debug, Default)]
 pub(super) struct Fence {
-    /// Since when the backend has answered pings, but has not renewed the leases that have expired.
+    /// Since when the backend has been reachable without replacing them.
     reachable_since: Option<Instant>,
 }
 
 impl Fence {
-    /// Gives new leases to the jobs that are in doubt, and removes those that are no longer the worker's.
-    pub(super) async fn renew(&mut self, shared: &Shared, runs: &mut Vec<Run>) -> Result<()> {
-        let Err(error) = renew_all(shared, runs).await else {
-            self.reachable_since = None;
-            return Ok(());
-        };
-        if let Error::Unsupported { .. } = error {
-            // With such a driver, the jobs must never start here. The settler repeats their release, in no particular order.
-            for run in mem::take(runs) {
-                shared.settle.send(run).await;
+    /// Gives new tokens to the jobs that are in doubt, and removes those that are no longer the worker's.
+    ///
+    /// If that is hopeless, the worker stops keeping the jobs, so that their queue goes on.
+    pub(super) async fn replace(&mut self, shared: &Shared, runs: &mut Vec<Run>) -> Result<()> {
+        if let Err(error) = replace_all(shared, runs).await {
+            if !self.is_hopeless(shared, &error).await {
+                return Err(error);
             }
-        } else if runs.iter().any(is_lost) && self.is_hopeless(shared, &error).await {
+            tracing::warn!(%error, "failed to replace the tokens of jobs that were not released; they may lose their order");
             let lost = runs.extract_if(.., |run| is_lost(run));
             give_up(shared, lost.collect(), &error);
+            leave_to_settler(shared, mem::take(runs)).await;
         }
-        Err(error)
+        self.reachable_since = None;
+        Ok(())
     }
 
-    /// Returns whether to give up the jobs whose leases have expired, so that their queue goes on.
+    /// Returns whether the driver cannot replace tokens, or the backend has failed to for the time of a lease.
     ///
-    /// After an outage, the backend may still renew such leases. So they are only given up once it has answered pings for the time
-    /// of a lease. A drain does not wait: it ends with the error of its next claim.
+    /// An outage does not count, since even expired leases may still be valid afterwards. It does in a drain, which has to end.
     async fn is_hopeless(&mut self, shared: &Shared, error: &Error) -> bool {
-        if !error.is_transient() || shared.is_draining() {
+        if let Error::Unsupported { .. } = error {
             return true;
         }
-        if shared.driver().ping().await.is_err() {
+        if error.is_transient() && !shared.is_draining() && shared.driver().ping().await.is_err() {
             self.reachable_since = None;
             return false;
         }
@@ -68,18 +66,20 @@ impl Fence {
     }
 }
 
-/// Renews leases before the last release of a stopping worker. Repeats a call with a transient error for some seconds.
-pub(super) async fn renew_at_stop(shared: &Shared, runs: &mut Vec<Run>) {
+/// Replaces tokens before the last release of a stopping worker. Repeats a call with a transient error for some seconds.
+pub(super) async fn replace_at_stop(shared: &Shared, runs: &mut Vec<Run>) {
     let mut backoff = TransientBackoff::new();
-    while let Err(error) = renew_all(shared, runs).await
-        && error.is_transient()
-        && !shared.must_give_up()
-    {
+    while let Err(error) = replace_all(shared, runs).await {
+        if !error.is_transient() || shared.must_give_up() {
+            // The jobs may have new tokens nevertheless. So a lost lease no longer means that an earlier release has worked.
+            runs.iter_mut().for_each(|run| run.failures = 0);
+            return;
+        }
         shared.pause_briefly(&mut backoff).await;
     }
 }
 
-async fn renew_all(shared: &Shared, runs: &mut Vec<Run>) -> Result<()> {
+async fn replace_all(shared: &Shared, runs: &mut Vec<Run>) -> Result<()> {
     let mut next = 0;
     loop {
         let doubtful = (next..runs.len()).filter(|at| is_in_doubt(&runs[*at]));

@@ -21,7 +21,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     Run,
-    fence::{Fence, is_in_doubt, renew_at_stop},
+    fence::{Fence, is_in_doubt, replace_at_stop},
     release::release,
 };
 use crate::{
@@ -32,7 +32,8 @@ use crate::{
     worker::{Shared, lease},
 };
 
-/// No kept job can start during a release. So the pause after a failed one is this many times as long, unless the queue is paused.
+/// No kept job can start during a release. So the worker rests for this many times the duration of a failed one, unless the queue
+/// is paused.
 const REST_PER_TRY: u32 = 4;
 /// How long a kept job waits if it got no permit. It is short, or other queues of the limit would take the next permit.
 const AFTER_NO_PERMIT: Duration = Duration::from_millis(10);
@@ -100,7 +101,8 @@ impl Kept {
         self.queues.lock().get_mut(queue).map(work)
     }
 
-    /// Takes the jobs of a queue for its task, unless there is nothing to do yet. If none are left, the task has to end.
+    /// Takes the jobs of a queue for its task. The list is empty if no call is due yet. `None` means that no job is left, and that the
+    /// task has to end.
     fn take(&self, queue: &QueueName, is_release_due: bool) -> Option<Vec<Run>> {
         let mut queues = self.queues.lock();
         let Some(front) = queues.get_mut(queue).filter(|front| front.holds_back()) else {
@@ -178,11 +180,11 @@ async fn repeat(shared: Arc<Shared>, queue: QueueName) {
         let mut result = Ok(());
         let mut pauses = true;
         if is_last {
-            renew_at_stop(&shared, &mut runs).await;
+            replace_at_stop(&shared, &mut runs).await;
             result = release(&shared, &mut runs, true).await;
             pauses = false;
         } else if runs.iter().any(is_in_doubt) {
-            result = fence.renew(&shared, &mut runs).await;
+            result = fence.replace(&shared, &mut runs).await;
             next_release = after(Instant::now(), rest);
         } else if !runs.is_empty() {
             let began = Instant::now();

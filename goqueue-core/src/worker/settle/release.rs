@@ -3,7 +3,10 @@
 //! The settler would split such jobs between its calls, and on some backends each call puts its jobs before those of the last one.
 //! So they are released here, the last ones first. If a call fails, a worker with one slot [keeps](super::kept) them.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
@@ -51,9 +54,7 @@ pub(super) async fn release(shared: &Shared, runs: &mut Vec<Run>, is_last: bool)
             continue;
         };
         if !keeps_order(shared) || error.is_fatal() {
-            for run in group {
-                shared.settle.send(run).await;
-            }
+            leave_to_settler(shared, group).await;
         } else if !is_last {
             runs.append(&mut group);
             return Err(error);
@@ -68,6 +69,15 @@ pub(super) async fn release(shared: &Shared, runs: &mut Vec<Run>, is_last: bool)
         }
     }
     Ok(())
+}
+
+/// Has the settler repeat these releases, in no particular order.
+pub(super) async fn leave_to_settler(shared: &Shared, runs: Vec<Run>) {
+    for run in runs {
+        // A kept job was set aside, and a drain would not wait for it.
+        run.running.is_refused.store(false, Ordering::Release);
+        shared.settle.send(run).await;
+    }
 }
 
 /// Returns whether the order of releases matters. It does not on SQS, which keeps the order of a key by itself and has no other
