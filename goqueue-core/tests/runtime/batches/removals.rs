@@ -1,11 +1,13 @@
 //! Members that leave their queue without a worker, and a member whose bulk call is repeated.
 
-use goqueue_conformance::wrap::{Faults, Op};
+use goqueue_conformance::wrap::{Around, Faults, Op, Wrapped};
 use goqueue_core::{
     Batch,
     BatchState::*,
     BulkHandler, JobId, Jobs, bulk,
-    driver::{JobState, PageRequest, Record, RecordKey, RecordWrite, WriteCondition},
+    driver::{
+        Driver, JobState, PageRequest, Record, RecordKey, RecordWrite, StateStore, WriteCondition,
+    },
 };
 use tokio::time::{sleep, timeout};
 
@@ -328,6 +330,29 @@ async fn a_job_whose_payload_is_lost_counts_as_cancelled() {
     assert_eq!(counts(flow.status().await).1, [1, 0, 1, 0]);
 }
 
+/// A backend with a slow state store. Unlike a [`FaultyDriver`], it has the clock of the test.
+#[derive(Debug)]
+struct SlowStore(Arc<dyn Driver>, FaultyDriver);
+
+impl Around for SlowStore {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    fn state(&self) -> Option<&dyn StateStore> {
+        self.1.state()
+    }
+}
+
+fn with_slow_store(app: &App, call: Duration) -> Queue {
+    let backend = app.queue.driver();
+    let slow = FaultyDriver::new(Arc::clone(backend));
+    for op in [Op::State, Op::StateWrite] {
+        slow.faults().slow(op, call);
+    }
+    Queue::new(Wrapped(SlowStore(Arc::clone(backend), slow)))
+}
+
 #[tokio::test(start_paused = true)]
 async fn two_purges_that_overlap_leave_the_callbacks_that_they_release() {
     for point in 0..12 {
@@ -340,11 +365,8 @@ async fn two_purges_that_overlap_leave_the_callbacks_that_they_release() {
         // With a delayed job, a purge goes through the queue a second time.
         app.queue.enqueue(tag("later")).delay(MINUTE).await.unwrap();
         sleep(CALL).await;
-        let (first, _) = slow(&app);
-        let (second, faults) = slow(&app);
-        for op in [Op::State, Op::StateWrite] {
-            faults.slow(op, CALL * (1 + point * 3));
-        }
+        let first = with_slow_store(&app, CALL);
+        let second = with_slow_store(&app, CALL * (1 + point * 3));
         let purged = tokio::try_join!(purge(&first), purge(&second)).unwrap();
         app.drain_after(MINUTE).await;
         assert_eq!((purged.0 + purged.1, app.count("end")), (4, 3), "{point}");
