@@ -199,9 +199,12 @@ impl Work<'_> {
         let latest = if wait.is_new { u64::MAX } else { until };
         let is_over = clock.is_some_and(|clock| clock.earliest() >= until);
         if let Some(key) = wait.start.inbox() {
-            let message = inbox::first(self.store, key, Some((self.cx.id(), &wait.name))).await?;
+            let receiver = Some((self.cx.id(), &*wait.name));
+            // The last worker may have been lost between the claim and the ending.
+            let may_have_claim = !wait.is_new && !wait.is_polled && self.cx.running().attempt() > 1;
+            let message = inbox::first(self.store, key, receiver, may_have_claim).await?;
             match message.map(|message| (message.sent(), message)) {
-                Some((sent, message)) if sent.0 <= latest => {
+                Some((sent, message)) if sent.0 <= latest || message.is_claimed() => {
                     return Ok(Finding::Message(Some(Box::new(message)), sent));
                 }
                 None if !is_over => {}

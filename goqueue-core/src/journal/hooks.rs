@@ -253,7 +253,7 @@ async fn wake_ended(
     let mut queues = BTreeMap::<_, BTreeSet<_>>::new();
     for ((queue, job, name, key), ending) in iter::zip(waits, endings) {
         let has_message = match key {
-            Some(key) => inbox::first(store, &key, Some((job, &name)))
+            Some(key) => inbox::first(store, &key, Some((job, &name)), false)
                 .await?
                 .is_some(),
             None => false,

@@ -147,19 +147,23 @@ pub(crate) struct Unread {
     body: Versioned<Body>,
 }
 
-/// Returns the oldest message that is free, or that this call has claimed.
+/// Returns the oldest message that is free. One that this call has claimed comes first, since no other call can take it.
+///
+/// A claim is near the front, unless earlier messages were stored late or given back. Only `searches_all` reads on to find it.
 pub(crate) async fn first(
     store: Store<'_>,
     key: &str,
     receiver: Option<(JobId, &str)>,
+    searches_all: bool,
 ) -> Result<Option<Unread>> {
     let mut entries = entries(key);
+    let mut free = None;
     while let Some(page) = entries.next(store).await? {
         // Few at a time, since they may be large.
         for entries in page.chunks(4) {
             let keys = Vec::from_iter(entries.iter().map(Entry::body_key));
             let records = store.read_all_shared(keys).await?;
-            let (mut stale, mut found) = (Vec::new(), None);
+            let (mut stale, mut own) = (Vec::new(), None);
             for (entry, record) in iter::zip(entries, records) {
                 let body =
                     record.map(|record| Versioned::<Body>::decode(&entry.body_key(), &record));
@@ -167,27 +171,34 @@ pub(crate) async fn first(
                     stale.push(entry.key());
                     continue;
                 };
-                let is_free = (body.value.receiver.as_ref())
-                    .is_none_or(|(job, name)| Some((*job, &**name)) == receiver);
-                if is_free && body.value.key == key {
-                    found.get_or_insert_with(|| Unread {
-                        entry: entry.clone(),
-                        body,
-                    });
-                }
+                let found = match &body.value.receiver {
+                    _ if body.value.key != key => continue,
+                    None => &mut free,
+                    Some((job, name)) if Some((*job, &**name)) == receiver => &mut own,
+                    Some(_) => continue,
+                };
+                found.get_or_insert_with(|| Unread {
+                    entry: entry.clone(),
+                    body,
+                });
             }
             store.forget(&stale).await?;
-            if found.is_some() {
-                return Ok(found);
+            if own.is_some() || (free.is_some() && !searches_all) {
+                return Ok(own.or(free));
             }
         }
     }
-    Ok(None)
+    Ok(free)
 }
 
 impl Unread {
     pub(crate) fn sent(&self) -> Stamp {
         self.entry.sent
+    }
+
+    /// Returns whether the call has claimed it in an earlier run.
+    pub(crate) fn is_claimed(&self) -> bool {
+        self.body.value.receiver.is_some()
     }
 
     /// Returns the ending of the call, or `None` if another call was faster.
@@ -279,7 +290,7 @@ pub(super) async fn wake_receiver(queue: &Queue, key: &str) -> Result<()> {
 /// Wakes all jobs that wait for a message, if there is one that none has claimed in time.
 pub(super) async fn wake_all_receivers(queue: &Queue, key: &str) -> Result<()> {
     let store = queue.store("messages")?;
-    let Some(oldest) = first(store, key, None).await? else {
+    let Some(oldest) = first(store, key, None, false).await? else {
         return Ok(());
     };
     if store.now().await? >= oldest.sent().0 + millis(REPEAT / 2) {

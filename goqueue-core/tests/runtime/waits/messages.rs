@@ -1,6 +1,9 @@
 //! `send` and `receive`. What depends on a driver is in the conformance suite.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use goqueue_conformance::wrap::{FaultyDriver, Op};
 use goqueue_core::wait::{MAX_UNREAD, MESSAGE_KEEP, StepKind};
@@ -230,4 +233,75 @@ async fn sending_costs_the_same_beside_any_number_of_unread_messages() {
         hundreds[1..].iter().all(|one| *one == hundreds[1]),
         "{hundreds:?}"
     );
+}
+
+/// Starts a worker that is cut off after some calls, and whose writes take two seconds.
+fn serve_until_cut(stage: &mut Stage, calls: usize) -> AbortHandle {
+    let driver = FaultyDriver::new(Arc::clone(stage.queue.driver()));
+    driver.faults().cut_after(calls);
+    driver.faults().slow(Op::StateWrite, SECOND * 2);
+    let whole = std::mem::replace(&mut stage.queue, Queue::new(driver));
+    let worker = stage.serve(|worker| worker);
+    stage.queue = whole;
+    worker
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_was_claimed_after_the_deadline_is_not_lost_with_its_worker() {
+    for calls in 1..45 {
+        let mut stage = Stage::new(async |run: Run| {
+            if let Some(number) = run.cx.receive::<u32>("key", Duration::ZERO).await? {
+                run.step(&number.to_string()).await?;
+            }
+            Ok(())
+        });
+        stage.enqueue("first").await;
+        let first = serve_until_cut(&mut stage, calls);
+        pass(1).await;
+        stage.queue.send("key", 7).await.unwrap();
+        pass(20).await;
+        first.abort();
+        let second = stage.serve(|worker| worker);
+        pass(60).await;
+        stage.enqueue("second").await;
+        pass(1).await;
+        second.abort();
+        assert_eq!(
+            stage.notes().first().map(|one| &**one),
+            Some("7"),
+            "{calls}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claimed_message_is_not_lost_if_earlier_ones_appear_before_the_next_run() {
+    for calls in 1..45 {
+        let mut stage = Stage::new(reader);
+        for number in 0..7 {
+            stage.queue.send("key", number).await.unwrap();
+        }
+        // As if the senders of all but the last one were slow.
+        let queue = stage.queue.clone();
+        let store = queue.state_store().unwrap();
+        let mut late = store.scan(PageRequest::first(99)).await.unwrap().items;
+        late.retain(|record| record.key.kind == "inbox");
+        late.sort_by(|one, other| one.key.cmp(&other.key));
+        late.pop();
+        let keys = late.iter().map(|record| record.key.clone());
+        store.forget(keys.collect()).await.unwrap();
+
+        stage.enqueue("key").await;
+        let first = serve_until_cut(&mut stage, calls);
+        pass(20).await;
+        first.abort();
+        store.write(late).await.unwrap();
+        let second = stage.serve(|worker| worker);
+        pass(60).await;
+        queue.send("key", 7).await.unwrap();
+        pass(1).await;
+        second.abort();
+        let got = BTreeSet::from_iter(stage.notes());
+        assert_eq!(got.len(), 8, "{calls}: {got:?}");
+    }
 }
