@@ -191,7 +191,12 @@ impl<'a> Model<'a> {
                         .or(stored),
                     WaitSpec::Callback(_) => self.stored_result(pass.id).map(|(at, _)| at),
                     WaitSpec::Call(child) => {
-                        self.end_of_child(self.first(life.key.with(child.label))?)
+                        // A parent that is retried waits for the retry of its child.
+                        let mut lives = self.lives_of(life.key.with(child.label));
+                        self.end_of_child(match life.is_requeued {
+                            true => lives.rfind(|child| child.offered.0 < pass.end)?,
+                            false => lives.next()?,
+                        })
                     }
                 }
             });
