@@ -119,7 +119,7 @@ impl Purge<'_> {
     fn is_released(&self, job: &Ties) -> bool {
         let is_dependent =
             (job.batch.as_ref()).is_some_and(|of| matches!(of.role, Role::Dependent(_)));
-        // Within the first millisecond, it may have been in the queue before the purge.
+        // A job of the millisecond in which the purge has started may be older, so it only stays if a removal has preceded it.
         let is_later =
             job.enqueued_at > self.started || self.recorded.is_some_and(|at| job.enqueued_at >= at);
         is_dependent && is_later

@@ -39,6 +39,8 @@ pub(super) struct Pending {
     pub(super) is_polled: bool,
     /// Whether this run has just stored it.
     is_new: bool,
+    /// Whether an earlier run has stored it, and this one has not looked for its message yet.
+    is_first_look: bool,
 }
 
 /// What a check has found.
@@ -155,6 +157,7 @@ impl Work<'_> {
                 has_waiter: known.has_waiter == Some(true),
                 is_polled: leaf.is_waiting(),
                 is_new: !known.is_resumed && !leaf.is_live,
+                is_first_look: known.is_resumed && !leaf.is_waiting() && !known.has_found_message,
             });
         }
         (waits, is_any_due)
@@ -201,7 +204,7 @@ impl Work<'_> {
         if let Some(key) = wait.start.inbox() {
             let receiver = Some((self.cx.id(), &*wait.name));
             // The last worker may have been lost between the claim and the ending.
-            let may_have_claim = !wait.is_new && !wait.is_polled && self.cx.running().attempt() > 1;
+            let may_have_claim = wait.is_first_look && self.cx.running().attempt() > 1;
             let message = inbox::first(self.store, key, receiver, may_have_claim).await?;
             match message.map(|message| (message.sent(), message)) {
                 Some((sent, message)) if sent.0 <= latest || message.is_claimed() => {
@@ -324,6 +327,7 @@ impl State {
                 known.has_waiter = Some(true);
             }
             (Finding::Message(message, stamp), Some(leaf)) => {
+                known.has_found_message = true;
                 leaf.phase = Phase::Found(message, Rank::of(known, leaf, stamp));
             }
             // Unless a step has failed during this check, and has asked for another one.

@@ -46,6 +46,8 @@ pub(super) struct Known {
     pub(super) is_resumed: bool,
     /// Whether the child is known to have freed its unique key.
     pub(super) is_key_free: bool,
+    /// Whether this run has found a message for it, and so has looked for a claim of an earlier run.
+    pub(super) has_found_message: bool,
 }
 
 impl Known {

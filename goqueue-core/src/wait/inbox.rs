@@ -149,7 +149,8 @@ pub(crate) struct Unread {
 
 /// Returns the oldest message that is free. One that this call has claimed comes first, since no other call can take it.
 ///
-/// A claim is near the front, unless earlier messages were stored late or given back. Only `searches_all` reads on to find it.
+/// A claim is near the front, unless earlier messages were stored late or given back. Without `searches_all`, it is only
+/// found if it is read together with the first free message.
 pub(crate) async fn first(
     store: Store<'_>,
     key: &str,

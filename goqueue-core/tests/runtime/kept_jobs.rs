@@ -451,12 +451,12 @@ async fn a_shutdown_counts_no_job_as_released_whose_new_token_it_has_missed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_goes_on_if_its_jobs_never_get_new_tokens() {
-    for error in [|| refusal(false), || refusal(true)] {
+    for error in [|| refusal(false), || refusal(true), unsupported] {
         let rig = rig_with(Fault::NoTokens(error));
         behind_long_job(&rig, 99, 0).await;
         rig.start(|worker| one_slot(worker).prefetch(50));
-        pass(40).await;
-        assert_eq!((rig.runs("kept"), rig.repeated()), (99, 0), "{}", error());
+        pass(70).await;
+        assert_all_in_order(&rig, 99, "kept");
     }
 }
 
@@ -467,7 +467,7 @@ async fn a_drain_waits_for_the_release_of_jobs_that_get_no_new_tokens() {
         behind_long_job(&rig, 9, 0).await;
         rig.faults.slow(Op::Settle, Duration::from_secs(2));
         let worker = rig.build(|worker| one_slot(worker).prefetch(50));
-        timeout(LEASE * 2, worker.drain()).await.unwrap().unwrap();
-        assert_eq!((rig.runs("kept"), rig.repeated()), (9, 0), "{}", error());
+        timeout(LEASE * 3, worker.drain()).await.unwrap().unwrap();
+        assert_all_in_order(&rig, 9, "kept");
     }
 }

@@ -7,7 +7,7 @@ use std::{mem, slice};
 
 use tokio::time::{Instant, timeout};
 
-use super::{MAX_GROUP, Run, confirm, finish, give_up, release::leave_to_settler};
+use super::{MAX_GROUP, Run, confirm, finish, give_up, release::release};
 use crate::{
     context::Interruption,
     driver::{Lease, LeaseOutcome, Reserved},
@@ -16,13 +16,12 @@ use crate::{
     worker::Shared,
 };
 
-/// Returns whether the job must neither start nor be released with its present token.
-pub(super) fn is_in_doubt(run: &Run) -> bool {
-    run.failures > 0 || is_lost(run)
-}
+/// For how many leases a reachable backend may fail to replace tokens.
+const PATIENCE: u32 = 2;
 
-fn is_lost(run: &Run) -> bool {
-    run.running.interruption() == Some(Interruption::LeaseLost)
+/// Returns whether the job needs a new token before it may start.
+pub(super) fn is_in_doubt(run: &Run) -> bool {
+    run.failures > 0 || run.running.interruption() == Some(Interruption::LeaseLost)
 }
 
 /// Replaces the tokens of the kept jobs of one queue.
@@ -35,47 +34,62 @@ pub(super) struct Fence {
 impl Fence {
     /// Gives new tokens to the jobs that are in doubt, and removes those that are no longer the worker's.
     ///
-    /// If that is hopeless, the worker stops keeping the jobs, so that their queue goes on.
+    /// If the backend refuses that, the jobs cannot start, but may still be released. If it is hopeless, the worker gives up those
+    /// that it cannot release, so that their queue goes on.
     pub(super) async fn replace(&mut self, shared: &Shared, runs: &mut Vec<Run>) -> Result<()> {
-        if let Err(error) = replace_all(shared, runs).await {
-            if !self.is_hopeless(shared, &error).await {
+        let Err(error) = replace_all(shared, runs).await else {
+            self.reachable_since = None;
+            return Ok(());
+        };
+        let is_hopeless = self.is_hopeless(shared).await;
+        if error.is_transient() {
+            if !is_hopeless {
                 return Err(error);
             }
-            tracing::warn!(%error, "failed to replace the tokens of jobs that were not released; they may lose their order");
-            let lost = runs.extract_if(.., |run| is_lost(run));
-            give_up(shared, lost.collect(), &error);
-            leave_to_settler(shared, mem::take(runs)).await;
+            forget_releases(runs);
         }
-        self.reachable_since = None;
-        Ok(())
+        let released = release(shared, runs, false).await;
+        if is_hopeless && let Err(error) = &released {
+            give_up(shared, mem::take(runs), error);
+        }
+        if runs.is_empty() {
+            self.reachable_since = None;
+        }
+        released
     }
 
-    /// Returns whether the driver cannot replace tokens, or the backend has failed to for the time of a lease.
+    /// Notes a failure, and returns whether failures have lasted too long.
     ///
-    /// An outage does not count, since even expired leases may still be valid afterwards. It does in a drain, which has to end.
-    async fn is_hopeless(&mut self, shared: &Shared, error: &Error) -> bool {
-        if let Error::Unsupported { .. } = error {
-            return true;
-        }
-        if error.is_transient() && !shared.is_draining() && shared.driver().ping().await.is_err() {
+    /// The time of an outage does not count, since even expired leases may still be valid afterwards. A drain counts that time
+    /// too, since it has to end.
+    async fn is_hopeless(&mut self, shared: &Shared) -> bool {
+        if !shared.is_draining() && shared.driver().ping().await.is_err() {
             self.reachable_since = None;
             return false;
         }
         let since = self.reachable_since.get_or_insert_with(Instant::now);
-        since.elapsed() >= shared.settings.lease
+        since.elapsed() >= shared.settings.lease.saturating_mul(PATIENCE)
     }
 }
 
 /// Replaces tokens before the last release of a stopping worker. Repeats a call with a transient error for some seconds.
 pub(super) async fn replace_at_stop(shared: &Shared, runs: &mut Vec<Run>) {
     let mut backoff = TransientBackoff::new();
-    while let Err(error) = replace_all(shared, runs).await {
-        if !error.is_transient() || shared.must_give_up() {
-            // The jobs may have new tokens nevertheless. So a lost lease no longer means that an earlier release has worked.
-            runs.iter_mut().for_each(|run| run.failures = 0);
-            return;
+    while let Err(error) = replace_all(shared, runs).await
+        && error.is_transient()
+    {
+        if shared.must_give_up() {
+            return forget_releases(runs);
         }
         shared.pause_briefly(&mut backoff).await;
+    }
+}
+
+/// For jobs that may have got new tokens unnoticed. If their next release finds the lease lost, that must not count as a sign that an
+/// earlier one has worked.
+fn forget_releases(runs: &mut [Run]) {
+    for run in runs {
+        run.failures = 0;
     }
 }
 

@@ -72,7 +72,7 @@ pub(super) async fn release(shared: &Shared, runs: &mut Vec<Run>, is_last: bool)
 }
 
 /// Has the settler repeat these releases, in no particular order.
-pub(super) async fn leave_to_settler(shared: &Shared, runs: Vec<Run>) {
+async fn leave_to_settler(shared: &Shared, runs: Vec<Run>) {
     for run in runs {
         // A kept job was set aside, and a drain would not wait for it.
         run.running.is_refused.store(false, Ordering::Release);

@@ -351,7 +351,7 @@ impl Model<'_> {
         let soon = op.from..op.to + self.setup.round_trip.0 * 10 + TICK;
         let is_woken =
             life.may_be_woken() && life.passes.iter().any(|pass| soon.contains(&pass.start));
-        // Lines of the same instant differ by nanoseconds, which say nothing about a time that was computed from one.
+        // The history adds nanoseconds to keep the lines of one instant in order. They do not make a job due any later.
         due.as_micros() > op.to.as_micros()
             && !is_woken
             && !self.may_run_now(life)
