@@ -186,7 +186,7 @@ impl<'a> Model<'a> {
                 first.inspect(|life| self.lives[*life].pushes.push((at, told.clone())));
             }
             Event::Asked(Call::RetryDead(key) | Call::RetryChild(key)) => {
-                self.requeue(*key, at, pid)
+                self.requeue(*key, at, pid);
             }
             _ => {}
         }
