@@ -50,11 +50,8 @@ pub(crate) struct Outcomes {
 
 impl BeforeRun for Outcomes {
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
-        // If this worker is lost before it acknowledges the job, the next one has to find the outcome after the lease has expired.
-        let keep = job
-            .envelope()
-            .tracked_for?
-            .max(shared.settings.lease.saturating_mul(2));
+        // If this worker is lost before it acknowledges the job, the next one has to find the outcome.
+        let keep = job.envelope().tracked_for?.max(shared.settings.lease);
         let queue = job.running().lease().queue.clone();
         let (reported, codecs) = (Arc::clone(&self.reported), shared.queue.codecs().clone());
         let tracked = Tracked::new(

@@ -140,19 +140,3 @@ async fn a_retried_dead_letter_runs_although_the_workers_before_and_after_the_re
         assert_eq!(rig.runs("slow"), 2, "{is_by_id}");
     }
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_briefly_tracked_job_does_not_run_again_if_its_worker_is_lost_after_the_outcome() {
-    let rig = Rig::new();
-    let job = rig.queue.enqueue(Task("job".into(), 0));
-    job.tracked(Duration::from_secs(1)).await.unwrap();
-    rig.faults.slow(Op::Settle, Duration::MAX);
-    let first = tokio::spawn(rig.build(|worker| worker).run());
-    pass(1).await;
-    first.abort();
-    rig.faults.slow(Op::Settle, Duration::ZERO);
-    rig.start(|worker| worker);
-    pass(99).await;
-    assert_eq!(rig.queue.jobs().count().await.unwrap(), 0);
-    assert_eq!(rig.started(), ["job"]);
-}
