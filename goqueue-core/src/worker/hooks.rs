@@ -83,7 +83,7 @@ pub(crate) trait Rationing: Send + Sync {
     /// Returns false if a job of this queue is known to get no grant now.
     fn may_have_room(&self, queue: &QueueName) -> bool;
 
-    /// Adds a grant for a kept job, if its queue needs one. Returns false if there is no room.
+    /// Adds a grant for a job that the worker has failed to release, if its queue needs one. Returns false if a limit is full.
     async fn grant_one(&self, queue: &QueueName, grants: &mut Grants) -> bool;
 
     /// Returns whether the jobs of this queue need a grant.

@@ -85,8 +85,8 @@ pub(super) async fn replace_at_stop(shared: &Shared, runs: &mut Vec<Run>) {
     }
 }
 
-/// For jobs that may have got new tokens unnoticed. If their next release finds the lease lost, that must not count as a sign that an
-/// earlier one has worked.
+/// Forgets the failed releases of jobs that may have got new tokens unnoticed. If the next release finds such a lease lost, `confirm`
+/// would otherwise count the job as released.
 fn forget_releases(runs: &mut [Run]) {
     for run in runs {
         run.failures = 0;
