@@ -22,7 +22,10 @@ mod running;
 mod state;
 
 use std::{
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, SystemTime},
 };
 
@@ -63,6 +66,8 @@ struct Inner {
     running: Arc<RunningJob>,
     state: Arc<StateMap>,
     queue: Queue,
+    /// Set by `LogLayer`, and read by the worker, which otherwise logs the failure itself.
+    is_failure_logged: AtomicBool,
 }
 
 /// The settings of a run: those of the job, or else of its type, or else of the worker.
@@ -91,7 +96,18 @@ impl JobContext {
             running,
             state,
             queue,
+            is_failure_logged: AtomicBool::new(false),
         }))
+    }
+
+    /// Tells the worker that the failure of this run has been logged. For `LogLayer`; not part of the public API.
+    #[doc(hidden)]
+    pub fn note_logged_failure(&self) {
+        self.0.is_failure_logged.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_failure_logged(&self) -> bool {
+        self.0.is_failure_logged.load(Ordering::Relaxed)
     }
 
     pub(crate) fn running(&self) -> &RunningJob {

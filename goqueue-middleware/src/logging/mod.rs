@@ -128,6 +128,7 @@ impl Entry {
                 );
             }
             _ => {
+                self.cx.note_logged_failure();
                 tracing::warn!(
                     job, name, queue, attempt, ?took, error = reason, %outcome, "job failed"
                 );

@@ -185,3 +185,26 @@ async fn a_worker_says_when_no_job_type_has_its_queues() {
         "{said}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_that_is_retried_is_one_warning_with_and_without_the_layer() {
+    for stack in [std::convert::identity, default_stack] {
+        let lines = Lines::of("goqueue");
+        let _guard = tracing_subscriber::registry()
+            .with(lines.clone().with_filter(LevelFilter::WARN))
+            .set_default();
+        let queue = memory();
+        queue.enqueue(Act::Fail).max_attempts(2).await.unwrap();
+        serve(&queue, 600, stack).await;
+        let lines = lines.take();
+        let [retried, dead] = &lines[..] else {
+            panic!("{lines:?}")
+        };
+        assert!(retried.starts_with("WARN job failed:"), "{retried}");
+        assert!(
+            retried.ends_with(r#"error="no luck" outcome=retried"#),
+            "{retried}"
+        );
+        assert!(dead.starts_with("ERROR job is dead:"), "{dead}");
+    }
+}

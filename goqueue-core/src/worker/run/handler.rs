@@ -81,14 +81,15 @@ fn judge(shared: &Shared, context: &JobContext, answer: JobResult) -> Decision {
     if is_void {
         return stopped(running, answer.err());
     }
-    log_error(context, &answer);
-    decide(
+    let decision = decide(
         &answer,
         context.id(),
         running.run_number(),
         plan.max_attempts,
         &plan.retry,
-    )
+    );
+    log_error(context, &answer, decision.outcome);
+    decision
 }
 
 /// Calls the middleware stack with the timeout, and catches panics. Returns `None` if the handler did not
@@ -178,8 +179,8 @@ fn stopped(running: &RunningJob, error: Option<JobError>) -> Decision {
     decision
 }
 
-/// Logs results other than success.
-fn log_error(context: &JobContext, answer: &JobResult) {
+/// Logs results other than success. A dead letter is logged when it is stored.
+fn log_error(context: &JobContext, answer: &JobResult, outcome: JobOutcome) {
     let Err(error) = answer else { return };
     let (job, name, attempt) = (context.id(), context.name(), context.attempt());
     match error.kind() {
@@ -187,6 +188,10 @@ fn log_error(context: &JobContext, answer: &JobResult) {
             tracing::info!(%job, name, attempt, reason = %error, "job discarded by its handler");
         }
         JobErrorKind::Snooze(delay) => tracing::debug!(%job, name, ?delay, "job snoozed"),
+        _ if matches!(outcome, JobOutcome::Retried(_)) && !context.is_failure_logged() => {
+            let queue = context.queue();
+            tracing::warn!(%job, name, queue, attempt, error = error.message(), %outcome, "job failed");
+        }
         _ => tracing::debug!(%job, name, attempt, %error, "job failed"),
     }
 }
