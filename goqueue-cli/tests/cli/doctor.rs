@@ -216,3 +216,24 @@ fn a_missing_url_is_a_warning() {
     );
     assert!(!text.contains(" 0 warnings"), "{text}");
 }
+
+#[test]
+fn a_further_backend_in_memory_is_a_warning() {
+    let file = format!("sqlite://{}/unused.db", env!("CARGO_TARGET_TMPDIR"));
+    for (variable, key) in [
+        ("GOQUEUE_STATE__URL", "state.url"),
+        ("GOQUEUE_FINISHED__URL", "finished.url"),
+    ] {
+        let text = run(goqueue()
+            .args(["doctor", "--driver", &file])
+            .env(variable, "memory://"))
+        .out();
+        let warning = text
+            .lines()
+            .find(|line| line.contains("kept in the memory of each process"));
+        assert!(
+            warning.is_some_and(|line| line.starts_with("warning") && line.contains(key)),
+            "{text}"
+        );
+    }
+}

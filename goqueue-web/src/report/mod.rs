@@ -72,7 +72,15 @@ pub async fn findings(config: &Config) -> Vec<Finding> {
         ("finished.url", finished_config(config)),
     ] {
         let Some(other) = other else { continue };
-        for mut finding in findings_of(&other).await {
+        let mut found = findings_of(&other).await;
+        if other.driver.scheme() == "memory" {
+            found.push(Finding::warning(
+                "backend",
+                "its data is kept in the memory of each process: no other process sees it, and it is lost when the process ends",
+                format!("set a server as `{key}`, or remove the setting"),
+            ));
+        }
+        for mut finding in found {
             finding.found = format!("`{key}`: {}", finding.found);
             findings.push(finding);
         }
