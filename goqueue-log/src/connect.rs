@@ -2,7 +2,12 @@
 
 use std::{fmt, future::Future, pin::Pin, sync::Arc};
 
-use goqueue_core::{config::Config, driver, error::Result};
+use goqueue_core::{
+    Error, Queue,
+    config::Config,
+    driver::{self, Driver},
+    error::Result,
+};
 
 use super::store::LogBackend;
 
@@ -14,7 +19,11 @@ pub type LogConnectFuture = Pin<Box<dyn Future<Output = Result<Arc<dyn LogBacken
 pub struct LogEntry {
     schemes: &'static [&'static str],
     connect: fn(Config) -> LogConnectFuture,
+    beside: Beside,
 }
+
+/// Returns a log that shares the connections of a driver, if that is a driver of this backend.
+type Beside = fn(&dyn Driver) -> Option<Arc<dyn LogBackend>>;
 
 impl LogEntry {
     /// Serves `schemes` (lower case) with `connect`.
@@ -23,7 +32,19 @@ impl LogEntry {
         schemes: &'static [&'static str],
         connect: fn(Config) -> LogConnectFuture,
     ) -> Self {
-        Self { schemes, connect }
+        Self {
+            schemes,
+            connect,
+            beside: |_| None,
+        }
+    }
+
+    /// Adds the way from a driver to its log. For the MySQL driver; not part of the public API.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_beside(mut self, beside: Beside) -> Self {
+        self.beside = beside;
+        self
     }
 }
 
@@ -46,4 +67,18 @@ pub(super) async fn connect(config: &Config) -> Result<Arc<dyn LogBackend>> {
         None => Err(driver::unsupported(config, "the message log")),
     };
     connected.map_err(|error| config.located(error))
+}
+
+/// Returns the log on the backend of a queue. A queue on the program's own pool has no URL, so its driver is asked first.
+pub(super) async fn of_queue(queue: &Queue) -> Result<Arc<dyn LogBackend>> {
+    let mut entries = inventory::iter::<LogEntry>.into_iter();
+    let driver = queue.capabilities().driver;
+    match entries.find_map(|entry| (entry.beside)(&**queue.driver())) {
+        Some(backend) => Ok(backend),
+        None if queue.config().driver.scheme() == driver => connect(queue.config()).await,
+        None => Err(Error::Unsupported {
+            driver,
+            capability: "the message log of a wrapped driver (set `driver` to its URL)",
+        }),
+    }
 }

@@ -1,4 +1,7 @@
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use super::{
     admin::LogAdmin,
@@ -12,8 +15,8 @@ use super::{
     subscription::{Subscriber, Subscription},
 };
 use goqueue_core::{
-    config::Config,
-    driver::DriverUrl,
+    Queue,
+    config::{Config, Setting},
     error::{Error, Result},
 };
 
@@ -41,11 +44,23 @@ pub(crate) struct Inner {
     pub(crate) backend: Backend,
     pub(crate) config: Config,
     pub(crate) hooks: Vec<Arc<dyn PublishHook>>,
+    first_publish: Arc<Once>,
 }
 
 impl Inner {
     pub(crate) fn driver(&self) -> &'static str {
         self.backend.inner.capabilities().driver
+    }
+
+    /// Warns once if the configuration encrypts. It is no error, since a queue and a log usually share their configuration.
+    pub(crate) fn warn_of_encryption(&self) {
+        let encrypts =
+            |setting: &Setting| setting.key == "encryption.write" && setting.value != "none";
+        self.first_publish.call_once(|| {
+            if self.config.settings().iter().any(encrypts) {
+                tracing::warn!("`[encryption]` does not apply to the message log: messages are stored as they are published");
+            }
+        });
     }
 }
 
@@ -57,32 +72,51 @@ impl Log {
     /// [`Error::Unsupported`] means that the driver has no log. Otherwise the backend's error.
     pub async fn connect(config: &Config) -> Result<Self> {
         let backend = connect::connect(config).await?;
-        Ok(Self::from_shared(backend).with_config(config.clone()))
+        Ok(Self::on(backend, config.clone()))
     }
 
-    /// Connects to a URL, with the defaults for everything else.
+    /// Connects to a URL with default settings. It does not apply `goqueue.toml` or the `GOQUEUE_*` variables, and logs one warning
+    /// if they have a setting. To apply them, pass `Config::load()?.with_driver(url)` to [`connect`](Log::connect).
     ///
     /// # Errors
     /// As for [`connect`](Log::connect).
     pub async fn connect_url(url: impl AsRef<str>) -> Result<Self> {
-        Self::connect(&Config::default().with_driver(DriverUrl::new(url))).await
+        Self::connect(&Config::for_connect_url(url.as_ref(), "Log")).await
     }
 
-    /// Creates a log on any backend, goqueue's or your own, with the default settings.
+    /// Returns the log on the backend of a queue, for reading. For the dashboard; not part of the public API.
+    ///
+    /// # Errors
+    /// As for [`connect`](Log::connect).
+    #[doc(hidden)]
+    pub async fn of_queue(queue: &Queue) -> Result<Self> {
+        Ok(Self::on(
+            connect::of_queue(queue).await?,
+            queue.config().clone(),
+        ))
+    }
+
+    /// Creates a log on any backend, goqueue's or your own, with the [configuration](LogBackend::config) of that backend.
     pub fn new(backend: impl LogBackend) -> Self {
         Self::from_shared(Arc::new(backend))
     }
 
-    /// Creates a log on a shared backend.
+    /// Like [`new`](Log::new), for a shared backend.
     #[must_use]
     pub fn from_shared(backend: Arc<dyn LogBackend>) -> Self {
+        let config = backend.config().unwrap_or_default();
+        Self::on(backend, config)
+    }
+
+    fn on(backend: Arc<dyn LogBackend>, config: Config) -> Self {
         let backend = Backend {
             inner: backend,
             observers: Observers::default(),
         };
         Self(Arc::new(Inner {
             backend,
-            config: Config::default(),
+            config,
+            first_publish: Arc::new(Once::new()),
             hooks: Vec::new(),
         }))
     }
@@ -91,7 +125,10 @@ impl Log {
     /// ignored.
     #[must_use]
     pub fn with_config(&self, config: Config) -> Self {
-        self.changed(|log| log.config = config)
+        self.changed(|log| {
+            log.config = config;
+            log.first_publish = Arc::new(Once::new());
+        })
     }
 
     /// Returns a handle to the same backend with one more observer. The observer sees only calls

@@ -94,6 +94,7 @@ impl Publisher {
             Ok(message)
         };
         let messages = messages.into_iter().map(check).collect::<Result<_>>()?;
+        self.0.warn_of_encryption();
         Ok(PublishRequest {
             topic,
             messages,

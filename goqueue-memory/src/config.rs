@@ -88,7 +88,9 @@ pub fn check(config: &Config) -> Result<()> {
 /// Connects to the configured store, for its [`DriverEntry`].
 #[must_use = "a driver connects when this is awaited"]
 pub fn connect(config: Config) -> ConnectFuture {
-    Box::pin(async move { Ok(Arc::new(MemoryDriver::connect(&config)?) as Arc<dyn Driver>) })
+    Box::pin(
+        async move { Ok(Arc::new(MemoryDriver::connect_all(&config).await?) as Arc<dyn Driver>) },
+    )
 }
 
 pub(crate) fn name_in(url: &DriverUrl) -> Result<Option<QueueName>, ConfigError> {

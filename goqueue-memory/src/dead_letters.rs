@@ -44,7 +44,7 @@ impl MemoryDeadLetters {
     /// # Errors
     /// See [`MemoryDriver::connect`].
     pub fn connect(url: impl AsRef<str>, config: &Config) -> Result<Self> {
-        let config = config.clone().with_driver(url.as_ref());
+        let config = config.without_other_backends().with_driver(url.as_ref());
         Ok(Self(MemoryDriver::connect(&config)?))
     }
 

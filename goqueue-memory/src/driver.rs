@@ -9,16 +9,19 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use goqueue_core::{
     Config, Error, QueueName, Result,
+    config::ConfigError,
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
         QueueShare, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
+    queue::keep_config,
 };
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use tokio::time::Instant;
+use tokio::{task::unconstrained, time::Instant};
 
 use crate::{
     announcements::Channel,
@@ -66,6 +69,8 @@ static CAPABILITIES: Capabilities = Capabilities {
 #[derive(Clone)]
 pub struct MemoryDriver {
     shared: Arc<Shared>,
+    /// That of the store, with the configuration of this connection.
+    dispatcher: Arc<Dispatcher>,
     is_closed: Arc<AtomicBool>,
 }
 
@@ -134,13 +139,32 @@ impl MemoryDriver {
     /// These must be the same for all connections with the same name.
     ///
     /// # Errors
-    /// Returns [`Error::Config`] if a setting is invalid.
+    /// Returns [`Error::Config`] if a setting is invalid, or if `state.url` or `finished.url` names a backend outside this process.
+    /// Connecting to those has to be awaited, so use [`Queue::connect`](goqueue_core::Queue::connect).
     pub fn connect(config: &Config) -> Result<Self> {
-        Ok(Self::on(open(config)?))
+        for (key, url) in [
+            ("state.url", &config.state),
+            ("finished.url", &config.finished.url),
+        ] {
+            if url.as_ref().is_some_and(|url| url.scheme() != NAME) {
+                let problem = "`MemoryDriver::connect` cannot connect to another backend; use `Queue::connect`";
+                return Err(config.located(ConfigError::new(key, problem).into()));
+            }
+        }
+        let connected = unconstrained(Self::connect_all(config)).now_or_never();
+        connected.unwrap_or_else(|| unreachable!("connecting in memory never waits"))
+    }
+
+    /// Connects to the store, and to any further backend of the configuration.
+    pub(crate) async fn connect_all(config: &Config) -> Result<Self> {
+        let driver = Self::on(open(config)?);
+        keep_config(&driver, config).await?;
+        Ok(driver)
     }
 
     fn on(shared: Arc<Shared>) -> Self {
         Self {
+            dispatcher: Arc::new(shared.dispatcher.for_other_connection()),
             shared,
             is_closed: Arc::default(),
         }
@@ -238,7 +262,7 @@ impl Driver for MemoryDriver {
     }
 
     fn dispatcher(&self) -> &Dispatcher {
-        &self.shared.dispatcher
+        &self.dispatcher
     }
 
     async fn ping(&self) -> Result<()> {

@@ -20,7 +20,7 @@ impl MysqlDeadLetters {
     /// # Errors
     /// As for [`MysqlDriver::connect`].
     pub async fn connect(url: impl AsRef<str>, config: &Config) -> Result<Self> {
-        let config = config.clone().with_driver(url.as_ref());
+        let config = config.without_other_backends().with_driver(url.as_ref());
         Ok(Self(MysqlDriver::connect(&config).await?))
     }
 
@@ -29,7 +29,13 @@ impl MysqlDeadLetters {
     /// # Errors
     /// As for [`MysqlDriver::with_pool`].
     pub async fn with_pool(pool: MySqlPool, config: &Config) -> Result<Self> {
-        Ok(Self(MysqlDriver::with_pool(pool, config).await?))
+        let config = config.without_other_backends();
+        // A sink is usually another backend than `config.driver`, so that is no reason for a warning.
+        let config = match config.driver.scheme() == crate::driver::NAME {
+            true => config,
+            false => config.with_driver(Config::default().driver),
+        };
+        Ok(Self(MysqlDriver::with_pool(pool, &config).await?))
     }
 
     /// Returns the underlying driver, to list the dead letters.

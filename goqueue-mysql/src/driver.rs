@@ -15,9 +15,10 @@ use goqueue_core::{
         Gate, Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, Polling,
         PushOutcome, Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
+    queue::keep_config,
     retry::TransientBackoff,
 };
-use goqueue_sql::{KeyPermits, KeysHeld, RowKey, ScanStarts};
+use goqueue_sql::{KeyPermits, KeysHeld, RowKey, ScanStarts, config_of_pool};
 use parking_lot::Mutex;
 use sqlx::MySqlPool;
 use tokio::time::{sleep, timeout};
@@ -80,16 +81,19 @@ impl MysqlDriver {
         Self::connect_with(target, settings, config).await
     }
 
-    /// Connects to the server and database of an existing pool, with the same options.
-    /// `config.driver` is ignored. The driver opens its own connections, up to
+    /// Connects to the server and database of an existing pool, with the same options. The driver opens its own connections, up to
     /// `mysql.max_connections`, each with the options that the pool has then.
+    ///
+    /// [`Queue::new`](goqueue_core::Queue::new) applies all of `config`. The pool takes the place of `config.driver`, and a warning is logged
+    /// if that names another database.
     ///
     /// # Errors
     /// As for [`connect`](MysqlDriver::connect).
     pub async fn with_pool(pool: MySqlPool, config: &Config) -> Result<Self> {
         let settings = MysqlConfig::of(config)?;
+        let own = config_of_pool(config, NAME, pool.connect_options().get_database());
         let target = Target::of_pool(pool, config, &settings)?;
-        Self::connect_with(target, settings, config).await
+        Self::connect_with(target, settings, &own).await
     }
 
     async fn connect_with(target: Target, settings: MysqlConfig, config: &Config) -> Result<Self> {
@@ -109,7 +113,7 @@ impl MysqlDriver {
                 .unwrap_or(Err(Fault::Silent(limit)))
         };
         let (server, set_statement) = preparing.await.map_err(|fault| fault.during("connect"))?;
-        Ok(Self(Arc::new(Shared {
+        let driver = Self(Arc::new(Shared {
             capabilities: capabilities(server.max_packet),
             server,
             set_statement,
@@ -124,7 +128,9 @@ impl MysqlDriver {
             key_permits: Arc::default(),
             known_queues: Mutex::default(),
             transaction_queues: Mutex::default(),
-        })))
+        }));
+        keep_config(&driver, config).await?;
+        Ok(driver)
     }
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {

@@ -27,7 +27,7 @@ impl PostgresDeadLetters {
     /// # Errors
     /// As for [`PostgresDriver::connect`].
     pub async fn connect(url: impl AsRef<str>, config: &Config) -> Result<Self> {
-        let config = config.clone().with_driver(url.as_ref());
+        let config = config.without_other_backends().with_driver(url.as_ref());
         Ok(Self(PostgresDriver::connect(&config).await?))
     }
 

@@ -17,8 +17,9 @@ use goqueue_core::{
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, Polling, PushOutcome,
         Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
+    queue::keep_config,
 };
-use goqueue_sql::ScanStarts;
+use goqueue_sql::{ScanStarts, config_of_pool};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -134,7 +135,10 @@ impl PostgresDriver {
         Self::connect_with(servers, settings, config).await
     }
 
-    /// Connects to the server and database of an existing pool, with the same options. `config.driver` is ignored.
+    /// Connects to the server and database of an existing pool, with the same options.
+    ///
+    /// [`Queue::new`](goqueue_core::Queue::new) applies all of `config`. The pool takes the place of `config.driver`, and a warning is logged
+    /// if that names another database.
     ///
     /// The driver opens its own connections, up to `postgres.max_connections`, each with the options that the pool has then. It does
     /// not call the pool's `after_connect`, but uses the schema that the pool's connections use, unless `postgres.schema` is set.
@@ -148,8 +152,9 @@ impl PostgresDriver {
             settings.schema =
                 (schema.await).map_err(|error| Fault::from(error).during("connect"))?;
         }
+        let own = config_of_pool(config, NAME, pool.connect_options().get_database());
         let servers = Servers::of_pool(pool, config, &settings)?;
-        Self::connect_with(servers, settings, config).await
+        Self::connect_with(servers, settings, &own).await
     }
 
     async fn connect_with(
@@ -162,7 +167,7 @@ impl PostgresDriver {
 
         let closed = CancellationToken::new();
         let changes = Arc::new(Changes::new(settings.schema.as_deref()));
-        Ok(Self(Arc::new(Inner {
+        let driver = Self(Arc::new(Inner {
             connections,
             dispatcher: Arc::default(),
             sender: Task::default(),
@@ -182,7 +187,9 @@ impl PostgresDriver {
             is_listening: Arc::default(),
             closed: closed.clone(),
             _closed_on_drop: closed.drop_guard(),
-        })))
+        }));
+        keep_config(&driver, config).await?;
+        Ok(driver)
     }
 
     pub(crate) fn connections(&self) -> &Connections {

@@ -34,7 +34,7 @@ impl RedisDeadLetters {
     /// # Errors
     /// As for [`RedisDriver::connect`].
     pub async fn connect(url: impl AsRef<str>, config: &Config) -> Result<Self> {
-        let config = config.clone().with_driver(url.as_ref());
+        let config = config.without_other_backends().with_driver(url.as_ref());
         Ok(Self(RedisDriver::connect(&config).await?))
     }
 

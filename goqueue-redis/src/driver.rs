@@ -16,6 +16,7 @@ use goqueue_core::{
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, Polling, PushOutcome,
         Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
+    queue::keep_config,
 };
 use parking_lot::Mutex;
 use redis::cmd;
@@ -130,7 +131,9 @@ impl RedisDriver {
         timeout(settings.connect_timeout, readable)
             .await
             .unwrap_or(Ok(()))?;
-        Ok(Self::new(connection, settings, eviction_policy))
+        let driver = Self::new(connection, settings, eviction_policy);
+        keep_config(&driver, config).await?;
+        Ok(driver)
     }
 
     /// Returns the server's `maxmemory-policy` at the time of connecting, or `None` if the server did

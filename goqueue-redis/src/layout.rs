@@ -43,7 +43,7 @@ pub(crate) fn old_key(prefix: &str, queue: &QueueName, name: &str) -> String {
 #[must_use = "the migration runs when this is awaited"]
 pub fn migrate(config: Config) -> MigrateFuture {
     Box::pin(async move {
-        let driver = RedisDriver::connect(&config).await?;
+        let driver = RedisDriver::connect(&config.without_other_backends()).await?;
         let mut from = LAYOUT;
         for queue in driver.queues().await? {
             if !driver.0.formats(&queue).await?.has_old() {

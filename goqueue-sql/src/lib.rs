@@ -4,6 +4,7 @@
 mod credentials;
 mod enqueue_in;
 mod key_permits;
+mod own_pool;
 mod pool;
 mod scan_start;
 mod snapshot;
@@ -12,6 +13,7 @@ mod url;
 
 pub use credentials::Credentials;
 pub use key_permits::{KeyPermits, KeysHeld, RowKey};
+pub use own_pool::config_of_pool;
 pub use pool::{Connector, Pool, PoolLimits, Pooled};
 pub use scan_start::{Scan, ScanStarts};
 pub use snapshot::Snapshot;

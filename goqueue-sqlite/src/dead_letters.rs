@@ -30,7 +30,7 @@ impl SqliteDeadLetters {
     /// # Errors
     /// As for [`SqliteDriver::connect`].
     pub async fn connect(url: impl AsRef<str>, config: &Config) -> Result<Self> {
-        let config = config.clone().with_driver(url.as_ref());
+        let config = config.without_other_backends().with_driver(url.as_ref());
         Ok(Self(SqliteDriver::connect(&config).await?))
     }
 

@@ -9,6 +9,7 @@ use goqueue_core::{
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
         Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
+    queue::keep_config,
 };
 use rusqlite::Connection;
 use tokio::task::spawn_blocking;
@@ -96,12 +97,14 @@ impl SqliteDriver {
         let path = connection.path().unwrap_or_default().into();
         let dispatcher = Arc::new(Dispatcher::new());
         let writer = Writer::start(connection, Arc::clone(&dispatcher), settings.poll_interval);
-        Ok(Self(Arc::new(Inner {
+        let driver = Self(Arc::new(Inner {
             reader: Arc::new(Reader::new(path)),
             writer: writer.map_err(|error| failed("connect", false, error.into()))?,
             dispatcher,
             retention: config.dead_letter.retention,
-        })))
+        }));
+        keep_config(&driver, config).await?;
+        Ok(driver)
     }
 
     /// Returns the absolute path of the file.

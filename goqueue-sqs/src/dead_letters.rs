@@ -43,7 +43,9 @@ impl SqsDeadLetters {
     /// # Errors
     /// As for [`SqsDriver::connect`].
     pub async fn connect(config: &Config) -> Result<Self> {
-        Ok(Self(SqsDriver::connect(config).await?))
+        Ok(Self(
+            SqsDriver::connect(&config.without_other_backends()).await?,
+        ))
     }
 
     pub(crate) fn on(driver: SqsDriver) -> Self {

@@ -10,6 +10,7 @@ use goqueue_core::{
         Gate, Inspect, InspectCapability, Lease, LeaseOutcome, LongPoll, Maintenance, NewJob,
         PushOutcome, ReserveRequest, Reserved, Routing, Settlement, Transfer, UniqueCapability,
     },
+    queue::keep_config,
 };
 use tokio_util::task::TaskTracker;
 
@@ -109,7 +110,7 @@ impl SqsDriver {
         connection::ping(&client, "connect", true).await?;
         let tasks = TaskTracker::new();
         tasks.close();
-        Ok(Self(Arc::new(Inner {
+        let driver = Self(Arc::new(Inner {
             client,
             settings,
             region,
@@ -122,7 +123,9 @@ impl SqsDriver {
             refusals: Refusals::default(),
             scans: Scans::default(),
             notes: Notes::default(),
-        })))
+        }));
+        keep_config(&driver, config).await?;
+        Ok(driver)
     }
 
     /// Returns the redrive policy that a queue had when this driver first used it. The driver never changes it.

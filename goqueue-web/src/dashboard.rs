@@ -110,8 +110,7 @@ impl Shared {
         causes
     }
 
-    /// Returns the diagnosis of the backend, or `None` if the queue was created from a driver, whose configuration
-    /// is not known.
+    /// Returns the diagnosis of the backend, or `None` if the configuration does not have its URL.
     pub(crate) async fn findings(&self) -> Option<Arc<Vec<Finding>>> {
         if !self.is_configured() {
             return None;
@@ -134,7 +133,7 @@ impl Shared {
 
     /// Returns whether there is a message log to show.
     pub(crate) fn has_log(&self) -> bool {
-        self.log.initialized() || self.queue.config().driver.scheme() == "mysql"
+        self.log.initialized() || self.queue.capabilities().driver == "mysql"
     }
 
     /// Forgets all counts, because many were changed.

@@ -22,7 +22,7 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> goqueue::Result<()> {
-//!     let queue = Queue::connect_url("memory://").await?;
+//!     let queue = Queue::connect(&Config::load()?).await?; // in memory, unless `driver` is set
 //!     queue.enqueue(WelcomeMail { user_id: 1 }).await?;
 //!     let report = Worker::builder(&queue).build()?.drain().await?;
 //!     assert_eq!(report.finished, 1);
@@ -31,8 +31,8 @@
 //! ```
 //!
 //! [`Worker::drain`] returns when no job is due. A service calls
-//! `run_until(goqueue::shutdown_signal())` instead, and usually reads its configuration from a file
-//! and the environment: `Queue::connect(&Config::load()?)`.
+//! `run_until(goqueue::shutdown_signal())` instead. [`Config::load`] reads the URL of the backend and the other
+//! settings from `goqueue.toml` and the environment.
 //!
 //! # Guarantees on every backend
 //!

@@ -12,8 +12,9 @@ pub(super) fn check(global: &Global, output: Output) -> Result {
     for (key, other) in backend::others(&config) {
         goqueue::driver::check(&other).map_err(|error| Failure::from(error).of_backend(key))?;
     }
-    let unconnected = goqueue::Queue::new(goqueue::memory::MemoryDriver::new());
-    goqueue::serve::Server::check(&unconnected.with_config(config.clone()))?;
+    let in_memory = config.without_other_backends().with_driver("memory://");
+    let unconnected = goqueue::Queue::new(goqueue::memory::MemoryDriver::connect(&in_memory)?);
+    goqueue::serve::Server::check(&unconnected)?;
     let mut settings = config.settings();
     if global.driver.is_some() {
         for setting in settings

@@ -30,6 +30,7 @@ pub(crate) mod rate;
 mod raw;
 mod settings;
 mod text;
+mod unapplied;
 
 use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
@@ -284,6 +285,17 @@ impl Config {
         self.driver = url;
         self.sources.add("driver", BY_PROGRAM);
         self
+    }
+
+    /// Returns the configuration without `state.url` and `finished.url`, for a connection that holds no jobs, such as a sink. For
+    /// the drivers; not part of the public API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_other_backends(&self) -> Self {
+        let mut config = self.clone();
+        config.state = None;
+        config.finished.url = None;
+        config
     }
 
     /// Adds the file or the variable that set a setting to an error about it. Drivers do not know

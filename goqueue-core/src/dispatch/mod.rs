@@ -15,10 +15,15 @@ mod reserve;
 mod waiters;
 mod weights;
 
+use std::sync::Arc;
+
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::{driver::Driver, job::QueueName};
+use crate::{
+    driver::{Driver, Setup},
+    job::QueueName,
+};
 
 pub(crate) use quota::Quota;
 pub use reserve::ReserveRequest;
@@ -34,18 +39,39 @@ use waiters::Waiters;
 /// ready jobs to it.
 #[derive(Debug, Default)]
 pub struct Dispatcher {
-    waiters: Waiters,
-    queues: Mutex<Queues>,
-    pushes: Pushes,
-    priorities: Priorities,
+    waiters: Arc<Waiters>,
+    queues: Arc<Mutex<Queues>>,
+    pushes: Arc<Pushes>,
+    priorities: Arc<Priorities>,
     alarms: watch::Sender<()>,
+    /// Set when the driver connects, and read by `Queue::new`. It is here and not behind a method of `Driver`, because a wrapper
+    /// has to pass on the dispatcher. If a wrapper left out such a method, its queue would store payloads without encryption.
+    pub(crate) setup: Mutex<Option<Arc<Setup>>>,
 }
+
+// Released with this trait. No code of the program runs while a part is locked.
+impl std::panic::UnwindSafe for Dispatcher {}
 
 impl Dispatcher {
     /// Creates a dispatcher without reservations.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Returns a dispatcher with the same reservations and pushes, for another connection to the same store. For the memory driver;
+    /// not part of the public API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_other_connection(&self) -> Self {
+        Self {
+            waiters: Arc::clone(&self.waiters),
+            queues: Arc::clone(&self.queues),
+            pushes: Arc::clone(&self.pushes),
+            priorities: Arc::clone(&self.priorities),
+            alarms: self.alarms.clone(),
+            setup: Mutex::default(),
+        }
     }
 
     /// Wakes the reservations that wait for a job of these queues. A driver calls it when jobs

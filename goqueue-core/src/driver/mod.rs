@@ -31,6 +31,7 @@ mod patch;
 mod polling;
 mod quick_stats;
 mod routing;
+mod setup;
 mod state;
 mod token;
 pub(crate) mod transaction;
@@ -65,6 +66,7 @@ pub use patch::RecordPatch;
 pub use polling::Polling;
 pub use quick_stats::{QuickStats, StateSample};
 pub use routing::{Feature, KeyHolder, ReadyPriorities, Routing};
+pub(crate) use setup::Setup;
 pub use state::{
     Announcements, DueRecords, Lifetime, MAX_RECORD, Record, RecordKey, RecordWrite, StateStore,
     WriteCondition, WriteOutcome,
@@ -90,7 +92,8 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
     /// Returns the capabilities of the backend. They never change during the life of the driver.
     fn capabilities(&self) -> &Capabilities;
 
-    /// Returns the dispatcher of this driver, which it wakes when jobs become ready.
+    /// Returns the dispatcher of this driver, which it wakes when jobs become ready. A wrapper returns that of the wrapped driver,
+    /// and so also passes on its [configuration](crate::queue::keep_config).
     fn dispatcher(&self) -> &Dispatcher;
 
     /// Checks that the backend is reachable.

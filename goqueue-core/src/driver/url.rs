@@ -76,9 +76,9 @@ impl DriverUrl {
             .collect()
     }
 
-    /// Connects with the registered driver for the scheme.
+    /// Connects with the registered driver for the scheme, and not to `state.url` or `finished.url`.
     pub(crate) async fn connect(&self, config: &Config) -> Result<Arc<dyn Driver>> {
-        let connected = (entry_of(config)?.connect)(config.clone()).await;
+        let connected = (entry_of(config)?.connect)(config.without_other_backends()).await;
         connected.map_err(|error| config.located(error))
     }
 

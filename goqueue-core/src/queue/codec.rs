@@ -1,7 +1,5 @@
 //! The codecs of a handle.
 
-use std::sync::Arc;
-
 use serde_json::value::RawValue;
 
 use super::Queue;
@@ -18,9 +16,7 @@ impl Queue {
     /// such as the keys of `[encryption]`, only the last one encrypts. All of them decode.
     #[must_use]
     pub fn with_codec(&self, codec: impl PayloadCodec) -> Self {
-        let mut inner = (*self.0).clone();
-        inner.codecs = inner.codecs.with(&Codecs::of(codec));
-        Self::of(Arc::new(inner))
+        self.changed(|inner| inner.codecs = inner.codecs.with(&Codecs::of(codec)))
     }
 
     /// Returns the payload of a stored job as it was enqueued.

@@ -8,7 +8,7 @@ use tokio::{sync::OnceCell, time::Instant};
 use super::Queue;
 use crate::{
     config::Config,
-    driver::{Driver, FinishedStore},
+    driver::{Driver, FinishedStore, Setup},
     error::{Error, Result},
 };
 
@@ -26,24 +26,12 @@ pub(crate) struct FinishedBackend {
 }
 
 impl FinishedBackend {
-    /// Connects to `finished.url`. If that backend is away, its first use does, so that it keeps no program from starting.
-    pub(super) async fn connect(config: &Config) -> Result<Arc<Self>> {
-        let url = config
-            .finished
-            .url
-            .clone()
-            .filter(|url| *url != config.driver);
-        let backend = Self {
-            config: url.map(|url| Box::new(config.clone().with_driver(url))),
+    pub(super) fn new(setup: &Setup) -> Self {
+        Self {
+            config: setup.finished_config.clone().map(Box::new),
+            other: OnceCell::new_with(setup.finished.clone()),
             ..Self::default()
-        };
-        match backend.other().await {
-            Err(error) if error.is_transient() => {
-                tracing::warn!(%error, "failed to connect to `finished.url`; going on without it for now");
-            }
-            connected => drop(connected?),
         }
-        Ok(Arc::new(backend))
     }
 
     async fn other(&self) -> Result<Option<&dyn Driver>> {
@@ -66,12 +54,11 @@ impl Queue {
     /// Returns a handle to the same backend that keeps finished jobs in another one, as `finished.url` does.
     #[must_use]
     pub fn with_finished(&self, driver: Arc<dyn Driver>) -> Self {
-        let mut inner = (*self.0).clone();
-        inner.finished = Arc::new(FinishedBackend {
+        let finished = FinishedBackend {
             other: driver.into(),
             ..FinishedBackend::default()
-        });
-        Self::of(Arc::new(inner))
+        };
+        self.changed(|inner| inner.finished = Arc::new(finished))
     }
 
     /// Returns whether there is a store for finished jobs, whether or not `finished.keep` is set.

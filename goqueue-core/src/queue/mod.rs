@@ -4,9 +4,9 @@
 //! returns an [`Enqueue`], which takes options and stores the job when you await it.
 //!
 //! ```
-//! # use {goqueue_core::{Job, Queue, Result}, std::time::Duration};
+//! # use {goqueue_core::{Config, Job, Queue, Result}, std::time::Duration};
 //! # async fn example(welcome: impl Job, reminder: impl Job, invoices: Vec<impl Job>) -> Result<()> {
-//! let queue = Queue::connect_url("sqlite://jobs.db").await?;
+//! let queue = Queue::connect(&Config::load()?).await?;
 //! queue.enqueue(welcome).header("tenant", "acme").await?;
 //! queue.enqueue(reminder).delay(Duration::from_secs(3600)).await?;
 //! queue.enqueue_all(invoices).await?;
@@ -17,6 +17,7 @@
 
 mod bulk;
 mod codec;
+mod connect;
 mod each;
 mod enqueue;
 mod expiry;
@@ -39,7 +40,7 @@ use std::{sync::Arc, time::SystemTime};
 use crate::{
     codec::Codecs,
     config::Config,
-    driver::{Capabilities, Driver, DriverUrl, InspectCapability, StateStore},
+    driver::{Capabilities, Driver, InspectCapability, StateStore},
     error::{Error, Result},
     job::Job,
     store::{Combiners, within},
@@ -48,6 +49,7 @@ use crate::{
 
 pub use crate::{error::bulk::BulkError, job::enqueued::Enqueued};
 pub use bulk::EnqueueAll;
+pub use connect::keep_config;
 pub use enqueue::Enqueue;
 pub(crate) use enqueue::setters;
 pub(crate) use expiry::{EXPIRES_AT, postpone_expiry};
@@ -66,9 +68,9 @@ pub(crate) use watch::Watched;
 /// A handle to a backend. Cheap to clone and to share.
 ///
 /// ```
-/// # use goqueue_core::{Job, Queue};
+/// # use goqueue_core::{Config, Job, Queue};
 /// # async fn example(job: impl Job) -> Result<(), goqueue_core::BoxError> {
-/// let queue = Queue::connect_url("sqlite://jobs.db").await?;
+/// let queue = Queue::connect(&Config::load()?).await?;
 /// let id = queue.enqueue(job).max_attempts(5).await?.id();
 /// # Ok(()) }
 /// ```
@@ -87,77 +89,22 @@ pub(crate) struct Inner {
     hooks: Hooks,
     codecs: Codecs,
     combiners: Arc<Combiners>,
+    pub(crate) fires_schedules: bool,
 }
 
 impl Queue {
-    /// Connects to the configured backend with one of the compiled-in drivers.
+    /// Returns a handle to the same backend with another configuration. Its keys are added to the [codecs](Self::with_codec) of
+    /// this handle.
     ///
-    /// # Errors
-    /// [`Error::UnknownDriver`] or [`Error::DriverNotCompiled`] if there is no driver for the
-    /// scheme, or the error of the driver.
-    pub async fn connect(config: &Config) -> Result<Self> {
-        let driver = config.driver.connect(config).await?;
-        let state = match &config.state {
-            None => None,
-            Some(url) => Some(
-                url.connect(&config.clone().with_driver(url.clone()))
-                    .await?,
-            ),
-        };
-        if let Some(state) = &state {
-            driver.share_state_through(Arc::clone(state));
-        }
-        Ok(Self::of(Arc::new(Inner {
-            driver,
-            state,
-            finished: finished::FinishedBackend::connect(config).await?,
-            config: config.clone(),
-            codecs: config.encryption.codecs.clone(),
-            hooks: Hooks::default(),
-            combiners: Arc::default(),
-        })))
-    }
-
-    /// Connects to a URL with default settings.
-    ///
-    /// # Errors
-    /// As for [`connect`](Queue::connect).
-    pub async fn connect_url(url: impl AsRef<str>) -> Result<Self> {
-        Self::connect(&Config::default().with_driver(DriverUrl::new(url))).await
-    }
-
-    /// Creates a queue with any driver, including custom ones, and default settings.
-    pub fn new(driver: impl Driver) -> Self {
-        Self::from_shared(Arc::new(driver))
-    }
-
-    /// Creates a queue with a shared driver and default settings.
-    #[must_use]
-    pub fn from_shared(driver: Arc<dyn Driver>) -> Self {
-        Self::of(Arc::new(Inner {
-            driver,
-            state: None,
-            finished: Arc::default(),
-            config: Config::default(),
-            codecs: Codecs::default(),
-            hooks: Hooks::default(),
-            combiners: Arc::default(),
-        }))
-    }
-
-    /// Returns a handle to the same backend with another configuration. Its `driver`, `state` and `finished.url` are
-    /// ignored. Its keys are added to the [codecs](Self::with_codec) of this handle.
+    /// The handle keeps its connections, so `driver` is ignored. So are `state.url`, `finished.url`, `dead_letter.retention` and the
+    /// driver's table, with a warning if they differ from those of this handle.
     #[must_use]
     pub fn with_config(&self, config: Config) -> Self {
-        Self::of(Arc::new(Inner {
-            driver: Arc::clone(&self.0.driver),
-            state: self.0.state.clone(),
-            finished: Arc::clone(&self.0.finished),
-            combiners: Arc::clone(&self.0.combiners),
-            codecs: self.0.codecs.with(&config.encryption.codecs),
-            config,
-            hooks: self.0.hooks.clone(),
-        }))
+        config.warn_of_connection_settings(&self.0.config, self.capabilities().driver);
+        self.changed(|inner| {
+            inner.codecs = inner.codecs.with(&config.encryption.codecs);
+            inner.config = config;
+        })
     }
 
     /// Returns a handle to the same backend with an additional hook. The hook sees every job
@@ -166,15 +113,21 @@ impl Queue {
     /// with the handle passes it to its handlers.
     #[must_use]
     pub fn with_hook(&self, hook: impl EnqueueHook) -> Self {
-        Self::of(Arc::new(Inner {
-            driver: Arc::clone(&self.0.driver),
-            state: self.0.state.clone(),
-            finished: Arc::clone(&self.0.finished),
-            combiners: Arc::clone(&self.0.combiners),
-            config: self.0.config.clone(),
-            codecs: self.0.codecs.clone(),
-            hooks: self.0.hooks.with(hook),
-        }))
+        self.changed(|inner| inner.hooks = inner.hooks.with(hook))
+    }
+
+    /// Returns a handle whose workers fire no schedules. For `TestQueue`; not part of the public API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_schedules(&self) -> Self {
+        self.changed(|inner| inner.fires_schedules = false)
+    }
+
+    /// Returns another handle to the same backend.
+    fn changed(&self, change: impl FnOnce(&mut Inner)) -> Self {
+        let mut inner = Inner::clone(&self.0);
+        change(&mut inner);
+        Self::of(Arc::new(inner))
     }
 
     /// Enqueues a job. Await the returned builder:
@@ -254,15 +207,10 @@ impl Queue {
     #[must_use]
     pub fn with_state(&self, driver: Arc<dyn Driver>) -> Self {
         self.0.driver.share_state_through(Arc::clone(&driver));
-        Self::of(Arc::new(Inner {
-            driver: Arc::clone(&self.0.driver),
-            state: Some(driver),
-            finished: Arc::clone(&self.0.finished),
-            combiners: Arc::default(),
-            config: self.0.config.clone(),
-            codecs: self.0.codecs.clone(),
-            hooks: self.0.hooks.clone(),
-        }))
+        self.changed(|inner| {
+            inner.state = Some(driver);
+            inner.combiners = Arc::default();
+        })
     }
 
     /// Returns the configuration of this handle.

@@ -47,8 +47,7 @@ impl Queue {
 
     /// Returns a handle whose calls have a deadline of at least [`HANGING`], for work that no caller waits for.
     pub(crate) fn patient(&self) -> Self {
-        let mut inner = (*self.0).clone();
-        inner.config.enqueue_timeout = inner.config.enqueue_timeout.max(HANGING);
-        Self::of(Arc::new(inner))
+        let deadline = self.0.config.enqueue_timeout.max(HANGING);
+        self.changed(|inner| inner.config.enqueue_timeout = deadline)
     }
 }

@@ -75,7 +75,7 @@ impl Scheduler {
 #[async_trait]
 impl Background for Scheduler {
     async fn run(&self, shared: &Shared, mode: Mode) {
-        if mode == Mode::Serve {
+        if mode == Mode::Serve && shared.queue.0.fires_schedules {
             let (passes, single_calls) =
                 (Semaphore::new(CHUNKS_AT_ONCE), Semaphore::new(SINGLE_CALLS));
             let chunks = self.0.chunks(CHUNK);
@@ -89,6 +89,9 @@ impl Background for Scheduler {
 
     /// Makes one pass over all schedules.
     async fn before_drain(&self, shared: &Shared) -> Result<()> {
+        if !shared.queue.0.fires_schedules {
+            return Ok(());
+        }
         let single_calls = Semaphore::new(SINGLE_CALLS);
         for chunk in self.0.chunks(CHUNK) {
             pass(

@@ -32,6 +32,10 @@ impl LogBackend for MemoryLog {
         &CAPABILITIES
     }
 
+    fn config(&self) -> Option<goqueue_core::Config> {
+        self.config.as_deref().cloned()
+    }
+
     fn messages(&self) -> &dyn MessageStore {
         self
     }

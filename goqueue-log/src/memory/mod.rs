@@ -52,6 +52,7 @@ inventory::submit! {
 pub struct MemoryLog {
     state: Arc<Mutex<State>>,
     closed: CancellationToken,
+    config: Option<Arc<Config>>,
 }
 
 // No code of the program runs while the log is locked.
@@ -72,16 +73,19 @@ impl MemoryLog {
     /// # Errors
     /// [`Error::Config`] if the URL is invalid.
     pub fn connect(config: &Config) -> Result<Self> {
-        Ok(match name_in(&config.driver)? {
+        let mut log = match name_in(&config.driver)? {
             "" => Self::new(),
             name => Self::on(shared(name)),
-        })
+        };
+        log.config = Some(Arc::new(config.clone()));
+        Ok(log)
     }
 
     fn on(state: Arc<Mutex<State>>) -> Self {
         Self {
             state,
             closed: CancellationToken::new(),
+            config: None,
         }
     }
 

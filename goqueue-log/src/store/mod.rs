@@ -48,7 +48,7 @@ pub use transactions::{
     PublishRequest, ReadyRequest, Receipt, Settled, Settlement, Verdict,
 };
 
-use goqueue_core::error::Result;
+use goqueue_core::{Config, error::Result};
 
 use super::names::{GroupName, PartitionKey, TopicName};
 
@@ -57,6 +57,11 @@ use super::names::{GroupName, PartitionKey, TopicName};
 pub trait LogBackend: Any + fmt::Debug + Send + Sync {
     /// Returns the backend's capabilities, which never change.
     fn capabilities(&self) -> &LogCapabilities;
+
+    /// Returns the configuration with which the backend was connected, for [`Log::new`](crate::Log::new). A wrapper passes it on.
+    fn config(&self) -> Option<Config> {
+        None
+    }
 
     /// Returns the message store.
     fn messages(&self) -> &dyn MessageStore;

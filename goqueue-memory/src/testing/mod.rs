@@ -66,6 +66,14 @@ impl TestQueue {
         Self { driver, queue }
     }
 
+    /// Turns all schedules off: those of job types, those of workers and those that are set at run time. Without this, a schedule on
+    /// any job type of the program adds its jobs to each test that lets time pass. Call it before you use the [queue](Self::queue).
+    #[must_use]
+    pub fn without_schedules(mut self) -> Self {
+        self.queue = self.queue.without_schedules();
+        self
+    }
+
     /// Returns the queue for the code under test.
     #[must_use]
     pub fn queue(&self) -> &Queue {

@@ -239,3 +239,25 @@ async fn a_worker_of_ones_own_brings_state_and_job_types() {
         (3, &vec![0, 1, 2])
     );
 }
+
+#[tokio::test]
+async fn schedules_can_be_turned_off() {
+    let day = Duration::from_secs(24 * 3600);
+    let mail = |to: &str| Mail { to: to.into() };
+    for (test, expected) in [
+        (TestQueue::new(), 7),
+        (TestQueue::new().without_schedules(), 1),
+    ] {
+        let (queue, daily) = (test.queue(), || goqueue_core::Schedule::every(day));
+        queue
+            .set_schedule("set", daily(), mail("set"))
+            .await
+            .unwrap();
+        queue.enqueue(mail("late")).delay(2 * day).await.unwrap();
+        let worker = test
+            .worker()
+            .schedule("declared", daily(), move |_| mail("declared"));
+        let report = test.run_for_with(3 * day, worker).await.unwrap();
+        assert_eq!(report.finished, expected);
+    }
+}

@@ -23,6 +23,10 @@ impl LogBackend for MysqlLog {
         &self.0.capabilities
     }
 
+    fn config(&self) -> Option<goqueue_core::Config> {
+        Some(self.0.config.clone())
+    }
+
     fn messages(&self) -> &dyn MessageStore {
         self
     }

@@ -47,7 +47,10 @@ mod transaction;
 
 use std::{fmt, future::Future, pin::pin, sync::Arc, time::Duration};
 
-use goqueue_core::{Config, Result, driver::Gate};
+use goqueue_core::{
+    Config, Queue, Result,
+    driver::{Driver, Gate},
+};
 use goqueue_log::{LogBackend, LogCapabilities, LogConnectFuture, LogEntry};
 use sqlx::MySqlPool;
 use tokio::{sync::Semaphore, time::timeout};
@@ -78,6 +81,7 @@ pub struct MysqlLog(Arc<Inner>);
 
 struct Inner {
     capabilities: LogCapabilities,
+    config: Config,
     shared: Arc<Shared>,
     /// The driver whose connections are used, if they close with the log.
     own: Option<MysqlDriver>,
@@ -98,7 +102,7 @@ impl MysqlLog {
     /// # Errors
     /// As for [`MysqlDriver::connect`].
     pub async fn connect(config: &Config) -> Result<Self> {
-        let driver = MysqlDriver::connect(config).await?;
+        let driver = MysqlDriver::connect(&config.without_other_backends()).await?;
         Ok(Self::new(&driver, Some(driver.clone())))
     }
 
@@ -107,7 +111,7 @@ impl MysqlLog {
     /// # Errors
     /// As for [`MysqlDriver::with_pool`].
     pub async fn with_pool(pool: MySqlPool, config: &Config) -> Result<Self> {
-        let driver = MysqlDriver::with_pool(pool, config).await?;
+        let driver = MysqlDriver::with_pool(pool, &config.without_other_backends()).await?;
         Ok(Self::new(&driver, Some(driver.clone())))
     }
 
@@ -123,6 +127,7 @@ impl MysqlLog {
         let connections = shared.settings.max_connections;
         let inner = Arc::new(Inner {
             capabilities: capabilities(shared.capabilities.max_payload),
+            config: Queue::new(driver.clone()).config().clone(),
             shared,
             own,
             usual: Usual::default(),
@@ -135,7 +140,11 @@ impl MysqlLog {
     }
 }
 
-inventory::submit! { LogEntry::new(&[NAME], connect) }
+inventory::submit! { LogEntry::new(&[NAME], connect).with_beside(beside) }
+
+fn beside(driver: &dyn Driver) -> Option<Arc<dyn LogBackend>> {
+    Some(Arc::new(MysqlLog::beside(driver.downcast_ref()?)))
+}
 
 /// Connects with the given configuration, for its [`LogEntry`].
 #[must_use = "the log connects when this is awaited"]

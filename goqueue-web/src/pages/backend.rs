@@ -19,7 +19,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     }
     Ok(cx.page("Backend", "goqueue doctor", &html! {
         @if found.is_none() {
-            p.empty { "This program created its driver itself, so the settings for a diagnosis are not known here." }
+            p.empty { "A diagnosis needs the URL of the backend. This program created its driver itself, so set `driver` in its configuration." }
         } @else { div.scroll { table.stack {
             tr { th { "Status" } th { "Check" } th { "Found" } th { "Fix" } }
             @for finding in findings {

@@ -60,7 +60,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
             capability: "the message log",
         });
     }
-    let connect = || Log::connect(cx.queue().config());
+    let connect = || Log::of_queue(cx.queue());
     let log = cx.shared.log.get_or_try_init(connect).await?;
     let after = cx.params.get("after");
     let mut infos = log.admin().topics().await?;

@@ -1,6 +1,7 @@
 //! This version works with the data and the settings of every release, and with jobs of other languages.
 
 mod backups;
+mod constructors;
 mod encrypted_dumps;
 mod enqueue_in;
 mod other_languages;

@@ -1,0 +1,69 @@
+//! The configuration with which a driver was connected, and the further backends that it names.
+
+use std::sync::Arc;
+
+use super::{Driver, DriverUrl};
+use crate::{config::Config, error::Result};
+
+/// All that a queue needs besides its driver.
+#[derive(Debug, Default)]
+pub(crate) struct Setup {
+    pub(crate) config: Config,
+    /// The backend of `state.url`.
+    pub(crate) state: Option<Arc<dyn Driver>>,
+    /// The configuration of `finished.url`, unless that is the backend of the jobs.
+    pub(crate) finished_config: Option<Config>,
+    /// The backend of `finished.url`, unless it could not be reached.
+    pub(crate) finished: Option<Arc<dyn Driver>>,
+}
+
+impl Setup {
+    /// Connects to `state.url` and `finished.url`. If the latter cannot be reached, its first use connects, so that an outage
+    /// of that backend keeps no program from starting.
+    pub(crate) async fn connect(driver: &dyn Driver, config: &Config) -> Result<Self> {
+        let mut setup = Self {
+            config: config.clone(),
+            ..Self::default()
+        };
+        if let Some(url) = &config.state {
+            setup.state = Some(url.connect(&config_of(url, driver, config)).await?);
+        }
+        let finished = config.finished.url.as_ref();
+        if let Some(url) = finished.filter(|url| **url != config.driver) {
+            let config = setup.finished_config.insert(config_of(url, driver, config));
+            match url.connect(config).await {
+                Err(error) if error.is_transient() => {
+                    tracing::warn!(%error, "failed to connect to `finished.url`; going on without it for now");
+                }
+                connected => setup.finished = Some(connected?),
+            }
+        }
+        Ok(setup)
+    }
+
+    /// Stores the set-up in the driver, for the queues that are created from it.
+    pub(crate) fn keep_in(self, driver: &dyn Driver) -> Arc<Self> {
+        if let Some(state) = &self.state {
+            driver.share_state_through(Arc::clone(state));
+        }
+        let setup = Arc::new(self);
+        *driver.dispatcher().setup.lock() = Some(Arc::clone(&setup));
+        setup
+    }
+
+    /// Returns the set-up that is stored in a driver, or the default one.
+    pub(crate) fn of(driver: &dyn Driver) -> Arc<Self> {
+        driver.dispatcher().setup.lock().clone().unwrap_or_default()
+    }
+}
+
+/// Returns the configuration of a further backend.
+fn config_of(url: &DriverUrl, driver: &dyn Driver, config: &Config) -> Config {
+    let mut config = config.clone();
+    // A driver on a pool has no URL, but the `password_file` of its table is still meant for its own server. `with_driver` only
+    // notices a second server of the same kind if it replaces a URL of that kind.
+    if config.driver == Config::default().driver {
+        config = config.with_driver(&*format!("{}://", driver.capabilities().driver));
+    }
+    config.with_driver(url.clone())
+}
