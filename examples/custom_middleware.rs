@@ -103,7 +103,7 @@ where
 
 #[tokio::main]
 async fn main() -> goqueue::Result<()> {
-    let queue = Queue::connect_url("memory://").await?;
+    let queue = Queue::connect(&Config::load()?.with_driver("memory://")).await?;
     let reports = (1..=4).map(|number| BuildReport { number });
     queue.enqueue_all(reports).header("tenant", "acme").await?;
     queue.enqueue(BuildReport { number: 5 }).await?; // without the header

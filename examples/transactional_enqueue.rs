@@ -82,7 +82,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     .await?;
 
     // The driver connects to the same database.
-    let driver = MysqlDriver::with_pool(pool.clone(), &Config::default()).await?;
+    let driver = MysqlDriver::with_pool(pool.clone(), &Config::load()?).await?;
     let queue = Queue::new(driver);
     for order in 1..=4 {
         match take(&pool, &queue, order, 3).await {

@@ -85,7 +85,7 @@ async fn main() -> ExitCode {
 
 async fn run(layer: TraceLayer) -> goqueue::Result<()> {
     // The hook adds the trace context to every job.
-    let queue = Queue::connect_url("memory://").await?;
+    let queue = Queue::connect(&Config::load()?.with_driver("memory://")).await?;
     let queue = queue.with_hook(TraceHook::new());
 
     let request = tracing::info_span!("POST /users");

@@ -84,7 +84,9 @@ async fn actix_web_shows_the_dashboard_and_takes_its_forms() -> Result {
 async fn the_tables_come_from_the_migrations_of_the_application() -> Result {
     let url = create("GOQUEUE_TEST_POSTGRES_URL").await?;
     let pool = sqlx::PgPool::connect(&url).await?;
-    assert!(with_own_pool::queue_of(&pool).await.is_err());
+    let by_hand = Config::from_toml("postgres.auto_migrate = false")?;
+    let connect = || goqueue::postgres::PostgresDriver::with_pool(pool.clone(), &by_hand);
+    assert!(connect().await.is_err());
 
     let folder = env::temp_dir().join(name());
     fs::create_dir(&folder)?;
@@ -93,6 +95,7 @@ async fn the_tables_come_from_the_migrations_of_the_application() -> Result {
     let migrator = sqlx::migrate::Migrator::new(&*folder).await?;
     fs::remove_dir_all(folder)?;
     migrator.run(&pool).await?;
+    connect().await?;
     with_tests::only_a_commit_enqueues(pool).await
 }
 
