@@ -1,11 +1,15 @@
 //! The connection to a server or a cluster.
+//!
+//! A connection only works while the runtime that has opened it runs, so each runtime has its own. One on a background
+//! runtime would add two thread switches to every call.
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
 use goqueue_core::{Config, Error, Result, config::ConfigError, driver::Gate};
 use parking_lot::RwLock;
 use redis::{Cmd, ConnectionInfo, FromRedisValue, RedisError, RedisResult, Value, cmd};
 use tokio::{
+    runtime::{self, Handle},
     sync::Notify,
     time::{Instant, sleep},
 };
@@ -37,7 +41,7 @@ const CHECK_PAUSE: Duration = Duration::from_secs(1);
 /// server has certainly not run.
 pub(crate) struct Connection {
     client: AnyClient,
-    current: RwLock<Arc<Open>>,
+    open: RwLock<HashMap<runtime::Id, Arc<Open>>>,
     response_timeout: Duration,
     /// Whether the password comes from a file or a callback, which may soon have the right one.
     password_changes: bool,
@@ -110,7 +114,7 @@ impl Connection {
         let open = open.map_err(|error| connect_error(settings, &error))?;
         Ok(Self {
             client,
-            current: RwLock::new(open),
+            open: RwLock::new([(Handle::current().id(), open)].into()),
             response_timeout: settings.response_timeout,
             password_changes: settings.connector.password().is_some(),
             gate: Gate::new(NAME),
@@ -163,15 +167,15 @@ impl Connection {
         master: usize,
         command: &Cmd,
     ) -> Result<Option<T>> {
-        let open = Arc::clone(&self.current.read());
-        match &open.to {
-            AnyConnection::Cluster(cluster) => {
-                let _pass = self.gate.enter()?;
-                self.convert(operation, cluster.send_to(master, command).await)
+        let _pass = self.gate.enter()?;
+        let reply = async {
+            match &self.current().await?.to {
+                AnyConnection::Cluster(cluster) => cluster.send_to(master, command).await,
+                AnyConnection::Server(_) if master == 0 => self.send_with_retries(command).await,
+                AnyConnection::Server(_) => Ok(Value::Nil),
             }
-            AnyConnection::Server(_) if master == 0 => self.send(operation, command).await,
-            AnyConnection::Server(_) => Ok(None),
-        }
+        };
+        self.convert(operation, reply.await)
     }
 
     fn convert<T: FromRedisValue>(
@@ -208,10 +212,7 @@ impl Connection {
     }
 
     async fn send_once(&self, command: &Cmd) -> RedisResult<Value> {
-        let mut open = Arc::clone(&self.current.read());
-        if open.watcher.is_finished() || open.to.is_lost() || open.failover.has_happened() {
-            open = self.replace(&open).await?;
-        }
+        let open = self.current().await?;
         let pending = Pending(&open.abandoned);
         let reply = open.to.send(command).await;
         mem::forget(pending);
@@ -220,20 +221,29 @@ impl Connection {
             && ((self.password_changes && is_forbidden(error))
                 || (needs_new_connection(error) && matches!(open.to, AnyConnection::Server(_))))
         {
-            self.replace(&open).await?;
+            self.replace(Some(&open)).await?;
         }
         reply
     }
 
-    /// Replaces a connection, unless another call has done so. Returns the current one.
-    async fn replace(&self, old: &Arc<Open>) -> RedisResult<Arc<Open>> {
+    /// Returns the connection of the caller's runtime. Opens one if there is none that works.
+    async fn current(&self) -> RedisResult<Arc<Open>> {
+        let open = self.open.read().get(&Handle::current().id()).cloned();
+        match open {
+            Some(open) if open.is_usable() => Ok(open),
+            old => self.replace(old.as_ref()).await,
+        }
+    }
+
+    /// Replaces the connection of the caller's runtime, unless another call has done so. Returns the current one.
+    async fn replace(&self, old: Option<&Arc<Open>>) -> RedisResult<Arc<Open>> {
         // Boxed, since it would be part of the future of every call.
         let new = Box::pin(self.client.connect(true)).await?;
-        let mut current = self.current.write();
-        if Arc::ptr_eq(&current, old) {
-            *current = new;
-        }
-        Ok(Arc::clone(&current))
+        let is_old = |open: &Arc<Open>| old.is_some_and(|old| Arc::ptr_eq(open, old));
+        let mut all = self.open.write();
+        // Also forgets the runtimes that have ended.
+        all.retain(|_, open| !is_old(open) && !open.watcher.is_finished());
+        Ok(Arc::clone(all.entry(Handle::current().id()).or_insert(new)))
     }
 }
 
@@ -248,6 +258,10 @@ impl Open {
             watcher,
             failover,
         })
+    }
+
+    fn is_usable(&self) -> bool {
+        !(self.watcher.is_finished() || self.to.is_lost() || self.failover.has_happened())
     }
 }
 

@@ -68,9 +68,8 @@ pub static CAPABILITIES: Capabilities = Capabilities {
 
 /// The driver for Redis, Valkey and Redis Cluster.
 ///
-/// Clones share one connection; [`close`](Driver::close) closes it for all of them. When the
-/// tokio runtime on which the driver was created has ended, it reconnects on the runtime that uses
-/// it.
+/// Clones share one connection for each tokio runtime that uses them; [`close`](Driver::close) closes
+/// the driver for all of them.
 #[derive(Clone)]
 pub struct RedisDriver(pub(crate) Arc<Inner>);
 

@@ -48,6 +48,7 @@ mod server;
 mod settle;
 mod state;
 mod sweep;
+mod task;
 mod tls;
 mod transfer;
 mod url;

@@ -8,11 +8,10 @@ use parking_lot::Mutex;
 use redis::{ConnectionInfo, Msg, cmd};
 use tokio::{
     sync::Notify,
-    task::JoinHandle,
     time::{sleep, timeout},
 };
 
-use crate::{config::Settings, connector::Connector, sentinel::Sentinels};
+use crate::{config::Settings, connector::Connector, sentinel::Sentinels, task::Task};
 
 /// How long the subscription may be silent before a ping checks it: one poll interval, within these bounds.
 const SILENCE: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(60));
@@ -20,8 +19,10 @@ const SILENCE: (Duration, Duration) = (Duration::from_secs(15), Duration::from_s
 /// Subscribes to the channels of queues that reservations wait for, and wakes the reservations.
 /// Starts with the first one, since a producer needs no subscription.
 pub(crate) struct Listener {
-    shared: Arc<Shared>,
-    task: Mutex<Option<JoinHandle<()>>>,
+    settings: Settings,
+    announcements: String,
+    /// Each task has a state of its own, since the one that it replaces may still run for a moment.
+    current: Mutex<(Task, Arc<Shared>)>,
 }
 
 struct Shared {
@@ -47,7 +48,46 @@ struct Channel {
 
 impl Listener {
     pub(crate) fn new(dispatcher: Arc<Dispatcher>, settings: &Settings) -> Self {
-        let shared = Shared {
+        let shared = Shared::new(dispatcher, settings);
+        Self {
+            settings: settings.clone(),
+            announcements: shared.announcements.clone(),
+            current: Mutex::new((Task::default(), shared)),
+        }
+    }
+
+    /// Returns whether notifications for a queue arrive at the moment. If not, subscribes to its
+    /// channel and wakes its reservations when that has succeeded.
+    pub(crate) fn hears(&self, channel: String, queue: &QueueName) -> bool {
+        let (task, shared) = &mut *self.current.lock();
+        task.ensure(|| {
+            shared.lost();
+            *shared = Shared::new(Arc::clone(&shared.dispatcher), &self.settings);
+            Arc::clone(shared).run()
+        });
+        let mut channels = shared.channels.lock();
+        let channel = channels.entry(channel).or_insert_with(|| {
+            shared.has_new.notify_one();
+            Channel {
+                queue: queue.clone(),
+                is_subscribed: false,
+            }
+        });
+        channel.is_subscribed
+    }
+
+    pub(crate) fn announcements(&self) -> &str {
+        &self.announcements
+    }
+
+    pub(crate) fn stop(&self) {
+        self.current.lock().0.stop();
+    }
+}
+
+impl Shared {
+    fn new(dispatcher: Arc<Dispatcher>, settings: &Settings) -> Arc<Self> {
+        Arc::new(Self {
             dispatcher,
             nodes: settings.servers.nodes.clone(),
             connector: settings.connector.clone(),
@@ -59,51 +99,9 @@ impl Listener {
             has_new: Notify::new(),
             // All databases of a server share its channels.
             announcements: format!("{}:empty:{}", settings.prefix, settings.database()),
-        };
-        Self {
-            shared: Arc::new(shared),
-            task: Mutex::default(),
-        }
+        })
     }
 
-    /// Returns whether notifications for a queue arrive at the moment. If not, subscribes to its
-    /// channel and wakes its reservations when that has succeeded.
-    pub(crate) fn hears(&self, channel: String, queue: &QueueName) -> bool {
-        let mut task = self.task.lock();
-        // It ends with its runtime.
-        if task.as_ref().is_none_or(JoinHandle::is_finished) {
-            self.shared.lost();
-            *task = Some(tokio::spawn(Arc::clone(&self.shared).run()));
-        }
-        let mut channels = self.shared.channels.lock();
-        let channel = channels.entry(channel).or_insert_with(|| {
-            self.shared.has_new.notify_one();
-            Channel {
-                queue: queue.clone(),
-                is_subscribed: false,
-            }
-        });
-        channel.is_subscribed
-    }
-
-    pub(crate) fn announcements(&self) -> &str {
-        &self.shared.announcements
-    }
-
-    pub(crate) fn stop(&self) {
-        if let Some(task) = &*self.task.lock() {
-            task.abort();
-        }
-    }
-}
-
-impl Drop for Listener {
-    fn drop(&mut self) {
-        self.stop();
-    }
-}
-
-impl Shared {
     async fn run(self: Arc<Self>) {
         let mut backoff = TransientBackoff::new();
         let mut is_first = true;

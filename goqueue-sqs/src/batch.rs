@@ -54,7 +54,11 @@ impl Inner {
                 message.id = index.to_string();
                 message
             });
-            let call = self.client.send_message_batch().queue_url(&queue.url);
+            let call = self
+                .clients
+                .current()
+                .send_message_batch()
+                .queue_url(&queue.url);
             let call = call.set_entries(Some(entries.collect())).customize();
             // FIFO queues deduplicate retries. Elsewhere a retry could store a message twice.
             let call = if is_fifo {
@@ -85,7 +89,11 @@ impl Inner {
                 let entry = DeleteEntry::builder().id(index.to_string());
                 entry.receipt_handle(&message.receipt).build().ok()
             });
-            let call = self.client.delete_message_batch().queue_url(&queue.url);
+            let call = self
+                .clients
+                .current()
+                .delete_message_batch()
+                .queue_url(&queue.url);
             let done = call
                 .set_entries(Some(entries.collect()))
                 .send()
@@ -119,7 +127,8 @@ impl Inner {
                 entry.visibility_timeout(seconds(*by)).build().ok()
             });
             let call = self
-                .client
+                .clients
+                .current()
                 .change_message_visibility_batch()
                 .queue_url(&queue.url);
             let done = call

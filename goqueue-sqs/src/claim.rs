@@ -171,7 +171,8 @@ impl Inner {
         // the call. So the lease counts from here.
         let began = Instant::now();
         let mut call = self
-            .client
+            .clients
+            .current()
             .receive_message()
             .queue_url(&queue.url)
             .max_number_of_messages(max.min(MAX_BATCH) as i32)

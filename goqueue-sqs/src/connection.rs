@@ -1,6 +1,6 @@
 //! The SDK client, and calls that do not concern messages.
 
-use std::time::Duration;
+use std::{collections::HashMap, future::pending, time::Duration};
 
 use aws_config::{
     BehaviorVersion, Region, retry::RetryConfig, sts::AssumeRoleProvider, timeout::TimeoutConfig,
@@ -10,6 +10,9 @@ use aws_sdk_sqs::{
     config::{Config, Credentials},
 };
 use goqueue_core::{Result, config::ConfigError};
+use parking_lot::Mutex;
+use tokio::runtime::{self, Handle};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     config::Settings,
@@ -18,6 +21,49 @@ use crate::{
 
 /// The most attempts of one call by the SDK, with its own backoff.
 const TRIES: u32 = 3;
+
+/// A client for each runtime, since the connections of a client only work while the runtime that has opened them runs.
+/// All share their credentials.
+pub(crate) struct Clients {
+    config: Config,
+    /// Each with a task that ends with its runtime.
+    all: Mutex<HashMap<runtime::Id, (Client, AbortOnDropHandle<()>)>>,
+}
+
+impl Clients {
+    /// Begins with the client of the caller's runtime.
+    pub(crate) fn new(first: Client) -> Self {
+        let clients = Self {
+            config: first.config().clone(),
+            all: Mutex::default(),
+        };
+        clients.add(first);
+        clients
+    }
+
+    /// Returns the client of the caller's runtime.
+    pub(crate) fn current(&self) -> Client {
+        if let Some((client, task)) = self.all.lock().get(&Handle::current().id())
+            && !task.is_finished()
+        {
+            return client.clone();
+        }
+        // Unless the configuration has an HTTP client, each SDK client creates its own.
+        let config = self.config.to_builder();
+        #[cfg(goqueue_ring)]
+        let config = config.http_client(ring_client());
+        let client = Client::from_conf(config.build());
+        self.add(client.clone());
+        client
+    }
+
+    fn add(&self, client: Client) {
+        let task = AbortOnDropHandle::new(tokio::spawn(pending()));
+        let mut all = self.all.lock();
+        all.retain(|_, (_, task)| !task.is_finished());
+        all.insert(Handle::current().id(), (client, task));
+    }
+}
 
 /// Creates a client, and returns it with its region.
 pub(crate) async fn client(settings: &Settings) -> Result<(Client, String)> {

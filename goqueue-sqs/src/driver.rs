@@ -1,7 +1,6 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use aws_sdk_sqs::Client;
 use bytes::Bytes;
 use goqueue_core::{
     Config, QueueName, Result,
@@ -18,7 +17,7 @@ use crate::{
     claim::Refusals,
     clock::ServerClock,
     config::Settings,
-    connection,
+    connection::{self, Clients},
     dead_letters::SqsDeadLetters,
     inspect::INSPECT,
     limits::{DEDUPLICATION, MAX_BATCH, MAX_MESSAGE, RESERVED},
@@ -73,13 +72,13 @@ pub static FIFO: Capabilities = Capabilities {
 
 /// The driver for Amazon SQS.
 ///
-/// Clones share one driver; [`close`](Driver::close) closes it for all of them. It belongs to the
-/// tokio runtime on which it was created.
+/// Clones share one driver; [`close`](Driver::close) closes it for all of them. Each tokio runtime
+/// that uses it has its own connections.
 #[derive(Clone)]
 pub struct SqsDriver(pub(crate) Arc<Inner>);
 
 pub(crate) struct Inner {
-    pub(crate) client: Client,
+    pub(crate) clients: Clients,
     pub(crate) settings: Settings,
     pub(crate) region: String,
     pub(crate) queues: Queues,
@@ -111,7 +110,7 @@ impl SqsDriver {
         let tasks = TaskTracker::new();
         tasks.close();
         let driver = Self(Arc::new(Inner {
-            client,
+            clients: Clients::new(client),
             settings,
             region,
             queues: Queues::default(),
@@ -172,7 +171,7 @@ impl Driver for SqsDriver {
 
     async fn ping(&self) -> Result<()> {
         let _pass = self.0.gate.enter()?;
-        Ok(connection::ping(&self.0.client, "ping", true).await?)
+        Ok(connection::ping(&self.0.clients.current(), "ping", true).await?)
     }
 
     async fn push(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {

@@ -33,7 +33,7 @@ impl Inspect for SqsDriver {
     async fn queues(&self) -> Result<Vec<QueueName>> {
         let _pass = self.0.gate.enter()?;
         let names = &self.0.settings.names;
-        let mut call = self.0.client.list_queues().max_results(1_000);
+        let mut call = self.0.clients.current().list_queues().max_results(1_000);
         if !names.prefix.is_empty() {
             call = call.queue_name_prefix(&names.prefix);
         }
@@ -230,7 +230,11 @@ impl Inner {
             Attribute::ApproximateNumberOfMessagesDelayed,
             Attribute::ApproximateNumberOfMessagesNotVisible,
         ];
-        let call = self.client.get_queue_attributes().queue_url(&queue.url);
+        let call = self
+            .clients
+            .current()
+            .get_queue_attributes()
+            .queue_url(&queue.url);
         let answer = call.set_attribute_names(Some(wanted.to_vec())).send().await;
         let answer =
             answer.map_err(|error| self.fault_on(queue, Fault::of(INSPECT, &error), INSPECT))?;

@@ -1,7 +1,7 @@
 //! Long polls. SQS cannot cancel one: even if its connection is closed, it takes the next job, which
 //! is then hidden until its lease expires. So each poll runs to its end in a task of its own. A
 //! reservation that ends earlier leaves it to the next one. If there is none, the jobs are put back,
-//! which a stopping worker waits for.
+//! which a stopping worker waits for. All that happens within one runtime, since another one may end or stand still.
 //!
 //! On a FIFO queue, putting back a job with an ordering key costs it an attempt. So there each poll needs a free slot
 //! until it ends, and with fewer free slots than queues, the queues take turns.
@@ -21,6 +21,7 @@ use goqueue_core::{
 };
 use parking_lot::Mutex;
 use tokio::{
+    runtime::{self, Handle},
     sync::mpsc,
     time::{Instant, sleep, sleep_until, timeout},
 };
@@ -51,6 +52,7 @@ pub(crate) type Polls = Mutex<Vec<Weak<Poll>>>;
 
 #[derive(Debug)]
 pub(crate) struct Poll {
+    runtime: runtime::Id,
     queue: Arc<SqsQueue>,
     lease: Duration,
     /// The reservation that gets the result. `None` when it is too late to join.
@@ -213,14 +215,17 @@ impl Inner {
         request.max.saturating_sub(polls.len())
     }
 
+    /// Returns the polls of the caller's runtime.
     fn polls_in_progress(&self) -> Vec<Arc<Poll>> {
-        let mut polls = self.polls.lock();
+        let (mut polls, runtime) = (self.polls.lock(), Handle::current().id());
         polls.retain(|poll| poll.strong_count() > 0);
-        polls.iter().filter_map(Weak::upgrade).collect()
+        let all = polls.iter().filter_map(Weak::upgrade);
+        all.filter(|poll| poll.runtime == runtime).collect()
     }
 
     fn poll(self: &Arc<Self>, queue: &Arc<SqsQueue>, receive: Receive, reservation: &Reservation) {
         let poll = Arc::new(Poll {
+            runtime: Handle::current().id(),
             queue: Arc::clone(queue),
             lease: receive.lease,
             reservation: Mutex::new(Some(reservation.clone())),
@@ -247,22 +252,16 @@ impl Inner {
 
     /// Whether a long poll of this queue is in progress.
     pub(crate) fn is_polling(&self, queue: &SqsQueue) -> bool {
-        let polls = self.polls.lock();
-        polls
-            .iter()
-            .filter_map(Weak::upgrade)
-            .any(|poll| *poll.queue == *queue)
+        let polls = self.polls_in_progress();
+        polls.iter().any(|poll| *poll.queue == *queue)
     }
 
     /// Waits until the polls that no reservation waits for have ended: at most as long as a long poll
     /// takes.
     pub(crate) async fn end_polls(&self) {
         let is_over = || {
-            let polls = self.polls.lock();
-            !polls
-                .iter()
-                .filter_map(Weak::upgrade)
-                .any(|poll| poll.is_abandoned())
+            let polls = self.polls_in_progress();
+            !polls.iter().any(|poll| poll.is_abandoned())
         };
         if is_over() {
             return;

@@ -132,7 +132,7 @@ impl Inner {
             Some(Known::MissingSince(since)) if since.elapsed() < MISSING => return Ok(None),
             _ => {}
         }
-        let url = match url_of(&self.client, &on_sqs, operation).await {
+        let url = match url_of(&self.clients.current(), &on_sqs, operation).await {
             Err(fault) if fault.meaning == Meaning::NoQueue && create => {
                 self.create(&on_sqs, kind, operation).await?
             }
@@ -181,7 +181,8 @@ impl Inner {
     ) -> Result<String, Fault> {
         let attributes = attributes_of_new(&self.settings, kind);
         let call = self
-            .client
+            .clients
+            .current()
             .create_queue()
             .queue_name(on_sqs)
             .set_attributes(Some(attributes.into_iter().collect()));
@@ -196,7 +197,8 @@ impl Inner {
                     .as_service_error()
                     .is_some_and(|e| e.is_queue_name_exists()) =>
             {
-                once_created(|| url_of(&self.client, on_sqs, operation)).await
+                let client = self.clients.current();
+                once_created(|| url_of(&client, on_sqs, operation)).await
             }
             Err(error) => Err(Fault::of(operation, &error)),
         }
@@ -210,7 +212,8 @@ impl Inner {
         operation: Operation,
     ) -> Result<SqsQueue, Fault> {
         let call = self
-            .client
+            .clients
+            .current()
             .get_queue_attributes()
             .queue_url(&url)
             .attribute_names(Attribute::MaximumMessageSize)

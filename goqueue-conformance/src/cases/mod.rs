@@ -7,6 +7,7 @@ pub(crate) mod c01_at_least_once;
 pub(crate) mod c01_changing_listings;
 pub(crate) mod c01_listings;
 pub(crate) mod c01_quick_counts;
+pub(crate) mod c01_runtimes;
 pub(crate) mod c02_one_holder;
 pub(crate) mod c03_attempts;
 pub(crate) mod c03_earlier_errors;

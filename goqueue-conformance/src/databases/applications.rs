@@ -1,16 +1,13 @@
-//! An application that runs the migrations itself, and whose tests share one queue.
-
-use std::thread;
+//! An application that runs the migrations itself.
 
 use goqueue_core::{
-    Job, JobContext, JobResult, Queue, Worker,
+    Job, Queue,
     driver::{self, FindingStatus},
 };
 use goqueue_memory::testing::QueueExt;
 use serde::{Deserialize, Serialize};
-use tokio::{runtime::Builder, task::spawn_blocking};
 
-use super::{Database, shorthands::LEASE};
+use super::Database;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Ship(u32);
@@ -52,39 +49,5 @@ pub async fn the_printed_statements_create_the_current_tables<D: Database>() {
     assert_eq!(queue.enqueued::<Ship>().await, []);
     D::execute(&mut connection, "COMMIT").await;
     queue.assert_enqueued(|job: &Ship| job.0 == 7).await;
-    database.remove().await;
-}
-
-/// Runs a future as `#[tokio::test]` does.
-fn in_test<T>(test: impl Future<Output = T>) -> T {
-    Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap()
-        .block_on(test)
-}
-
-pub async fn one_queue_serves_runtimes_that_come_and_go<D: Database>() {
-    let database = D::create().await;
-    let config = database.config();
-    let tests = move || {
-        let queue = Queue::new(in_test(D::driver(&config))).with_config(config);
-        let test = async |number: u32| {
-            let name = format!("q{number}");
-            queue.enqueue(Ship(number)).queue(&name).await.unwrap();
-            let worker = Worker::builder(&queue)
-                .only_registered()
-                .queue(name, 1)
-                .lease(LEASE);
-            let worker = worker.handle(|_: Ship, _: JobContext| async { JobResult::Ok(()) });
-            assert_eq!(worker.build().unwrap().drain().await.unwrap().finished, 1);
-        };
-        thread::scope(|scope| {
-            for first in [0, 100, 200, 300, 400, 500] {
-                scope.spawn(move || (first..first + 4).for_each(|number| in_test(test(number))));
-            }
-        });
-    };
-    spawn_blocking(tests).await.unwrap();
     database.remove().await;
 }

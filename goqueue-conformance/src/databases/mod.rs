@@ -61,7 +61,6 @@ macro_rules! database_tests {
     ($database:ty) => {
         $crate::database_tests! {
             $database:
-            applications::one_queue_serves_runtimes_that_come_and_go
             applications::the_printed_statements_create_the_current_tables
             clients::a_large_job_arrives_whole
             clients::a_client_that_drops_the_rows_gets_an_error

@@ -42,6 +42,10 @@ macro_rules! for_each_case {
             C1 c01_quick_counts {
                 quick_counts_of_a_short_queue_are_exact,
             }
+            C1 c01_runtimes {
+                one_queue_serves_runtimes_that_come_and_go: real_time,
+                a_runtime_that_stands_still_holds_up_no_other: real_time,
+            }
             C2 c02_one_holder {
                 a_leased_job_is_not_delivered_again,
                 a_stale_ack_changes_nothing,

@@ -16,12 +16,12 @@ use redis::{
     ConnectionAddr, ConnectionInfo, RedisError, RedisResult, aio::MultiplexedConnection, cmd,
 };
 use tokio::{sync::watch, time::sleep};
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     RedisConfig,
     connector::Connector,
     error::{NO_RESP3, is_rejected, lacks_resp3},
+    task::Task,
     url::Servers,
 };
 
@@ -38,7 +38,7 @@ pub(crate) struct Sentinels {
     /// The settings for the primary, with another address.
     template: ConnectionInfo,
     views: watch::Sender<Vec<View>>,
-    task: Mutex<Option<AbortOnDropHandle<()>>>,
+    task: Mutex<Task>,
 }
 
 struct Sentinel {
@@ -120,20 +120,18 @@ impl Sentinels {
     }
 
     pub(crate) fn stop(&self) {
-        self.task.lock().take();
+        self.task.lock().stop();
     }
 
     fn follow(&self) -> watch::Receiver<Vec<View>> {
-        let mut task = self.task.lock();
-        // It ends with its runtime.
-        if task.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
+        self.task.lock().ensure(|| {
             self.views
                 .send_replace(vec![View::default(); self.all.len()]);
             let (all, views) = (Arc::clone(&self.all), self.views.clone());
-            *task = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+            async move {
                 join_all((0..all.len()).map(|at| all[at].poll(at, &views))).await;
-            })));
-        }
+            }
+        });
         self.views.subscribe()
     }
 

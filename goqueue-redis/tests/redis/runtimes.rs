@@ -3,11 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use crate::support::*;
-use goqueue_core::driver::Driver;
-use goqueue_redis::RedisDriver;
+use goqueue_core::{DeadLetters, driver::Driver};
+use goqueue_redis::{RedisDeadLetters, RedisDriver};
 use tokio::runtime::{Builder, Runtime};
 
-fn runtime() -> Runtime {
+pub(crate) fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().unwrap()
 }
 
@@ -18,6 +18,8 @@ async fn use_all(server: &Server, driver: &RedisDriver, url: &str) {
         pushed.unwrap();
     }
     assert_eq!(take(driver, "q", 50).await.len(), 20);
+    let sink = RedisDeadLetters::from(driver.clone());
+    sink.store(letter("q", "dead").await).await.unwrap();
     // Another driver, to avoid direct dispatch.
     let other = connect(url).await;
     let waits = waits(server, driver, "q").await;
@@ -37,6 +39,31 @@ fn outlives_its_runtime(server: &Server, url: &str) {
     }
 }
 
+/// Nothing polls, so only a notification can end the waits.
+fn serves_two_runtimes(server: &Server, url: &str) {
+    let (first, second) = (runtime(), runtime());
+    let driver = first.block_on(connect(url));
+    first.block_on(guarded(use_all(server, &driver, url)));
+    second.block_on(guarded(use_all(server, &driver, url)));
+
+    // The runtime that has subscribed ends during a wait of the other one.
+    let driver = first.block_on(connect(url));
+    first.block_on(guarded(use_all(server, &driver, url)));
+    let waits = second.block_on(waits(server, &driver, "q"));
+    drop(first);
+    second.block_on(async {
+        let other = connect(url).await;
+        other.push(vec![job("q", "late")]).await.unwrap();
+        assert_eq!(bodies(&waits.await.unwrap()), ["late"]);
+    });
+}
+
+#[test]
+fn a_worker_is_notified_while_another_runtime_stands_still_or_ends() {
+    let server = runtime().block_on(Server::start());
+    serves_two_runtimes(&server, &server.url());
+}
+
 #[test]
 fn a_driver_works_on_when_its_runtime_has_ended() {
     let server = runtime().block_on(Server::start());
@@ -48,4 +75,5 @@ fn so_does_one_of_a_cluster() {
     let cluster = runtime().block_on(Cluster::start());
     let owner = runtime().block_on(cluster.owner("q"));
     outlives_its_runtime(&cluster.nodes[owner], &cluster.url());
+    serves_two_runtimes(&cluster.nodes[owner], &cluster.url());
 }

@@ -197,6 +197,23 @@ async fn a_waiting_worker_leaves_a_silent_primary_and_is_notified() {
     assert_eq!(bodies(&waiting.await.unwrap()), ["second"]);
 }
 
+#[test]
+fn a_failover_is_followed_after_the_runtime_that_connected_has_ended() {
+    let (first, second) = (crate::runtimes::runtime(), crate::runtimes::runtime());
+    let group = second.block_on(Group::start(1));
+    let driver = first.block_on(connect(&group.url()));
+    let waiting = second.block_on(waits(&group.primary, &driver, "q"));
+    drop(first);
+    second.block_on(async {
+        group.primary.freeze();
+        group.fail_over().await;
+        group.is_followed().await;
+        let producer = connect(&group.url()).await;
+        producer.push(vec![job("q", "first")]).await.unwrap();
+        assert_eq!(bodies(&waiting.await.unwrap()), ["first"]);
+    });
+}
+
 #[tokio::test]
 async fn a_former_primary_and_an_outdated_sentinel_are_left() {
     let mut group = Group::start(1).await;

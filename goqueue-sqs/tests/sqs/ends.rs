@@ -8,7 +8,7 @@ use crate::support::*;
 use goqueue_core::{Handler, Job, JobContext, JobResult, Worker, driver::Driver};
 use serde::{Deserialize, Serialize};
 use tokio::{
-    runtime::Runtime,
+    runtime::{Builder, Runtime},
     sync::oneshot,
     time::{Instant, sleep, timeout},
 };
@@ -74,11 +74,21 @@ async fn stops(service: Service, kind: Kind) {
 
 #[test]
 fn a_driver_works_on_when_its_runtime_has_ended() {
+    leaves_a_poll_behind(drop);
+}
+
+#[test]
+fn no_reservation_waits_for_the_poll_of_a_runtime_that_stands_still() {
+    leaves_a_poll_behind(|runtime| runtime);
+}
+
+fn leaves_a_poll_behind<T>(leave: impl FnOnce(Runtime) -> T) {
     let url = MINISTACK.url(Kind::Standard);
-    let (first, second) = (Runtime::new().unwrap(), Runtime::new().unwrap());
+    let first = Builder::new_current_thread().enable_all().build().unwrap();
+    let second = Runtime::new().unwrap();
     let proxy = second.block_on(Proxy::before(&url));
     let driver = first.block_on(connect(&proxy.through(&url)));
-    // A poll that is in flight when the runtime ends. It follows a receive that does not wait.
+    // A poll that is in flight when the runtime is left. It follows a receive that does not wait.
     let _poll = first.block_on(async {
         tokio::select! {
             held = proxy.hold("ReceiveMessage", 1) => held.unwrap(),
@@ -86,7 +96,7 @@ fn a_driver_works_on_when_its_runtime_has_ended() {
         }
     });
     assert_eq!(proxy.polls(), 1);
-    drop(first);
+    let _first = leave(first);
     second.block_on(async {
         let pushed = async {
             until(|| proxy.polls() >= 2).await;
