@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use goqueue_core::{
     Config, Result,
-    driver::{DiagnoseFuture, Finding},
+    driver::{DiagnoseFuture, Finding, FindingStatus},
 };
 use sqlx::{AssertSqlSafe, Connection, PgConnection, Row, postgres::PgRow};
 use tokio::time::{Instant, timeout};
@@ -99,12 +99,12 @@ async fn check_server(
         .await?;
     findings.push(clock(before, row.try_get("now")?, unix_time()));
     findings.push(role(row.try_get("is_read_only")?));
-    let missing: Option<String> = row.try_get("missing_rights")?;
     let location = Location::read(connection, settings).await?;
     if let Some((warning, fix)) = location.warning() {
         findings.push(Finding::warning("search path", warning, fix));
     }
-    if missing.is_none() {
+    let rights = rights(&row, &location)?;
+    if rights.status != FindingStatus::Problem {
         findings.push(match migrate::version(connection, &location).await {
             Err(Fault::Unusable(too_new)) => {
                 Finding::problem("tables", too_new, "upgrade this program")
@@ -115,7 +115,7 @@ async fn check_server(
     if location.found.is_some() && !id_index::exists(connection, settings).await? {
         findings.push(Finding::warning("index", id_index::MISSING, id_index::FIX));
     }
-    findings.push(rights(missing));
+    findings.push(rights);
     findings.push(persistence(
         row.try_get("has_fsync")?,
         row.try_get("synchronous_commit")?,
@@ -208,16 +208,32 @@ fn role(is_read_only: bool) -> Finding {
     Finding::good("role", "accepts writes")
 }
 
-fn rights(missing: Option<String>) -> Finding {
-    match missing {
-        None => Finding::good("rights", "complete"),
-        Some(missing) => Finding::problem(
-            "rights",
-            format!("the user lacks {missing} on tables of goqueue"),
-            "as the owner of the tables: `GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN \
-             SCHEMA public TO …`",
-        ),
+fn rights(row: &PgRow, location: &Location) -> Result<Finding, Fault> {
+    const CHECK: &str = "rights";
+    let text = |column| row.try_get::<Option<String>, _>(column);
+    let grant = |what: String| format!("as the owner: `GRANT {what} TO …`");
+    if let Some(schema) = text("denied_schema")? {
+        let found = format!("the user lacks USAGE on the schema `{schema}`");
+        let fix = grant(format!("USAGE ON SCHEMA {schema}"));
+        return Ok(Finding::problem(CHECK, found, fix));
     }
+    if let Some(missing) = text("missing_rights")? {
+        let found = format!("the user lacks {missing} on tables of goqueue");
+        let schema = schema::quoted(location.found.as_deref().unwrap_or("public"));
+        let fix = grant(format!(
+            "SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {schema}"
+        ));
+        return Ok(Finding::problem(CHECK, found, fix));
+    }
+    if let Some(sequence) = text("denied_sequence")? {
+        let found = format!(
+            "the user lacks USAGE on the sequence `{sequence}`: calls with the same unique keys in \
+             opposite order can deadlock"
+        );
+        let fix = grant(format!("USAGE ON SEQUENCE {sequence}"));
+        return Ok(Finding::warning(CHECK, found, fix));
+    }
+    Ok(Finding::good(CHECK, "complete"))
 }
 
 fn persistence(has_fsync: bool, synchronous_commit: &str) -> Finding {

@@ -25,7 +25,19 @@ SELECT
         WHERE relkind = 'r' AND starts_with(relname, 'goqueue_') AND pg_table_is_visible(oid)
             AND (relname <> 'goqueue_schema' OR right_name = 'SELECT')
             AND NOT has_table_privilege(oid, right_name)
-    ) AS missing_rights
+    ) AS missing_rights,
+    (
+        -- The server leaves such a schema out of the search path, so its tables seem to be missing.
+        SELECT min(name) FROM pg_class, cast(relnamespace::regnamespace AS text) AS name
+        WHERE relname = 'goqueue_jobs' AND to_regclass('goqueue_jobs') IS NULL
+            AND name = ANY (regexp_split_to_array(current_setting('search_path'), '\s*,\s*'))
+            AND NOT has_schema_privilege(relnamespace, 'USAGE')
+    ) AS denied_schema,
+    (
+        -- As in `may_number.sql`.
+        SELECT name FROM pg_get_serial_sequence(to_regclass('goqueue_jobs')::text, 'seq') AS name
+        WHERE NOT has_sequence_privilege(name, 'USAGE, UPDATE')
+    ) AS denied_sequence
 FROM (VALUES (1)) AS one
 LEFT JOIN (
     SELECT pid, xact_start FROM pg_stat_activity

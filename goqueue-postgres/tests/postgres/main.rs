@@ -19,6 +19,7 @@ mod migrations;
 mod notifications;
 mod open_transactions;
 mod plans;
+mod privileges;
 mod refused_releases;
 mod schemas;
 mod set_ups;
