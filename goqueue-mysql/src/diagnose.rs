@@ -141,8 +141,8 @@ fn unreachable(fault: Fault) -> Finding {
             "correct the user and password in the URL; percent-encode special characters"
         }
         Some(ACCESS_DENIED_TO_DATABASE) => {
-            "grant access to the database: `GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, \
-             INDEX ON DATABASE.* TO USER`"
+            "grant access to the database: `GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER \
+             ON DATABASE.* TO USER`"
         }
         Some(NO_SUCH_DATABASE) => "create the database, or correct its name in the URL",
         _ => "check that a server is running there and that this host can connect to it",

@@ -142,7 +142,7 @@ fn version(state: &State, settings: &MysqlConfig) -> Finding {
         0 => format!("the tables `{prefix}_*` do not exist yet"),
         _ => format!("the tables `{prefix}_*` have version {version}, this program needs {OURS}"),
     };
-    let fix = "run `goqueue migrate` as a user with the privileges CREATE, ALTER and INDEX";
+    let fix = "run `goqueue migrate` as a user with the privileges CREATE and ALTER";
     if settings.auto_migrate {
         return Finding::warning(
             CHECK,

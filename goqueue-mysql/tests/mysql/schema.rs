@@ -59,8 +59,12 @@ async fn a_user_who_may_not_create_tables_is_told_so() {
     );
     assert!(!format!("{error:?} {error}").contains("hunter2"));
 
-    // These privileges suffice for everything else.
-    migrate(&database.config()).await.unwrap();
+    // Two more suffice for migrations, and nothing else needs them.
+    let users = format!("{user}@localhost, {user}@'%'");
+    let more = format!("CREATE, ALTER ON {}.*", database.name);
+    database.run(&format!("GRANT {more} TO {users}")).await;
+    migrate(&config).await.unwrap();
+    database.run(&format!("REVOKE {more} FROM {users}")).await;
     let driver = MysqlDriver::connect(&config).await.unwrap();
     push(
         &driver,
@@ -76,9 +80,7 @@ async fn a_user_who_may_not_create_tables_is_told_so() {
         0
     );
     assert!(!format!("{driver:?}").contains("hunter2"));
-    database
-        .run(&format!("DROP USER {user}@localhost, {user}@'%'"))
-        .await;
+    database.run(&format!("DROP USER {users}")).await;
     database.drop().await;
 }
 
