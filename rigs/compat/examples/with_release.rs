@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use goqueue::Queue;
 use goqueue_compat::{
     Backend, Store, log_side_by_side,
-    scenario::{self, Result, features, journals, suspended},
+    scenario::{self, Result, features, journals, restarts, suspended},
     side_by_side,
 };
 use tokio::task::spawn_blocking;
@@ -54,7 +54,13 @@ async fn record(backend: Backend, release: &str, program: &str) -> Result {
     }
     let store = Store::with_state(backend).await?;
     run(program, "write-journals", &(store.settings() + short)).await?;
-    store.save(&format!("{release}/journals")).await
+    store.save(&format!("{release}/journals")).await?;
+    if release == "f315806" {
+        return Ok(());
+    }
+    let store = Store::with_state(backend).await?;
+    run(program, "write-restarts", &(store.settings() + short)).await?;
+    store.save(&format!("{release}/restarts")).await
 }
 
 /// Lets the release run its own data after this version has migrated it, and data of this version. Also lets both
@@ -97,6 +103,15 @@ async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
         read_migrated(&format!("{release}/journals"), "read-journals").await?;
         run(program, "read-journals", &written.settings()).await
     };
+    let restarts = async {
+        if backend == Backend::SqsFifo {
+            return Ok(());
+        }
+        let written = Store::with_state(backend).await?;
+        restarts::write(&written.settings()).await?;
+        read_migrated(&format!("{release}/restarts"), "read-restarts").await?;
+        run(program, "read-restarts", &written.settings()).await
+    };
     let shared = async {
         if backend == Backend::Mysql {
             log_side_by_side(&Store::new(backend).await?.settings(), program).await?;
@@ -104,9 +119,13 @@ async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
         let shared = Store::with_state(backend).await?;
         side_by_side(&shared.settings(), program).await
     };
-    let (migrated, written, journals, shared): (Result, _, _, _) =
-        tokio::join!(migrated, written, journals, shared);
-    migrated.and(written).and(journals).and(shared)
+    let (migrated, written, journals, restarts, shared): (Result, _, _, _, _) =
+        tokio::join!(migrated, written, journals, restarts, shared);
+    migrated
+        .and(written)
+        .and(journals)
+        .and(restarts)
+        .and(shared)
 }
 
 #[tokio::main]

@@ -18,7 +18,7 @@ use crate::scenario::{
     PATIENCE, Result, config,
     mixed::{
         Entry, LENGTH, Ledger, MEETING, Mixed, QUEUE, SLOTS, STEPS, SUCCESSOR, WAITS, create,
-        enqueue_parents, job, run_step, side, worker,
+        enqueue_parents, job, run_steps, side, worker,
     },
 };
 
@@ -45,7 +45,7 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
         is_old_worker: false,
     };
     fs::write(&ledger.path, "")?;
-    run_step(&queue, &ledger).await?;
+    run_steps(&queue, &ledger).await?;
     let mut release = Command::new(program)
         .args(["serve", settings])
         .arg(&ledger.path)

@@ -68,6 +68,21 @@ pub(super) const RELEASES: &[Release] = &[
         scenario: &["state", "batches", "waits", "journals"],
         outdated: &[],
     },
+    Release {
+        commit: "41cc11cd",
+        features: &[
+            "compression",
+            "encryption",
+            "mysql",
+            "postgres",
+            "redis",
+            "serve",
+            "sqlite",
+            "sqs",
+        ],
+        scenario: &["state", "batches", "waits", "journals", "restarts"],
+        outdated: &[],
+    },
 ];
 pub(super) const LATEST: &Release = &RELEASES[RELEASES.len() - 1];
 
@@ -94,14 +109,18 @@ async fn main() -> scenario::Result {
         "write-journals" => scenario::journals::write(&args[2]).await,
         #[cfg(feature = "journals")]
         "read-journals" => scenario::journals::read(&args[2]).await,
-        #[cfg(feature = "journals")]
+        #[cfg(feature = "restarts")]
+        "write-restarts" => scenario::restarts::write(&args[2]).await,
+        #[cfg(feature = "restarts")]
+        "read-restarts" => scenario::restarts::read(&args[2]).await,
+        #[cfg(feature = "restarts")]
         "publish" => scenario::mixed_log::publish(&args[2], args[3].parse()?, true).await,
-        #[cfg(feature = "journals")]
+        #[cfg(feature = "restarts")]
         "subscribe" => {
             let stop = scenario::mixed::input_closed();
             scenario::mixed_log::subscribe(&args[2], args[3].as_ref(), true, stop).await
         }
-        #[cfg(feature = "journals")]
+        #[cfg(feature = "restarts")]
         "serve" => scenario::mixed::serve(&args[2], args[3].as_ref()).await,
         step => Err(format!("this release has no step `{step}`").into()),
     }

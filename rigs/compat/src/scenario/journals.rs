@@ -93,7 +93,7 @@ async fn records(side: &Side, kind: &str) -> Result<Vec<String>> {
     }
 }
 
-fn can_look_up(side: &Side) -> bool {
+pub(super) fn can_look_up(side: &Side) -> bool {
     side.queue.capabilities().inspect == InspectCapability::Full
 }
 

@@ -3,19 +3,20 @@
 
 use std::{
     fs::{self, OpenOptions},
+    future::{pending, ready},
     io::{self, Write},
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use goqueue::prelude::*;
+use goqueue::{driver::InspectCapability, prelude::*};
 use serde::{Deserialize, Serialize};
 use tokio::{
     task::spawn_blocking,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
-use super::{PATIENCE, Result, config};
+use super::{PATIENCE, Result, config, suspended::work};
 
 /// The queue of both workers.
 pub(crate) const QUEUE: &str = "mixed";
@@ -23,8 +24,10 @@ pub(crate) const QUEUE: &str = "mixed";
 pub(crate) const SLOTS: usize = 4;
 /// A job whose kind begins with this ends once both workers have started one of that kind.
 pub(crate) const MEETING: &str = "meeting";
-/// One worker runs the step of a job of this kind, and the other one ends it.
+/// One worker runs the steps of a job of this kind, and the other one ends it.
 pub(crate) const STEPS: &str = "steps";
+/// A job of this kind starts afresh as one of [`STEPS`].
+const RESTART: &str = "restart";
 /// The kinds of a job that waits, and of the jobs on the other worker that end its waits. Each worker runs one of each.
 pub(crate) const WAITS: [&str; 3] = [PARENT, CHILD, SENDER];
 const PARENT: &str = "parent";
@@ -132,6 +135,29 @@ impl Mixed {
         }
         Ok(ledger.append(self, cx, false)?)
     }
+
+    /// Lets one step fail and gives up another on the first worker. Both would succeed if the second worker ran them again.
+    async fn fail_and_give_up(&self, cx: &JobContext, ledger: &Ledger) -> JobResult {
+        let is_first = self.number == usize::from(ledger.is_old_worker);
+        let fail = || match is_first {
+            true => ready(Err(JobError::permanent("as planned"))),
+            false => ready(Ok(())),
+        };
+        let hang = || async {
+            if is_first {
+                pending::<()>().await;
+            }
+            JobResult::Ok(())
+        };
+        let failed = cx.step_with("fail").run(fail).await;
+        let given_up = timeout(Duration::from_secs(1), cx.step("hang", hang)).await;
+        // After a wait, a step stays given up whatever the handler returns.
+        cx.sleep("sleep", Duration::from_millis(10)).await?;
+        if failed.is_ok() || given_up.is_ok() {
+            return Err(JobError::permanent("a failed or given-up step ran again"));
+        }
+        Ok(())
+    }
 }
 
 impl Handler for Mixed {
@@ -140,7 +166,15 @@ impl Handler for Mixed {
         if self.kind == PARENT {
             return self.wait(&cx, ledger).await;
         }
+        if self.kind == RESTART {
+            // The step of this name has to run again after the restart.
+            cx.step("start", || ready(JobResult::Ok(()))).await?;
+            return cx.restart_with(job(STEPS, self.number));
+        }
         if self.kind == STEPS {
+            if cx.queue_handle().capabilities().release_without_attempt {
+                self.fail_and_give_up(&cx, ledger).await?;
+            }
             let start = || async {
                 ledger
                     .append(&self, &cx, true)
@@ -196,23 +230,30 @@ pub(crate) fn worker(queue: &Queue, ledger: Ledger) -> goqueue::Result<Worker> {
     worker.concurrency(SLOTS).state(ledger).build()
 }
 
-/// Enqueues a job for the other worker, and runs its step. That worker must not have started yet.
-pub(crate) async fn run_step(queue: &Queue, ledger: &Ledger) -> Result {
-    let (job, name) = (
-        job(STEPS, ledger.is_old_worker.into()),
-        side(!ledger.is_old_worker),
-    );
-    queue.enqueue(job.clone()).queue(name).await?;
-    let worker = Worker::builder(queue)
-        .queue(name, 1)
-        .state(ledger.clone())
-        .build()?;
-    let (started, mut result) = (
-        ledger.until(|all| all.iter().any(|entry| entry.job == job)),
-        Ok(()),
-    );
-    worker.run_until(async { result = started.await }).await?;
-    Ok(result?)
+/// Enqueues a job for the other worker, and runs its steps. That worker must not have started yet.
+///
+/// Where the backend supports it, the job first starts afresh, and is then moved to the queue of that worker.
+pub(crate) async fn run_steps(queue: &Queue, ledger: &Ledger) -> Result {
+    let (can, number) = (queue.capabilities(), ledger.is_old_worker.into());
+    let kind = if can.release_without_attempt {
+        RESTART
+    } else {
+        STEPS
+    };
+    let target = side(!ledger.is_old_worker);
+    let source = match can.inspect {
+        InspectCapability::Full => format!("before-{target}"),
+        _ => target.into(),
+    };
+    queue.enqueue(job(kind, number)).queue(&source).await?;
+    let worker = Worker::builder(queue).queue(&source, 1);
+    let started = ledger.until(|all| all.iter().any(|entry| entry.job == job(STEPS, number)));
+    work(worker.state(ledger.clone()), async { Ok(started.await?) }).await?;
+    if source != target {
+        let moved = queue.jobs().queue(source).move_to_queue(target).await?;
+        assert_eq!(moved.done, 1);
+    }
+    Ok(())
 }
 
 /// Creates a batch and a workflow whose jobs go to the two workers in turn.
@@ -258,7 +299,7 @@ pub async fn serve(settings: &str, ledger: &Path) -> Result {
         path: ledger.into(),
         is_old_worker: true,
     };
-    run_step(&queue, &ledger).await?;
+    run_steps(&queue, &ledger).await?;
     create(&queue, side(true)).await?;
     worker(&queue, ledger)?.run_until(input_closed()).await?;
     Ok(queue.close().await?)

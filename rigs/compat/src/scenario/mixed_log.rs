@@ -1,9 +1,11 @@
-//! A publisher and a subscriber that share a topic and a group with those of another version.
+//! A publisher and a consumer that share a topic and a group with those of another version.
 
-use std::{fs::OpenOptions, io::Write, path::Path, time::Duration};
+use std::{fs::OpenOptions, io::Write, path::Path, sync::Arc, time::Duration};
 
-use futures_util::StreamExt;
-use goqueue::log::{Log, NewMessage, SubscriptionConfig};
+use goqueue::{
+    JobResult,
+    log::{Consumer, Log, Message, NewMessage},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{Result, config, mixed::side};
@@ -52,30 +54,26 @@ pub async fn subscribe(
     settings: &str,
     ledger: &Path,
     is_old: bool,
-    stop: impl Future<Output = ()>,
+    stop: impl Future<Output = ()> + Send,
 ) -> Result {
     let log = Log::connect(&config(settings)?).await?;
-    let mut ledger = OpenOptions::new().append(true).open(ledger)?;
-    let mut config = SubscriptionConfig::new(side(is_old), "billing");
-    // Then no message overtakes another, even while its partition moves.
-    config.batch_size = 1;
-    // Collection follows this interval too.
-    config.partition_discovery_interval = Duration::from_millis(100);
-    let mut deliveries = log
-        .subscribe(TOPIC, config)
-        .await?
-        .take_until(Box::pin(stop));
-    while let Some(delivery) = deliveries.next().await {
-        let message = delivery.message();
+    let ledger = Arc::new(OpenOptions::new().append(true).open(ledger)?);
+    let append = move |message: Message, _| async move {
         let line = serde_json::to_string(&Arrival {
             key: message.partition.to_string(),
             id: message.id.to_string(),
             offset: message.offset,
             is_old_subscriber: is_old,
         })?;
-        ledger.write_all((line + "\n").as_bytes())?;
-        delivery.ack().await?;
-    }
-    deliveries.into_inner().close().await;
+        (&*ledger).write_all((line + "\n").as_bytes())?;
+        JobResult::Ok(())
+    };
+    Consumer::builder(&log, TOPIC, "billing")
+        .handle(append)
+        // Collection follows this interval too.
+        .configure(|config| config.partition_discovery_interval = Duration::from_millis(100))
+        .build()?
+        .run_until(stop)
+        .await?;
     Ok(log.close().await?)
 }

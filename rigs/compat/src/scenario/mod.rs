@@ -3,6 +3,8 @@
 
 #[cfg(feature = "waits")]
 mod callbacks;
+#[cfg(feature = "restarts")]
+mod consumed_log;
 #[cfg(feature = "batches")]
 pub mod features;
 mod jobs;
@@ -11,10 +13,14 @@ pub mod journals;
 #[cfg(feature = "journals")]
 mod kept_log;
 mod log;
-#[cfg(feature = "journals")]
+#[cfg(feature = "restarts")]
 pub mod mixed;
-#[cfg(feature = "journals")]
+#[cfg(feature = "restarts")]
 pub mod mixed_log;
+#[cfg(feature = "restarts")]
+mod moved_and_extra;
+#[cfg(feature = "restarts")]
+pub mod restarts;
 #[cfg(feature = "state")]
 mod state;
 #[cfg(feature = "waits")]

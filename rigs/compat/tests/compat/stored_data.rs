@@ -60,6 +60,16 @@ fixtures! {
     sqs_fifo_of_f315806: SqsFifo,
 }
 
+fixtures! {
+    "41cc11cd", has_state: true,
+    redis_of_41cc11cd: Redis,
+    mysql_of_41cc11cd: Mysql,
+    postgres_of_41cc11cd: Postgres,
+    sqlite_of_41cc11cd: Sqlite,
+    sqs_of_41cc11cd: Sqs,
+    sqs_fifo_of_41cc11cd: SqsFifo,
+}
+
 macro_rules! features {
     ($dir:literal, $scenario:ident, $($test:ident: $backend:ident,)+) => {$(
         #[tokio::test]
@@ -127,4 +137,42 @@ features! {
     postgres_journals_of_f315806: Postgres,
     sqlite_journals_of_f315806: Sqlite,
     sqs_journals_of_f315806: Sqs,
+}
+
+features! {
+    "41cc11cd/features", features,
+    redis_features_of_41cc11cd: Redis,
+    mysql_features_of_41cc11cd: Mysql,
+    postgres_features_of_41cc11cd: Postgres,
+    sqlite_features_of_41cc11cd: Sqlite,
+    sqs_features_of_41cc11cd: Sqs,
+    sqs_fifo_features_of_41cc11cd: SqsFifo,
+}
+
+features! {
+    "41cc11cd/suspended", suspended,
+    redis_suspended_of_41cc11cd: Redis,
+    mysql_suspended_of_41cc11cd: Mysql,
+    postgres_suspended_of_41cc11cd: Postgres,
+    sqlite_suspended_of_41cc11cd: Sqlite,
+    sqs_suspended_of_41cc11cd: Sqs,
+    sqs_fifo_suspended_of_41cc11cd: SqsFifo,
+}
+
+features! {
+    "41cc11cd/journals", journals,
+    redis_journals_of_41cc11cd: Redis,
+    mysql_journals_of_41cc11cd: Mysql,
+    postgres_journals_of_41cc11cd: Postgres,
+    sqlite_journals_of_41cc11cd: Sqlite,
+    sqs_journals_of_41cc11cd: Sqs,
+}
+
+features! {
+    "41cc11cd/restarts", restarts,
+    redis_restarts_of_41cc11cd: Redis,
+    mysql_restarts_of_41cc11cd: Mysql,
+    postgres_restarts_of_41cc11cd: Postgres,
+    sqlite_restarts_of_41cc11cd: Sqlite,
+    sqs_restarts_of_41cc11cd: Sqs,
 }

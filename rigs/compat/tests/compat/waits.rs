@@ -84,3 +84,13 @@ async fn a_workflow_of_f315806_waits_for_a_delay_of_30_days_on_redis() -> Result
 async fn a_half_made_workflow_of_f315806_never_starts_on_redis() -> Result {
     never_starts("f315806", &["stored"]).await
 }
+
+#[tokio::test]
+async fn a_workflow_of_41cc11cd_waits_for_a_delay_of_30_days_on_redis() -> Result {
+    waits_for_its_delay("41cc11cd").await
+}
+
+#[tokio::test]
+async fn a_half_made_workflow_of_41cc11cd_never_starts_on_redis() -> Result {
+    never_starts("41cc11cd", &["stored"]).await
+}
