@@ -280,9 +280,8 @@ impl Config {
     /// Returns the same configuration for another backend.
     #[must_use]
     pub fn with_driver(mut self, url: impl Into<DriverUrl>) -> Self {
-        let url = url.into();
-        self.passwords.note_change(&self.driver, &url);
-        self.driver = url;
+        let former = std::mem::replace(&mut self.driver, url.into());
+        self.passwords.note_former(former);
         self.sources.add("driver", BY_PROGRAM);
         self
     }

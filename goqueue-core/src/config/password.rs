@@ -184,8 +184,8 @@ impl fmt::Debug for Password {
 pub(super) struct Passwords {
     /// Later ones win.
     by_url: Vec<(DriverUrl, Password)>,
-    /// Whether `driver` has replaced another URL of its scheme, for which the driver's table was written.
-    is_second_server: bool,
+    /// The URLs that `driver` has had before. The table of a driver was written for the first URL of its kind.
+    former: Vec<DriverUrl>,
 }
 
 impl Passwords {
@@ -198,10 +198,19 @@ impl Passwords {
         found.map(|(_, password)| password)
     }
 
-    pub(super) fn note_change(&mut self, from: &DriverUrl, to: &DriverUrl) {
+    pub(super) fn note_former(&mut self, url: DriverUrl) {
+        if !self.former.contains(&url) {
+            self.former.push(url);
+        }
+    }
+
+    /// Returns whether `driver` has named another server of the same kind before this one.
+    fn is_second_server(&self, url: &DriverUrl) -> bool {
+        let own = url.scheme();
         // `redis` and `rediss` share a table, and so do `postgres` and `postgresql`.
-        let (a, b) = (from.scheme(), to.scheme());
-        self.is_second_server |= from != to && (a.starts_with(&b) || b.starts_with(&a));
+        let is_alike = |other: String| own.starts_with(&other) || other.starts_with(&own);
+        let mut former = self.former.iter();
+        former.any(|other| other != url && is_alike(other.scheme()))
     }
 }
 
@@ -251,6 +260,22 @@ impl Config {
         self
     }
 
+    /// Returns the configuration with `NAME://` in place of a `driver` that is not set, as for a driver on the program's own pool.
+    /// The password callback and the `password_file` of the driver's table then belong to that server, and reach no other.
+    pub(crate) fn with_own_server(&self, driver_name: &str) -> Self {
+        let mut config = self.clone();
+        let unset = Self::default().driver;
+        if config.driver == unset {
+            config.driver = DriverUrl::new(format!("{driver_name}://"));
+            for (url, _) in &mut config.passwords.by_url {
+                if *url == unset {
+                    *url = config.driver.clone();
+                }
+            }
+        }
+        config
+    }
+
     /// Returns where a driver gets the password for `driver`. `None` means that the URL has it. `file` is the
     /// setting `password_file` of the driver's `table`.
     ///
@@ -272,7 +297,7 @@ impl Config {
                            `with_driver`, or `with_password_for` with the URL";
             return Err(ConfigError::new("", problem));
         }
-        let keeps_own = self.passwords.is_second_server && has_password(&self.driver);
+        let keeps_own = self.passwords.is_second_server(&self.driver) && has_password(&self.driver);
         file.filter(|_| !keeps_own)
             .map(|path| Password::file(format!("{table}.password_file"), path))
             .transpose()

@@ -25,12 +25,14 @@ impl Setup {
             config: config.clone(),
             ..Self::default()
         };
+        let own = config.with_own_server(driver.capabilities().driver);
+        let config_of = |url: &DriverUrl| own.clone().with_driver(url.clone());
         if let Some(url) = &config.state {
-            setup.state = Some(url.connect(&config_of(url, driver, config)).await?);
+            setup.state = Some(url.connect(&config_of(url)).await?);
         }
         let finished = config.finished.url.as_ref();
-        if let Some(url) = finished.filter(|url| **url != config.driver) {
-            let config = setup.finished_config.insert(config_of(url, driver, config));
+        if let Some(url) = finished.filter(|url| **url != own.driver) {
+            let config = setup.finished_config.insert(config_of(url));
             match url.connect(config).await {
                 Err(error) if error.is_transient() => {
                     tracing::warn!(%error, "failed to connect to `finished.url`; going on without it for now");
@@ -55,15 +57,4 @@ impl Setup {
     pub(crate) fn of(driver: &dyn Driver) -> Arc<Self> {
         driver.dispatcher().setup.lock().clone().unwrap_or_default()
     }
-}
-
-/// Returns the configuration of a further backend.
-fn config_of(url: &DriverUrl, driver: &dyn Driver, config: &Config) -> Config {
-    let mut config = config.clone();
-    // A driver on a pool has no URL, but the `password_file` of its table is still meant for its own server. `with_driver` only
-    // notices a second server of the same kind if it replaces a URL of that kind.
-    if config.driver == Config::default().driver {
-        config = config.with_driver(&*format!("{}://", driver.capabilities().driver));
-    }
-    config.with_driver(url.clone())
 }

@@ -43,6 +43,10 @@ fn each_server_gets_its_own_password() {
     let state = "the file in `state.password_file`";
     assert_eq!(origin(&config, "redis://b").unwrap(), state);
     assert_eq!(origin(&config, "rediss://:own@c"), None);
+    let outbox = config.clone().with_driver("postgres://db");
+    assert_eq!(origin(&outbox, "redis://:own@c"), None);
+    let on_pool = Config::default().with_own_server("redis");
+    assert_eq!(origin(&on_pool, "redis://:own@c"), None);
 
     let config = config.with_password(|| async { Ok("hunter2") });
     assert_eq!(origin(&config, "redis://:old@a").unwrap(), "the callback");
