@@ -81,7 +81,9 @@ impl Log {
     /// # Errors
     /// As for [`connect`](Log::connect).
     pub async fn connect_url(url: impl AsRef<str>) -> Result<Self> {
-        Self::connect(&Config::for_connect_url(url.as_ref(), "Log")).await
+        let config = Config::default().with_driver(url.as_ref());
+        config.warn_of_unread("Log::connect_url", "Log::connect(&Config::load()?)");
+        Self::connect(&config).await
     }
 
     /// Returns the log on the backend of a queue, for reading. For the dashboard; not part of the public API.
@@ -121,10 +123,11 @@ impl Log {
         }))
     }
 
-    /// Returns a handle to the same backend with other settings; the configuration's `driver` is
-    /// ignored.
+    /// Returns a handle to the same backend with other settings. It keeps its connections, so it does not apply `driver` and the
+    /// driver's table, and logs a warning if they differ from those of this handle.
     #[must_use]
     pub fn with_config(&self, config: Config) -> Self {
+        config.warn_of_connection_settings(&self.0.config, self.0.driver(), &[]);
         self.changed(|log| {
             log.config = config;
             log.first_publish = Arc::new(Once::new());

@@ -14,7 +14,7 @@
 //! struct SignedUp { user: u64 }
 //!
 //! # async fn example() -> goqueue_core::Result<()> {
-//! let log = Log::connect_url("mysql://app@localhost/shop").await?;
+//! let log = Log::connect(&goqueue_core::Config::load()?.with_driver("mysql://app@localhost/shop")).await?;
 //!
 //! // A message has an id, a payload and a partition key.
 //! let message = NewMessage::new("user-7/signed-up", r#"{"user":7}"#, "user-7");

@@ -30,7 +30,7 @@ impl MysqlDeadLetters {
     /// As for [`MysqlDriver::with_pool`].
     pub async fn with_pool(pool: MySqlPool, config: &Config) -> Result<Self> {
         let config = config.without_other_backends();
-        // A sink is usually another backend than `config.driver`, so that is no reason for a warning.
+        // A sink is usually another backend than `config.driver`, which `MysqlDriver::with_pool` would warn of.
         let config = match config.driver.scheme() == crate::driver::NAME {
             true => config,
             false => config.with_driver(Config::default().driver),

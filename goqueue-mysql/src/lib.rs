@@ -9,10 +9,10 @@
 //! # use goqueue_core::{Config, Queue, Result};
 //! # use goqueue_mysql::MysqlDriver;
 //! # async fn example() -> Result<()> {
-//! let queue = Queue::connect_url("mysql://app@localhost/shop").await?;
+//! let config = Config::load()?.with_driver("mysql://app@localhost/shop");
+//! let queue = Queue::connect(&config).await?;
 //!
 //! // Or create the driver yourself:
-//! let config = Config::default().with_driver("mysql://app@localhost/shop");
 //! let queue = Queue::new(MysqlDriver::connect(&config).await?);
 //! # Ok(()) }
 //! ```

@@ -8,10 +8,10 @@
 //! # use goqueue_core::{Config, Queue, Result};
 //! # use goqueue_postgres::PostgresDriver;
 //! # async fn example() -> Result<()> {
-//! let queue = Queue::connect_url("postgres://app@localhost/shop").await?;
+//! let config = Config::load()?.with_driver("postgres://app@localhost/shop");
+//! let queue = Queue::connect(&config).await?;
 //!
 //! // Or create the driver yourself:
-//! let config = Config::default().with_driver("postgres://app@localhost/shop");
 //! let queue = Queue::new(PostgresDriver::connect(&config).await?);
 //! # Ok(()) }
 //! ```

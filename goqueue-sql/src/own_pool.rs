@@ -3,13 +3,16 @@
 use goqueue_core::{Config, driver::DriverUrl};
 use percent_encoding::percent_decode_str;
 
-/// Returns the configuration that the queues on a pool get.
+/// Returns the configuration that the queues on a pool get. Warns if it lacks the settings of the file and the environment, since
+/// programs often pass `Config::default()` with a pool.
 ///
 /// If `config.driver` names another database than the pool, this logs a warning and resets the setting. Otherwise the dashboard would
 /// show and diagnose that database. Hosts are not compared, since one of the two may be a pooler.
 #[must_use]
 pub fn config_of_pool(config: &Config, driver: &str, database: Option<&str>) -> Config {
-    let (url, unset) = (&config.driver, Config::default().driver);
+    config.warn_of_unread("with_pool", "with_pool(pool, &Config::load()?)");
+    let url = &config.driver;
+    let unset = Config::default().driver;
     let is_same = url.scheme().starts_with(driver)
         && Option::zip(database_in(url), database).is_none_or(|(named, own)| named == own);
     if is_same || *url == unset {

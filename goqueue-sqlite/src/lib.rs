@@ -10,10 +10,10 @@
 //! # use goqueue_core::{Config, Queue, Result};
 //! # use goqueue_sqlite::SqliteDriver;
 //! # async fn example() -> Result<()> {
-//! let queue = Queue::connect_url("sqlite://jobs.db").await?;
+//! let config = Config::load()?.with_driver("sqlite://jobs.db");
+//! let queue = Queue::connect(&config).await?;
 //!
 //! // Or create the driver yourself:
-//! let config = Config::default().with_driver("sqlite://jobs.db");
 //! let queue = Queue::new(SqliteDriver::connect(&config).await?);
 //! # Ok(()) }
 //! ```

@@ -2,35 +2,47 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{Config, Setting};
-use crate::driver::DriverUrl;
+use super::{BY_PROGRAM, Config, Setting};
 
 impl Config {
-    /// Returns the default settings for `TYPE::connect_url`. Warns once in a process if [`load`](Self::load) would return others.
-    /// For the log; not part of the public API.
+    /// Warns once in a process if the program has not loaded this configuration, and [`load`](Self::load) would return other
+    /// settings. `call` is the function that has got it, and `cure` the call that applies them. For the log and the drivers; not part
+    /// of the public API.
     #[doc(hidden)]
-    #[must_use]
-    pub fn for_connect_url(url: &str, type_name: &str) -> Self {
+    pub fn warn_of_unread(&self, call: &str, cure: &str) {
         static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-        let config = Self::default().with_driver(DriverUrl::new(url));
-        let unapplied = match Self::load() {
-            Ok(loaded) => listed(&loaded.settings_beyond(&config)),
+        let is_loaded = |setting: &Setting| {
+            setting
+                .source
+                .as_ref()
+                .is_some_and(|source| source != BY_PROGRAM)
+        };
+        if self.settings().iter().any(is_loaded) {
+            return;
+        }
+        let unread = match Self::load() {
+            Ok(loaded) => {
+                let mut settings = loaded.settings_beyond(self);
+                // A pool takes the place of the URL.
+                settings.retain(|setting| {
+                    setting.key != "driver" || self.sources.of("driver").is_some()
+                });
+                listed(&settings)
+            }
             Err(error) => format!("the file and the environment ({error})"),
         };
-        if !unapplied.is_empty() && !HAS_WARNED.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
-                "`{type_name}::connect_url` does not read {unapplied}; `{type_name}::connect(&Config::load()?)` does"
-            );
+        if !unread.is_empty() && !HAS_WARNED.swap(true, Ordering::Relaxed) {
+            tracing::warn!("`{call}` does not read {unread}; `{cure}` does");
         }
-        config
     }
 
-    /// Warns of the settings in which this configuration differs from `used`, and which only apply when a driver connects.
-    pub(crate) fn warn_of_connection_settings(&self, used: &Self, driver: &str) {
+    /// Warns if this configuration differs from `used` in the URL, the driver's table or these further keys, which only apply when a
+    /// driver connects. For the log; not part of the public API.
+    #[doc(hidden)]
+    pub fn warn_of_connection_settings(&self, used: &Self, driver: &str, keys: &[&str]) {
         let mut unapplied = self.settings_beyond(used);
         unapplied.retain(|Setting { key, .. }| {
-            ["state.url", "finished.url", "dead_letter.retention"].contains(&key.as_str())
-                || key.split('.').next() == Some(driver)
+            key == "driver" || keys.contains(&key.as_str()) || key.split('.').next() == Some(driver)
         });
         if !unapplied.is_empty() {
             tracing::warn!(

@@ -49,7 +49,7 @@ pub struct Dispatcher {
     pub(crate) setup: Mutex<Option<Arc<Setup>>>,
 }
 
-// Released with this trait. No code of the program runs while a part is locked.
+// Earlier releases have this trait, which the fields no longer imply. No code of the program runs while a field is locked.
 impl std::panic::UnwindSafe for Dispatcher {}
 
 impl Dispatcher {

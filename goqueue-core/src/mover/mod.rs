@@ -4,10 +4,10 @@
 //! source. So it can be killed at any moment, and started again.
 //!
 //! ```
-//! # use goqueue_core::{Queue, Result, mover::Mover};
+//! # use goqueue_core::{Config, Queue, Result, mover::Mover};
 //! # async fn example() -> Result<()> {
-//! let old = Queue::connect_url("redis://localhost").await?;
-//! let new = Queue::connect_url("postgres://app@localhost/shop").await?;
+//! let old = Queue::connect(&Config::load()?.with_driver("redis://localhost")).await?;
+//! let new = Queue::connect(&Config::load()?.with_driver("postgres://app@localhost/shop")).await?;
 //! let report = Mover::new(&old, &new).run().await?;
 //! println!("moved {} jobs and {} dead letters", report.jobs, report.dead_letters);
 //! # Ok(()) }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::{Hooks, Inner, Queue, finished::FinishedBackend};
 use crate::{
     config::{Config, ConfigError},
-    driver::{Driver, PageRequest, RecordKey, Setup, StateStore},
+    driver::{Driver, PageRequest, Setup, StateStore},
     error::Result,
-    store::{OnMove, RecordKind},
+    store::{OnMove, RecordKind, Setting},
 };
 
 impl Queue {
@@ -28,7 +28,9 @@ impl Queue {
     /// # Errors
     /// As for [`connect`](Queue::connect).
     pub async fn connect_url(url: impl AsRef<str>) -> Result<Self> {
-        Self::connect(&Config::for_connect_url(url.as_ref(), "Queue")).await
+        let config = Config::default().with_driver(url.as_ref());
+        config.warn_of_unread("Queue::connect_url", "Queue::connect(&Config::load()?)");
+        Self::connect(&config).await
     }
 
     /// Creates a queue with any driver, including custom ones.
@@ -64,45 +66,55 @@ impl Queue {
 /// and `finished.url`. A driver calls this in each public constructor that takes a [`Config`].
 ///
 /// # Errors
-/// The error of connecting to one of those backends. A [`ConfigError`] if the driver's own backend has state records that
-/// `state.url` lacks, since the queue would no longer find them.
+/// The error of connecting to one of those backends. A [`ConfigError`] if no program has used `state.url` yet, while the driver's
+/// own backend has state records that the queue would no longer find.
 pub async fn keep_config(driver: &dyn Driver, config: &Config) -> Result<()> {
     let setup = Setup::connect(driver, config).await?;
     if let Some(own) = driver.state()
         && let Some(other) = setup.state.as_ref().and_then(|state| state.state())
-        && has_records_beyond(own, other).await?
+        && has_record(other, |_| true).await? == Some(false)
+        && has_record(own, is_needed_by_jobs).await? == Some(true)
     {
-        let problem = "the backend of the jobs has state records that this one lacks, such as steps, results or pauses. Before \
-                       0.1.6, `Queue::new` ignored this setting. Remove it to keep using those records, or call `Queue::connect` \
-                       to do without them";
+        let problem = "that backend is still unused, while the backend of the jobs has state records such as steps, results or \
+                       pauses. Before 0.1.6, `Queue::new` ignored this setting. Remove it to keep using those records, or \
+                       start a worker with `Queue::connect` to do without them";
         return Err(config.located(ConfigError::new("state.url", problem).into()));
     }
     setup.keep_in(driver);
     Ok(())
 }
 
-/// Returns whether the first page of `own` has a record that jobs need and `other` lacks. The two may be the same store.
-async fn has_records_beyond(own: &dyn StateStore, other: &dyn StateStore) -> Result<bool> {
-    let page = match own.scan(PageRequest::first(1_000)).await {
-        Ok(page) => page,
-        Err(error) if error.is_transient() => return Err(error),
-        // Not every store can scan, and a program needs no permission for it.
-        Err(_) => return Ok(false),
-    };
-    let mut keys = Vec::from_iter(page.items.into_iter().map(|write| write.key));
-    keys.retain(is_read_from_state_url);
-    if keys.is_empty() {
-        return Ok(false);
+/// Returns whether a store has a record of such a kind, or `None` if its first pages do not tell.
+async fn has_record(
+    store: &dyn StateStore,
+    is_meant: fn(RecordKind) -> bool,
+) -> Result<Option<bool>> {
+    let mut request = PageRequest::first(1_000);
+    for _ in 0..20 {
+        let page = match store.scan(request.clone()).await {
+            Ok(page) => page,
+            Err(error) if error.is_transient() => return Err(error),
+            // Not every store can scan, and a program needs no permission for it.
+            Err(_) => return Ok(None),
+        };
+        let mut kinds = page
+            .items
+            .iter()
+            .filter_map(|write| RecordKind::named(write.key.kind));
+        let is_found = kinds.any(is_meant);
+        if is_found || page.next.is_none() {
+            return Ok(Some(is_found));
+        }
+        request.after = page.next;
     }
-    let mut in_other = other.read(keys.clone()).await?.into_iter();
-    keys.retain(|_| in_other.next().flatten().is_none());
-    // If the stores are the same, a missing record was deleted after the scan.
-    Ok(!keys.is_empty() && own.read(keys).await?.iter().any(Option::is_some))
+    Ok(None)
 }
 
-/// Returns whether a record outlives its worker, and is no longer found once `state.url` names another backend. The receipts of
-/// `once_in` are also read from the backend of the jobs.
-fn is_read_from_state_url(key: &RecordKey) -> bool {
-    let is_lasting = |kind: RecordKind| !matches!(kind.on_move, OnMove::Stays);
-    key.kind != "receipt" && RecordKind::named(key.kind).is_some_and(is_lasting)
+/// Leaves out statistics, what workers store again by themselves, and the receipts of `once_in`, which are found in either backend.
+fn is_needed_by_jobs(kind: RecordKind) -> bool {
+    let is_renewed = matches!(
+        kind.on_move,
+        OnMove::Stays | OnMove::Setting(Setting::DeclaredSchedule | Setting::LimitUsage)
+    );
+    !is_renewed && !["attempts", "grouprate", "history", "receipt"].contains(&kind.name)
 }

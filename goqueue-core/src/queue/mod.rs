@@ -96,11 +96,12 @@ impl Queue {
     /// Returns a handle to the same backend with another configuration. Its keys are added to the [codecs](Self::with_codec) of
     /// this handle.
     ///
-    /// The handle keeps its connections, so `driver` is ignored. So are `state.url`, `finished.url`, `dead_letter.retention` and the
-    /// driver's table, with a warning if they differ from those of this handle.
+    /// The handle keeps its connections, so it does not apply `driver`, `state.url`, `finished.url`, `dead_letter.retention` and
+    /// the driver's table. It logs a warning if they differ from those of this handle.
     #[must_use]
     pub fn with_config(&self, config: Config) -> Self {
-        config.warn_of_connection_settings(&self.0.config, self.capabilities().driver);
+        let keys = ["state.url", "finished.url", "dead_letter.retention"];
+        config.warn_of_connection_settings(&self.0.config, self.capabilities().driver, &keys);
         self.changed(|inner| {
             inner.codecs = inner.codecs.with(&config.encryption.codecs);
             inner.config = config;

@@ -87,7 +87,14 @@ async fn state_records_are_not_left_behind() -> Result {
     let place = Place::new(Some(Backend::Postgres)).await?;
     let mut config = place.config("state")?;
     let elsewhere = config.state.take();
-    on_postgres_pool(&config).await?.pause("mail").await?;
+    let before = on_postgres_pool(&config).await?;
+    before.enqueue(Task(String::new())).await?;
+    let worker = Worker::builder(&before).handle(|_: Task, _| async { JobResult::Ok(()) });
+    worker.only_registered().build()?.drain().await?;
+    // The statistics of that worker are no reason to refuse.
+    config.state = elsewhere.clone();
+    on_postgres_pool(&config).await?;
+    before.pause("mail").await?;
 
     config.state = elsewhere;
     let error = on_postgres_pool(&config).await.unwrap_err().to_string();
@@ -95,12 +102,15 @@ async fn state_records_are_not_left_behind() -> Result {
         error.contains("`state.url`") && error.contains("has state records"),
         "{error}"
     );
+
+    // Once another program uses `state.url`, this one has to follow.
+    Queue::connect(&config).await?.pause("other").await?;
     assert!(
-        Queue::connect(&config)
+        on_postgres_pool(&config)
             .await?
-            .paused("mail")
+            .paused("other")
             .await?
-            .is_none()
+            .is_some()
     );
 
     config.state = Some(config.driver.clone());
@@ -111,6 +121,24 @@ async fn state_records_are_not_left_behind() -> Result {
             .await?
             .is_some()
     );
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_pool_with_a_password_callback_has_further_backends() -> Result {
+    let place = Place::new(Some(Backend::Postgres)).await?;
+    let url = place.config("state")?.driver;
+    let pool = PgPool::connect(url.expose()).await?;
+    let mut config = super::without_url(&place.config("state")?)
+        .with_password(|| async { Ok(String::from("unused")) });
+    config.finished = Config::from_toml("finished = { keep = '1d', url = 'memory://' }")?.finished;
+    let queue = Queue::new(PostgresDriver::with_pool(pool, &config).await?);
+    queue.enqueue(Task(String::new())).await?;
+    let worker = Worker::builder(&queue).handle(|_: Task, _| async { JobResult::Ok(()) });
+    worker.only_registered().build()?.drain().await?;
+    assert_eq!(queue.finished().await?.items.len(), 1);
+    let own = Queue::connect(&Config::default().with_driver(url)).await?;
+    assert_eq!(own.finished().await?.items.len(), 0);
     Ok(())
 }
 

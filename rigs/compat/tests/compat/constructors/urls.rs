@@ -1,20 +1,26 @@
-//! `connect_url` has the default settings, and names those that it does not read.
+//! `connect_url`, and `with_pool` with the default configuration, name the settings that they do not read.
 
 use std::{env, fs, process::Command};
 
 use goqueue::{log::Log, prelude::*};
-use goqueue_compat::scenario::Result;
+use goqueue_compat::{Backend, scenario::Result};
 
-use super::with_warnings;
+use super::{columns::Place, on_postgres_pool, with_warnings};
 
 const TEST: &str = "constructors::urls::one_warning_names_the_unread_settings";
-/// Set for the child process, to the type that it connects.
+/// Set for the child process, to what it connects.
 const CHILD: &str = "GOQUEUE_TEST_CONNECTS";
 
 async fn connect_twice(type_name: &str) -> Result {
     for _ in 0..2 {
         let config = match type_name {
             "Log" => Log::connect_url("memory://own").await?.config().clone(),
+            "pool" => {
+                let place = Place::new(Some(Backend::Postgres)).await?;
+                let mut config = Config::default();
+                config.driver = place.config("retry")?.driver;
+                on_postgres_pool(&config).await?.config().clone()
+            }
             _ => Queue::connect_url("memory://own").await?.config().clone(),
         };
         assert_eq!(config.worker, Config::default().worker);
@@ -60,6 +66,17 @@ async fn one_warning_names_the_unread_settings() -> Result {
             "{found:?}"
         );
     }
+
+    let found = warnings(
+        "pool",
+        "driver = 'postgres://db/shop'\nworker.timeout = '1s'",
+        &[],
+    )?;
+    let expected = "`with_pool` does not read `worker.timeout` (set by goqueue.toml); `with_pool(pool, &Config::load()?)` does";
+    assert!(
+        found.len() == 1 && found[0].ends_with(expected),
+        "{found:?}"
+    );
 
     let found = warnings("Queue", "[encryption]\nwrite = 'first'", &[])?;
     assert!(
