@@ -1,33 +1,46 @@
-//! The parts of a backend's benchmark: a queue, its baseline, and its peers.
+//! The benchmark of one backend: its contest with other queues, and the resources that jobs and workers take.
+
+use std::fs;
 
 use goqueue::Queue;
 
 use crate::{
-    contest::{Field, Place},
-    sample::{Failure, Sample},
+    child,
+    contest::{self, Field, Place},
+    measures,
+    report::{self, Figure},
+    sample::Failure,
+    servers::{self, ServerKind},
 };
+
+/// The number of jobs whose storage is measured.
+const PENDING: usize = 100_000;
 
 /// A part of a backend's benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Part {
-    /// Enqueueing, draining and pick-up, compared with the baseline and other queues
+enum Part {
+    /// Enqueueing, draining and pick-up, compared with other queues
     Rates,
-    /// The latency from enqueue to handler
-    Latency,
-    /// The commands of an idle worker
-    Idle,
-    /// Jobs that fail once, then succeed
-    FailOnce,
-    /// Draining with a short and a long backlog (Redis)
-    Backlog,
-    /// Promoting many jobs that are due at the same time (Redis)
-    Promotion,
-    /// Draining while an old transaction is open (PostgreSQL)
-    Snapshot,
-    /// The memory of a pending job and of a draining worker
+    /// The storage of a pending job, and the memory of a draining worker
     Memory,
-    /// Draining by number of processes, payload and backlog
-    Plots,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The number of jobs in the first round; it grows until a round is long enough. `memory` drains ten times as many
+    #[arg(long, default_value_t = 40_000)]
+    jobs: usize,
+    /// The parts to measure; all by default
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Part>,
+    /// The size of a payload, in bytes of JSON
+    #[arg(long, default_value_t = 100)]
+    payload: usize,
+    /// The number of rounds; the result is their median
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    #[command(flatten)]
+    field: Field,
 }
 
 /// Returns whether a part is selected by `only`. An empty list selects all parts.
@@ -45,23 +58,74 @@ pub(crate) struct Amount {
     pub(crate) rounds: usize,
 }
 
-/// A private server with a queue and a baseline.
-pub(crate) struct Backend<B> {
+/// A private server, or a folder for SQLite.
+pub(crate) struct Backend {
     pub(crate) url: String,
-    pub(crate) queue: Queue,
-    pub(crate) baseline: B,
     pub(crate) place: Place,
-    pub(crate) field: Field,
 }
 
-/// A plain loop with the fewest statements that a queue with leases needs.
-pub(crate) trait Baseline: Sync {
-    /// Deletes all jobs, also those of goqueue.
-    async fn empty(&self) -> Result<(), Failure>;
-    async fn enqueue(&self, callers: usize, jobs: usize, payload: usize)
-    -> Result<Sample, Failure>;
-    /// Stores batches of 1,000.
-    async fn bulk(&self, jobs: usize, payload: usize) -> Result<Sample, Failure>;
-    /// Reserves batches with a lease and deletes them, until no jobs of the last bulk are left.
-    async fn drain(&self) -> Result<Sample, Failure>;
+impl Backend {
+    pub(crate) async fn redis() -> Result<Self, Failure> {
+        let (url, pid) = servers::redis().await?;
+        let place = Place::Redis { pid };
+        Ok(Self { url, place })
+    }
+
+    pub(crate) async fn postgres() -> Result<Self, Failure> {
+        Ok(Self {
+            url: servers::postgres().await?,
+            place: Place::Postgres,
+        })
+    }
+
+    pub(crate) async fn mysql(kind: ServerKind) -> Result<Self, Failure> {
+        Ok(Self {
+            url: servers::mysql(kind).await?,
+            place: Place::Mysql,
+        })
+    }
+
+    pub(crate) fn sqlite() -> Result<Self, Failure> {
+        // Not in the directory for temporary files, which may be in memory.
+        let folder = servers::target()?.join("bench-sqlite");
+        fs::create_dir_all(&folder)?;
+        Ok(Self {
+            url: format!("sqlite://{}", folder.join("jobs.db").display()),
+            place: Place::Sqlite,
+        })
+    }
+
+    /// Runs the selected parts.
+    pub(crate) async fn run(&self, options: &Options) -> Result<Vec<Figure>, Failure> {
+        let amount = Amount {
+            jobs: options.jobs,
+            payload: options.payload,
+            rounds: options.rounds,
+        };
+        let mut figures = Vec::new();
+        if is_in(Part::Rates, &options.only) {
+            figures.extend(contest::run(self, &options.field, amount).await?);
+        }
+        if is_in(Part::Memory, &options.only) {
+            figures.extend(self.memory(amount).await?);
+        }
+        Ok(figures)
+    }
+
+    /// Measures the bytes per pending job, and the memory of a draining worker.
+    async fn memory(&self, amount: Amount) -> Result<Vec<Figure>, Failure> {
+        let (place, name) = (self.place, self.place.name());
+        let url = place.empty(&self.url).await?;
+        let queue = Queue::connect_url(&url).await?;
+        let before = place.bytes(&url).await?;
+        measures::bulk(&queue, PENDING, amount.payload).await?;
+        let each = (place.bytes(&url).await? - before) / PENDING as f64;
+        let storage = format!("{name}: storage of a pending job");
+        report::print(&Figure::plain(storage, "bytes", each));
+
+        let more = (10 * amount.jobs).saturating_sub(PENDING);
+        measures::bulk(&queue, more, amount.payload).await?;
+        queue.close().await?;
+        child::resident(name, &url).await
+    }
 }

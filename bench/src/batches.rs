@@ -1,11 +1,9 @@
-//! Batches compared with plain jobs, the latency of a chain, and the cost of waiting workflows.
+//! Batches compared with plain jobs, and the latency of a chain.
 
 use std::time::Duration;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use goqueue::{BatchState, prelude::*};
-use sqlx::{Connection, PgConnection};
-use tokio::{sync::mpsc, time::sleep};
+use tokio::sync::mpsc;
 
 use crate::{
     child, measures,
@@ -28,9 +26,6 @@ pub(crate) struct Options {
     /// The number of members
     #[arg(long, default_value_t = 1_000_000)]
     jobs: usize,
-    /// The number of workflows that wait beside plain jobs
-    #[arg(long, default_value_t = 100_000)]
-    waiting: usize,
     /// The number of rounds; the result is their median
     #[arg(long, default_value_t = 3)]
     rounds: usize,
@@ -50,7 +45,6 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
     let Options {
         backend,
         jobs,
-        waiting,
         rounds,
     } = options;
     let url = if backend == "redis" {
@@ -59,7 +53,7 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
         servers::postgres().await?
     };
     let queue = Queue::connect_url(&url).await?;
-    let (mut links, mut plains, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut links, mut ratios) = (Vec::new(), Vec::new());
     for _ in 0..SAMPLES.div_ceil(LINKS as usize) {
         links.push(link(&queue).await?);
     }
@@ -71,7 +65,6 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
         println!(
             "{jobs} jobs, enqueued and drained: {plain:.0} jobs/s plain, {members:.0} as a batch"
         );
-        plains.push(plain);
         ratios.push(plain / members);
     }
     let mut figures = vec![
@@ -95,39 +88,8 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
         ),
     ];
     figures.last().into_iter().for_each(report::print);
-    if backend == "postgres" {
-        let (name, commits) = (
-            "postgres: a workflow of three jobs",
-            commits(&queue, &url).await?,
-        );
-        figures.push(Figure::with_target(
-            name,
-            "commits",
-            commits,
-            Target::AtMost(6.0),
-        ));
-    }
     batch(&queue, jobs).await?;
     figures.extend(child::resident(&backend, &url).await?);
-
-    let flows = stream::iter(0..waiting).map(|_| {
-        let mut flow = queue.workflow("waiting");
-        let first = flow.add("first", Noop::of(PAYLOAD)).queue("unserved").id();
-        flow.add("second", Noop::of(PAYLOAD)).after(first);
-        flow.enqueue()
-    });
-    flows
-        .buffer_unordered(32)
-        .map_ok(drop)
-        .try_collect::<()>()
-        .await?;
-    let beside = percentile(&plains, 0.5) / plain(&queue, &url, jobs).await?;
-    figures.push(Figure::plain(
-        format!("{backend}: time of plain jobs beside {waiting} workflows"),
-        "x before",
-        beside,
-    ));
-    figures.last().into_iter().for_each(report::print);
     Ok(figures)
 }
 
@@ -162,41 +124,6 @@ async fn members(queue: &Queue, url: &str, jobs: usize) -> Result<f64, Failure> 
         Ok::<_, Failure>(sample)
     };
     Ok(round(part).await?.rate())
-}
-
-/// Returns the transactions for each of many chains of three jobs, which one caller creates and one worker then drains.
-async fn commits(queue: &Queue, url: &str) -> Result<f64, Failure> {
-    const WORKFLOWS: u32 = 3_000;
-    let count = async || {
-        let mut connection = PgConnection::connect(url).await?;
-        let query = sqlx::query_scalar(include_str!("postgres/transactions.sql"));
-        Ok::<f64, Failure>(query.fetch_one(&mut connection).await?)
-    };
-    // An idle connection reports its transactions within ten seconds.
-    let reported = || sleep(Duration::from_secs(11));
-    reported().await;
-    let before = count().await?;
-    for _ in 0..WORKFLOWS {
-        let mut flow = queue.workflow("three");
-        let first = flow.add("a", Noop::of(PAYLOAD)).id();
-        let second = flow.add("b", Noop::of(PAYLOAD)).after(first).id();
-        flow.add("c", Noop::of(PAYLOAD)).after(second);
-        flow.enqueue().await?;
-    }
-    let drained = measures::drain(queue, 100).await?;
-    if drained.jobs() != 3 * WORKFLOWS as usize {
-        return Err(format!(
-            "expected 3 jobs of each workflow to run, got {} in all",
-            drained.jobs()
-        )
-        .into());
-    }
-    println!(
-        "workflows of three jobs, drained: {:.0} jobs/s",
-        drained.rate()
-    );
-    reported().await;
-    Ok((count().await? - before) / f64::from(WORKFLOWS))
 }
 
 /// Returns the milliseconds from the start of one job of a chain to that of the next.

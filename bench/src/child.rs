@@ -15,7 +15,7 @@ use crate::{
     measures::{self, CONCURRENCY},
     process::{peak_resident_mb, resident_mb},
     report::{Figure, Target},
-    sample::{Failure, Meter, Sample, percentile},
+    sample::{Failure, percentile},
 };
 
 /// How often the memory of a draining worker is measured.
@@ -25,7 +25,6 @@ const LOOK: Duration = Duration::from_millis(50);
 #[derive(Debug, Serialize, Deserialize)]
 struct Told {
     jobs: usize,
-    cpu_seconds: f64,
     peak_mb: f64,
     /// The resident memory over time.
     resident_mb: Vec<f64>,
@@ -52,7 +51,6 @@ pub(crate) async fn work(url: &str, concurrency: usize) -> Result<(), Failure> {
     };
     let told = Told {
         jobs: sample.jobs(),
-        cpu_seconds: sample.cpu().as_secs_f64(),
         peak_mb: peak_resident_mb().unwrap_or(f64::NAN),
         resident_mb: resident,
     };
@@ -105,13 +103,10 @@ impl Waiting {
 }
 
 /// Drains the queue with several worker processes.
-pub(crate) async fn drain(url: &str, processes: usize) -> Result<Sample, Failure> {
+pub(crate) async fn drain(url: &str, processes: usize) -> Result<(), Failure> {
     let waiting = try_join_all((0..processes).map(|_| Waiting::start(url))).await?;
-    let meter = Meter::start();
-    let told = try_join_all(waiting.into_iter().map(Waiting::finish)).await?;
-    let jobs = told.iter().map(|told| told.jobs).sum();
-    let cpu = told.iter().map(|told| told.cpu_seconds).sum();
-    Ok(meter.stop(jobs).with_cpu(Duration::from_secs_f64(cpu)))
+    try_join_all(waiting.into_iter().map(Waiting::finish)).await?;
+    Ok(())
 }
 
 /// Measures the memory of one worker process that drains the queue.

@@ -5,25 +5,6 @@ use std::{fs, process::Command, time::Duration};
 /// The kernel's clock ticks per second in `/proc`: 100 on every Linux since 2.4.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// Returns the user and system time of this process so far.
-pub(crate) fn cpu_time() -> Option<Duration> {
-    ticks(&fs::read_to_string("/proc/self/stat").ok()?)
-}
-
-/// Returns the user and system time of another process so far.
-pub(crate) fn cpu_time_of(pid: u32) -> Option<Duration> {
-    ticks(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
-}
-
-fn ticks(stat: &str) -> Option<Duration> {
-    // The command's name is in parentheses and may contain spaces; utime and stime are the 12th and
-    // 13th fields after it (proc(5)).
-    let (_, fields) = stat.rsplit_once(')')?;
-    let mut fields = fields.split_whitespace().skip(11);
-    let ticks: u64 = fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?;
-    Some(Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
-}
-
 /// Returns the id of the parent of a process.
 pub(crate) fn parent_of(pid: u32) -> Option<u32> {
     family(pid).map(|(parent, _)| parent)

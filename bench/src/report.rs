@@ -8,7 +8,6 @@ use crate::{
     contest::OTHER_BUILD,
     process,
     sample::{Sample, percentile},
-    series::Plot,
 };
 
 /// If this variable is set, each [`Record`] is printed as JSON, on a line that starts with its name.
@@ -19,7 +18,6 @@ pub(crate) const RECORDS: &str = "GOQUEUE_BENCH_RECORDS";
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Record {
     Figure(Figure),
-    Plot(Plot),
     Note(String),
     Failure(String),
 }
@@ -69,7 +67,6 @@ impl Runs {
 pub(crate) enum Target {
     AtLeast(f64),
     AtMost(f64),
-    OfBaseline(f64),
     TimesPeer(&'static str, f64),
 }
 
@@ -82,9 +79,6 @@ pub(crate) struct Figure {
     pub(crate) value: f64,
     pub(crate) low: f64,
     pub(crate) high: f64,
-    /// The median of the baseline.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) baseline: Option<f64>,
     /// The medians of other queues.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) peers: Vec<(String, f64)>,
@@ -110,7 +104,6 @@ impl Figure {
             value,
             low: value,
             high: value,
-            baseline: None,
             peers: Vec::new(),
             load: process::load(),
             verdicts: Vec::new(),
@@ -155,13 +148,6 @@ impl Figure {
             let (target, is_met) = match target {
                 Target::AtLeast(least) => (format!(">= {least}"), self.value >= *least),
                 Target::AtMost(most) => (format!("<= {most}"), self.value <= *most),
-                Target::OfBaseline(least) => match self.baseline {
-                    Some(baseline) => (
-                        format!(">= {least} x the baseline"),
-                        self.times(baseline) >= *least,
-                    ),
-                    None => continue,
-                },
                 Target::TimesPeer(peer, least) => {
                     // Skip the target if the peer was not measured.
                     let measured = self.peers.iter().find(|(name, _)| name == peer);
@@ -191,9 +177,6 @@ pub(crate) fn print(figure: &Figure) {
     );
     if figure.low < figure.high {
         line += &format!("   {} to {}", number(figure.low), number(figure.high));
-    }
-    if let Some(baseline) = figure.baseline {
-        line += &format!("   {:.2} x the baseline", figure.times(baseline));
     }
     for (peer, value) in &figure.peers {
         line += &format!("   {:.2} x {peer}", figure.times(*value));

@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::process::{self, cpu_time_of};
-
 /// The error type of the benchmarks.
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -46,37 +44,23 @@ where
 {
     let mut sum = part().await?;
     while sum.took < ROUND {
-        let Sample { jobs, took, cpu } = part().await?;
-        sum = Sample::new(sum.jobs + jobs, sum.took + took, sum.cpu + cpu);
+        let Sample { jobs, took } = part().await?;
+        sum.jobs += jobs;
+        sum.took += took;
     }
     Ok(sum)
 }
 
-/// A number of jobs, with their duration and processor time.
+/// A number of jobs, and the time that they took.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sample {
     jobs: usize,
     took: Duration,
-    /// The processor time of the client, and of the server if it was measured.
-    cpu: Duration,
 }
 
 impl Sample {
-    pub(crate) fn new(jobs: usize, took: Duration, cpu: Duration) -> Self {
-        Self { jobs, took, cpu }
-    }
-
     pub(crate) fn jobs(&self) -> usize {
         self.jobs
-    }
-
-    pub(crate) fn cpu(&self) -> Duration {
-        self.cpu
-    }
-
-    /// Replaces the processor time with that of other processes.
-    pub(crate) fn with_cpu(self, cpu: Duration) -> Self {
-        Self { cpu, ..self }
     }
 
     /// Returns the jobs per second.
@@ -85,47 +69,18 @@ impl Sample {
     }
 }
 
-/// Measures duration and processor time from its creation on.
+/// Measures the time from its creation on.
 #[derive(Debug)]
-pub(crate) struct Meter {
-    start: Instant,
-    cpu: Duration,
-}
+pub(crate) struct Meter(Instant);
 
 impl Meter {
     pub(crate) fn start() -> Self {
-        Self {
-            start: Instant::now(),
-            cpu: process::cpu_time().unwrap_or_default(),
-        }
+        Self(Instant::now())
     }
 
     pub(crate) fn stop(&self, jobs: usize) -> Sample {
-        let took = self.start.elapsed();
-        let cpu = process::cpu_time().unwrap_or_default();
-        Sample::new(jobs, took, cpu.saturating_sub(self.cpu))
-    }
-}
-
-/// Measures the processor time of another process from its creation on.
-#[derive(Debug)]
-pub(crate) struct Watch {
-    pid: u32,
-    cpu: Duration,
-}
-
-impl Watch {
-    pub(crate) fn on(pid: u32) -> Self {
-        Self {
-            pid,
-            cpu: cpu_time_of(pid).unwrap_or_default(),
-        }
-    }
-
-    pub(crate) fn so_far(&self) -> Duration {
-        cpu_time_of(self.pid)
-            .unwrap_or_default()
-            .saturating_sub(self.cpu)
+        let took = self.0.elapsed();
+        Sample { jobs, took }
     }
 }
 

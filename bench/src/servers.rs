@@ -10,7 +10,6 @@ use crate::sample::Failure;
 pub(crate) const STARTED: &str = "GOQUEUE_BENCH_HAS_SERVERS";
 const REDIS_URL: &str = "GOQUEUE_TEST_REDIS_URL";
 const POSTGRES_URL: &str = "GOQUEUE_TEST_POSTGRES_URL";
-pub(crate) const SQS_URL: &str = "GOQUEUE_TEST_SQS_URL";
 
 /// The server for the MySQL driver.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -53,7 +52,6 @@ pub(crate) fn start(services: &[&str]) -> Result<(), Failure> {
     for variable in [
         REDIS_URL,
         POSTGRES_URL,
-        SQS_URL,
         ServerKind::Mariadb.variable(),
         ServerKind::Mysql.variable(),
     ] {

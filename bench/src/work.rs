@@ -40,12 +40,6 @@ impl Handler for Noop {
     }
 }
 
-/// The handler of [`Noop`] as a function.
-pub(crate) async fn noop(_job: Noop, _cx: JobContext) -> JobResult {
-    RAN.fetch_add(1, Ordering::Relaxed);
-    Ok(())
-}
-
 /// Returns the number of no-op jobs that have run in this process.
 pub(crate) fn ran() -> usize {
     RAN.load(Ordering::Relaxed)
@@ -55,29 +49,6 @@ pub(crate) fn ran() -> usize {
 pub(crate) async fn have_run(before: usize, jobs: usize) {
     while ran() - before < jobs {
         tokio::time::sleep(LOOK).await;
-    }
-}
-
-/// A job that fails once, then succeeds.
-#[derive(Debug, Serialize, Deserialize, Job)]
-#[job(name = "bench.fail_once")]
-pub(crate) struct FailOnce {
-    text: String,
-}
-
-impl FailOnce {
-    pub(crate) fn of(bytes: usize) -> Self {
-        let Noop { text } = Noop::of(bytes);
-        Self { text }
-    }
-}
-
-impl Handler for FailOnce {
-    async fn handle(self, cx: JobContext) -> JobResult {
-        if cx.attempt() == 1 {
-            return Err("the first attempt fails".into());
-        }
-        Ok(())
     }
 }
 

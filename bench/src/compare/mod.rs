@@ -2,7 +2,6 @@
 
 mod page;
 mod plan;
-mod plot;
 #[cfg(test)]
 mod tests;
 
@@ -208,15 +207,12 @@ fn documents(results: &Results) -> Result<Vec<(PathBuf, String)>, Failure> {
 }
 
 fn save(results: &Results) -> Result<(), Failure> {
-    let file = in_repository(RESULTS);
-    fs::write(&file, serde_json::to_string_pretty(results)? + "\n")?;
+    fs::write(
+        in_repository(RESULTS),
+        serde_json::to_string_pretty(results)? + "\n",
+    )?;
     for (path, text) in documents(results)? {
         fs::write(path, text)?;
-    }
-    for record in results.values().flat_map(page::records) {
-        if let Record::Plot(plot) = record {
-            plot::draw(plot, &file.with_file_name(format!("{}.svg", plot.file)))?;
-        }
     }
     Ok(())
 }

@@ -122,9 +122,6 @@ pub(super) fn sections(results: &Results) -> String {
                 Record::Figure(_) => None,
                 Record::Note(note) => Some(format!("{note}\n")),
                 Record::Failure(failure) => Some(format!("**Incomplete:** {failure}\n")),
-                Record::Plot(plot) => {
-                    Some(format!("![{}](benchmarks/{}.svg)\n", plot.title, plot.file))
-                }
             },
         )));
         let commands = section.steps.iter();
@@ -135,7 +132,7 @@ pub(super) fn sections(results: &Results) -> String {
     text
 }
 
-pub(super) fn records(section: &Section) -> impl Iterator<Item = &Record> {
+fn records(section: &Section) -> impl Iterator<Item = &Record> {
     section.steps.iter().flat_map(|step| &step.records)
 }
 
@@ -225,9 +222,6 @@ impl Table {
         self.set(figure, "beside the strongest", times.unwrap_or_default());
         for (peer, value) in &figure.peers {
             self.set(figure, peer, rounded(*value));
-        }
-        if let Some(baseline) = figure.baseline {
-            self.set(figure, "baseline", rounded(baseline));
         }
     }
 

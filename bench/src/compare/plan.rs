@@ -19,20 +19,13 @@ pub(super) enum Part {
     PickUp,
     Network,
     OpenTransaction,
-    Options,
-    Applications,
-    Limits,
     Batches,
     Steps,
-    Waits,
     Finished,
     Encryption,
-    Http,
     Backlog,
     Resources,
-    Memory,
     Log,
-    Plots,
 }
 
 impl Part {
@@ -45,20 +38,13 @@ impl Part {
             Self::PickUp => "Pick-up after a rest",
             Self::Network => "Default settings, 1 ms from the server",
             Self::OpenTransaction => "Under an open PostgreSQL transaction",
-            Self::Options => "The price of each option",
-            Self::Applications => "A run after each change, and functions as handlers",
-            Self::Limits => "Limits, groups and priorities",
             Self::Batches => "Batches and workflows",
             Self::Steps => "Steps and children",
-            Self::Waits => "Jobs that wait, and schedules set at run time",
             Self::Finished => "Finished jobs",
             Self::Encryption => "Encryption",
-            Self::Http => "HTTP",
             Self::Backlog => "Lookups, counts and keys beside a backlog",
-            Self::Resources => "Retries, storage and memory",
-            Self::Memory => "The memory driver",
+            Self::Resources => "Storage and memory",
             Self::Log => "The log",
-            Self::Plots => "Processes, payloads and backlogs",
         }
     }
 
@@ -104,7 +90,7 @@ impl Part {
         for (backend, name, command, size) in backends {
             let only = |parts| sized(&format!("{command} --only {parts}"), size);
             let workload = |command, jobs| sized(&format!("{command} --backend {name}"), jobs);
-            let mut commands = match self {
+            let commands = match self {
                 _ if self == backend => {
                     vec![only("rates --rows one-caller,many-callers,bulk,drain")]
                 }
@@ -113,15 +99,9 @@ impl Part {
                     let (name, _) = command.split_once(' ').unwrap_or((&command, ""));
                     vec![format!("network {name} --rounds {rounds}")]
                 }
-                Self::Options => vec![workload("ordered", size)],
-                Self::Limits => vec![
-                    sized(&format!("limits {name}"), size * 2),
-                    sized(&format!("groups {name}"), size),
-                ],
-                Self::Batches if backend <= Self::Redis => vec![sized(
-                    &format!("batches {name} --waiting {}", jobs / 4),
-                    size,
-                )],
+                Self::Batches if backend <= Self::Redis => {
+                    vec![sized(&format!("batches {name}"), size)]
+                }
                 Self::Backlog => vec![
                     workload("lookups", backlog),
                     format!(
@@ -129,16 +109,9 @@ impl Part {
                         size * 2
                     ),
                 ],
-                Self::Resources => vec![only("fail-once,memory")],
-                Self::Plots => vec![format!("{command} --only plots --jobs {}", size / 2)],
+                Self::Resources => vec![only("memory")],
                 _ => vec![],
             };
-            if self == Self::Options {
-                commands.push(workload("schedules", jobs.min(10_000)));
-                if backend == Self::Postgres {
-                    commands.push(workload("transactions", size / 5));
-                }
-            }
             steps.extend(commands.into_iter().map(|text| (backend.title(), text)));
         }
         match self {
@@ -146,28 +119,13 @@ impl Part {
                 let load = format!("--seconds {open_seconds} --rate {}", options.open_rate);
                 (queue, format!("open-transaction --queue {queue} {load}"))
             })),
-            Self::Applications => steps.extend([
-                (
-                    Self::Postgres.title(),
-                    sized("until-started --backend postgres", jobs / 5),
-                ),
-                ("memory", sized("function --backend memory", jobs * 5)),
-            ]),
             Self::Steps => steps.push((ANY, sized("steps", jobs / 5))),
-            Self::Waits => {
-                steps.push((ANY, format!("waits --waiting {backlog}")));
-                steps.push((ANY, format!("idle-schedules --schedules {}", backlog / 10)));
-            }
             Self::Finished => {
                 let size = format!("--entries {} --jobs {}", backlog * 5, jobs * 6);
                 let command = format!("finished {size} --rounds {rounds}");
                 steps.push((Self::Postgres.title(), command));
             }
             Self::Encryption => steps.push((ANY, sized("encryption", jobs * 2))),
-            Self::Http => steps.extend(
-                ["serve", "forward"].map(|command| (ANY, format!("{command} --rounds {rounds}"))),
-            ),
-            Self::Memory => steps.push(("memory", sized("memory", jobs * 5))),
             Self::Log => {
                 let size = format!("--messages {} --rounds {rounds}", jobs / 5);
                 let only = format!(

@@ -66,6 +66,14 @@ fn every_step_is_a_valid_command() {
 }
 
 #[test]
+fn the_commands_under_the_tables_still_exist() {
+    for step in load().unwrap().values().flat_map(|section| &section.steps) {
+        let parsed = Arguments::try_parse_from(format!("bench {}", step.command).split(' '));
+        assert!(parsed.is_ok(), "{}: {parsed:?}", step.command);
+    }
+}
+
+#[test]
 fn the_published_figures_are_the_recorded_ones() {
     for (path, text) in documents(&load().unwrap()).unwrap() {
         assert_eq!(fs::read_to_string(&path).unwrap(), text, "{path:?}");

@@ -1,14 +1,9 @@
 //! PostgreSQL with finished jobs kept: the drain beside River and beside millions of entries, searches among those, and the
 //! size of the tables at their retention.
 
-use goqueue::{
-    JobId,
-    prelude::*,
-    web::{Access, Dashboard, Right},
-};
+use goqueue::{JobId, prelude::*};
 use sqlx::{Connection, Executor, PgConnection};
 use tokio::time::Instant;
-use tower::Service;
 
 use super::{
     Place,
@@ -37,7 +32,7 @@ pub(crate) struct Options {
     /// The number of rounds; the result is their median
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// The number of searches and pages of each kind
+    /// The number of searches of each kind
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(10..))]
     samples: u32,
     /// Skip River
@@ -57,9 +52,7 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
     }
     let entries = report::count(options.entries as usize);
     println!("filled in {:.0?}", began.elapsed());
-    report::note(&format!(
-        "Searches and pages are timed beside {entries} entries."
-    ));
+    report::note(&format!("Searches are timed beside {entries} entries."));
     let mut figures = searches(&queue, &options).await?;
     figures.extend(drains(&url, &options).await?);
     figures.push(growth(&url, options.jobs as usize / 8).await?);
@@ -112,25 +105,20 @@ async fn drains(full: &str, options: &Options) -> Result<[Figure; 2], Failure> {
         turns.rotate_left(1);
     }
     let [empty, beside, river] = rates;
-    let figure = |name: &str, rates: &[f64], baseline| {
+    let figure = |name: &str, rates: &[f64]| {
         let mut figure = Figure::plain(name, "jobs/s", percentile(rates, 0.5));
         (figure.low, figure.high) = (percentile(rates, 0.0), percentile(rates, 1.0));
-        figure.baseline = baseline;
         figure
             .peers
             .extend((!river.is_empty()).then(|| (RIVER.into(), percentile(&river, 0.5))));
         // Rounds differ by more than the rest.
-        figure.judge(&[Target::TimesPeer(RIVER, 1.5), Target::OfBaseline(0.8)]);
+        figure.judge(&[Target::TimesPeer(RIVER, 1.5)]);
         report::print(&figure);
         figure
     };
     Ok([
-        figure("drain, finished jobs kept", &empty, None),
-        figure(
-            "the same beside the entries",
-            &beside,
-            Some(percentile(&empty, 0.5)),
-        ),
+        figure("drain, finished jobs kept", &empty),
+        figure("the same beside the entries", &beside),
     ])
 }
 
@@ -167,31 +155,6 @@ async fn searches(queue: &Queue, options: &Options) -> Result<Vec<Figure>, Failu
             times.push(began.elapsed().as_secs_f64() * 1e3);
         }
         figures.push(figure(&format!("search by {by}"), &times, 20.0));
-    }
-    let mut dashboard = Dashboard::new(queue, Access::by(|_| Right::Read));
-    for page in [
-        "view=finished",
-        "view=finished&outcome=dead",
-        "view=search&search=order:TAG",
-        "view=search&search=missing",
-        "queue=default&job=ID",
-    ] {
-        let mut times = Vec::new();
-        for number in numbers.clone() {
-            let link = page
-                .replace("TAG", &(number / 5).to_string())
-                .replace("ID", &id_of(number)?.to_string());
-            let (request, began) = (
-                http::Request::get(format!("/?{link}")).body(String::new())?,
-                Instant::now(),
-            );
-            let status = dashboard.call(request).await?.status();
-            if !status.is_success() {
-                return Err(format!("?{link}: {status}").into());
-            }
-            times.push(began.elapsed().as_secs_f64() * 1e3);
-        }
-        figures.push(figure(&format!("page `?{page}`"), &times, 300.0));
     }
     Ok(figures)
 }

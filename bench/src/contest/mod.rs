@@ -1,5 +1,4 @@
-//! Interleaved rounds of goqueue, the baseline and the peers, so that other load on the machine affects all
-//! of them.
+//! Interleaved rounds of goqueue and its peers, so that other load on the machine affects all of them.
 
 pub(crate) mod finished;
 #[path = "../../peers/harness.rs"]
@@ -21,16 +20,12 @@ use self::{
     turn::Contender,
 };
 use crate::{
-    backend::{Amount, Backend, Baseline, is_in},
+    backend::{Amount, Backend, is_in},
     report::{self, Figure, Target},
     sample::{Failure, ROUND, percentile},
 };
 
-const BASELINE: &str = "baseline";
 pub(crate) const OTHER_BUILD: &str = "the other build";
-
-/// The targets for one caller, many callers, bulk calls and the drain.
-pub(crate) type Targets = [&'static [Target]; 4];
 
 /// Who takes part in a contest, and what is timed.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -38,7 +33,7 @@ pub(crate) struct Field {
     /// Skip the other queues
     #[arg(long)]
     no_peers: bool,
-    /// Compare only with these queues, or with `baseline`
+    /// Compare only with these queues
     #[arg(long, value_delimiter = ',')]
     peers: Vec<String>,
     /// Also compare with another build of this program, to see what a change has cost
@@ -50,48 +45,44 @@ pub(crate) struct Field {
 }
 
 /// A cell of a row: the column, and the name that the contender's program knows.
-type Entry = (&'static str, String);
+type Entry = (&'static str, &'static str);
 
 impl Field {
     /// Returns the contenders of a row, beginning with goqueue.
     fn entries(&self, place: Place, row: Row) -> Vec<Entry> {
         let is_chosen = |name: &str| self.peers.is_empty() || self.peers.iter().any(|p| p == name);
-        let mut entries = vec![(ours::PLAIN, row.ours().to_owned())];
+        let mut entries = vec![(ours::PLAIN, row.ours())];
         if self.beside.is_some() {
-            entries.push((OTHER_BUILD, row.ours().into()));
-        }
-        if row.has_baseline() && is_chosen(BASELINE) {
-            entries.push((BASELINE, BASELINE.into()));
+            entries.push((OTHER_BUILD, row.ours()));
         }
         let peers = place.peers().iter();
-        let peers = peers.filter(|peer| !self.no_peers && is_chosen(peer));
-        entries.extend(peers.filter_map(|&peer| Some((peer, row.peer(peer)?))));
+        let peers = peers.filter(|peer| !self.no_peers && is_chosen(peer) && row.admits(peer));
+        entries.extend(peers.map(|&peer| (peer, peer)));
         entries
     }
 }
 
 /// Runs the contest of a backend. A contender that fails is reported, and takes no further turn.
 pub(crate) async fn run(
-    backend: &Backend<impl Baseline>,
+    backend: &Backend,
+    field: &Field,
     amount: Amount,
-    targets: Targets,
 ) -> Result<Vec<Figure>, Failure> {
     if amount.jobs < 100 || amount.rounds == 0 {
         return Err("expected at least 100 jobs and 1 round".into());
     }
-    let (place, field) = (backend.place, &backend.field);
+    let place = backend.place;
     let rows = Vec::from_iter(Row::all(place).filter(|row| is_in(row.timed, &field.rows)));
     let mut contenders = BTreeMap::<Entry, Contender>::new();
     for row in &rows {
         for (column, queue) in field.entries(place, *row) {
-            let contender = contenders.entry((column, queue.clone())).or_default();
+            let contender = contenders.entry((column, queue)).or_default();
             if contender.measures.is_empty() {
-                contender.program = match column {
-                    BASELINE => None,
-                    OTHER_BUILD => field.beside.clone(),
-                    _ => Some(programs::program(column).await?),
+                contender.program = match &field.beside {
+                    Some(program) if column == OTHER_BUILD => program.clone(),
+                    _ => programs::program(column).await?,
                 };
-                contender.queue = queue;
+                contender.queue = queue.into();
             }
             contender.measures.insert(row.timed);
         }
@@ -116,37 +107,27 @@ pub(crate) async fn run(
         turns.rotate_left(by);
     }
     place.empty(&backend.url).await?;
-    let figure = |row: &Row| figure(*row, &field.entries(place, *row), &contenders, targets);
+    let figure = |row: &Row| figure(*row, &field.entries(place, *row), &contenders);
     Ok(rows.iter().filter_map(figure).collect())
 }
 
 /// Returns and prints the result of a row, unless goqueue has none.
-fn figure(
-    row: Row,
-    entries: &[Entry],
-    contenders: &BTreeMap<Entry, Contender>,
-    targets: Targets,
-) -> Option<Figure> {
+fn figure(row: Row, entries: &[Entry], contenders: &BTreeMap<Entry, Contender>) -> Option<Figure> {
     let rounds = |entry| contenders.get(entry)?.results.get(&row.timed);
     let (ours, others) = entries.split_first()?;
     let own = rounds(ours)?;
     let mut figure = Figure::plain(row.title, row.unit(), percentile(own, 0.5));
     (figure.low, figure.high) = (percentile(own, 0.0), percentile(own, 1.0));
     for entry in others {
-        match (entry.0, rounds(entry).map(|all| percentile(all, 0.5))) {
-            (BASELINE, median) => figure.baseline = median,
-            (peer, median) => figure.peers.extend(median.map(|m| (peer.to_owned(), m))),
-        }
+        let median = rounds(entry).map(|all| (entry.0.to_owned(), percentile(all, 0.5)));
+        figure.peers.extend(median);
     }
     figure.judge(match (row.terms, row.timed) {
         // Both take two calls in series, and the median of 15 pick-ups varies.
         (Terms::Equal, Timed::PickUp) => &[Target::TimesPeer("BullMQ", 0.7)],
         (Terms::Equal, Timed::InTransaction) => &[Target::TimesPeer("River", 0.7)],
         (Terms::OutcomesKept, _) => &[Target::TimesPeer("River", 1.0)],
-        (Terms::Equal, Timed::Idle) => &[],
-        (Terms::Equal, timed) => targets[timed as usize],
-        // With large claims, both are limited by the server's work for each row.
-        (Terms::Best, _) => &[Target::TimesPeer("graphile_worker", 0.85)],
+        (Terms::Equal, _) => &[],
         // effectum is woken within its own client, while goqueue polls the file.
         (Terms::NoDisk, Timed::PickUp) => &[],
         (Terms::NoDisk, _) => &[Target::TimesPeer("effectum", 1.0)],

@@ -11,7 +11,7 @@ use tokio::{
 
 use super::{
     OTHER_BUILD, Place,
-    harness::{Measure, Task, WITH_DEFAULTS, WITH_PREFETCH},
+    harness::{CONCURRENCY, Measure, Task, WITH_DEFAULTS, WITH_PREFETCH},
     ours,
     programs::{self, Running},
 };
@@ -25,6 +25,8 @@ use crate::{
 
 const ROUND_TRIP: Duration = Duration::from_millis(1);
 const PAYLOAD: usize = 100;
+/// How long a job of [`Load::Short`] sleeps.
+const SHORT_MILLIS: u64 = 10;
 /// The single jobs of one round.
 const SINGLES: usize = 600;
 
@@ -58,8 +60,6 @@ enum Server {
 enum Load {
     /// Jobs of 10 ms, on 100 slots
     Short,
-    /// Jobs of 50 ms, on 20 slots
-    Longer,
     /// Jobs that do nothing, on 100 slots
     Empty,
     /// 200 single jobs a second, on four workers
@@ -79,11 +79,6 @@ impl Options {
     fn entries(&self, load: Load) -> Vec<(&'static str, String)> {
         let mut entries = vec![(ours::PLAIN, ours::PLAIN.to_owned())];
         entries.extend((self.beside.as_ref()).map(|_| (OTHER_BUILD, ours::PLAIN.into())));
-        match load {
-            Load::Short => entries.push((ours::PRIORITIES, ours::PRIORITIES.into())),
-            Load::Empty => entries.push((ours::PREFETCH, ours::PREFETCH.into())),
-            Load::Longer | Load::Singles => {}
-        }
         let other = match load {
             Load::Singles => WITH_DEFAULTS,
             _ => WITH_PREFETCH,
@@ -96,11 +91,8 @@ impl Options {
                 ("graphile_worker", ""),
                 ("graphile_worker", other),
             ],
-            (Server::Postgres, _) => &[
-                ("River", ""),
-                ("graphile_worker", ""),
-                ("graphile_worker", other),
-            ],
+            // River is far behind graphile_worker on a backlog, and the page shows only the strongest peer.
+            (Server::Postgres, _) => &[("graphile_worker", ""), ("graphile_worker", other)],
             (Server::Redis, _) => &[("BullMQ", "")],
             // With four workers, apalis-mysql stops with a deadlock.
             (Server::Mysql, Load::Singles) => &[],
@@ -111,26 +103,15 @@ impl Options {
     }
 }
 
-impl Load {
-    /// Returns the number of slots, and how many milliseconds a job sleeps.
-    fn shape(self) -> (usize, u64) {
-        match self {
-            Self::Short => (100, 10),
-            Self::Longer => (20, 50),
-            Self::Empty | Self::Singles => (100, 0),
-        }
-    }
-}
-
 /// A queue with certain settings.
 struct Contender {
     column: &'static str,
     queue: String,
     program: PathBuf,
     size: RoundSize,
-    /// For each round of a backlog, the jobs per second and the requests per job. For each round of single jobs, the milliseconds
-    /// of the server per job, and those until the handler.
-    rounds: Vec<[f64; 2]>,
+    /// For each round of a backlog, the jobs per second. For each round of single jobs, the milliseconds of the server per job,
+    /// and those until the handler.
+    rounds: Vec<Vec<f64>>,
 }
 
 impl Contender {
@@ -149,7 +130,7 @@ impl Contender {
         place: Place,
         server: &str,
         load: Load,
-    ) -> Result<[f64; 2], Failure> {
+    ) -> Result<Vec<f64>, Failure> {
         loop {
             let jobs = self.size.jobs();
             let backlog = jobs + jobs / 4;
@@ -157,22 +138,21 @@ impl Contender {
             let fill = Measure::Bulk { jobs: backlog - 1 };
             self.start(&url, fill)?.only_answer().await?;
             place.analyze(&url).await?;
-            let (relay, url) = place.relay(&url, ROUND_TRIP)?;
-            let (slots, millis) = load.shape();
+            let (_relay, url) = place.relay(&url, ROUND_TRIP)?;
             let measure = Measure::Sleep {
                 backlog,
                 jobs,
-                slots,
-                millis,
+                slots: CONCURRENCY,
+                millis: if load == Load::Short { SHORT_MILLIS } else { 0 },
             };
             let rate = self.start(&url, measure)?.only_answer().await?;
             if self.size.was_enough(rate) {
-                return Ok([rate, relay.requests() as f64 / backlog as f64]);
+                return Ok(vec![rate]);
             }
         }
     }
 
-    async fn singles(&self, place: Place, server: &str) -> Result<[f64; 2], Failure> {
+    async fn singles(&self, place: Place, server: &str) -> Result<Vec<f64>, Failure> {
         let url = place.empty(server).await?;
         let pid = place.process(server).await?;
         let (_relay, url) = place.relay(&url, ROUND_TRIP)?;
@@ -187,7 +167,7 @@ impl Contender {
         let wait = running.answer().await?;
         let time = process::cpu_time_of_families(&[pid]).saturating_sub(before);
         running.child.kill().await?;
-        Ok([time.as_secs_f64() * 1e3 / SINGLES as f64, wait])
+        Ok(vec![time.as_secs_f64() * 1e3 / SINGLES as f64, wait])
     }
 
     fn percentile(&self, result: usize, share: f64) -> f64 {
@@ -206,10 +186,10 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
         }
     };
     let mut figures = Vec::new();
-    for load in [Load::Short, Load::Longer, Load::Empty, Load::Singles] {
+    for load in [Load::Short, Load::Empty, Load::Singles] {
         if is_in(load, &options.only) {
             let contenders = take_turns(&options, place, &url, load).await?;
-            let results = results(options.server, load, &contenders).await;
+            let results = results(load, &contenders).await;
             results.iter().for_each(report::print);
             figures.extend(results);
         }
@@ -234,7 +214,7 @@ async fn take_turns(
             column,
             queue,
             program,
-            size: RoundSize::new(if load == Load::Longer { 800 } else { 2_000 }),
+            size: RoundSize::new(2_000),
             rounds: Vec::new(),
         });
     }
@@ -273,54 +253,20 @@ fn figure(name: &str, unit: &'static str, all: &[Contender], result: usize) -> F
     figure
 }
 
-async fn results(server: Server, load: Load, all: &[Contender]) -> Vec<Figure> {
-    // MySQL and the worker use up two cores at about 13,000 jobs a second, and the shorter the claims, the sooner.
-    let (least_of_short, least_of_empty) = match server {
-        Server::Mysql => (55.0, 0.7),
-        Server::Postgres | Server::Redis => (90.0, 0.9),
-    };
-    // goqueue with its defaults, divided by goqueue with these settings.
-    let beside = |settings: &str, result: usize| {
-        let other = all.iter().find(|one| one.column == settings);
-        all[0].percentile(result, 0.5) / other.map_or(f64::NAN, |one| one.percentile(result, 0.5))
-    };
-    let (slots, millis) = load.shape();
+async fn results(load: Load, all: &[Contender]) -> Vec<Figure> {
     match load {
-        Load::Short | Load::Longer => {
-            let name = format!("jobs of {millis} ms, {slots} slots");
-            let mut rate = figure(&name, "jobs/s", all, 0);
-            let share = 100.0 * rate.value / limit(slots, millis).await;
-            let least = if load == Load::Longer {
-                97.0
-            } else {
-                least_of_short
-            };
-            let busy = Figure::judged(name, "% of the limit", share, Target::AtLeast(least));
-            if load == Load::Longer {
-                return vec![rate, busy];
-            }
-            // Both are near the limit of the slots.
-            rate.judge(&[Target::TimesPeer("graphile_worker", 0.97)]);
-            let requests = Figure::judged(
-                "the same with three priorities",
-                "x the requests",
-                1.0 / beside(ours::PRIORITIES, 1),
-                Target::AtMost(1.1),
-            );
-            vec![rate, busy, requests]
+        Load::Short => {
+            let name = format!("jobs of {SHORT_MILLIS} ms, {CONCURRENCY} slots");
+            let rate = figure(&name, "jobs/s", all, 0);
+            let share = 100.0 * rate.value / limit().await;
+            vec![
+                rate,
+                Figure::judged(name, "% of the limit", share, Target::AtLeast(90.0)),
+            ]
         }
         Load::Empty => {
-            let name = "empty jobs, 100 slots";
-            let ratio = beside(ours::PREFETCH, 0);
-            vec![
-                figure(name, "jobs/s", all, 0),
-                Figure::judged(
-                    name,
-                    "x a prefetch of 2,000",
-                    ratio,
-                    Target::AtLeast(least_of_empty),
-                ),
-            ]
+            let name = format!("empty jobs, {CONCURRENCY} slots");
+            vec![figure(&name, "jobs/s", all, 0)]
         }
         Load::Singles => {
             let mut time = figure("single jobs, processor time of the server", "ms", all, 0);
@@ -337,14 +283,14 @@ async fn results(server: Server, load: Load, all: &[Contender]) -> Vec<Figure> {
 }
 
 /// Returns the jobs per second that the slots allow. A sleep of Tokio lasts up to a millisecond longer than it is asked to.
-async fn limit(slots: usize, millis: u64) -> f64 {
+async fn limit() -> f64 {
     let mut tasks = JoinSet::new();
-    for _ in 0..slots {
+    for _ in 0..CONCURRENCY {
         tasks.spawn(async move {
             let start = Instant::now();
             let mut jobs = 0_u32;
             while start.elapsed() < ROUND {
-                sleep(Duration::from_millis(millis)).await;
+                sleep(Duration::from_millis(SHORT_MILLIS)).await;
                 jobs += 1;
             }
             f64::from(jobs) / start.elapsed().as_secs_f64()

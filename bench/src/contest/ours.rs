@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goqueue::{Priority, postgres::EnqueueIn, prelude::*};
+use goqueue::{postgres::EnqueueIn, prelude::*};
 use serde::{Deserialize, Serialize};
 use sqlx::{PgPool, postgres::PgPoolOptions};
 
@@ -10,8 +10,6 @@ use super::harness::{self, Contender, Outcome, STEPS, Task, WITH_CHILD, WITH_STE
 
 pub(super) const PLAIN: &str = "goqueue";
 pub(super) const EQUAL: &str = "goqueue without jobs ahead";
-pub(super) const PRIORITIES: &str = "goqueue with three priorities";
-pub(super) const PREFETCH: &str = "goqueue with prefetch";
 pub(super) const TRACKED: &str = "goqueue with tracked jobs";
 pub(super) const KEPT: &str = "goqueue with finished jobs";
 pub(super) const NO_DISK: &str = "goqueue without waits for the disk";
@@ -80,8 +78,6 @@ struct Ours {
     is_tracked: bool,
     /// Whether they have a tag.
     is_tagged: bool,
-    /// Whether they have all priorities.
-    has_priorities: bool,
     postgres: Option<PgPool>,
 }
 
@@ -92,13 +88,12 @@ pub(crate) fn contend() -> Outcome {
 
 async fn connect(task: &Task) -> Outcome<Queue> {
     let mut config = Config::from_toml(match task.queue.as_str() {
-        PREFETCH => "worker.prefetch = 2000",
         NO_DISK => "sqlite.synchronous = 'normal'",
         KEPT => "finished.keep = '7d'",
         _ => "",
     })?;
     // The others are compared with queues that lease one job for each slot.
-    config.worker.reserve_ahead = [PLAIN, PREFETCH, PRIORITIES].contains(&&*task.queue);
+    config.worker.reserve_ahead = task.queue == PLAIN;
     Ok(Queue::connect(&config.with_driver(task.url.as_str())).await?)
 }
 
@@ -112,7 +107,6 @@ impl Contender for Ours {
             has_child: task.queue.ends_with(WITH_CHILD),
             is_tracked: task.queue == TRACKED,
             is_tagged: task.queue == KEPT,
-            has_priorities: task.queue == PRIORITIES,
             postgres: is_postgres
                 .then(|| pool.connect_lazy(&task.url))
                 .transpose()?,
@@ -134,14 +128,6 @@ impl Contender for Ours {
 
     async fn enqueue_all(&mut self, texts: Vec<String>) -> Outcome {
         let (queue, texts) = (&self.queue, texts.into_iter());
-        if self.has_priorities {
-            let jobs = texts.zip(Priority::ALL.iter().cycle());
-            let call = |(text, priority): (String, &Priority)| {
-                queue.enqueue(Counted { text }).priority(*priority)
-            };
-            queue.enqueue_each(jobs.map(call).collect()).await?;
-            return Ok(());
-        }
         let mut call = if self.has_steps {
             queue.enqueue_all(texts.map(|text| ThreeSteps { text }))
         } else if self.has_child {

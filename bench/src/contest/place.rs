@@ -20,6 +20,15 @@ pub(crate) enum Place {
 }
 
 impl Place {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Redis { .. } => "redis",
+            Self::Postgres => "postgres",
+            Self::Mysql => "mysql",
+            Self::Sqlite => "sqlite",
+        }
+    }
+
     pub(super) fn peers(self) -> &'static [&'static str] {
         match self {
             Self::Redis { .. } => &["BullMQ", "apalis-redis", "rsmq_async"],
@@ -30,7 +39,7 @@ impl Place {
     }
 
     /// Deletes what the last turn left, and returns the URL of an empty database beside that at `url`.
-    pub(super) async fn empty(self, url: &str) -> Result<String, Failure> {
+    pub(crate) async fn empty(self, url: &str) -> Result<String, Failure> {
         let (server, _) = url.rsplit_once('/').ok_or("expected a URL")?;
         let beside = format!("{server}/contest");
         match self {
@@ -127,14 +136,41 @@ impl Place {
         }
     }
 
+    /// Returns the bytes that the jobs take, with their indexes. On Redis and SQLite, this includes all other data.
+    pub(crate) async fn bytes(self, url: &str) -> Result<f64, Failure> {
+        Ok(match self {
+            Self::Redis { .. } => {
+                let used = redis_info(url).await?.get("used_memory");
+                used.ok_or("the server does not report its memory")?
+            }
+            Self::Postgres => {
+                sqlx::query_scalar("SELECT pg_total_relation_size('goqueue_jobs')::float8")
+                    .fetch_one(&mut PgConnection::connect(url).await?)
+                    .await?
+            }
+            Self::Mysql => {
+                let mut connection = MySqlConnection::connect(url).await?;
+                connection.execute("ANALYZE TABLE goqueue_jobs").await?;
+                let query = sqlx::query_scalar(include_str!("bytes.sql")).bind("goqueue_jobs");
+                let bytes: u64 = query.fetch_one(&mut connection).await?;
+                bytes as f64
+            }
+            Self::Sqlite => {
+                let file = rusqlite::Connection::open(url.trim_start_matches("sqlite://"))?;
+                let pragma = |name| file.pragma_query_value(None, name, |row| row.get::<_, f64>(0));
+                (pragma("page_count")? - pragma("freelist_count")?) * pragma("page_size")?
+            }
+        })
+    }
+
     /// Returns the name and version of the server.
     pub(super) async fn version(self, url: &str) -> Result<String, Failure> {
         Ok(match self {
             Self::Redis { .. } => {
-                let client = redis::Client::open(url)?;
-                let mut connection = client.get_multiplexed_async_connection().await?;
-                let info: redis::InfoDict = redis::cmd("INFO").query_async(&mut connection).await?;
-                let version: String = info.get("redis_version").unwrap_or_default();
+                let version: String = redis_info(url)
+                    .await?
+                    .get("redis_version")
+                    .unwrap_or_default();
                 format!("Redis {version}")
             }
             Self::Postgres => {
@@ -150,4 +186,10 @@ impl Place {
             Self::Sqlite => format!("SQLite {}; each peer bundles its own", rusqlite::version()),
         })
     }
+}
+
+async fn redis_info(url: &str) -> Result<redis::InfoDict, Failure> {
+    let client = redis::Client::open(url)?;
+    let mut connection = client.get_multiplexed_async_connection().await?;
+    Ok(redis::cmd("INFO").query_async(&mut connection).await?)
 }

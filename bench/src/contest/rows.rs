@@ -1,6 +1,6 @@
 //! The rows of a contest, and who competes in each with which settings.
 
-use super::{Place, harness::WITH_PREFETCH, ours};
+use super::{Place, ours};
 
 /// What is timed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -26,8 +26,6 @@ pub(crate) enum Timed {
 pub(super) enum Terms {
     /// Each worker leases 100 jobs, and commits to an SQL database wait for the disk.
     Equal,
-    /// Each worker leases as many jobs as suits it best.
-    Best,
     /// As `Equal`, and the outcome of each job is stored.
     OutcomesKept,
     /// As `Equal`, but commits do not wait for the disk.
@@ -49,12 +47,11 @@ const fn row(title: &'static str, timed: Timed, terms: Terms) -> Row {
     }
 }
 
-const ROWS: [Row; 12] = [
+const ROWS: [Row; 11] = [
     row("enqueue, one caller", Timed::OneCaller, Terms::Equal),
     row("enqueue, 64 callers", Timed::ManyCallers, Terms::Equal),
     row("enqueue, 1,000 per call", Timed::Bulk, Terms::Equal),
     row("drain", Timed::Drain, Terms::Equal),
-    row("drain with prefetch", Timed::Drain, Terms::Best),
     row("drain, outcomes kept", Timed::Drain, Terms::OutcomesKept),
     row("pick-up", Timed::PickUp, Terms::Equal),
     row("requests of an idle worker", Timed::Idle, Terms::Equal),
@@ -93,32 +90,25 @@ impl Row {
         }
     }
 
-    pub(super) fn has_baseline(self) -> bool {
-        self.terms == Terms::Equal && self.timed < Timed::PickUp
-    }
-
     /// Returns the name under which goqueue competes.
     pub(super) fn ours(self) -> &'static str {
         match self.terms {
             Terms::Equal if self.timed == Timed::Drain => ours::EQUAL,
             Terms::Equal => ours::PLAIN,
-            Terms::Best => ours::PREFETCH,
             Terms::OutcomesKept => ours::TRACKED,
             Terms::NoDisk => ours::NO_DISK,
         }
     }
 
-    /// Returns the name under which a peer competes, or `None` if it cannot meet the terms.
-    pub(super) fn peer(self, peer: &str) -> Option<String> {
-        let can_prefetch = matches!(peer, "graphile_worker" | "apalis-postgres" | "apalis-mysql");
+    /// Returns whether a peer can meet the terms.
+    pub(super) fn admits(self, peer: &str) -> bool {
         let keeps_outcomes = !matches!(peer, "BullMQ" | "graphile_worker" | "rsmq_async");
         match self.terms {
-            terms if (terms == Terms::NoDisk) != (peer == "effectum") => None,
+            terms if (terms == Terms::NoDisk) != (peer == "effectum") => false,
             // Its worker stops with a script error on any backlog that fills a round.
-            _ if peer == "apalis-redis" && self.timed == Timed::Drain => None,
-            Terms::OutcomesKept if !keeps_outcomes => None,
-            Terms::Best if can_prefetch => Some(format!("{peer}{WITH_PREFETCH}")),
-            _ => Some(peer.into()),
+            _ if peer == "apalis-redis" && self.timed == Timed::Drain => false,
+            Terms::OutcomesKept => keeps_outcomes,
+            Terms::Equal | Terms::NoDisk => true,
         }
     }
 }

@@ -14,7 +14,7 @@ use super::{
     programs::Running,
 };
 use crate::{
-    backend::{Amount, Backend, Baseline},
+    backend::{Amount, Backend},
     sample::{Failure, ROUND, RoundSize},
 };
 
@@ -22,13 +22,12 @@ const CALLERS: usize = 64;
 /// The number of pick-ups over all rounds. Each takes a rest of a second.
 const PICK_UPS: usize = 15;
 
-/// A queue with certain settings, or the baseline.
+/// A queue with certain settings.
 #[derive(Debug, Default)]
 pub(super) struct Contender {
     /// The name that its program knows it by.
     pub(super) queue: String,
-    /// `None` for the baseline.
-    pub(super) program: Option<PathBuf>,
+    pub(super) program: PathBuf,
     pub(super) measures: BTreeSet<Timed>,
     /// The result of each round.
     pub(super) results: BTreeMap<Timed, Vec<f64>>,
@@ -50,14 +49,7 @@ fn callers(timed: Timed) -> usize {
 }
 
 impl Contender {
-    pub(super) async fn turn(
-        &mut self,
-        backend: &Backend<impl Baseline>,
-        amount: Amount,
-    ) -> Result<(), Failure> {
-        if self.program.is_none() {
-            return self.baseline(backend, amount).await;
-        }
+    pub(super) async fn turn(&mut self, backend: &Backend, amount: Amount) -> Result<(), Failure> {
         let enqueues = Vec::from_iter(self.measures.range(..Timed::Drain).copied());
         if !enqueues.is_empty() {
             let url = backend.place.empty(&backend.url).await?;
@@ -88,7 +80,7 @@ impl Contender {
     }
 
     /// Returns the requests per second of a worker that has rested as long as before a pick-up.
-    async fn idle(&self, backend: &Backend<impl Baseline>, amount: Amount) -> Result<f64, Failure> {
+    async fn idle(&self, backend: &Backend, amount: Amount) -> Result<f64, Failure> {
         let url = backend.place.empty(&backend.url).await?;
         let (relay, url) = backend.place.relay(&url, Duration::ZERO)?;
         let mut running = self.start(&url, amount, Measure::Idle)?;
@@ -102,11 +94,7 @@ impl Contender {
     }
 
     /// Times a drain and then the pick-ups. Returns false if the drain was too short.
-    async fn work(
-        &mut self,
-        backend: &Backend<impl Baseline>,
-        amount: Amount,
-    ) -> Result<bool, Failure> {
+    async fn work(&mut self, backend: &Backend, amount: Amount) -> Result<bool, Failure> {
         let drains = self.measures.contains(&Timed::Drain);
         let jobs = match drains {
             true => self.size(Timed::Drain, amount),
@@ -138,39 +126,6 @@ impl Contender {
         Ok(is_long)
     }
 
-    async fn baseline(
-        &mut self,
-        backend: &Backend<impl Baseline>,
-        amount: Amount,
-    ) -> Result<(), Failure> {
-        let (bare, payload) = (&backend.baseline, amount.payload);
-        backend.place.empty(&backend.url).await?;
-        for timed in self.measures.clone() {
-            let _apart = (timed == Timed::OneCaller).then(|| backend.place.apart());
-            loop {
-                bare.empty().await?;
-                let (jobs, callers) = (self.size(timed, amount), callers(timed));
-                let sample = match timed {
-                    Timed::Bulk => bare.bulk(jobs, payload).await?,
-                    Timed::Drain => {
-                        bare.bulk(jobs, payload).await?;
-                        backend.place.analyze(&backend.url).await?;
-                        bare.drain().await?
-                    }
-                    _ => {
-                        bare.enqueue(callers, callers, payload).await?;
-                        let jobs = jobs.next_multiple_of(callers);
-                        bare.enqueue(callers, jobs, payload).await?
-                    }
-                };
-                if self.accept(timed, sample.rate()) {
-                    break;
-                }
-            }
-        }
-        bare.empty().await
-    }
-
     fn size(&mut self, timed: Timed, amount: Amount) -> usize {
         // Single calls are slow, so they begin with fewer jobs.
         let first = match timed {
@@ -199,6 +154,6 @@ impl Contender {
             payload: amount.payload,
             measure,
         };
-        Running::start(self.program.as_ref().ok_or("no program")?, &task)
+        Running::start(&self.program, &task)
     }
 }

@@ -87,7 +87,7 @@ impl Server {
             }
             Kind::Postgres => {
                 let mut connection = PgConnection::connect(&self.url).await?;
-                let query = sqlx::query_scalar(include_str!("../postgres/transactions.sql"));
+                let query = sqlx::query_scalar(include_str!("transactions.sql"));
                 query.fetch_one(&mut connection).await?
             }
             Kind::Mariadb | Kind::Mysql => {

@@ -7,7 +7,7 @@ use std::{ops::Range, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use goqueue::{
-    log::{GroupName, Log, NewMessage, Subscription, SubscriptionConfig, TopicName},
+    log::{Log, NewMessage, Subscription, SubscriptionConfig},
     mysql::{
         log::MysqlLog,
         sqlx::{self, AssertSqlSafe, ConnectOptions, MySqlConnection, mysql::MySqlConnectOptions},
@@ -19,7 +19,8 @@ use tokio::time::{Instant, sleep};
 use crate::{
     backend::is_in,
     report::{self, Figure, Runs, Target},
-    sample::{Meter, ROUND, RoundSize, SAMPLES, Sample, round},
+    sample::{Meter, ROUND, RoundSize, Sample, round},
+    servers::{self, ServerKind},
 };
 
 /// The number of pending acks per consumer.
@@ -30,7 +31,7 @@ type Outcome<T = ()> = Result<T, Failure>;
 
 /// A part of the log's benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Part {
+enum Part {
     /// Publishing 1 and 100 messages per call, compared with bare inserts
     Publish,
     /// Consuming by partitions and subscribers
@@ -41,21 +42,37 @@ pub(crate) enum Part {
     Keys,
     /// An idle subscriber beside finished keys
     Finished,
-    /// Discovering partitions
-    Discovery,
-    /// The latency from publishing to delivery
-    Latency,
 }
 
-/// Runs the selected parts, or all if `only` is empty, on the server at `url`. Each round uses a new
-/// database.
-pub(crate) async fn run(
-    url: &str,
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The number of messages per measurement
+    #[arg(long, default_value_t = 40_000)]
     messages: usize,
+    /// The number of finished keys; a backlog has a fifth as many
+    #[arg(long, default_value_t = 1_000_000)]
     keys: usize,
+    /// The server to use
+    #[arg(long, value_enum, default_value = "mariadb")]
+    pub(crate) server: ServerKind,
+    /// The parts to measure; all by default
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Part>,
+    /// The number of rounds; the result is their median
+    #[arg(long, default_value_t = 3)]
     rounds: usize,
-    only: &[Part],
-) -> Outcome {
+}
+
+/// Runs the selected parts. Each round uses a new database.
+pub(crate) async fn run(options: &Options) -> Outcome {
+    let Options {
+        messages,
+        keys,
+        server,
+        ref only,
+        rounds,
+    } = *options;
+    let url = &servers::mysql(server).await?;
     println!("log on MySQL, messages of 100 bytes, {messages} messages, median of {rounds}\n");
     // These two come first, since they read the peak memory of the process.
     if is_in(Part::Consumer, only) {
@@ -72,12 +89,6 @@ pub(crate) async fn run(
     }
     if is_in(Part::Consume, only) {
         consuming(url, messages, rounds).await?;
-    }
-    if is_in(Part::Discovery, only) {
-        discovery(url, rounds).await?;
-    }
-    if is_in(Part::Latency, only) {
-        latency(url).await?;
     }
     Ok(())
 }
@@ -206,7 +217,7 @@ async fn publish(
 }
 
 /// The partitions and subscribers of each measurement of consuming.
-const SHAPES: [(usize, usize); 5] = [(1, 1), (8, 1), (8, 4), (64, 1), (64, 4)];
+const SHAPES: [(usize, usize); 3] = [(8, 1), (8, 4), (64, 1)];
 
 async fn consuming(url: &str, messages: usize, rounds: usize) -> Outcome {
     let mut runs = SHAPES.map(|_| Runs::default());
@@ -230,7 +241,7 @@ async fn consuming(url: &str, messages: usize, rounds: usize) -> Outcome {
         let name = format!("consume, {partitions} partitions, {subscribers} subscribers");
         report::rate(&name, runs, target);
     }
-    let [_, one, four, many, _] = runs.map(|runs| runs.median());
+    let [one, four, many] = runs.map(|runs| runs.median());
     let least = Target::AtLeast;
     Figure::with_target("consume, 4 subscribers", "x one", four / one, least(0.9));
     Figure::with_target("consume, 64 partitions", "x 8", many / one, least(0.8));
@@ -316,74 +327,4 @@ async fn read(
     subscription.close().await;
     log.close().await?;
     Ok(last)
-}
-
-/// Measures the discovery of 10,000 partitions with 100 messages each.
-async fn discovery(url: &str, rounds: usize) -> Outcome {
-    let place = Place::new(url).await?;
-    for _ in 0..100 {
-        for first in (0..10_000).step_by(1_000) {
-            let messages = (first..first + 1_000).map(|n| {
-                NewMessage::new(JobId::new().to_string(), vec![b'x'; 100], format!("p-{n}"))
-            });
-            place.log.publish("bench", messages).await?;
-        }
-    }
-    let (topic, group) = (TopicName::new("bench")?, GroupName::new("readers")?);
-    let offsets = place.log.backend().offsets();
-    let mut times = Vec::new();
-    for _ in 0..rounds * 10 {
-        let since = Instant::now();
-        let found = offsets.partitions(&topic, &group).await?;
-        times.push(since.elapsed());
-        assert_eq!(found.len(), 10_000, "every partition is found");
-    }
-    times.sort_unstable();
-    let median = times[times.len() / 2].as_secs_f64() * 1_000.0;
-    report::figure(
-        "discovery, 10,000 partitions, 1,000,000 msgs",
-        median,
-        "ms",
-        50.0,
-    );
-    place.drop().await
-}
-
-/// Measures the latency from publishing to delivery on an idle log, one message at a time.
-async fn latency(url: &str) -> Outcome {
-    let place = Place::new(url).await?;
-    let config = config(0);
-    let poll = config.poll_interval;
-    let mut subscription = place.log.subscribe("bench", config).await?;
-    // Wait until the partition is discovered and leased.
-    place.log.publish("bench", [message(0, 1)]).await?;
-    if let Some(delivery) = subscription.next().await {
-        delivery.ack().await?;
-    }
-    let mut times = Vec::new();
-    for n in 1..=SAMPLES {
-        // Avoid publishing in step with the polls.
-        sleep(Duration::from_millis(17 * (n as u64 % 13) + 5)).await;
-        let since = Instant::now();
-        place.log.publish("bench", [message(n, 1)]).await?;
-        if let Some(delivery) = subscription.next().await {
-            times.push(since.elapsed());
-            delivery.ack().await?;
-        }
-    }
-    times.sort_unstable();
-    let millis = |time: Duration| time.as_secs_f64() * 1_000.0;
-    report::figure(
-        "publish to delivery, p50",
-        millis(times[times.len() / 2]),
-        "ms",
-        millis(poll),
-    );
-    println!(
-        "{:<44} {:>11.3} ms",
-        "publish to delivery, p99",
-        millis(times[times.len() * 99 / 100])
-    );
-    subscription.close().await;
-    place.drop().await
 }

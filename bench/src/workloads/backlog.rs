@@ -3,21 +3,15 @@
 use std::time::Duration;
 
 use goqueue::{JobId, QueueName, prelude::*};
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep},
-};
+use tokio::time::Instant;
 
 use super::{Kind, PAYLOAD, Setup};
 use crate::{
-    measures::{self, REST},
+    measures,
     report::{Figure, Target, print},
     sample::{Failure, SAMPLES, percentile},
     work::Noop,
 };
-
-/// The number of users who ask for the status of a job once a second.
-const USERS: u32 = 100;
 
 /// Returns the median duration of calls in milliseconds.
 async fn millis<T>(calls: Vec<impl Future<Output = goqueue::Result<T>>>) -> Result<f64, Failure> {
@@ -54,7 +48,6 @@ pub(super) async fn lookups(setup: &Setup) -> Result<Vec<Figure>, Failure> {
             Target::AtMost(most_growth),
         ));
     }
-    figures.push(polling(&queue).await?);
     figures.push(counts_of(&queue, SAMPLES).await?);
     Ok(figures)
 }
@@ -89,40 +82,6 @@ async fn lookups_beside(
         times.push((format!("cancel, {state}"), millis(cancel).await?));
     }
     Ok(times)
-}
-
-async fn polling(queue: &Queue) -> Result<Figure, Failure> {
-    let alone = measures::calls(queue, SAMPLES, PAYLOAD, REST / 5).await?;
-    let mut users = JoinSet::new();
-    for user in 0..USERS {
-        let job = queue.job(Noop::QUEUE, queue.enqueue(Noop::of(PAYLOAD)).await?.id());
-        users.spawn(async move {
-            sleep(Duration::from_secs(1) * user / USERS).await;
-            loop {
-                if let Err(error) = job.status().await {
-                    return error;
-                }
-                sleep(Duration::from_secs(1)).await;
-            }
-        });
-    }
-    let beside = measures::calls(queue, SAMPLES, PAYLOAD, REST / 5).await?;
-    if let Some(error) = users.try_join_next() {
-        return Err(error?.into());
-    }
-    let ratio = percentile(&beside, 0.5) / percentile(&alone, 0.5);
-    Ok(Figure::with_target(
-        "enqueue beside 100 polling users",
-        "x slower",
-        ratio,
-        Target::AtMost(2.0),
-    ))
-}
-
-pub(super) async fn counts(setup: &Setup) -> Result<Vec<Figure>, Failure> {
-    let queue = setup.empty_queue().await?;
-    measures::bulk(&queue, setup.jobs, PAYLOAD).await?;
-    Ok(vec![counts_of(&queue, SAMPLES).await?])
 }
 
 async fn counts_of(queue: &Queue, calls: usize) -> Result<Figure, Failure> {
