@@ -7,8 +7,7 @@ use goqueue::Queue;
 use crate::{
     child,
     contest::{self, Field, Place},
-    measures,
-    report::{self, Figure},
+    measures, report,
     sample::Failure,
     servers::{self, ServerKind},
 };
@@ -96,24 +95,23 @@ impl Backend {
     }
 
     /// Runs the selected parts.
-    pub(crate) async fn run(&self, options: &Options) -> Result<Vec<Figure>, Failure> {
+    pub(crate) async fn run(&self, options: &Options) -> Result<(), Failure> {
         let amount = Amount {
             jobs: options.jobs,
             payload: options.payload,
             rounds: options.rounds,
         };
-        let mut figures = Vec::new();
         if is_in(Part::Rates, &options.only) {
-            figures.extend(contest::run(self, &options.field, amount).await?);
+            contest::run(self, &options.field, amount).await?;
         }
         if is_in(Part::Memory, &options.only) {
-            figures.extend(self.memory(amount).await?);
+            self.memory(amount).await?;
         }
-        Ok(figures)
+        Ok(())
     }
 
     /// Measures the bytes per pending job, and the memory of a draining worker.
-    async fn memory(&self, amount: Amount) -> Result<Vec<Figure>, Failure> {
+    async fn memory(&self, amount: Amount) -> Result<(), Failure> {
         let (place, name) = (self.place, self.place.name());
         let url = place.empty(&self.url).await?;
         let queue = Queue::connect_url(&url).await?;
@@ -121,7 +119,7 @@ impl Backend {
         measures::bulk(&queue, PENDING, amount.payload).await?;
         let each = (place.bytes(&url).await? - before) / PENDING as f64;
         let storage = format!("{name}: storage of a pending job");
-        report::print(&Figure::plain(storage, "bytes", each));
+        report::figure(storage, "bytes", each);
 
         let more = (10 * amount.jobs).saturating_sub(PENDING);
         measures::bulk(&queue, more, amount.payload).await?;

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use crate::{
     child, measures,
     process::peak_resident_mb,
-    report::{self, Figure, Target},
+    report,
     sample::{Failure, Meter, SAMPLES, percentile, round},
     servers,
     work::{Noop, Timed, Told},
@@ -41,7 +41,7 @@ impl Options {
     }
 }
 
-pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
+pub(crate) async fn run(options: Options) -> Result<(), Failure> {
     let Options {
         backend,
         jobs,
@@ -67,30 +67,16 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
         );
         ratios.push(plain / members);
     }
-    let mut figures = vec![
-        Figure::with_target(
-            format!("{backend}: a link of a chain"),
-            "ms",
-            percentile(&links, 0.5),
-            Target::AtMost(10.0),
-        ),
-        Figure::with_target(
-            format!("{backend}: time of a batch"),
-            "x plain jobs",
-            percentile(&ratios, 0.5),
-            // The end of each member is stored before the member is settled.
-            Target::AtMost(2.0),
-        ),
-        Figure::plain(
-            format!("{backend}: peak memory of the producer"),
-            "MB",
-            peak_resident_mb().unwrap_or(f64::NAN),
-        ),
-    ];
-    figures.last().into_iter().for_each(report::print);
+    let peak = peak_resident_mb().unwrap_or(f64::NAN);
+    for (name, unit, value) in [
+        ("a link of a chain", "ms", percentile(&links, 0.5)),
+        ("time of a batch", "x plain jobs", percentile(&ratios, 0.5)),
+        ("peak memory of the producer", "MB", peak),
+    ] {
+        report::figure(format!("{backend}: {name}"), unit, value);
+    }
     batch(&queue, jobs).await?;
-    figures.extend(child::resident(&backend, &url).await?);
-    Ok(figures)
+    child::resident(&backend, &url).await
 }
 
 async fn batch(queue: &Queue, jobs: usize) -> goqueue::Result<goqueue::Batch> {

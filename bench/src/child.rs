@@ -14,7 +14,7 @@ use tokio::{
 use crate::{
     measures::{self, CONCURRENCY},
     process::{peak_resident_mb, resident_mb},
-    report::{Figure, Target},
+    report,
     sample::{Failure, percentile},
 };
 
@@ -110,7 +110,7 @@ pub(crate) async fn drain(url: &str, processes: usize) -> Result<(), Failure> {
 }
 
 /// Measures the memory of one worker process that drains the queue.
-pub(crate) async fn resident(backend: &str, url: &str) -> Result<Vec<Figure>, Failure> {
+pub(crate) async fn resident(backend: &str, url: &str) -> Result<(), Failure> {
     let told = Waiting::start(url).await?.finish().await?;
     let third = told.resident_mb.len() / 3;
     let (first, last) = (
@@ -119,18 +119,9 @@ pub(crate) async fn resident(backend: &str, url: &str) -> Result<Vec<Figure>, Fa
     );
     let growth = percentile(last, 0.5) / percentile(first, 0.5);
     println!("a worker process drained {} jobs", told.jobs);
-    Ok(vec![
-        Figure::with_target(
-            format!("{backend}: peak memory of a draining worker"),
-            "MB",
-            told.peak_mb,
-            Target::AtMost(30.0),
-        ),
-        Figure::with_target(
-            format!("{backend}: its memory, last third"),
-            "x the first",
-            growth,
-            Target::AtMost(1.1),
-        ),
-    ])
+    let peak = format!("{backend}: peak memory of a draining worker");
+    report::figure(peak, "MB", told.peak_mb);
+    let last = format!("{backend}: its memory, last third");
+    report::figure(last, "x the first", growth);
+    Ok(())
 }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::{
     measures::{self, CONCURRENCY},
-    report::{self, Figure, Target},
+    report,
     sample::{Failure, percentile},
     servers,
 };
@@ -28,8 +28,7 @@ pub(crate) struct Options {
     rounds: u8,
 }
 
-pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
-    let mut figures = Vec::new();
+pub(crate) async fn run(options: Options) -> Result<(), Failure> {
     let backends = [
         ("postgres", servers::postgres().await?),
         ("redis", servers::redis().await?.0),
@@ -60,27 +59,13 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
             }
         }
         for (what, ratios) in ["enqueueing", "draining", "both"].into_iter().zip(ratios) {
-            let (name, ratio) = (
-                format!("{backend}: encrypted, {what}"),
-                percentile(&ratios, 0.5),
-            );
-            figures.push(Figure::with_target(
-                name,
-                "x plain jobs",
-                ratio,
-                // The stored job is 40 % larger, and the cipher shares the cores with the server. On a fast machine, that
-                // halves the rate of bulk calls on Redis.
-                Target::AtLeast(0.4),
-            ));
+            let name = format!("{backend}: encrypted, {what}");
+            report::figure(name, "x plain jobs", percentile(&ratios, 0.5));
         }
         let name = format!("{backend}: plain, but as large as encrypted, both");
-        report::print(&Figure::plain(
-            name,
-            "x plain jobs",
-            percentile(&of_size, 0.5),
-        ));
+        report::figure(name, "x plain jobs", percentile(&of_size, 0.5));
     }
-    Ok(figures)
+    Ok(())
 }
 
 /// Returns the size of an encrypted payload: its label, and the base64 of the ciphertext, the tag and the nonce.

@@ -14,6 +14,7 @@ mod process;
 mod report;
 mod sample;
 mod servers;
+mod targets;
 mod work;
 mod workloads;
 
@@ -92,6 +93,19 @@ impl What {
             Self::Sqlite(_) | Self::Contend { .. } | Self::Work { .. } => vec![],
         }
     }
+
+    /// Returns the backend whose targets apply, or `None` if each result names its own.
+    fn backend(&self) -> Option<&'static str> {
+        match self {
+            Self::Postgres(_) | Self::OpenTransaction(_) | Self::Finished(_) => Some("postgres"),
+            Self::Redis(_) => Some("redis"),
+            Self::Mysql { .. } | Self::Log(_) => Some("mysql"),
+            Self::Sqlite(_) => Some("sqlite"),
+            Self::Network(options) => Some(options.service()),
+            Self::Workload(workload) => Some(workload.backend()),
+            _ => None,
+        }
+    }
 }
 
 fn main() -> Result<(), Failure> {
@@ -112,7 +126,8 @@ async fn run(what: What) -> Result<(), Failure> {
         return child::work(url, *concurrency).await;
     }
     println!("{}\n", process::machine());
-    let figures = match what {
+    let backend = what.backend();
+    match what {
         What::Compare(options) => return compare::run(&options).await,
         What::Postgres(options) => Backend::postgres().await?.run(&options).await?,
         What::Redis(options) => Backend::redis().await?.run(&options).await?,
@@ -126,9 +141,8 @@ async fn run(what: What) -> Result<(), Failure> {
         What::Encryption(options) => encryption::run(options).await?,
         What::Workload(workload) => workload.run().await?,
         What::Fleet(options) => fleet::run(&options).await?,
-        What::Log(options) => return log::run(&options).await,
+        What::Log(options) => log::run(&options).await?,
         What::Contend { .. } | What::Work { .. } => return Ok(()),
-    };
-    report::summary(&figures);
-    Ok(())
+    }
+    targets::judge(backend)
 }

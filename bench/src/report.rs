@@ -1,6 +1,10 @@
-//! The output of the results and their targets, as text and JSON.
+//! The output of the results, as text and JSON.
 
-use std::time::Duration;
+use std::{
+    mem,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -13,17 +17,42 @@ use crate::{
 /// If this variable is set, each [`Record`] is printed as JSON, on a line that starts with its name.
 pub(crate) const RECORDS: &str = "GOQUEUE_BENCH_RECORDS";
 
-/// A piece of the benchmark page.
+static PRINTED: Mutex<Printed> = Mutex::new(Printed {
+    figures: Vec::new(),
+    has_failure: false,
+});
+
+/// The results that this process has printed. They are judged at its end.
+#[derive(Debug, Default)]
+pub(crate) struct Printed {
+    pub(crate) figures: Vec<Figure>,
+    pub(crate) has_failure: bool,
+}
+
+fn printed() -> MutexGuard<'static, Printed> {
+    PRINTED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(crate) fn take_printed() -> Printed {
+    mem::take(&mut printed())
+}
+
+/// What a step tells `compare`. All but the misses go on the benchmark page.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Record {
     Figure(Figure),
     Note(String),
     Failure(String),
+    Miss(String),
+}
+
+pub(crate) fn is_step_of_compare() -> bool {
+    std::env::var_os(RECORDS).is_some()
 }
 
 pub(crate) fn record(record: &Record) {
-    if std::env::var_os(RECORDS).is_some() {
+    if is_step_of_compare() {
         println!("{RECORDS}{}", serde_json::json!(record));
     }
 }
@@ -38,6 +67,7 @@ pub(crate) fn note(text: &str) {
 pub(crate) fn failure(text: &str) {
     println!("{text}");
     record(&Record::Failure(text.into()));
+    printed().has_failure = true;
 }
 
 /// The results of the rounds of one measurement.
@@ -62,14 +92,6 @@ impl Runs {
     }
 }
 
-/// The target of a result. A healthy build meets it on two cores that it shares with the server, with room for rounds that differ.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Target {
-    AtLeast(f64),
-    AtMost(f64),
-    TimesPeer(&'static str, f64),
-}
-
 /// The result of a measurement.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Figure {
@@ -84,19 +106,10 @@ pub(crate) struct Figure {
     pub(crate) peers: Vec<(String, f64)>,
     /// The load average of the machine during the measurement.
     pub(crate) load: f64,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) verdicts: Vec<Verdict>,
-}
-
-/// A target, and whether it is met.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Verdict {
-    pub(crate) target: String,
-    pub(crate) is_met: bool,
 }
 
 impl Figure {
-    /// Returns a result without a target.
+    /// Returns a result without a spread and without peers.
     pub(crate) fn plain(name: impl Into<String>, unit: &'static str, value: f64) -> Self {
         Self {
             name: name.into(),
@@ -106,32 +119,23 @@ impl Figure {
             high: value,
             peers: Vec::new(),
             load: process::load(),
-            verdicts: Vec::new(),
         }
     }
 
-    /// Returns and prints a result with a target.
-    pub(crate) fn with_target(
-        name: impl Into<String>,
-        unit: &'static str,
-        value: f64,
-        target: Target,
-    ) -> Self {
-        let figure = Self::judged(name, unit, value, target);
-        print(&figure);
-        figure
+    /// Splits a name such as `redis: plain jobs` into the backend and the rest. Most names have no backend.
+    pub(crate) fn backend_and_name(&self) -> (Option<&str>, &str) {
+        match self.name.split_once(": ") {
+            Some((backend @ ("redis" | "postgres" | "mysql" | "mariadb" | "sqlite"), name)) => {
+                (Some(backend), name)
+            }
+            _ => (None, &self.name),
+        }
     }
 
-    /// Returns a result with a target.
-    pub(crate) fn judged(
-        name: impl Into<String>,
-        unit: &'static str,
-        value: f64,
-        target: Target,
-    ) -> Self {
-        let mut figure = Self::plain(name, unit, value);
-        figure.judge(&[target]);
-        figure
+    /// Returns the strongest of the other queues, and its result.
+    pub(crate) fn strongest_peer(&self) -> Option<&(String, f64)> {
+        let peers = self.peers.iter().filter(|(name, _)| name != OTHER_BUILD);
+        peers.min_by(|a, b| self.times(a.1).total_cmp(&self.times(b.1)))
     }
 
     /// Returns how many times as fast this result is as another one.
@@ -142,31 +146,14 @@ impl Figure {
             self.value / other
         }
     }
-
-    pub(crate) fn judge(&mut self, targets: &[Target]) {
-        for target in targets {
-            let (target, is_met) = match target {
-                Target::AtLeast(least) => (format!(">= {least}"), self.value >= *least),
-                Target::AtMost(most) => (format!("<= {most}"), self.value <= *most),
-                Target::TimesPeer(peer, least) => {
-                    // Skip the target if the peer was not measured.
-                    let measured = self.peers.iter().find(|(name, _)| name == peer);
-                    let Some((_, value)) = measured else { continue };
-                    (format!(">= {least} x {peer}"), self.times(*value) >= *least)
-                }
-            };
-            self.verdicts.push(Verdict { target, is_met });
-        }
-    }
 }
 
-/// Prints a result and its targets.
+/// Prints a result, and keeps it for its targets.
 pub(crate) fn print(figure: &Figure) {
     // A run that is too short for a figure has no number for it.
     if figure.value.is_finite() {
         let mut recorded = figure.clone();
         recorded.peers.retain(|(peer, _)| peer != OTHER_BUILD);
-        (recorded.verdicts).retain(|verdict| !verdict.target.ends_with(OTHER_BUILD));
         record(&Record::Figure(recorded));
     }
     let mut line = format!(
@@ -182,45 +169,19 @@ pub(crate) fn print(figure: &Figure) {
         line += &format!("   {:.2} x {peer}", figure.times(*value));
     }
     println!("{line}   (load {:.1})", figure.load);
-    for Verdict { target, is_met } in &figure.verdicts {
-        println!(
-            "    target {target}: {}",
-            if *is_met { "met" } else { "NOT met" }
-        );
-    }
+    printed().figures.push(figure.clone());
 }
 
-/// Prints how many targets were met.
-pub(crate) fn summary(figures: &[Figure]) {
-    let verdicts = || {
-        figures
-            .iter()
-            .flat_map(|f| f.verdicts.iter().map(move |v| (f, v)))
-    };
-    let met = verdicts().filter(|(_, verdict)| verdict.is_met).count();
-    println!("\n{met} of {} targets met", verdicts().count());
-    for (figure, verdict) in verdicts().filter(|(_, verdict)| !verdict.is_met) {
-        println!("NOT met: {}, {}", figure.name, verdict.target);
-    }
-}
-
-/// Prints a rate with its spread and its target, if it has one.
-pub(crate) fn rate(name: &str, runs: &Runs, at_least: Option<f64>) {
-    let (median, (low, high)) = (runs.median(), runs.spread());
-    let mut figure = Figure::plain(name, "jobs/s", median);
-    (figure.low, figure.high) = (low, high);
-    figure.judge(
-        &at_least
-            .map(Target::AtLeast)
-            .into_iter()
-            .collect::<Vec<_>>(),
-    );
+/// Prints a rate with its spread.
+pub(crate) fn rate(name: &str, runs: &Runs) {
+    let mut figure = Figure::plain(name, "jobs/s", runs.median());
+    (figure.low, figure.high) = runs.spread();
     print(&figure);
 }
 
-/// Prints any other result with its target.
-pub(crate) fn figure(name: &str, value: f64, unit: &'static str, at_most: f64) {
-    Figure::with_target(name, unit, value, Target::AtMost(at_most));
+/// Prints a result without a spread and without peers.
+pub(crate) fn figure(name: impl Into<String>, unit: &'static str, value: f64) {
+    print(&Figure::plain(name, unit, value));
 }
 
 /// Formats a number with thousands separators, or with three decimals if it is below 100.

@@ -23,6 +23,8 @@ use tokio::{
 };
 
 use self::plan::Part;
+#[cfg(test)]
+pub(crate) use self::tests::recorded_figures;
 use crate::{
     backend::is_in,
     contest::{harness, programs},
@@ -60,7 +62,7 @@ pub(crate) struct Options {
     /// How long a step may print nothing before it is ended
     #[arg(long, default_value = "3m", value_parser = humantime::parse_duration)]
     patience: Duration,
-    /// Also compare with another build of this program in the contests. Its results are printed, and not stored
+    /// Also compare with another build of this program in the contests, over the network and for steps. Its results are printed, and not stored
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
     /// The server for the MySQL driver; apalis-mysql needs MySQL
@@ -84,6 +86,9 @@ struct Step {
     column: String,
     command: String,
     records: Vec<Record>,
+    /// The targets that it has missed.
+    #[serde(skip)]
+    misses: Vec<String>,
 }
 
 pub(crate) async fn run(options: &Options) -> Result<(), Failure> {
@@ -107,8 +112,7 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failure> {
     let (date, _) = now.split_once('T').unwrap_or_default();
     let setting = format!("{date}: {}; {}", process::machine(), harness::profile());
 
-    let mut failures = Vec::new();
-    for part in parts {
+    for &part in &parts {
         let plan = part.steps(options);
         let at_once = if part.is_concurrent() { plan.len() } else { 1 };
         let mut steps = Vec::new();
@@ -117,16 +121,29 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failure> {
         }
         let steps = stream::iter(steps).buffered(at_once).collect().await;
         let setting = setting.clone();
-        let section = Section { setting, steps };
-        failures.extend(page::failures(&section));
-        results.insert(part, section);
+        results.insert(part, Section { setting, steps });
         save(&results)?;
     }
-    if failures.is_empty() {
-        return Ok(());
+    results.retain(|part, _| parts.contains(part));
+    outcome(&results)
+}
+
+/// Prints the misses and the failures of a run, and returns an error if it has any.
+fn outcome(results: &Results) -> Result<(), Failure> {
+    let steps = results.values().flat_map(|section| &section.steps);
+    let misses = Vec::from_iter(steps.flat_map(|step| &step.misses));
+    for miss in &misses {
+        eprintln!("MISSED {miss}");
     }
-    eprintln!("\n{}", failures.join("\n"));
-    Err("the page is incomplete; repeat the parts that failed with --only".into())
+    let failures = Vec::from_iter(results.values().flat_map(page::failures));
+    if !failures.is_empty() {
+        eprintln!("\n{}", failures.join("\n"));
+        return Err("the page is incomplete; repeat the parts that failed with --only".into());
+    }
+    if !misses.is_empty() {
+        return Err(format!("missed {} of the targets", misses.len()).into());
+    }
+    Ok(())
 }
 
 impl Step {
@@ -137,6 +154,7 @@ impl Step {
             column: column.into(),
             command,
             records: Vec::new(),
+            misses: Vec::new(),
         };
         let start = Instant::now();
         if let Err(error) = step.collect(part, options).await {
@@ -145,6 +163,13 @@ impl Step {
         }
         println!("== {} took {:.0?}", step.command, start.elapsed());
         step
+    }
+
+    fn add(&mut self, record: Record) {
+        match record {
+            Record::Miss(miss) => self.misses.push(miss),
+            record => self.records.push(record),
+        }
     }
 
     async fn collect(&mut self, part: Part, options: &Options) -> Result<(), Failure> {
@@ -156,7 +181,7 @@ impl Step {
             patience += Duration::from_secs(options.open_seconds.into());
         }
         command.args(self.command.split(' '));
-        if let Some(program) = options.beside.as_ref().filter(|_| part <= Part::Network) {
+        if let Some(program) = options.beside.as_ref().filter(|_| part.takes_other_build()) {
             command.arg("--beside").arg(program);
         }
         let mut child = command
@@ -171,7 +196,7 @@ impl Step {
             .map_err(silent)??
         {
             match line.strip_prefix(report::RECORDS) {
-                Some(json) => self.records.push(serde_json::from_str(json)?),
+                Some(json) => self.add(serde_json::from_str(json)?),
                 None => println!("{line}"),
             }
         }

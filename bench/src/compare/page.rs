@@ -82,7 +82,7 @@ fn headline(figure: &Figure, idle: Option<&Figure>) -> String {
         )
     };
     let mut cell = line("goqueue", figure.value, idle.map(|idle| idle.value));
-    if let Some((peer, value)) = strongest(figure) {
+    if let Some((peer, value)) = figure.strongest_peer() {
         let idle = idle.and_then(|idle| idle.peers.iter().find(|(name, _)| name == peer));
         cell += &format!("<br>{}", line(peer, *value, idle.map(|(_, rate)| *rate)));
     }
@@ -119,7 +119,7 @@ pub(super) fn sections(results: &Results) -> String {
         blocks.extend((!table.cells.is_empty()).then(|| table.markdown()));
         blocks.extend(distinct(records(section).filter_map(
             |record| match record {
-                Record::Figure(_) => None,
+                Record::Figure(_) | Record::Miss(_) => None,
                 Record::Note(note) => Some(format!("{note}\n")),
                 Record::Failure(failure) => Some(format!("**Incomplete:** {failure}\n")),
             },
@@ -150,15 +150,11 @@ fn as_figure(record: &Record) -> Option<&Figure> {
     }
 }
 
-/// Returns the strongest peer and its result.
-fn strongest(figure: &Figure) -> Option<&(String, f64)> {
-    let peers = figure.peers.iter();
-    peers.min_by(|a, b| figure.times(a.1).total_cmp(&figure.times(b.1)))
-}
-
 /// Returns the line of a cell that quotes the strongest peer, if there is one.
 fn peer_line(figure: &Figure) -> String {
-    let line = strongest(figure).map(|(peer, value)| format!("<br>{peer}: {}", rounded(*value)));
+    let line = figure
+        .strongest_peer()
+        .map(|(peer, value)| format!("<br>{peer}: {}", rounded(*value)));
     line.unwrap_or_default()
 }
 
@@ -204,11 +200,11 @@ struct Table {
 impl Table {
     fn set(&mut self, figure: &Figure, column: &str, text: String) {
         // The column names the backend.
-        let (column, name) = match figure.name.split_once(": ") {
-            Some(("redis", name)) if column == ANY => (Part::Redis.title(), name),
-            Some(("postgres", name)) if column == ANY => (Part::Postgres.title(), name),
-            Some(("redis" | "postgres" | "mysql" | "mariadb" | "sqlite", name)) => (column, name),
-            _ => (column, &*figure.name),
+        let (backend, name) = figure.backend_and_name();
+        let column = match backend {
+            Some("redis") if column == ANY => Part::Redis.title(),
+            Some("postgres") if column == ANY => Part::Postgres.title(),
+            _ => column,
         };
         let row = format!("{name} ({})", figure.unit).replace("(x ", "(× ");
         self.cells.push((row, column.into(), text));
@@ -217,7 +213,8 @@ impl Table {
     fn set_contest(&mut self, figure: &Figure) {
         let [median, low, high] = [figure.value, figure.low, figure.high].map(rounded);
         self.set(figure, "goqueue", format!("{median} ({low} to {high})"));
-        let times = strongest(figure)
+        let times = figure
+            .strongest_peer()
             .map(|(peer, value)| format!("{} × as fast as {peer}", rounded(figure.times(*value))));
         self.set(figure, "beside the strongest", times.unwrap_or_default());
         for (peer, value) in &figure.peers {

@@ -53,6 +53,11 @@ impl Part {
         self <= Self::Sqlite
     }
 
+    /// Returns whether its subcommands have the option `--beside`.
+    pub(super) fn takes_other_build(self) -> bool {
+        self <= Self::Network || self == Self::Steps
+    }
+
     /// Returns whether its steps run at the same time. None of them runs at full speed.
     pub(super) fn is_concurrent(self) -> bool {
         self == Self::OpenTransaction

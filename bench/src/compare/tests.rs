@@ -3,12 +3,28 @@ use clap::Parser;
 use super::*;
 use crate::{Arguments, What, report::Figure};
 
+/// Returns each figure of the benchmark page, with the arguments that measured it.
+pub(crate) fn recorded_figures() -> Vec<(String, Figure)> {
+    let mut figures = Vec::new();
+    for step in load().unwrap().values().flat_map(|section| &section.steps) {
+        for record in &step.records {
+            if let Record::Figure(figure) = record {
+                figures.push((step.command.clone(), figure.clone()));
+            }
+        }
+    }
+    figures
+}
+
 fn results(records: Vec<Record>) -> Results {
-    let steps = vec![Step {
+    let mut step = Step {
         column: "Redis".into(),
         command: "redis".into(),
-        records,
-    }];
+        records: Vec::new(),
+        misses: Vec::new(),
+    };
+    records.into_iter().for_each(|record| step.add(record));
+    let steps = vec![step];
     let setting = "a day".into();
     Results::from([(Part::Redis, Section { setting, steps })])
 }
@@ -42,6 +58,16 @@ fn a_peer_that_failed_is_named_on_both_pages() {
     for text in [page::summary(&results), page::sections(&results)] {
         assert!(text.contains("**Incomplete:** BullMQ failed."), "{text}");
     }
+    assert!(outcome(&results).is_err());
+}
+
+#[test]
+fn a_miss_fails_the_run_and_is_not_stored() {
+    assert!(outcome(&results(vec![Record::Note("Redis 7.".into())])).is_ok());
+    let missed = results(vec![Record::Miss("too slow".into())]);
+    let error = outcome(&missed).unwrap_err();
+    assert_eq!(error.to_string(), "missed 1 of the targets");
+    assert!(!serde_json::to_string(&missed).unwrap().contains("too slow"));
 }
 
 #[test]
@@ -58,7 +84,10 @@ fn every_step_is_a_valid_command() {
     for part in Part::value_variants() {
         let steps = part.steps(&options);
         assert!(!steps.is_empty(), "{part:?}");
-        for (_, command) in steps {
+        for (_, mut command) in steps {
+            if part.takes_other_build() {
+                command += " --beside old";
+            }
             let parsed = Arguments::try_parse_from(format!("bench {command}").split(' '));
             assert!(parsed.is_ok(), "{command}: {parsed:?}");
         }

@@ -12,7 +12,7 @@ use super::{
     programs::{self, Running},
 };
 use crate::{
-    report::{self, Figure, Target},
+    report::{self, Figure},
     sample::{Failure, percentile},
     servers,
     work::Noop,
@@ -40,7 +40,7 @@ pub(crate) struct Options {
     no_peers: bool,
 }
 
-pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
+pub(crate) async fn run(options: Options) -> Result<(), Failure> {
     let (url, began) = (servers::postgres().await?, Instant::now());
     let queue = Queue::connect_url(&url).await?;
     let mut connection = PgConnection::connect(&url).await?;
@@ -53,10 +53,9 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
     let entries = report::count(options.entries as usize);
     println!("filled in {:.0?}", began.elapsed());
     report::note(&format!("Searches are timed beside {entries} entries."));
-    let mut figures = searches(&queue, &options).await?;
-    figures.extend(drains(&url, &options).await?);
-    figures.push(growth(&url, options.jobs as usize / 8).await?);
-    Ok(figures)
+    searches(&queue, &options).await?;
+    drains(&url, &options).await?;
+    growth(&url, options.jobs as usize / 8).await
 }
 
 async fn drain(name: &str, url: &str, jobs: usize) -> Result<f64, Failure> {
@@ -84,7 +83,7 @@ async fn drain(name: &str, url: &str, jobs: usize) -> Result<f64, Failure> {
 }
 
 /// `full` is the URL of the database with the entries.
-async fn drains(full: &str, options: &Options) -> Result<[Figure; 2], Failure> {
+async fn drains(full: &str, options: &Options) -> Result<(), Failure> {
     let mut turns = vec![(0, KEPT), (1, KEPT)];
     turns.extend((!options.no_peers).then_some((2, RIVER)));
     let mut rates: [Vec<f64>; 3] = Default::default();
@@ -105,21 +104,18 @@ async fn drains(full: &str, options: &Options) -> Result<[Figure; 2], Failure> {
         turns.rotate_left(1);
     }
     let [empty, beside, river] = rates;
-    let figure = |name: &str, rates: &[f64]| {
+    for (name, rates) in [
+        ("drain, finished jobs kept", &empty),
+        ("the same beside the entries", &beside),
+    ] {
         let mut figure = Figure::plain(name, "jobs/s", percentile(rates, 0.5));
         (figure.low, figure.high) = (percentile(rates, 0.0), percentile(rates, 1.0));
         figure
             .peers
             .extend((!river.is_empty()).then(|| (RIVER.into(), percentile(&river, 0.5))));
-        // Rounds differ by more than the rest.
-        figure.judge(&[Target::TimesPeer(RIVER, 1.5)]);
         report::print(&figure);
-        figure
-    };
-    Ok([
-        figure("drain, finished jobs kept", &empty),
-        figure("the same beside the entries", &beside),
-    ])
+    }
+    Ok(())
 }
 
 /// Returns the id of an entry of `fill_finished.sql`.
@@ -127,19 +123,10 @@ fn id_of(number: u64) -> Result<JobId, Failure> {
     Ok(format!("{number:032x}").parse()?)
 }
 
-async fn searches(queue: &Queue, options: &Options) -> Result<Vec<Figure>, Failure> {
+async fn searches(queue: &Queue, options: &Options) -> Result<(), Failure> {
     // Spread over all entries.
     let numbers = (1..=u64::from(options.samples))
         .map(|n| 1 + n * 2_654_435_761 % u64::from(options.entries));
-    let figure = |name: &str, times: &[f64], most| {
-        Figure::with_target(
-            format!("{name}, p99"),
-            "ms",
-            percentile(times, 0.99),
-            Target::AtMost(most),
-        )
-    };
-    let mut figures = Vec::new();
     for by in ["id", "tag", "a rare name"] {
         let mut times = Vec::new();
         for number in numbers.clone() {
@@ -154,13 +141,17 @@ async fn searches(queue: &Queue, options: &Options) -> Result<Vec<Figure>, Failu
             }
             times.push(began.elapsed().as_secs_f64() * 1e3);
         }
-        figures.push(figure(&format!("search by {by}"), &times, 20.0));
+        report::figure(
+            format!("search by {by}, p99"),
+            "ms",
+            percentile(&times, 0.99),
+        );
     }
-    Ok(figures)
+    Ok(())
 }
 
 /// Keeps `jobs` finished jobs while twelve times as many run. Vacuums in place of the server, which does so once a minute.
-async fn growth(beside: &str, jobs: usize) -> Result<Figure, Failure> {
+async fn growth(beside: &str, jobs: usize) -> Result<(), Failure> {
     const SIZE: &str = "SELECT pg_total_relation_size('goqueue_finished') + pg_total_relation_size('goqueue_finished_tags')";
     let url = Place::Postgres.empty(beside).await?;
     let config = Config::from_toml(&format!("finished = {{ keep = '7d', max_jobs = {jobs} }}"))?;
@@ -186,10 +177,6 @@ async fn growth(beside: &str, jobs: usize) -> Result<Figure, Failure> {
     println!("the tables' bytes after each {jobs} jobs: {sizes:?}");
     let [first, second] = [&sizes[..6], &sizes[6..]].map(|half| percentile(half, 1.0));
     let name = "size at the retention, second half of a run";
-    Ok(Figure::with_target(
-        name,
-        "x the first half",
-        second / first,
-        Target::AtMost(1.1),
-    ))
+    report::figure(name, "x the first half", second / first);
+    Ok(())
 }

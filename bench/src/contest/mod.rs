@@ -15,13 +15,10 @@ mod turn;
 use std::{collections::BTreeMap, path::PathBuf};
 
 pub(crate) use self::{ours::contend, place::Place, rows::Timed};
-use self::{
-    rows::{Row, Terms},
-    turn::Contender,
-};
+use self::{rows::Row, turn::Contender};
 use crate::{
     backend::{Amount, Backend, is_in},
-    report::{self, Figure, Target},
+    report::{self, Figure},
     sample::{Failure, ROUND, percentile},
 };
 
@@ -63,11 +60,7 @@ impl Field {
 }
 
 /// Runs the contest of a backend. A contender that fails is reported, and takes no further turn.
-pub(crate) async fn run(
-    backend: &Backend,
-    field: &Field,
-    amount: Amount,
-) -> Result<Vec<Figure>, Failure> {
+pub(crate) async fn run(backend: &Backend, field: &Field, amount: Amount) -> Result<(), Failure> {
     if amount.jobs < 100 || amount.rounds == 0 {
         return Err("expected at least 100 jobs and 1 round".into());
     }
@@ -107,11 +100,15 @@ pub(crate) async fn run(
         turns.rotate_left(by);
     }
     place.empty(&backend.url).await?;
-    let figure = |row: &Row| figure(*row, &field.entries(place, *row), &contenders);
-    Ok(rows.iter().filter_map(figure).collect())
+    for row in rows {
+        if let Some(figure) = figure(row, &field.entries(place, row), &contenders) {
+            report::print(&figure);
+        }
+    }
+    Ok(())
 }
 
-/// Returns and prints the result of a row, unless goqueue has none.
+/// Returns the result of a row, unless goqueue has none.
 fn figure(row: Row, entries: &[Entry], contenders: &BTreeMap<Entry, Contender>) -> Option<Figure> {
     let rounds = |entry| contenders.get(entry)?.results.get(&row.timed);
     let (ours, others) = entries.split_first()?;
@@ -122,17 +119,5 @@ fn figure(row: Row, entries: &[Entry], contenders: &BTreeMap<Entry, Contender>) 
         let median = rounds(entry).map(|all| (entry.0.to_owned(), percentile(all, 0.5)));
         figure.peers.extend(median);
     }
-    figure.judge(match (row.terms, row.timed) {
-        // Both take two calls in series, and the median of 15 pick-ups varies.
-        (Terms::Equal, Timed::PickUp) => &[Target::TimesPeer("BullMQ", 0.7)],
-        (Terms::Equal, Timed::InTransaction) => &[Target::TimesPeer("River", 0.7)],
-        (Terms::OutcomesKept, _) => &[Target::TimesPeer("River", 1.0)],
-        (Terms::Equal, _) => &[],
-        // effectum is woken within its own client, while goqueue polls the file.
-        (Terms::NoDisk, Timed::PickUp) => &[],
-        (Terms::NoDisk, _) => &[Target::TimesPeer("effectum", 1.0)],
-    });
-    figure.judge(&[Target::TimesPeer(OTHER_BUILD, 0.9)]);
-    report::print(&figure);
     Some(figure)
 }

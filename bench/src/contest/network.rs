@@ -18,7 +18,7 @@ use super::{
 use crate::{
     backend::is_in,
     process,
-    report::{self, Figure, Target},
+    report::{self, Figure},
     sample::{Failure, ROUND, RoundSize, percentile},
     servers::{self, ServerKind},
 };
@@ -176,7 +176,7 @@ impl Contender {
     }
 }
 
-pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
+pub(crate) async fn run(options: Options) -> Result<(), Failure> {
     let (place, url) = match options.server {
         Server::Postgres => (Place::Postgres, servers::postgres().await?),
         Server::Mysql => (Place::Mysql, servers::mysql(ServerKind::Mysql).await?),
@@ -185,17 +185,15 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
             (Place::Redis { pid }, url)
         }
     };
-    let mut figures = Vec::new();
     for load in [Load::Short, Load::Empty, Load::Singles] {
         if is_in(load, &options.only) {
             let contenders = take_turns(&options, place, &url, load).await?;
             let results = results(load, &contenders).await;
             results.iter().for_each(report::print);
-            figures.extend(results);
         }
     }
     place.empty(&url).await?;
-    Ok(figures)
+    Ok(())
 }
 
 async fn take_turns(
@@ -259,22 +257,14 @@ async fn results(load: Load, all: &[Contender]) -> Vec<Figure> {
             let name = format!("jobs of {SHORT_MILLIS} ms, {CONCURRENCY} slots");
             let rate = figure(&name, "jobs/s", all, 0);
             let share = 100.0 * rate.value / limit().await;
-            vec![
-                rate,
-                Figure::judged(name, "% of the limit", share, Target::AtLeast(90.0)),
-            ]
+            vec![rate, Figure::plain(name, "% of the limit", share)]
         }
         Load::Empty => {
             let name = format!("empty jobs, {CONCURRENCY} slots");
             vec![figure(&name, "jobs/s", all, 0)]
         }
         Load::Singles => {
-            let mut time = figure("single jobs, processor time of the server", "ms", all, 0);
-            time.judge(&[
-                // Redis sends two messages for each job to every idle worker, so that only one of them claims.
-                Target::TimesPeer("BullMQ", 1.0),
-                Target::TimesPeer(OTHER_BUILD, 0.9),
-            ]);
+            let time = figure("single jobs, processor time of the server", "ms", all, 0);
             // No target: each queue takes two round trips, and the slowest jobs are those that the machine has delayed.
             let wait = figure("single jobs, p99 until the handler", "ms", all, 1);
             vec![time, wait]

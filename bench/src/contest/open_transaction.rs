@@ -8,12 +8,7 @@ use super::{
     ours,
     programs::{self, Running},
 };
-use crate::{
-    process,
-    report::{self, Figure},
-    sample::Failure,
-    servers,
-};
+use crate::{process, report, sample::Failure, servers};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -35,7 +30,7 @@ struct Reading {
     cpu_seconds: f64,
 }
 
-pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
+pub(crate) async fn run(options: Options) -> Result<(), Failure> {
     let program = programs::program(&options.queue).await?;
     let task = Task {
         queue: options.queue,
@@ -67,15 +62,14 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
     // Fails if the transaction did not last.
     open.execute("ROLLBACK").await?;
 
-    let (span, mut figures) = (seconds.div_ceil(10), Vec::new());
+    let span = seconds.div_ceil(10);
     for start in [0, seconds / 2, seconds - span] {
         let (from, to) = (&readings[start], &readings[start + span]);
         let took = (to.at - from.at).as_secs_f64();
         let name = format!("seconds {start} to {}", start + span);
         let cpu = (to.cpu_seconds - from.cpu_seconds) / took * 100.0;
-        figures.push(Figure::plain(&name, "% of a core", cpu));
-        figures.push(Figure::plain(name, "jobs/s", (to.jobs - from.jobs) / took));
+        report::figure(&name, "% of a core", cpu);
+        report::figure(name, "jobs/s", (to.jobs - from.jobs) / took);
     }
-    figures.iter().for_each(report::print);
-    Ok(figures)
+    Ok(())
 }

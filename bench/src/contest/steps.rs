@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     backend::is_in,
-    report::{self, Figure, Target},
+    report::{self, Figure},
     sample::{Failure, ROUND, RoundSize, percentile},
     servers,
 };
@@ -105,17 +105,6 @@ impl Workload {
             Self::Child => format!("{queue}{WITH_CHILD}"),
         }
     }
-
-    /// Returns how many plain jobs one of its jobs may cost.
-    fn highest_cost(self, server: Server) -> Option<f64> {
-        match (self, server) {
-            (Self::Plain, _) => None,
-            // A plain job shares its two calls with a hundred others. Steps and children make several calls in series.
-            (Self::Steps, _) => Some(14.0),
-            (Self::Child, Server::Postgres) => Some(15.0),
-            (Self::Child, Server::Redis) => Some(35.0),
-        }
-    }
 }
 
 /// A program with a workload, and the rate of each of its rounds.
@@ -155,9 +144,8 @@ impl Entry {
     }
 }
 
-pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
+pub(crate) async fn run(options: Options) -> Result<(), Failure> {
     report::note(&format!("Each round lasts at least {ROUND:?}."));
-    let mut all = Vec::new();
     for server in selected(&options.backend) {
         let (place, url) = server.open().await?;
         let mut entries = entries(server, &options).await?;
@@ -175,9 +163,9 @@ pub(crate) async fn run(options: Options) -> Result<Vec<Figure>, Failure> {
             turns.rotate_left(1);
         }
         place.empty(&url).await?;
-        all.extend(figures(server, &entries));
+        print(server, &entries);
     }
-    Ok(all)
+    Ok(())
 }
 
 /// Returns the entries by workload, each beginning with goqueue.
@@ -204,28 +192,20 @@ async fn entries(server: Server, options: &Options) -> Result<Vec<Entry>, Failur
     Ok(entries)
 }
 
-/// Returns and prints the rate of each workload, and its cost in plain jobs.
-fn figures(server: Server, entries: &[Entry]) -> Vec<Figure> {
+/// Prints the rate of each workload, and its cost in plain jobs.
+fn print(server: Server, entries: &[Entry]) {
     let median = |entry: &Entry| percentile(&entry.rates, 0.5);
     let plain = entries.iter().find(|one| one.workload == Workload::Plain);
     let rows = entries.chunk_by(|a, b| a.workload == b.workload);
-    let mut figures = Vec::new();
     for (own, others) in rows.filter_map(<[Entry]>::split_first) {
         let name = format!("{}: {}", server.name(), own.workload.title());
         let mut rate = Figure::plain(&name, "jobs/s", median(own));
         (rate.low, rate.high) = (percentile(&own.rates, 0.0), percentile(&own.rates, 1.0));
         rate.peers = Vec::from_iter(others.iter().map(|one| (one.column.into(), median(one))));
-        rate.judge(&[
-            Target::TimesPeer(DBOS, 3.0),
-            Target::TimesPeer(OTHER_BUILD, 0.95),
-        ]);
         report::print(&rate);
-        figures.push(rate);
-        if let Some((plain, most)) = plain.zip(own.workload.highest_cost(server)) {
-            let (name, cost) = (format!("{name}, cost"), median(plain) / median(own));
-            let target = Target::AtMost(most);
-            figures.push(Figure::with_target(name, "x a plain job", cost, target));
+        if let Some(plain) = plain.filter(|_| own.workload != Workload::Plain) {
+            let cost = median(plain) / median(own);
+            report::figure(format!("{name}, cost"), "x a plain job", cost);
         }
     }
-    figures
 }

@@ -15,7 +15,7 @@ use self::workers::{Fleet, Kind, SLOTS, Server, Shape, Usage};
 use crate::{
     backend::is_in,
     measures::{BULK, batches},
-    report::{self, Figure, Target},
+    report,
     sample::{Failure, ROUND, percentile},
 };
 
@@ -69,16 +69,15 @@ impl Options {
     }
 }
 
-pub(crate) async fn run(options: &Options) -> Result<Vec<Figure>, Failure> {
+pub(crate) async fn run(options: &Options) -> Result<(), Failure> {
     let mut servers = Vec::new();
     for kind in &options.backends {
         servers.push(Server::new(*kind, options.settings.clone()).await?);
     }
-    let mut figures = Vec::new();
     if is_in(Part::Idle, &options.only) {
         // At the same time, since nothing is timed.
         let each = Vec::from_iter(servers.iter().map(|server| idle(server, options)));
-        figures.extend(try_join_all(each).await?.concat());
+        try_join_all(each).await?;
     }
     for server in &mut servers {
         if server.settings.is_empty() {
@@ -86,13 +85,13 @@ pub(crate) async fn run(options: &Options) -> Result<Vec<Figure>, Failure> {
             server.settings = "postgres.max_connections = 4\nmysql.max_connections = 4".into();
         }
         if is_in(Part::Job, &options.only) {
-            figures.extend(single_jobs(server, options).await?);
+            single_jobs(server, options).await?;
         }
         if is_in(Part::Load, &options.only) {
-            figures.extend(load(server, options).await?);
+            load(server, options).await?;
         }
     }
-    Ok(figures)
+    Ok(())
 }
 
 fn shape(workers: u16, queues: u16, millis: u16) -> Shape {
@@ -108,27 +107,24 @@ fn is_slow_to_start(server: &Server, shape: Shape) -> bool {
     server.kind != Kind::Redis && shape.workers > 30
 }
 
-/// The results of one fleet.
-struct Rows<'a>(&'a mut Vec<Figure>, String);
+/// Prints the results of one fleet, whose description it holds.
+struct Rows(String);
 
-impl<'a> Rows<'a> {
-    fn of(figures: &'a mut Vec<Figure>, server: &Server, shape: Shape) -> Self {
+impl Rows {
+    fn of(server: &Server, shape: Shape) -> Self {
         let (name, millis) = (server.kind.name(), shape.round_trip.as_millis());
         let (workers, queues) = (shape.workers, shape.queues);
-        let fleet = format!("{name}: workers {workers}, queues {queues}, {millis} ms");
-        Self(figures, fleet)
+        Self(format!(
+            "{name}: workers {workers}, queues {queues}, {millis} ms"
+        ))
     }
 
-    fn add(&mut self, name: &str, value: f64, unit: &'static str, at_most: Option<f64>) {
-        let mut figure = Figure::plain(format!("{}: {name}", self.1), unit, value);
-        figure.judge(at_most.map(Target::AtMost).as_slice());
-        report::print(&figure);
-        self.0.push(figure);
+    fn add(&self, name: &str, value: f64, unit: &'static str) {
+        report::figure(format!("{}: {name}", self.0), unit, value);
     }
 }
 
-async fn idle(server: &Server, options: &Options) -> Result<Vec<Figure>, Failure> {
-    let mut figures = Vec::new();
+async fn idle(server: &Server, options: &Options) -> Result<(), Failure> {
     for queues in options.queues.iter().copied() {
         let shape = shape(1, queues, options.round_trips[0]);
         let fleet = Fleet::start(server, shape).await?;
@@ -138,33 +134,17 @@ async fn idle(server: &Server, options: &Options) -> Result<Vec<Figure>, Failure
             fleet.run_job().await?;
             sleep(START / 2).await;
         }
-        let most = match server.kind {
-            Kind::Redis => Some(if queues == 1 { 3.0 } else { 5.0 }),
-            Kind::Postgres => None,
-            Kind::Mariadb | Kind::Mysql => Some(10.0),
-        };
-        let mut rows = Rows::of(&mut figures, server, shape);
-        rows.add(
-            "idle, requests",
-            used.requests / used.seconds,
-            "a second",
-            None,
-        );
+        let rows = Rows::of(server, shape);
+        rows.add("idle, requests", used.requests / used.seconds, "a second");
         let name = format!("idle, {}", server.kind.unit());
-        rows.add(&name, used.on_server / used.seconds, "a second", most);
-        rows.add(
-            "nearly idle",
-            fleet.connections() as f64,
-            "connections",
-            Some(3.0),
-        );
+        rows.add(&name, used.on_server / used.seconds, "a second");
+        rows.add("nearly idle", fleet.connections() as f64, "connections");
         fleet.stop().await?;
     }
-    Ok(figures)
+    Ok(())
 }
 
-async fn single_jobs(server: &Server, options: &Options) -> Result<Vec<Figure>, Failure> {
-    let mut figures = Vec::new();
+async fn single_jobs(server: &Server, options: &Options) -> Result<(), Failure> {
     // Without notifications, further workers only add their polls.
     let is_notified = matches!(server.kind, Kind::Redis | Kind::Postgres);
     let more = options.workers.iter().copied();
@@ -173,43 +153,30 @@ async fn single_jobs(server: &Server, options: &Options) -> Result<Vec<Figure>, 
             .chain(more.filter(|n| is_notified && *n > 1)),
     );
     for (at, millis) in options.round_trips.iter().copied().enumerate() {
-        let (is_first, mut with_fewest_queues) = (at == 0, None);
+        let is_first = at == 0;
         let queues = &options.queues[..if is_first { options.queues.len() } else { 1 }];
         for queues in queues.iter().copied() {
-            let mut with_one_worker = None;
             for workers in all.iter().copied() {
                 let shape = shape(workers, queues, millis);
                 let with_rest = is_first && [1, all[all.len() / 2]].contains(&workers);
                 let (used, pick_up, rest) = one_by_one(server, shape, with_rest).await?;
-                let mut rows = Rows::of(&mut figures, server, shape);
-                rows.add("claims", used.claims / used.jobs, "a job", Some(5.0));
-                // The server notifies one worker after the other, and all of them share its cores.
-                let fan_out = 0.1 * workers as f64;
-                let most = with_one_worker.map(|millis: f64| (millis * 1.5 + fan_out).ceil());
-                rows.add("pick-up, p50", pick_up, "ms", most);
-                with_one_worker.get_or_insert(pick_up);
+                let rows = Rows::of(server, shape);
+                rows.add("claims", used.claims / used.jobs, "a job");
+                rows.add("pick-up, p50", pick_up, "ms");
                 let Some(rest) = rest else { continue };
                 let added = |count: fn(&Usage) -> f64| {
                     (count(&used) - count(&rest) * used.seconds / rest.seconds) / used.jobs
                 };
                 let requests = added(|used| used.requests - used.state);
-                // Polls fall into a round by chance, so the counts may differ by a request.
-                let most = with_fewest_queues.filter(|_| workers == 1);
-                rows.add("requests", requests, "a job", most);
-                with_fewest_queues.get_or_insert(requests.round() + 1.0);
+                rows.add("requests", requests, "a job");
                 // PostgreSQL reports its count too late for a round.
                 if server.kind != Kind::Postgres {
-                    rows.add(
-                        server.kind.unit(),
-                        added(|used| used.on_server),
-                        "a job",
-                        None,
-                    );
+                    rows.add(server.kind.unit(), added(|used| used.on_server), "a job");
                 }
             }
         }
     }
-    Ok(figures)
+    Ok(())
 }
 
 /// Runs single jobs for a round. Returns their usage, the median pick-up, and on request the usage without jobs.
@@ -255,8 +222,8 @@ impl Handler for Waiting {
     }
 }
 
-async fn load(server: &Server, options: &Options) -> Result<Vec<Figure>, Failure> {
-    let (producer, mut figures) = (Queue::connect_url(&server.url).await?, Vec::new());
+async fn load(server: &Server, options: &Options) -> Result<(), Failure> {
+    let producer = Queue::connect_url(&server.url).await?;
     let (mut stored, mut backlog) = (0, 100_000);
     for millis in options.round_trips.iter().copied() {
         let mut rate_of_30 = None;
@@ -280,27 +247,16 @@ async fn load(server: &Server, options: &Options) -> Result<Vec<Figure>, Failure
                 }
                 backlog *= 3;
             };
-            let mut rows = Rows::of(&mut figures, server, shape);
-            rows.add("load", used.jobs / used.seconds, "jobs/s", None);
-            rows.add(
-                "load, requests",
-                used.requests / used.jobs,
-                "a job",
-                Some(2.0),
-            );
-            rows.add("load, connections", connections, "a worker", None);
+            let rows = Rows::of(server, shape);
+            rows.add("load", used.jobs / used.seconds, "jobs/s");
+            rows.add("load, requests", used.requests / used.jobs, "a job");
+            rows.add("load, connections", connections, "a worker");
             let rate = used.jobs / used.seconds;
             if let Some(fewer) = rate_of_30.filter(|_| workers > 30) {
-                let name = format!("{}: load", rows.1);
-                figures.push(Figure::with_target(
-                    name,
-                    "x 30 workers",
-                    rate / fewer,
-                    Target::AtLeast(0.8),
-                ));
+                rows.add("load", rate / fewer, "x 30 workers");
             }
             rate_of_30 = rate_of_30.or(Some(rate).filter(|_| workers == 30));
         }
     }
-    Ok(figures)
+    Ok(())
 }

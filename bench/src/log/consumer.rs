@@ -20,7 +20,7 @@ use tokio::{
 use super::{Outcome, Place, connect, publish, read};
 use crate::{
     process,
-    report::{self, Figure, Runs, Target},
+    report::{self, Runs},
     sample::RoundSize,
 };
 
@@ -59,22 +59,17 @@ pub(super) async fn run(url: &str, messages: usize, rounds: usize) -> Outcome {
         }
     }
     let [stream, empty, slow] = runs;
-    report::rate("stream, 1,000 keys", &stream, None);
+    report::rate("stream, 1,000 keys", &stream);
     let name = "consumer, empty handler";
-    report::rate(name, &empty, None);
-    Figure::with_target(
-        name,
-        "x the stream",
-        empty.median() / stream.median(),
-        Target::AtLeast(0.5),
-    );
+    report::rate(name, &empty);
+    report::figure(name, "x the stream", empty.median() / stream.median());
     let name = "consumer, handler of 10 ms";
-    report::rate(name, &slow, None);
+    report::rate(name, &slow);
     shares.sort_by(f64::total_cmp);
     let percent = shares[shares.len() / 2] * 100.0;
-    Figure::with_target(name, "% of 64 slots busy", percent, Target::AtLeast(70.0));
+    report::figure(name, "% of 64 slots busy", percent);
     let memory = process::peak_resident_mb().unwrap_or(f64::NAN);
-    report::figure("consumer, peak memory", memory, "MB", 60.0);
+    report::figure("consumer, peak memory", "MB", memory);
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::{Outcome, Place, consume, execute, publish};
 use crate::{
     process,
-    report::{self, Figure, Runs, Target, count},
+    report::{self, Runs, count},
 };
 
 /// How long an idle subscriber is measured. It includes one collection.
@@ -32,18 +32,13 @@ pub(super) async fn backlog(url: &str, keys: usize, rounds: usize) -> Outcome {
         }
     }
     let ([many, few], name) = (runs, format!("backlog of {}", count(keys)));
-    report::rate(&format!("{name} messages in 8 partitions"), &few, None);
+    report::rate(&format!("{name} messages in 8 partitions"), &few);
     let name = format!("{name} keys");
-    report::rate(&name, &many, None);
+    report::rate(&name, &many);
     let ratio = many.median() / few.median();
-    // Each key takes a lease and a row of offsets for its one message.
-    Figure::with_target(&name, "x 8 partitions", ratio, Target::AtLeast(0.2));
-    report::figure(
-        &format!("{name}, peak memory"),
-        memory.unwrap_or(f64::NAN),
-        "MB",
-        100.0,
-    );
+    report::figure(&name, "x 8 partitions", ratio);
+    let memory = memory.unwrap_or(f64::NAN);
+    report::figure(format!("{name}, peak memory"), "MB", memory);
     Ok(())
 }
 
@@ -52,15 +47,10 @@ pub(super) async fn finished(url: &str, keys: usize) -> Outcome {
     let (none, _) = idle(url, 0).await?;
     let (rows, slowest) = idle(url, keys).await?;
     let name = format!("beside {} finished keys", count(keys));
-    report::print(&Figure::plain(format!("idle {name}"), "rows read/s", rows));
-    report::figure(
-        &format!("idle {name}"),
-        rows / none,
-        "x rows beside none",
-        2.0,
-    );
+    report::figure(format!("idle {name}"), "rows read/s", rows);
+    report::figure(format!("idle {name}"), "x rows beside none", rows / none);
     let name = format!("slowest of {NEW_KEYS} new keys {name}");
-    report::figure(&name, slowest.as_secs_f64() * 1_000.0, "ms", 2_000.0);
+    report::figure(name, "ms", slowest.as_secs_f64() * 1_000.0);
     Ok(())
 }
 

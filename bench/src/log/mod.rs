@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     backend::is_in,
-    report::{self, Figure, Runs, Target},
+    report::{self, Runs},
     sample::{Meter, ROUND, RoundSize, Sample, round},
     servers::{self, ServerKind},
 };
@@ -160,13 +160,8 @@ async fn publishing(url: &str, rounds: usize) -> Outcome {
             own.add(round(part).await?);
             place.drop().await?;
         }
-        report::rate(&format!("bare INSERT, {batch} per statement"), &bare, None);
-        let target = (batch == 100).then_some((bare.median() / 2.0).round());
-        report::rate(
-            &format!("publish, {batch} per call, 8 partitions"),
-            &own,
-            target,
-        );
+        report::rate(&format!("bare INSERT, {batch} per statement"), &bare);
+        report::rate(&format!("publish, {batch} per call, 8 partitions"), &own);
         println!(
             "{:<44} {:>11.2}",
             "  of the bare INSERT",
@@ -237,14 +232,12 @@ async fn consuming(url: &str, messages: usize, rounds: usize) -> Outcome {
         }
     }
     for ((partitions, subscribers), runs) in SHAPES.into_iter().zip(&runs) {
-        let target = (partitions == 8 && subscribers == 1).then_some(20_000.0);
         let name = format!("consume, {partitions} partitions, {subscribers} subscribers");
-        report::rate(&name, runs, target);
+        report::rate(&name, runs);
     }
     let [one, four, many] = runs.map(|runs| runs.median());
-    let least = Target::AtLeast;
-    Figure::with_target("consume, 4 subscribers", "x one", four / one, least(0.9));
-    Figure::with_target("consume, 64 partitions", "x 8", many / one, least(0.8));
+    report::figure("consume, 4 subscribers", "x one", four / one);
+    report::figure("consume, 64 partitions", "x 8", many / one);
     one_at_a_time(url, rounds).await
 }
 
@@ -269,7 +262,7 @@ async fn one_at_a_time(url: &str, rounds: usize) -> Outcome {
     for _ in 0..rounds {
         runs.add(round(part).await?);
     }
-    report::rate("consume, one message at a time", &runs, None);
+    report::rate("consume, one message at a time", &runs);
     Ok(())
 }
 

@@ -5,10 +5,9 @@ use std::time::Duration;
 use goqueue::{JobId, QueueName, prelude::*};
 use tokio::time::Instant;
 
-use super::{Kind, PAYLOAD, Setup};
+use super::{PAYLOAD, Setup};
 use crate::{
-    measures,
-    report::{Figure, Target, print},
+    measures, report,
     sample::{Failure, SAMPLES, percentile},
     work::Noop,
 };
@@ -24,32 +23,17 @@ async fn millis<T>(calls: Vec<impl Future<Output = goqueue::Result<T>>>) -> Resu
     Ok(percentile(&all, 0.5))
 }
 
-pub(super) async fn lookups(setup: &Setup) -> Result<Vec<Figure>, Failure> {
+pub(super) async fn lookups(setup: &Setup) -> Result<(), Failure> {
     let queue = setup.empty_queue().await?;
     let short = lookups_beside(&queue, setup.jobs / 10, SAMPLES).await?;
     queue.driver().close().await?;
     let queue = setup.empty_queue().await?;
     let long = lookups_beside(&queue, setup.jobs, SAMPLES).await?;
-    let mut figures = Vec::new();
     for ((name, long), (_, short)) in long.into_iter().zip(short) {
-        // Redis removes a ready job from a list, which takes a search.
-        let is_linear = matches!(setup.backend, Kind::Redis) && name == "cancel, ready";
-        let (most_millis, most_growth) = if is_linear { (40.0, 20.0) } else { (5.0, 2.0) };
-        figures.push(Figure::with_target(
-            &name,
-            "ms",
-            long,
-            Target::AtMost(most_millis),
-        ));
-        figures.push(Figure::with_target(
-            name,
-            "x that at a tenth",
-            long / short,
-            Target::AtMost(most_growth),
-        ));
+        report::figure(&name, "ms", long);
+        report::figure(name, "x that at a tenth", long / short);
     }
-    figures.push(counts_of(&queue, SAMPLES).await?);
-    Ok(figures)
+    counts_of(&queue, SAMPLES).await
 }
 
 /// Measures calls for jobs that are spread over a backlog.
@@ -70,11 +54,7 @@ async fn lookups_beside(
     // It may build an index, so it has no deadline.
     let name = QueueName::new(Noop::QUEUE)?;
     let first = millis(vec![queue.inspect()?.job(&name, JobId::new())]).await?;
-    print(&Figure::plain(
-        format!("first lookup beside {backlog} jobs"),
-        "ms",
-        first,
-    ));
+    report::figure(format!("first lookup beside {backlog} jobs"), "ms", first);
     let mut times = Vec::new();
     for (state, jobs) in [("ready", ready), ("scheduled", scheduled), ("gone", gone)] {
         let (status, cancel) = jobs.iter().map(|job| (job.status(), job.cancel())).unzip();
@@ -84,27 +64,18 @@ async fn lookups_beside(
     Ok(times)
 }
 
-async fn counts_of(queue: &Queue, calls: usize) -> Result<Figure, Failure> {
+async fn counts_of(queue: &Queue, calls: usize) -> Result<(), Failure> {
     let (inspect, name) = (queue.inspect()?, QueueName::new(Noop::QUEUE)?);
     let quick = (0..calls).map(|_| inspect.quick_stats(&name)).collect();
-    let quick = Figure::with_target(
-        "quick counts",
-        "ms",
-        millis(quick).await?,
-        Target::AtMost(50.0),
-    );
+    report::figure("quick counts", "ms", millis(quick).await?);
     let began = Instant::now();
     let exact = inspect.stats(&name).await?.ready;
-    print(&Figure::plain(
-        "exact counts",
-        "ms",
-        began.elapsed().as_secs_f64() * 1e3,
-    ));
+    report::figure("exact counts", "ms", began.elapsed().as_secs_f64() * 1e3);
     let ready = inspect.quick_stats(&name).await?.stats.ready;
-    print(&Figure::plain(
+    report::figure(
         "quick counts",
         "x the ready jobs",
         ready as f64 / exact as f64,
-    ));
-    Ok(quick)
+    );
+    Ok(())
 }

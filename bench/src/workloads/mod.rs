@@ -10,7 +10,6 @@ use clap::{Args, Subcommand, ValueEnum};
 use goqueue::Queue;
 
 use crate::{
-    report::Figure,
     sample::Failure,
     servers::{self, ServerKind},
 };
@@ -72,7 +71,17 @@ impl Workload {
         }
     }
 
-    pub(crate) async fn run(&self) -> Result<Vec<Figure>, Failure> {
+    /// Returns the name of the driver.
+    pub(crate) fn backend(&self) -> &'static str {
+        match self.setup().backend {
+            Kind::Redis => "redis",
+            Kind::Postgres => "postgres",
+            Kind::Mariadb | Kind::Mysql => "mysql",
+            Kind::Sqlite => "sqlite",
+        }
+    }
+
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
         if self.setup().jobs < 100 || self.setup().rounds == 0 {
             return Err("expected at least 100 jobs and 1 round".into());
         }

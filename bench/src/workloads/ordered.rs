@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{PAYLOAD, Setup};
 use crate::{
     measures::{BULK, CONCURRENCY},
-    report::{Figure, Target, print},
+    report,
     sample::{Failure, Meter, Sample, percentile, round},
     work::{Noop, have_run, ran},
 };
@@ -31,7 +31,7 @@ impl Job for WithKey {
     }
 }
 
-pub(super) async fn run(setup: &Setup, backlog: usize) -> Result<Vec<Figure>, Failure> {
+pub(super) async fn run(setup: &Setup, backlog: usize) -> Result<(), Failure> {
     let (mut rates, mut ratios) = (Vec::new(), Vec::new());
     for _ in 0..setup.rounds {
         let short = rate(setup, backlog / 10).await?;
@@ -40,14 +40,9 @@ pub(super) async fn run(setup: &Setup, backlog: usize) -> Result<Vec<Figure>, Fa
         ratios.push(short / long);
     }
     let name = format!("{KEYS} keys, against a tenth of the backlog");
-    print(&Figure::plain(&name, "jobs/s", percentile(&rates, 0.5)));
-    let ratio = percentile(&ratios, 0.5);
-    Ok(vec![Figure::with_target(
-        name,
-        "x slower",
-        ratio,
-        Target::AtMost(2.0),
-    )])
+    report::figure(&name, "jobs/s", percentile(&rates, 0.5));
+    report::figure(name, "x slower", percentile(&ratios, 0.5));
+    Ok(())
 }
 
 /// Returns the rate of a round. Each part runs `setup.jobs` of the backlog, which is refilled first.

@@ -7,8 +7,7 @@ use tokio::time::Instant;
 
 use super::{Kind, PAYLOAD, Setup};
 use crate::{
-    measures, process,
-    report::{Figure, Target, print},
+    measures, process, report,
     sample::{Failure, percentile},
     servers::{self, ServerKind},
     work::Noop,
@@ -66,10 +65,9 @@ async fn millis(jobs: &JobSelection) -> Result<f64, Failure> {
     Ok(began.elapsed().as_secs_f64() * 1e3 / counts)
 }
 
-pub(super) async fn run(setup: &Setup) -> Result<Vec<Figure>, Failure> {
+pub(super) async fn run(setup: &Setup) -> Result<(), Failure> {
     let small = Selections::beside(setup, "bench_small", setup.jobs / 10).await?;
     let large = Selections::beside(setup, "bench", setup.jobs).await?;
-    let mut figures = Vec::new();
     for (name, [short, long]) in [
         ("10 jobs by id", [&small.by_id, &large.by_id]),
         ("10 jobs by unique key", [&small.by_key, &large.by_key]),
@@ -82,17 +80,11 @@ pub(super) async fn run(setup: &Setup) -> Result<Vec<Figure>, Failure> {
             times.push(long);
             ratios.push(long / short);
         }
-        print(&Figure::plain(name, "ms", percentile(&times, 0.5)));
-        let ratio = percentile(&ratios, 0.5);
-        figures.push(Figure::with_target(
-            name,
-            "x that at a tenth",
-            ratio,
-            Target::AtMost(2.0),
-        ));
+        report::figure(name, "ms", percentile(&times, 0.5));
+        report::figure(name, "x that at a tenth", percentile(&ratios, 0.5));
     }
     let by_tag = millis(&large.queue.jobs().tag("order")).await?;
-    print(&Figure::plain("10 jobs by tag", "ms", by_tag));
+    report::figure("10 jobs by tag", "ms", by_tag);
     let began = Instant::now();
     let changed = large
         .queue
@@ -100,14 +92,9 @@ pub(super) async fn run(setup: &Setup) -> Result<Vec<Figure>, Failure> {
         .move_to_priority(Priority::High)
         .await?
         .done;
-    print(&Figure::plain(
-        "a new priority for all",
-        "jobs/s",
-        changed as f64 / began.elapsed().as_secs_f64(),
-    ));
-    let memory = process::peak_resident_mb();
-    figures.extend(
-        memory.map(|peak| Figure::with_target("peak memory", "MB", peak, Target::AtMost(50.0))),
-    );
-    Ok(figures)
+    let rate = changed as f64 / began.elapsed().as_secs_f64();
+    report::figure("a new priority for all", "jobs/s", rate);
+    let memory = process::peak_resident_mb().unwrap_or(f64::NAN);
+    report::figure("peak memory", "MB", memory);
+    Ok(())
 }
