@@ -47,14 +47,14 @@ pub(crate) struct Options {
     /// The number of jobs per round on Redis [default: twice as many]
     #[arg(long)]
     redis_jobs: Option<usize>,
-    /// The number of jobs that wait beside lookups and counts
+    /// The number of jobs that wait beside lookups and counts; the numbers of finished jobs and of keys follow from it
     #[arg(long, default_value_t = 1_000_000)]
     backlog: usize,
     /// The number of rounds; the result is their median
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// How long the open transaction lasts
-    #[arg(long, default_value_t = 180)]
+    #[arg(long, default_value_t = 60)]
     open_seconds: u16,
     /// The number of jobs per second under the open transaction
     #[arg(long, default_value_t = 2_000)]

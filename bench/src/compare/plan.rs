@@ -73,6 +73,8 @@ impl Part {
             ..
         } = *options;
         let server = options.server.service();
+        // Jobs and messages with keys take longer to store, so there are fewer.
+        let with_keys = backlog * 2 / 5;
         // A contest begins with these sizes, and raises them until a round is long enough.
         let backends = [
             (Self::Postgres, "postgres", "postgres".to_owned(), jobs),
@@ -110,7 +112,7 @@ impl Part {
                 Self::Backlog => vec![
                     workload("lookups", backlog),
                     format!(
-                        "ordered --backend {name} --backlog {backlog} --jobs {} --rounds 1",
+                        "ordered --backend {name} --backlog {with_keys} --jobs {} --rounds 1",
                         size * 2
                     ),
                 ],
@@ -126,17 +128,14 @@ impl Part {
             })),
             Self::Steps => steps.push((ANY, sized("steps", jobs / 5))),
             Self::Finished => {
-                let size = format!("--entries {} --jobs {}", backlog * 5, jobs * 6);
+                let size = format!("--entries {backlog} --jobs {}", jobs * 6);
                 let command = format!("finished {size} --rounds {rounds}");
                 steps.push((Self::Postgres.title(), command));
             }
             Self::Encryption => steps.push((ANY, sized("encryption", jobs * 2))),
             Self::Log => {
                 let size = format!("--messages {} --rounds {rounds}", jobs / 5);
-                let only = format!(
-                    "--only keys,finished,publish,consume --keys {}",
-                    options.backlog
-                );
+                let only = format!("--only keys,finished,publish,consume --keys {with_keys}");
                 let command = format!("log --server {server} {only} {size}");
                 steps.push((Self::Mysql.title(), command));
             }
