@@ -103,27 +103,38 @@ async fn a_call_adds_at_most_eight_round_trips_in_series() {
     }
 }
 
+/// Returns the calls of a new worker beside this many waiting jobs: in its first 30 seconds, and in the 500 after those.
+async fn calls_beside_waiting(jobs: usize) -> [usize; 2] {
+    let mut stage =
+        Stage::new(async |run: Run| run.cx.wait_for::<()>(&run.role, DAY).await.map(drop));
+    let all = (0..jobs).map(|key| Role(key.to_string()));
+    stage.queue.enqueue_all(all).await.unwrap();
+    stage.after(Duration::ZERO).await;
+    let driver = Arc::clone(stage.queue.driver());
+    let faults = count_calls(&mut stage, driver);
+    let worker = tokio::spawn(stage.worker().build().unwrap().run());
+    let count = || OPS.map(|op| faults.calls(op)).iter().sum::<usize>();
+    // One worker a day goes through all waiting jobs when it starts.
+    pass(30).await;
+    let at_start = count();
+    pass(500).await;
+    worker.abort();
+    [at_start, count() - at_start]
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_idle_worker_makes_no_more_calls_beside_many_waiting_jobs() {
-    let mut calls = Vec::new();
-    for jobs in [100, 1_500] {
-        let mut stage =
-            Stage::new(async |run: Run| run.cx.wait_for::<()>(&run.role, DAY).await.map(drop));
-        let all = (0..jobs).map(|key| Role(key.to_string()));
-        stage.queue.enqueue_all(all).await.unwrap();
-        stage.after(Duration::ZERO).await;
-        let driver = Arc::clone(stage.queue.driver());
-        let faults = count_calls(&mut stage, driver);
-        let worker = tokio::spawn(stage.worker().build().unwrap().run());
-        let count = || OPS.map(|op| faults.calls(op)).iter().sum::<usize>();
-        // One worker a day goes through all waiting jobs when it starts.
-        pass(30).await;
-        let before = count();
-        pass(500).await;
-        calls.push(count() - before);
-        worker.abort();
-    }
-    assert!(calls[1] <= calls[0], "{calls:?}");
+    let [_, few] = calls_beside_waiting(100).await;
+    let [_, many] = calls_beside_waiting(1_500).await;
+    assert!(many <= few, "{few} {many}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_daily_pass_reads_the_records_of_waiting_jobs_in_pages() {
+    let [few, _] = calls_beside_waiting(100).await;
+    let [many, _] = calls_beside_waiting(1_100).await;
+    // A page has 100 records, and a waiting job has fewer than ten.
+    assert!((few + 10..few + 100).contains(&many), "{few} {many}");
 }
 
 /// Returns the calls of a job with this many rounds or children, for each of those: all of them, and the reads.
