@@ -5,7 +5,7 @@
 
 mod writer;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use writer::AttemptWriter;
@@ -16,6 +16,7 @@ use crate::{
     error::Result,
     job::JobId,
     queue::Queue,
+    sorted::Order,
     store::{Labels, OnMove, Owner, RecordKind, Versioned, Write},
     system::now_millis,
 };
@@ -78,7 +79,7 @@ impl Attempts {
     fn add(&mut self, errors: impl IntoIterator<Item = FailedAttempt>) {
         self.errors.extend(errors);
         // The worker of a later attempt may write first.
-        self.errors.sort_by_key(|failed| failed.at);
+        self.errors.order_by_key(|failed| failed.at);
         self.errors
             .drain(..self.errors.len().saturating_sub(MAX_ERRORS));
     }
@@ -87,29 +88,30 @@ impl Attempts {
 /// Deletes the errors of jobs that were removed. Those of a tracked job stay beside its outcome.
 pub(crate) struct EarlierErrors;
 
-#[async_trait]
 impl OnEnd for EarlierErrors {
     /// They expire by themselves.
     fn wants(&self, _: &Queue, _: &Ties) -> bool {
         false
     }
 
-    async fn ended(&self, queue: &Queue, ends: &Ends) -> Result<()> {
-        let is_unneeded = |job: &&Ties| {
-            ends.is_certain
-                && job.tracked_for.is_none()
-                && (job.has_run || ends.cause == Cause::Deleted)
-        };
-        let deletions = ends
-            .jobs
-            .iter()
-            .filter(is_unneeded)
-            .map(|job| Write::delete(key(job.id)));
-        queue
-            .store("errors of attempts")?
-            .write(Vec::from_iter(deletions))
-            .await
-            .map(drop)
+    fn ended<'a>(&'a self, queue: &'a Queue, ends: &'a Ends) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let is_unneeded = |job: &&Ties| {
+                ends.is_certain
+                    && job.tracked_for.is_none()
+                    && (job.has_run || ends.cause == Cause::Deleted)
+            };
+            let deletions = ends
+                .jobs
+                .iter()
+                .filter(is_unneeded)
+                .map(|job| Write::delete(key(job.id)));
+            queue
+                .store("errors of attempts")?
+                .write(Vec::from_iter(deletions))
+                .await
+                .map(drop)
+        })
     }
 }
 

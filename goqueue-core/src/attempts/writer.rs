@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, iter, time::Duration};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
@@ -104,24 +104,25 @@ impl AtEnd for AttemptWriter {
     }
 }
 
-#[async_trait]
 impl Background for AttemptWriter {
-    async fn run(&self, shared: &Shared, _: Mode) {
-        loop {
-            while let Some(chunk) = self.next_chunk() {
-                let write = self
-                    .queue
-                    .within_deadline("store errors", self.write(chunk));
-                if let Err(error) = write.await {
-                    tracing::debug!(%error, "failed to store the errors of attempts");
+    fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            loop {
+                while let Some(chunk) = self.next_chunk() {
+                    let write = self
+                        .queue
+                        .within_deadline("store errors", self.write(chunk));
+                    if let Err(error) = write.await {
+                        tracing::debug!(%error, "failed to store the errors of attempts");
+                    }
+                }
+                tokio::select! {
+                    biased;
+                    () = self.added.notified() => {}
+                    () = shared.settled() => return,
                 }
             }
-            tokio::select! {
-                biased;
-                () = self.added.notified() => {}
-                () = shared.settled() => return,
-            }
-        }
+        })
     }
 }
 

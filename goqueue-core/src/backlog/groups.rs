@@ -3,11 +3,7 @@
 //! No backend keeps a count for each group, which would cost every job a write. So many groups are counted up to a small bound,
 //! and those of the largest that reach it once more, up to a larger one.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-    iter,
-};
+use std::{cmp::Reverse, collections::BTreeMap, iter};
 
 use serde::Serialize;
 
@@ -17,6 +13,7 @@ use crate::{
     error::Result,
     job::{DEFAULT_GROUP_CONCURRENCY, Envelope, Group, GroupId, QueueName, check_key},
     queue::Queue,
+    sorted::{Order, map_of, set_of},
 };
 
 /// The most groups that [`Queue::groups`] returns for their size.
@@ -137,11 +134,11 @@ impl Queue {
         most: usize,
     ) -> Result<Groups> {
         let (driver, holds) = (self.with_groups(LISTING)?, holds.into_iter());
-        let mut holds = BTreeMap::from_iter(holds.map(|one| (GroupId::of(&one.0), one)));
+        let mut holds = map_of(holds.map(|one| (GroupId::of(&one.0), one)));
         let (ids, mut is_complete) = driver.group_ids(queue, COMPARED).await?;
-        let ids = BTreeSet::from_iter(ids.into_iter().chain(holds.keys().copied()));
+        let ids = set_of(ids.into_iter().chain(holds.keys().copied()));
         let mut all = Vec::from_iter(count(driver, queue, Vec::from_iter(ids)).await?);
-        all.sort_by_key(|(_, counts)| Reverse(counts.places + counts.blocked));
+        all.order_by_key(|(_, counts)| Reverse(counts.places + counts.blocked));
 
         let mut listed = BTreeMap::new();
         for (rank, (id, counts)) in all.into_iter().enumerate() {
@@ -169,7 +166,7 @@ impl Queue {
                 None => is_complete = false,
             }
         }
-        groups.sort_by(|a, b| (b.jobs(), &a.key).cmp(&(a.jobs(), &b.key)));
+        groups.order_by(|a, b| (b.jobs(), &a.key).cmp(&(a.jobs(), &b.key)));
         Ok(Groups {
             groups,
             is_complete,

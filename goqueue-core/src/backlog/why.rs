@@ -1,13 +1,11 @@
 //! Finds out why a job is not running.
 
-use std::collections::BTreeMap;
-
-use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::OnceCell;
 
 use super::Reason;
 use crate::{
     batch::end::cancel::WorkflowJob,
+    concurrent,
     control::PauseInfo,
     driver::{JobInfo, JobState, Standing},
     error::Result,
@@ -17,6 +15,7 @@ use crate::{
     queue::Queue,
     registry::{choose, endpoint::EndpointState},
     remote::heartbeat_key,
+    sorted::map_of,
     store::millis,
     system::unix_millis,
     wait::{StepInfo, StepKind, StepState},
@@ -101,12 +100,12 @@ impl Queue {
         &self,
         jobs: &[(QueueName, JobId)],
     ) -> Result<Vec<Option<Vec<Reason>>>> {
-        let all = BTreeMap::from_iter(jobs.iter().map(|(name, _)| (name, Surroundings::default())));
+        let all = map_of(jobs.iter().map(|(name, _)| (name, Surroundings::default())));
         let each = Vec::from_iter(
             jobs.iter()
                 .map(|(name, id)| self.why(name, *id, &all[name])),
         );
-        stream::iter(each).buffered(AT_ONCE).try_collect().await
+        concurrent::try_buffered(AT_ONCE, each).await
     }
 
     async fn why(

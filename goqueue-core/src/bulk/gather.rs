@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -87,9 +87,13 @@ impl Gatherer {
                     kind,
                     arrivals,
                 );
-                shared
-                    .tasks
-                    .spawn(shared.stop.clone().run_until_cancelled_owned(collect));
+                shared.tasks.spawn(
+                    shared
+                        .stop
+                        .clone()
+                        .run_until_cancelled_owned(collect)
+                        .boxed(),
+                );
             }
             sender
         });
@@ -132,9 +136,10 @@ async fn collect(
         };
         let _ = timeout(kind.wait, fill).await;
         let worker = Arc::clone(&shared);
-        shared.tasks.spawn(async move {
+        let task = async move {
             call::run(kind, jobs, &worker).await;
             drop((of_queue, permit));
-        });
+        };
+        shared.tasks.spawn(task.boxed());
     }
 }

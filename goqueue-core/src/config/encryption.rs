@@ -44,7 +44,10 @@ impl RawEncryption {
 #[cfg(feature = "encryption")]
 impl RawEncryption {
     pub(super) fn read(self) -> Result<Encryption, ConfigError> {
-        use crate::codec::{KEY_NAME, Keys, is_key_name};
+        use crate::{
+            codec::{KEY_NAME, Keys, is_key_name},
+            sorted::Order,
+        };
         /// The value of `write` that stores new values as they are.
         const NONE: &str = "none";
 
@@ -67,7 +70,7 @@ impl RawEncryption {
             settings.push((setting, "***".into()));
         }
         let write = self.write.unwrap_or_default();
-        keys.sort_by_key(|(name, _)| **name != write);
+        keys.order_by_key(|(name, _)| **name != write);
         let Some(((first, key), others)) = keys.split_first() else {
             let problem =
                 "expected at least one key, such as `{ \"2026-12\" = \"/run/secrets/key\" }`";

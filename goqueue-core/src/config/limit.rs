@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::rate::Rate;
-use crate::{error::config::ConfigError, job::QueueName};
+use crate::{error::config::ConfigError, job::QueueName, sorted::set_of};
 
 /// A limit on the jobs of some queues, counted together over all workers. It needs a concurrency, a rate, or both.
 ///
@@ -132,7 +132,7 @@ pub(crate) fn check_all(limits: &BTreeMap<String, Limit>) -> Result<(), ConfigEr
         limit.check(name, &BTreeMap::new())?;
     }
     for (name, limit) in limits.iter().rev() {
-        let queues = BTreeSet::from_iter(&limit.queues);
+        let queues = set_of(&limit.queues);
         let windows = limit.rate.map(|rate| Some(rate.window()));
         for window in limit.concurrency.map(|_| None).into_iter().chain(windows) {
             let (other_name, other) = *known

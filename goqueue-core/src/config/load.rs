@@ -27,7 +27,7 @@ use super::{
     settings::{Sources, leaves},
     unexpanded,
 };
-use crate::{driver::tables as driver_tables, error::Result};
+use crate::{driver::tables as driver_tables, error::Result, sorted::map_of};
 use names::take_respelt;
 use queue_lists::{QueueList, take_lists};
 
@@ -120,7 +120,7 @@ pub(super) fn from_environment(
             .iter()
             .map(|one| (one.path.join("."), &one.variable)),
     );
-    let variables: BTreeMap<_, _> = lists.iter().flat_map(QueueList::keys).chain(keys).collect();
+    let variables = map_of(lists.iter().flat_map(QueueList::keys).chain(keys));
     layers = layers.add_source(
         Environment::with_prefix("GOQUEUE")
             .prefix_separator("_")

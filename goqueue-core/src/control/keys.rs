@@ -3,17 +3,18 @@
 //! Such a job stays in its queue until a worker removes it. A single enqueue checks for it only when it meets a duplicate. Many
 //! jobs are checked before they are stored, since a job that is stored later would lose its place among those with its ordering key.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::timeout;
 
 use super::{Cancellations, cancellations_key, is_requeued};
 use crate::{
+    concurrent,
     driver::{Feature, JobState, NewJob, PushOutcome},
     error::Result,
     job::{Envelope, JobId, QueueName},
     queue::Queue,
+    sorted::set_of,
 };
 
 /// How long an enqueue waits for the list of cancellations. Jobs are also enqueued while the state store is away.
@@ -27,11 +28,11 @@ impl Queue {
     /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does. None is a duplicate of a job that is cancelled by name.
     pub(crate) async fn push_past_cancelled(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
         let with_keys = || jobs.iter().filter(|job| job.unique.is_some());
-        for queue in BTreeSet::from_iter(with_keys().map(|job| &job.queue)) {
+        for queue in set_of(with_keys().map(|job| &job.queue)) {
             if let Some(list) = self.recent_names(queue).await {
                 let own = with_keys().filter(|job| job.queue == *queue);
                 let checks = Vec::from_iter(own.map(|job| self.free_key_for(&list, job)));
-                let _: Vec<bool> = stream::iter(checks).buffered(AT_ONCE).try_collect().await?;
+                concurrent::try_buffered(AT_ONCE, checks).await?;
             }
         }
         self.driver().push(jobs).await

@@ -1,6 +1,6 @@
 //! Ends a job that was running when another one replaced it. Its retries and snoozes would block the new job.
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use crate::{
     context::JobContext,
@@ -27,21 +27,27 @@ impl BeforeRun for Replaced {
     }
 }
 
-#[async_trait]
 impl AtEnd for Replaced {
-    async fn revise(&self, shared: &Shared, context: &JobContext, decision: &mut Decision) {
-        let (queue, job) = (&shared.queue, context.envelope());
-        // After an error, the job is checked again while it waits.
-        if job.is_debounced
-            && let Ok(true) = queue
-                .within_deadline("check a job", queue.is_replaced(job))
-                .await
-        {
-            tracing::info!(job = %job.id, name = job.name, "job was replaced; not running it again");
-            *decision = Decision {
-                error: decision.error.take(),
-                ..Decision::cancelled()
-            };
-        }
+    fn revise<'a>(
+        &'a self,
+        shared: &'a Shared,
+        context: &'a JobContext,
+        decision: &'a mut Decision,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let (queue, job) = (&shared.queue, context.envelope());
+            // After an error, the job is checked again while it waits.
+            if job.is_debounced
+                && let Ok(true) = queue
+                    .within_deadline("check a job", queue.is_replaced(job))
+                    .await
+            {
+                tracing::info!(job = %job.id, name = job.name, "job was replaced; not running it again");
+                *decision = Decision {
+                    error: decision.error.take(),
+                    ..Decision::cancelled()
+                };
+            }
+        })
     }
 }

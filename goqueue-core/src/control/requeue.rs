@@ -4,20 +4,21 @@
 //! An id is removed from the list. A name still applies to other jobs, so the dead letter gets a record of its own.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    collections::{BTreeMap, btree_map::Entry},
     time::Duration,
 };
 
-use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{Cancellations, cancel::FORGET_NAME, cancellations_key};
 use crate::{
     batch::{end::removal::member_in, records::ledger::Ledger},
+    concurrent,
     driver::{DeadLetterInfo, Inspect, RecordKey, Selection},
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::Queue,
+    sorted::set_of,
     store::{Labels, OnMove, Owner, Pages, RecordKind, Store, Versioned, Write, newer_format},
 };
 
@@ -164,7 +165,7 @@ impl DeadLetters<'_> {
         mut visit: impl FnMut(DeadLetterInfo),
     ) -> Result<()> {
         let selected = match which {
-            Selection::Ids(ids) => Some(BTreeSet::from_iter(ids.iter().copied())),
+            Selection::Ids(ids) => Some(set_of(ids.iter().copied())),
             _ => None,
         };
         if let Some(ids) = selected
@@ -176,7 +177,7 @@ impl DeadLetters<'_> {
                     ids.iter()
                         .map(|id| self.inspect.dead_letter(self.name, *id)),
                 );
-                try_join_all(lookups)
+                concurrent::try_join_all(lookups)
                     .await?
                     .into_iter()
                     .flatten()

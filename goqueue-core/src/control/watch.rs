@@ -12,8 +12,7 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
-use futures_util::future::join_all;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -22,6 +21,7 @@ use super::{
     review::{self, Returned},
 };
 use crate::{
+    concurrent,
     context::{Interruption, JobContext, RunningJob},
     driver::{Record, RecordKey},
     ending::repair::finish_due,
@@ -73,14 +73,15 @@ impl BeforeRun for Controls {
     }
 }
 
-#[async_trait]
 impl AtEnd for Controls {
     /// The read stops the job if it is cancelled.
-    async fn failed(&self, shared: &Shared, job: &RunningJob) {
-        // One that only waits is checked when it is back in its queue.
-        if !job.is_suspended() {
-            shared.read_again(job).await;
-        }
+    fn failed<'a>(&'a self, shared: &'a Shared, job: &'a RunningJob) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            // One that only waits is checked when it is back in its queue.
+            if !job.is_suspended() {
+                shared.read_again(job).await;
+            }
+        })
     }
 
     fn settled(&self, _: &Shared, runs: &[Run]) {
@@ -88,18 +89,16 @@ impl AtEnd for Controls {
     }
 }
 
-#[async_trait]
 impl Background for Controls {
-    async fn run(&self, shared: &Shared, _: Mode) {
-        shared.until_settled(review::run(shared, self)).await;
+    fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(shared.until_settled(review::run(shared, self)))
     }
 
-    async fn before_drain(&self, shared: &Shared) -> Result<()> {
-        finish_due(&shared.patient).await.map(drop)
+    fn before_drain<'a>(&'a self, shared: &'a Shared) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { finish_due(&shared.patient).await.map(drop) })
     }
 }
 
-#[async_trait]
 impl Watch for Controls {
     fn keys(&self, shared: &Shared) -> Vec<RecordKey> {
         let keys = |(queue, _): &(QueueName, u32)| [pause_key(queue), cancellations_key(queue)];
@@ -137,30 +136,32 @@ impl Watch for Controls {
     }
 
     /// Stops the running jobs that are cancelled.
-    async fn follow_up(&self, shared: &Shared) -> Result<()> {
-        let lists = self.lists();
-        if Arc::ptr_eq(&lists, &self.state.lock().applied) {
-            return Ok(());
-        }
-        let mut listed = shared
-            .running
-            .matching(|job| lists.contains_key(&job.lease().queue) && job.interruption().is_none());
-        listed.retain(|job| self.is_listed(job));
-        if !listed.is_empty() {
-            // One of them may have been requeued and reserved while the reply was on its way.
-            shared.read_watched().await?;
-        }
-        let stop = async |job: Arc<RunningJob>| {
-            if self.is_cancelled(shared, &job).await? {
-                tracing::info!(job = %job.lease().id, queue = %job.lease().queue, "cancelling running job");
-                job.stop(Interruption::Cancelled);
+    fn follow_up<'a>(&'a self, shared: &'a Shared) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let lists = self.lists();
+            if Arc::ptr_eq(&lists, &self.state.lock().applied) {
+                return Ok(());
             }
-            Result::<()>::Ok(())
-        };
-        let stopped = join_all(listed.into_iter().map(stop)).await;
-        stopped.into_iter().collect::<Result<()>>()?;
-        self.state.lock().applied = lists;
-        Ok(())
+            let mut listed = shared.running.matching(|job| {
+                lists.contains_key(&job.lease().queue) && job.interruption().is_none()
+            });
+            listed.retain(|job| self.is_listed(job));
+            if !listed.is_empty() {
+                // One of them may have been requeued and reserved while the reply was on its way.
+                shared.read_watched().await?;
+            }
+            let stop = async |job: Arc<RunningJob>| {
+                if self.is_cancelled(shared, &job).await? {
+                    tracing::info!(job = %job.lease().id, queue = %job.lease().queue, "cancelling running job");
+                    job.stop(Interruption::Cancelled);
+                }
+                Result::<()>::Ok(())
+            };
+            let stopped = concurrent::join_all(Vec::from_iter(listed.into_iter().map(stop))).await;
+            stopped.into_iter().collect::<Result<()>>()?;
+            self.state.lock().applied = lists;
+            Ok(())
+        })
     }
 }
 

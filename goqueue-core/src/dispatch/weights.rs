@@ -9,6 +9,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use crate::{
     driver::{QueueShare, Reserved},
     job::QueueName,
+    sorted::Order,
 };
 
 /// The most credit that a queue saves up while it runs as many jobs as it may. Without savings, a queue that is only full now
@@ -49,7 +50,7 @@ impl Weights {
             room: usize::MAX,
         }));
         if strict {
-            queues.sort_by_key(|queue| Reverse(queue.weight));
+            queues.order_by_key(|queue| Reverse(queue.weight));
         }
         let names = queues.iter().map(|queue| queue.name.clone());
         Self {
@@ -79,7 +80,7 @@ impl Weights {
         }
         let is_open = |queue: &&Entry| queue.room > 0 && is_served(&queue.name);
         let mut open = Vec::from_iter(self.queues.iter().filter(is_open));
-        open.sort_by(|one, other| other.credit.total_cmp(&one.credit));
+        open.order_by(|one, other| other.credit.total_cmp(&one.credit));
         let empty_share = |queue: &Entry| QueueShare::new(queue.name.clone(), 0);
         let mut shares = Vec::from_iter(open.into_iter().map(empty_share));
         self.divide(free, &mut shares);
@@ -157,7 +158,7 @@ impl Weights {
         };
         let turns = jobs.drain(..).map(|job| (turn(&job).unwrap_or(0.0), job));
         let mut turns = Vec::from_iter(turns);
-        turns.sort_by(|(a, _), (b, _)| a.total_cmp(b));
+        turns.order_by(|(a, _), (b, _)| a.total_cmp(b));
         jobs.extend(turns.into_iter().map(|(_, job)| job));
     }
 

@@ -12,6 +12,7 @@ use super::{DiagnoseFuture, Driver, MigrateFuture};
 use crate::{
     config::{Config, bare},
     error::{Error, Result},
+    sorted::{Order, set_of},
 };
 
 /// The URL of a backend. `Debug` and `Display` redact user, password and query.
@@ -88,7 +89,7 @@ impl DriverUrl {
         let has_scheme = |entry: &&DriverEntry| entry.schemes.contains(&scheme.as_str());
         // The same driver may be registered twice, and only once with its code.
         let mut found: Vec<_> = entries().filter(has_scheme).collect();
-        found.sort_by_key(|entry| entry.missing_feature.is_some());
+        found.order_by_key(|entry| entry.missing_feature.is_some());
         match found.first() {
             None => Err(Error::UnknownDriver {
                 given: scheme,
@@ -118,12 +119,12 @@ fn entries() -> impl Iterator<Item = &'static DriverEntry> {
 /// Returns the names of the drivers' tables in the configuration.
 pub(crate) fn tables() -> BTreeSet<&'static str> {
     let names = entries().filter_map(|entry| entry.schemes.first());
-    names.copied().collect()
+    set_of(names.copied())
 }
 
 /// Lists schemes in order, each followed by `end`.
 fn list(schemes: impl Iterator<Item = &'static &'static str>, end: &str) -> String {
-    let schemes: BTreeSet<_> = schemes.collect();
+    let schemes = set_of(schemes);
     if schemes.is_empty() {
         return "none".into();
     }

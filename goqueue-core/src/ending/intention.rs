@@ -2,10 +2,9 @@
 
 use std::{mem, time::Duration};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
-
 use super::{Cause, Ends, Ties};
 use crate::{
+    concurrent,
     driver::{MAX_RECORD, RecordKey, Removal},
     error::Result,
     job::JobId,
@@ -103,10 +102,7 @@ impl Intention {
             .jobs
             .iter()
             .map(|job| queue.remove_copy(&ends.queue, job.id));
-        let removals: Vec<_> = stream::iter(Vec::from_iter(removals))
-            .buffered(AT_ONCE)
-            .try_collect()
-            .await?;
+        let removals = concurrent::try_buffered(AT_ONCE, Vec::from_iter(removals)).await?;
         let mut each = removals.iter();
         self.ends
             .jobs
@@ -123,7 +119,7 @@ impl Intention {
                 Result::<_>::Ok((!exists.await?).then_some(job))
             };
             let jobs = Vec::from_iter(mem::take(&mut self.ends.jobs).into_iter().map(if_gone));
-            let gone: Vec<_> = stream::iter(jobs).buffered(AT_ONCE).try_collect().await?;
+            let gone = concurrent::try_buffered(AT_ONCE, jobs).await?;
             self.ends.jobs = Vec::from_iter(gone.into_iter().flatten());
         }
         self.ends.tell(&self.queue).await?;

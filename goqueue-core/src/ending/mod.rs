@@ -13,7 +13,7 @@ mod replace;
 
 use std::{sync::Arc, time::Duration};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::{
@@ -173,7 +173,6 @@ impl Ends {
 }
 
 /// A feature that has to know when a job ends outside a worker. `wiring.rs` lists them.
-#[async_trait]
 pub(crate) trait OnEnd: Sync {
     /// Returns whether this job needs a stored intention.
     fn wants(&self, queue: &Queue, job: &Ties) -> bool;
@@ -184,7 +183,7 @@ pub(crate) trait OnEnd: Sync {
     }
 
     /// Gets all jobs, also those that it does not want. Has to be safe to repeat, and to leave an end that is stored.
-    async fn ended(&self, queue: &Queue, ends: &Ends) -> Result<()>;
+    fn ended<'a>(&'a self, queue: &'a Queue, ends: &'a Ends) -> BoxFuture<'a, Result<()>>;
 }
 
 impl Queue {

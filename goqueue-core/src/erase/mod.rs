@@ -17,6 +17,7 @@ use crate::{
     job::{Envelope, JobId, QueueName, check_tag, reserved},
     outcome::outcome_key,
     queue::Queue,
+    sorted::set_of,
     step,
     store::{Pages, Write},
     wait::family,
@@ -121,7 +122,7 @@ impl Queue {
         }
         erased.live_jobs = live;
         if self.has_finished_store() {
-            let live = BTreeSet::from_iter(erased.live_jobs.iter().map(|(_, id)| *id));
+            let live = set_of(erased.live_jobs.iter().map(|(_, id)| *id));
             erased.finished_jobs = self.erase_finished(tag, &live).await?;
         }
         self.erase_tagged_records(tag, &mut erased).await?;
@@ -204,7 +205,7 @@ impl Queue {
         let Some(store) = self.optional_store() else {
             return Ok(());
         };
-        let jobs = Vec::from_iter(BTreeSet::from_iter(jobs.iter().copied()));
+        let jobs = Vec::from_iter(set_of(jobs.iter().copied()));
         for job in step::index::indexed(store, &jobs).await? {
             family::delete_records(self, job).await?;
         }

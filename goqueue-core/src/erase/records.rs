@@ -9,6 +9,7 @@ use crate::{
     error::{Error, Result},
     job::{DEFAULT_QUEUE, JobId, QueueName, status::JobStatus},
     queue::Queue,
+    sorted::set_of,
     step::index::{Index, index_key},
     store::{Owner, Pages, RecordKind, Store, Write, has_tag},
 };
@@ -65,7 +66,7 @@ impl Queue {
             }
             found => found?,
         };
-        let live = BTreeSet::from_iter(erased.live_jobs.iter().map(|(_, id)| *id));
+        let live = set_of(erased.live_jobs.iter().map(|(_, id)| *id));
         jobs.retain(|job, _| !live.contains(job));
         let (queues, mut ended) = (self.inspect()?.queues().await?, Vec::new());
         for (job, keys) in jobs {

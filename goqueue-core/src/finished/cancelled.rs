@@ -1,8 +1,8 @@
 //! Stores the end of jobs that are removed while they wait, which no worker sees.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
@@ -18,6 +18,7 @@ use crate::{
     error::Result,
     job::Envelope,
     queue::Queue,
+    sorted::set_of,
     store::within,
     system::{now_millis, random_number},
     telemetry::JobOutcome,
@@ -29,7 +30,6 @@ const PAUSE: Duration = Duration::from_secs(5);
 
 pub(crate) struct CancelledJobs;
 
-#[async_trait]
 impl OnEnd for CancelledJobs {
     fn wants(&self, queue: &Queue, _: &Ties) -> bool {
         queue.keeps_finished()
@@ -40,27 +40,29 @@ impl OnEnd for CancelledJobs {
     }
 
     /// A failure is counted and logged.
-    async fn ended(&self, queue: &Queue, ends: &Ends) -> Result<()> {
-        let failed_at = &queue.finished_backend().failed_at;
-        for jobs in ends
-            .live()
-            .chunks(PER_CALL.0)
-            .filter(|_| queue.keeps_finished())
-        {
-            if failed_at.lock().is_some_and(|at| at.elapsed() < PAUSE) {
-                queue.miss_runs(jobs.len() as u64);
-                continue;
-            }
-            let add = add(queue, ends, jobs);
-            if let Err(error) =
-                within(&**queue.driver(), "store finished jobs", 2 * PATIENCE, add).await
+    fn ended<'a>(&'a self, queue: &'a Queue, ends: &'a Ends) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let failed_at = &queue.finished_backend().failed_at;
+            for jobs in ends
+                .live()
+                .chunks(PER_CALL.0)
+                .filter(|_| queue.keeps_finished())
             {
-                *failed_at.lock() = Some(Instant::now());
-                let missed = queue.miss_runs(jobs.len() as u64);
-                tracing::warn!(%error, missed, "failed to store cancelled jobs as finished");
+                if failed_at.lock().is_some_and(|at| at.elapsed() < PAUSE) {
+                    queue.miss_runs(jobs.len() as u64);
+                    continue;
+                }
+                let add = add(queue, ends, jobs);
+                if let Err(error) =
+                    within(&**queue.driver(), "store finished jobs", 2 * PATIENCE, add).await
+                {
+                    *failed_at.lock() = Some(Instant::now());
+                    let missed = queue.miss_runs(jobs.len() as u64);
+                    tracing::warn!(%error, missed, "failed to store cancelled jobs as finished");
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
 
@@ -83,7 +85,7 @@ async fn add(queue: &Queue, ends: &Ends, jobs: &[Ties]) -> Result<()> {
     let mut ended = queue.finished_jobs(&ids).await?;
     // A dead one was requeued, since it has been removed from its queue.
     ended.retain(|job| job.outcome != FinishedOutcome::Dead || !ends.is_certain);
-    let mut known = BTreeSet::from_iter(ended.iter().map(|job| job.id));
+    let mut known = set_of(ended.iter().map(|job| job.id));
     let new = Vec::from_iter(jobs.iter().filter(|job| known.insert(job.id)));
     if new.is_empty() {
         return Ok(());

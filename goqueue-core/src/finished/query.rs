@@ -1,11 +1,7 @@
 //! Finds finished jobs. The store lists runs by one field, and the other filters are applied here.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    future::IntoFuture,
-    sync::atomic::Ordering,
-    time::SystemTime,
+    collections::BTreeMap, fmt, future::IntoFuture, sync::atomic::Ordering, time::SystemTime,
 };
 
 use futures_util::future::BoxFuture;
@@ -19,6 +15,7 @@ use crate::{
     error::{Error, Result},
     job::{JobId, QueueName, check_job_name, check_tag},
     queue::Queue,
+    sorted::{Order, set_of},
     system::unix_millis,
 };
 
@@ -123,7 +120,7 @@ impl Queue {
     /// Returns the last runs of each job, among them its end and its last attempts.
     pub(super) async fn last_runs(&self, ids: &[JobId]) -> Result<BTreeMap<JobId, Vec<StoredRun>>> {
         let store = self.finished_store().await?;
-        let mut ids = Vec::from_iter(BTreeSet::from_iter(ids.iter().copied()));
+        let mut ids = Vec::from_iter(set_of(ids.iter().copied()));
         let mut jobs = BTreeMap::<_, Vec<_>>::new();
         for most in [MAX_ATTEMPTS, MAX_SEARCHED / 16, MAX_SEARCHED] {
             for ids in ids.chunks(CHUNK.min(MAX_SEARCHED / most)) {
@@ -293,7 +290,7 @@ impl FinishedQuery {
             let mut jobs = queue.finished_jobs(&ids).await?;
             // A job that has ended twice is listed at its later end.
             jobs.retain(|job| ends.iter().any(|run| run.position == job.position));
-            jobs.sort_unstable_by_key(|job| std::cmp::Reverse(job.position));
+            jobs.order_by_key(|job| std::cmp::Reverse(job.position));
             items.append(&mut jobs);
             if is_last && !runs.any(|run| self.is_matching_end(&run)) {
                 return Ok(Page { items, next: None });

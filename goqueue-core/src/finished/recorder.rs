@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::{sync::mpsc, time::timeout};
@@ -198,40 +198,47 @@ impl AtEnd for FinishedJobs {
     }
 }
 
-#[async_trait]
 impl Recorder for FinishedJobs {
     fn wants(&self, job: &RunningJob, _: &Decision) -> bool {
         added(job).is_some()
     }
 
-    async fn record(&self, _: &Shared, mut runs: mpsc::Receiver<Run>, onward: Onward<'_>) {
-        let mut group = Vec::new();
-        while runs.recv_many(&mut group, PER_CALL.0).await > 0 {
-            let with_steps = self.add_stored_steps(&group).await;
-            let numbers = group
-                .iter()
-                .filter_map(|run| Some(added(&run.running)?.number));
-            let last = numbers.chain(with_steps).max().unwrap_or_default();
-            self.writer.wait_for(last).await;
-            for run in group.drain(..) {
-                onward.send(run).await;
+    fn record<'a>(
+        &'a self,
+        _: &'a Shared,
+        mut runs: mpsc::Receiver<Run>,
+        onward: Onward<'a>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let mut group = Vec::new();
+            while runs.recv_many(&mut group, PER_CALL.0).await > 0 {
+                let with_steps = self.add_stored_steps(&group).await;
+                let numbers = group
+                    .iter()
+                    .filter_map(|run| Some(added(&run.running)?.number));
+                let last = numbers.chain(with_steps).max().unwrap_or_default();
+                self.writer.wait_for(last).await;
+                for run in group.drain(..) {
+                    onward.send(run).await;
+                }
             }
-        }
+        })
     }
 }
 
-#[async_trait]
 impl Background for FinishedJobs {
-    async fn run(&self, shared: &Shared, mode: Mode) {
-        tokio::join!(
-            biased;
-            self.writer.run(shared, |runs| self.trimmer.note_stored(runs)),
-            shared.until_settled(self.trimmer.run(shared)),
-        );
-        // A program that only drains may never run for a minute.
-        if matches!(mode, Mode::Drain) {
-            let last = timeout(PATIENCE, self.trimmer.trim(&shared.patient));
-            shared.unless_aborted(last).await;
-        }
+    fn run<'a>(&'a self, shared: &'a Shared, mode: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            tokio::join!(
+                biased;
+                self.writer.run(shared, |runs| self.trimmer.note_stored(runs)),
+                shared.until_settled(self.trimmer.run(shared)),
+            );
+            // A program that only drains may never run for a minute.
+            if matches!(mode, Mode::Drain) {
+                let last = timeout(PATIENCE, self.trimmer.trim(&shared.patient));
+                shared.unless_aborted(last).await;
+            }
+        })
     }
 }

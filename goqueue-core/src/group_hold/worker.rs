@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
@@ -154,7 +154,6 @@ impl BeforeRun for HeldGroups {
     }
 }
 
-#[async_trait]
 impl Watch for HeldGroups {
     fn keys(&self, shared: &Shared) -> Vec<RecordKey> {
         if shared.driver().routing_for(Feature::GroupLimits).is_none() {
@@ -183,7 +182,6 @@ impl Watch for HeldGroups {
     }
 }
 
-#[async_trait]
 impl AtEnd for HeldGroups {
     fn settled(&self, _: &Shared, runs: &[Run]) {
         for run in runs {
@@ -195,29 +193,30 @@ impl AtEnd for HeldGroups {
     }
 }
 
-#[async_trait]
 impl Background for HeldGroups {
-    async fn run(&self, shared: &Shared, _: Mode) {
-        let take = || mem::take(&mut self.state.lock().parked);
-        let mut parked = BTreeSet::new();
-        let regular = async {
-            loop {
-                parked.extend(take());
-                if parked.is_empty() {
-                    self.has_parked.notified().await;
-                } else if shared.next_read().await {
+    fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let take = || mem::take(&mut self.state.lock().parked);
+            let mut parked = BTreeSet::new();
+            let regular = async {
+                loop {
+                    parked.extend(take());
+                    if parked.is_empty() {
+                        self.has_parked.notified().await;
+                    } else if shared.next_read().await {
+                        self.wake_resumed(shared, &mut parked).await;
+                    }
+                }
+            };
+            shared.until_settled(regular).await;
+            parked.extend(take());
+            let last = async {
+                if !parked.is_empty() && shared.read_watched().await.is_ok() {
                     self.wake_resumed(shared, &mut parked).await;
                 }
-            }
-        };
-        shared.until_settled(regular).await;
-        parked.extend(take());
-        let last = async {
-            if !parked.is_empty() && shared.read_watched().await.is_ok() {
-                self.wake_resumed(shared, &mut parked).await;
-            }
-        };
-        shared.unless_aborted(last).await;
+            };
+            shared.unless_aborted(last).await;
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use super::{
     Percentiles, Period,
     record::{OTHER, Step, Table, Totals},
 };
-use crate::{error::Result, job::QueueName, queue::Queue, store::Versioned};
+use crate::{error::Result, job::QueueName, queue::Queue, sorted::Order, store::Versioned};
 
 /// The runs of a period, from [`Queue::history`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,7 +166,7 @@ impl HistoryQuery {
             name: (name != OTHER).then(|| name.into()),
             runs: Runs::of(totals),
         }));
-        jobs.sort_by_key(|job| Reverse(job.runs.finished()));
+        jobs.order_by_key(|job| Reverse(job.runs.finished()));
         Ok(History {
             period,
             total: Runs::of(&total),

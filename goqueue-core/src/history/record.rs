@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Period, histogram::Histogram};
 use crate::{
     driver::{MAX_RECORD, Record, RecordWrite},
+    sorted::Order,
     store::{Versioned, Write, newer_format},
 };
 
@@ -72,7 +73,7 @@ impl Table {
         if rows.is_empty() {
             return None;
         }
-        rows.sort_by_key(|(.., totals)| Reverse(totals.runs()));
+        rows.order_by_key(|(.., totals)| Reverse(totals.runs()));
         kept.extend(rows.drain(..rows.len() * 7 / 8));
         let mut table = Self::default();
         for (queue, name, totals) in kept {

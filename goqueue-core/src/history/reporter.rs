@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, mem, time::Duration};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
@@ -80,16 +80,17 @@ impl AtEnd for Reporter {
     }
 }
 
-#[async_trait]
 impl Background for Reporter {
-    async fn run(&self, shared: &Shared, _: Mode) {
-        shared.until_settled(self.report_regularly()).await;
-        let last_report = async {
-            if let Err(error) = self.report().await {
-                tracing::info!(%error, "failed to store the history of the last runs");
-            }
-        };
-        shared.unless_aborted(last_report).await;
+    fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            shared.until_settled(self.report_regularly()).await;
+            let last_report = async {
+                if let Err(error) = self.report().await {
+                    tracing::info!(%error, "failed to store the history of the last runs");
+                }
+            };
+            shared.unless_aborted(last_report).await;
+        })
     }
 }
 

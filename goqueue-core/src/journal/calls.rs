@@ -1,12 +1,8 @@
 //! Pushes the children of a run, cancels those that no call waits for, and takes up dead ones.
 
-use std::{collections::BTreeSet, iter, mem, time::Duration};
+use std::{iter, mem, time::Duration};
 
-use futures_util::{
-    StreamExt, TryStreamExt,
-    future::{join_all, try_join},
-    stream,
-};
+use futures_util::future::try_join;
 
 use super::{
     Journals,
@@ -16,8 +12,10 @@ use super::{
     work::Work,
 };
 use crate::{
+    concurrent,
     error::{Error, Result},
     job::parent::Parent,
+    sorted::{Order, set_of},
     step::{KEEP, history::Id},
     store::Write,
     system::{now_millis, random_number},
@@ -58,7 +56,7 @@ impl Work<'_> {
                     state.leaves.place_of(leaf),
                 ))
             }));
-            new.sort_by_key(|(.., place)| place.number);
+            new.order_by_key(|(.., place)| place.number);
             for (name, child, place) in new {
                 let known = state
                     .known
@@ -117,8 +115,11 @@ impl Work<'_> {
             );
             callers.push(caller);
         }
-        self.note_pushes(iter::zip(callers, join_all(pushes).await).collect(), now)
-            .await
+        self.note_pushes(
+            iter::zip(callers, concurrent::join_all(pushes).await).collect(),
+            now,
+        )
+        .await
     }
 
     /// Registers the job as the caller of the children that are in their queues.
@@ -210,7 +211,7 @@ impl Work<'_> {
                 return Ok(());
             }
             let mut callers = Vec::new();
-            for name in BTreeSet::from_iter(mem::take(&mut state.to_cancel)) {
+            for name in set_of(mem::take(&mut state.to_cancel)) {
                 let known = &state.known[&name];
                 match (&known.start, &known.ending) {
                     _ if state.leaves.get(&name).is_some() && !state.is_final => {}
@@ -228,10 +229,7 @@ impl Work<'_> {
         // A later run must drop these calls as well.
         self.save(Vec::new(), None).await?;
         let cancels = Vec::from_iter(callers.iter().map(|caller| self.cancel(caller, is_final)));
-        stream::iter(cancels)
-            .buffer_unordered(AT_ONCE)
-            .try_collect()
-            .await
+        concurrent::try_unordered(AT_ONCE, cancels).await.map(drop)
     }
 
     async fn cancel(&self, caller: &Waiter, is_final: bool) -> Result<()> {
@@ -291,12 +289,9 @@ impl Work<'_> {
                 is_dead.is_some(),
             )),
         });
-        stream::iter(Vec::from_iter(repairs))
-            .buffer_unordered(AT_ONCE)
-            .try_collect::<()>()
-            .await?;
+        concurrent::try_unordered(AT_ONCE, Vec::from_iter(repairs)).await?;
         let names = calls.into_iter().map(|(caller, _)| caller.step);
-        let names = BTreeSet::from_iter(names.flat_map(|name| [start_name(&name), name]));
+        let names = set_of(names.flat_map(|name| [start_name(&name), name]));
         self.read(names.clone()).await?;
         let mut state = self.journal.lock();
         for name in &names {

@@ -2,7 +2,7 @@
 
 use std::{iter, time::Duration};
 
-use futures_util::future::{try_join, try_join_all};
+use futures_util::future::try_join;
 use tokio::time::Instant;
 
 use super::{
@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     codec::StoredValue,
+    concurrent,
     context::after,
     error::Result,
     store::{Reading, decode},
@@ -65,7 +66,7 @@ impl Work<'_> {
         let (clock, records) = try_join(clock, self.read_results(&waits)).await?;
         let findings = iter::zip(&waits, records)
             .map(|(wait, (ending, signal))| self.find(wait, ending, signal, clock));
-        let mut findings = try_join_all(Vec::from_iter(findings)).await?;
+        let mut findings = concurrent::try_join_all(Vec::from_iter(findings)).await?;
         // Another wait may have ended while an inbox was read, and before its message was sent. So those are read again.
         let has_message = |one: &Finding| matches!(one, Finding::Message(Some(_), _));
         if findings.iter().any(has_message) {

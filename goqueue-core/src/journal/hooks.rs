@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
+use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 
 use super::{
@@ -110,94 +110,109 @@ impl Journals {
     }
 }
 
-#[async_trait]
 impl AtEnd for Journals {
     /// Lets the task store its values after a timeout or a panic, before the job can run again. Then deletes its recent drops, so
     /// that those steps run again.
-    async fn failed(&self, shared: &Shared, job: &RunningJob) {
-        let Some(journal) = job.attachments.get::<Journal>() else {
-            return;
-        };
-        work::until_idle(journal).await;
-        {
-            let mut state = journal.lock();
-            if state.suspension.is_some() || state.log.saved_recent_drops().is_empty() {
+    fn failed<'a>(&'a self, shared: &'a Shared, job: &'a RunningJob) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(journal) = job.attachments.get::<Journal>() else {
                 return;
+            };
+            work::until_idle(journal).await;
+            {
+                let mut state = journal.lock();
+                if state.suspension.is_some() || state.log.saved_recent_drops().is_empty() {
+                    return;
+                }
+                state.log.forget_recent_drops(|_| true);
             }
-            state.log.forget_recent_drops(|_| true);
-        }
-        let delete = |history: &mut History| {
-            let events = history
-                .events()
-                .filter(|(event, _)| *event != Event::Recent);
-            history.set_events(Vec::from_iter(events));
-        };
-        let (queue, id) = (&shared.queue, job.lease().id);
-        let edit = async { history::edit(queue.store("steps")?, &[id], delete).await };
-        if let Err(error) = Box::pin(queue.within_deadline("update steps", edit)).await {
-            tracing::debug!(%error, job = %id, "failed to forget dropped steps; the next run may hold them back");
-        }
+            let delete = |history: &mut History| {
+                let events = history
+                    .events()
+                    .filter(|(event, _)| *event != Event::Recent);
+                history.set_events(Vec::from_iter(events));
+            };
+            let (queue, id) = (&shared.queue, job.lease().id);
+            let edit = async { history::edit(queue.store("steps")?, &[id], delete).await };
+            if let Err(error) = Box::pin(queue.within_deadline("update steps", edit)).await {
+                tracing::debug!(%error, job = %id, "failed to forget dropped steps; the next run may hold them back");
+            }
+        })
     }
 
     /// Lets a job start afresh, or notes the delay of a retry that signals or children could wake the job before.
-    async fn revise(&self, _: &Shared, cx: &JobContext, decision: &mut Decision) {
-        let (Some(journal), JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay)) =
-            (cx.running().attachments.get::<Journal>(), decision.outcome)
-        else {
-            return;
-        };
-        self.worker.get_or_init(|| {
-            Shared::of(cx)
-                .as_ref()
-                .map(Arc::downgrade)
-                .unwrap_or_default()
-        });
-        if restart::applies(journal, decision) {
-            return Box::pin(restart::finish(journal, cx, decision)).await;
-        }
-        let (step_retry, may_be_woken) = {
-            let mut state = journal.lock();
-            let step_retry = (state.suspension.as_mut()).and_then(|one| one.step_retry.take());
-            let is_left = |(name, known): (&String, &Known)| {
-                known.may_have_waiter() && !state.leaves.is_used(name)
+    fn revise<'a>(
+        &'a self,
+        _: &'a Shared,
+        cx: &'a JobContext,
+        decision: &'a mut Decision,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let (Some(journal), JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay)) =
+                (cx.running().attachments.get::<Journal>(), decision.outcome)
+            else {
+                return;
             };
-            let may_be_woken = state.suspension.is_none()
-                && state
-                    .known
-                    .iter()
-                    .any(|(name, known)| is_left((name, known)));
-            (step_retry, may_be_woken)
-        };
-        let has_delay = may_be_woken && cx.queue_handle().can_look_up() && !delay.is_zero();
-        let store = cx.queue_handle().optional_store();
-        let Some(store) = store.filter(|_| has_delay || step_retry.is_some()) else {
-            return;
-        };
-        let note = async {
-            let now = store.read_clock_shared().await?.time;
-            let due = |delay: Duration| now.saturating_add(millis(delay.min(step::KEEP)));
-            match &step_retry {
-                Some((delay, error)) => {
-                    let log = &mut journal.lock().log;
-                    log.set_step_retry(due(*delay), error.message());
-                }
-                None => journal.lock().log.set_not_before(due(delay)),
+            self.worker.get_or_init(|| {
+                Shared::of(cx)
+                    .as_ref()
+                    .map(Arc::downgrade)
+                    .unwrap_or_default()
+            });
+            if restart::applies(journal, decision) {
+                return Box::pin(restart::finish(journal, cx, decision)).await;
             }
-            let work = Work { journal, cx, store };
-            work.save(Vec::new(), Some(now)).await
-        };
-        if let Err(error) = Box::pin(note).await {
-            tracing::debug!(%error, job = %cx.id(), "failed to store the time of a retry; a signal or a child may shorten it");
-        }
+            let (step_retry, may_be_woken) = {
+                let mut state = journal.lock();
+                let step_retry = (state.suspension.as_mut()).and_then(|one| one.step_retry.take());
+                let is_left = |(name, known): (&String, &Known)| {
+                    known.may_have_waiter() && !state.leaves.is_used(name)
+                };
+                let may_be_woken = state.suspension.is_none()
+                    && state
+                        .known
+                        .iter()
+                        .any(|(name, known)| is_left((name, known)));
+                (step_retry, may_be_woken)
+            };
+            let has_delay = may_be_woken && cx.queue_handle().can_look_up() && !delay.is_zero();
+            let store = cx.queue_handle().optional_store();
+            let Some(store) = store.filter(|_| has_delay || step_retry.is_some()) else {
+                return;
+            };
+            let note = async {
+                let now = store.read_clock_shared().await?.time;
+                let due = |delay: Duration| now.saturating_add(millis(delay.min(step::KEEP)));
+                match &step_retry {
+                    Some((delay, error)) => {
+                        let log = &mut journal.lock().log;
+                        log.set_step_retry(due(*delay), error.message());
+                    }
+                    None => journal.lock().log.set_not_before(due(delay)),
+                }
+                let work = Work { journal, cx, store };
+                work.save(Vec::new(), Some(now)).await
+            };
+            if let Err(error) = Box::pin(note).await {
+                tracing::debug!(%error, job = %cx.id(), "failed to store the time of a retry; a signal or a child may shorten it");
+            }
+        })
     }
 
     /// Stores the index, by which the process that removes the job finds its steps. After an error, that follows the settling.
-    async fn stays(&self, shared: &Shared, job: &RunningJob, outcome: JobOutcome) {
-        if job.attachments.get::<Journal>().is_some() && !shared.is_store_away() {
-            let queue = &shared.queue;
-            let kept = queue.within_deadline("update steps", keep(queue, job, outcome));
-            shared.unless_aborted(kept).await;
-        }
+    fn stays<'a>(
+        &'a self,
+        shared: &'a Shared,
+        job: &'a RunningJob,
+        outcome: JobOutcome,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if job.attachments.get::<Journal>().is_some() && !shared.is_store_away() {
+                let queue = &shared.queue;
+                let kept = queue.within_deadline("update steps", keep(queue, job, outcome));
+                shared.unless_aborted(kept).await;
+            }
+        })
     }
 
     fn settled(&self, shared: &Shared, runs: &[Run]) {
@@ -227,17 +242,18 @@ impl AtEnd for Journals {
         {
             // A drain must not end before.
             shared.running.begin_follow_up();
-            shared.tasks.spawn(async move {
+            let task = async move {
                 if let Err(error) = wake_ended(&worker.patient, waits).await {
                     tracing::debug!(%error, "failed to check whether waits have ended; a timer does it");
                 }
                 worker.running.end_follow_up();
-            });
+            };
+            shared.tasks.spawn(task.boxed());
         }
         if !jobs.is_empty() {
             shared
                 .tasks
-                .spawn(keep_or_delete(shared.queue.clone(), jobs));
+                .spawn(keep_or_delete(shared.queue.clone(), jobs).boxed());
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Decides when a run ends in which no leaf can have a turn, and what the end of a run means for its leaves.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -14,6 +14,7 @@ use super::{
 use crate::{
     context::{JobContext, Polled, after},
     job::{JobError, JobErrorKind, JobResult},
+    sorted::set_of,
     step::{history::Id, shown},
     wait::record::{On, Start},
     worker::Shared,
@@ -72,7 +73,7 @@ pub(super) enum Loss {
 
 impl State {
     pub(super) fn steps(&mut self) -> Steps {
-        let outer = BTreeSet::from_iter(self.leaves.all().flat_map(|leaf| &leaf.within));
+        let outer = set_of(self.leaves.all().flat_map(|leaf| &leaf.within));
         let (mut stalled, mut unpolled, mut is_running) = (Vec::new(), Vec::new(), false);
         for (name, leaf) in self.leaves.named() {
             match leaf.phase {

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use tokio::time::sleep;
 
 use super::{
@@ -168,7 +169,7 @@ impl<'a> Open<'a> {
             .get(name)
             .is_some_and(|leaf| leaf.polled_in == 0);
         if polled == Polled::InSet && is_new && state.watchdog.is_none() {
-            state.watchdog = Some(tokio::spawn(watch(self.cx.clone())).abort_handle());
+            state.watchdog = Some(tokio::spawn(watch(self.cx.clone()).boxed()).abort_handle());
         }
         state.note_return_to(name, self.number);
         state.leaves.note_poll(name, polled, task.waker());

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::phase::{Goal, Leaf, Origin, Phase};
 use crate::{
     context::Polled,
+    sorted::Order,
     step::{Place, history::Id},
 };
 
@@ -176,7 +177,7 @@ impl Leaves {
             self.used.remove(&name);
             waits.push(*leaf);
         }
-        waits.sort_by_key(|leaf| leaf.number);
+        waits.order_by_key(|leaf| leaf.number);
         waits
     }
 

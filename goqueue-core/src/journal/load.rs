@@ -20,6 +20,7 @@ use crate::{
     context::after,
     driver::Record,
     error::Result,
+    sorted::map_of,
     step::{
         KEEP,
         history::{self, History, Id},
@@ -146,7 +147,7 @@ impl Work<'_> {
     pub(super) async fn read(&self, names: BTreeSet<String>) -> Result<()> {
         let keys = Vec::from_iter(names.iter().map(|name| self.key(name)));
         let records = self.store.read_all_shared(keys).await?;
-        let records = BTreeMap::from_iter(iter::zip(names, records));
+        let records = map_of(iter::zip(names, records));
         let mut state = self.journal.lock();
         self.learn(&mut state, &records)?;
         let is_read = |name: &str, leaf: &Leaf| leaf.has_rival && records.contains_key(name);
@@ -175,7 +176,7 @@ impl Work<'_> {
             .flatten()
             .map(|record| Versioned::<Index>::decode(&index_key(job), &record));
         let mut index = index.transpose()?;
-        let mut records = BTreeMap::from_iter(iter::zip(names, records));
+        let mut records = map_of(iter::zip(names, records));
         let restarts = self.cx.envelope().restarts;
         let history = decode::<History>(&history::key(job), records[history::NAME].as_ref())?;
         let stored_after = history.as_ref().map(|history| history.restarts);

@@ -10,7 +10,10 @@ use super::{
     state::State,
     waits::later,
 };
-use crate::wait::record::{Ending, Start};
+use crate::{
+    sorted::Order,
+    wait::record::{Ending, Start},
+};
 
 impl State {
     pub(super) fn records_of(&self, name: &str) -> Option<(&Start, Option<&Ending>)> {
@@ -76,7 +79,7 @@ impl State {
         let is_partial = self.leaves.named().any(lacks_record);
         let mut waits = self.leaves.take_waits(is_meant);
         // A lost worker may have stored only some of the waits for a key. The waits that match a record then choose first.
-        waits.sort_by_cached_key(|leaf| {
+        waits.order_by_key(|leaf| {
             is_partial
                 && !leaf.origin.as_ref().is_some_and(|origin| {
                     let names = self.leaves.free_names(&origin.base);

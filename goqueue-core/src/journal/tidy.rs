@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
-use futures_util::future::{BoxFuture, join_all, try_join_all};
+use futures_util::future::BoxFuture;
 
 use super::{
     Journal,
@@ -10,6 +10,7 @@ use super::{
     work::{self, Work},
 };
 use crate::{
+    concurrent,
     context::{JobContext, RunningJob},
     driver::RecordKey,
     error::Result,
@@ -127,7 +128,9 @@ async fn end_messages(queue: &Queue, job: JobId, waits: &[Left]) -> Result<()> {
                 Some(key) => inbox::give_back(queue, key, entry, job).await,
                 None => inbox::use_up(queue.store("messages")?, entry, job).await,
             });
-    try_join_all(Vec::from_iter(ends)).await.map(drop)
+    concurrent::try_join_all(Vec::from_iter(ends))
+        .await
+        .map(drop)
 }
 
 /// Deletes the waiters of the waits that are over, without delaying the handler. At the end of a run, it waits for that: the next
@@ -222,7 +225,11 @@ pub(super) async fn keep_or_delete(queue: Queue, jobs: Vec<(Arc<RunningJob>, Job
             .into_iter()
             .map(|update| queue.within_deadline("update steps", update)),
     );
-    for error in join_all(updates).await.into_iter().filter_map(Result::err) {
+    for error in concurrent::join_all(updates)
+        .await
+        .into_iter()
+        .filter_map(Result::err)
+    {
         tracing::debug!(%error, "failed to keep or delete steps; they will expire");
     }
 }

@@ -66,8 +66,8 @@ pub(super) fn wake(journal: &Journal, cx: &JobContext) {
 /// Spawns a task that a stopping worker waits for.
 pub(super) fn spawn(cx: &JobContext, task: impl Future<Output = ()> + Send + 'static) {
     match Shared::of(cx) {
-        Some(worker) => drop(worker.tasks.spawn(task)),
-        None => drop(tokio::spawn(task)),
+        Some(worker) => drop(worker.tasks.spawn(task.boxed())),
+        None => drop(tokio::spawn(task.boxed())),
     }
 }
 

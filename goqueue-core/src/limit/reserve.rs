@@ -11,8 +11,7 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
-use futures_util::future::join_all;
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
@@ -22,11 +21,13 @@ use super::{
     worker::Limited,
 };
 use crate::{
+    concurrent,
     context::Attachment,
     dispatch::{Quota, Weights},
     driver::{Claim, QueueShare, ReserveRequest, Reserved},
     error::{Error, Result},
     job::QueueName,
+    sorted::Order,
     worker::{
         Shared,
         hooks::{BeforeClaim, Grants, Rationing},
@@ -58,7 +59,7 @@ impl Limited {
     /// Asks all limits for room. One that was full is asked first, so that the others are not held in vain.
     async fn ask(&self, jobs: u32) -> Vec<Pinned<'_>> {
         let (mut pools, mut pins) = (Vec::from_iter(&*self.pools), Vec::new());
-        pools.sort_by_cached_key(|pool| !pool.lock().was_full());
+        pools.order_by_key(|pool| !pool.lock().was_full());
         for pool in pools {
             pins.push(pool.pin());
             if !pool.ask(&self.name, jobs).await {
@@ -92,58 +93,59 @@ impl BeforeClaim for Limits {
     }
 }
 
-#[async_trait]
 impl Rationing for Limits {
     /// Grants a permit for each job of a limited queue.
-    async fn reserve(
-        &self,
-        shared: &Arc<Shared>,
+    fn reserve<'a>(
+        &'a self,
+        shared: &'a Arc<Shared>,
         mut request: ReserveRequest,
-        weights: &mut Weights,
-        permits: &mut Grants,
-    ) -> Result<Vec<Reserved>> {
-        let (driver, all) = (self.owner.queue.driver(), Arc::clone(&self.queues.borrow()));
-        let is_asked =
-            |queue: &&Limited| request.queues.iter().any(|share| share.queue == queue.name);
-        let limited: Vec<_> = all.iter().filter(is_asked).collect();
-        if limited.is_empty() {
-            return driver.reserve_by(request, weights).await;
-        }
-        let now = Instant::now();
-        if limited.iter().any(|queue| queue.is_ready(now)) {
-            let jobs = self
-                .claim(shared, &limited, &mut request, weights, permits)
-                .await?;
-            if !jobs.is_empty() {
-                return Ok(jobs);
+        weights: &'a mut Weights,
+        permits: &'a mut Grants,
+    ) -> BoxFuture<'a, Result<Vec<Reserved>>> {
+        Box::pin(async move {
+            let (driver, all) = (self.owner.queue.driver(), Arc::clone(&self.queues.borrow()));
+            let is_asked =
+                |queue: &&Limited| request.queues.iter().any(|share| share.queue == queue.name);
+            let limited: Vec<_> = all.iter().filter(is_asked).collect();
+            if limited.is_empty() {
+                return driver.reserve_by(request, weights).await;
             }
-        }
-        request
-            .queues
-            .retain(|share| limited.iter().all(|queue| queue.name != share.queue));
-        if request.queues.is_empty() {
-            let errors: Option<Vec<_>> = limited.iter().map(|queue| queue.error()).collect();
-            if let Some(error) = errors.and_then(|mut errors| errors.pop()) {
-                return Err(error);
+            let now = Instant::now();
+            if limited.iter().any(|queue| queue.is_ready(now)) {
+                let jobs = self
+                    .claim(shared, &limited, &mut request, weights, permits)
+                    .await?;
+                if !jobs.is_empty() {
+                    return Ok(jobs);
+                }
             }
-            if !request.wait.is_zero() {
-                let ready = timeout(request.wait, self.any_ready(&limited));
-                request.cancel.run_until_cancelled(ready).await;
+            request
+                .queues
+                .retain(|share| limited.iter().all(|queue| queue.name != share.queue));
+            if request.queues.is_empty() {
+                let errors: Option<Vec<_>> = limited.iter().map(|queue| queue.error()).collect();
+                if let Some(error) = errors.and_then(|mut errors| errors.pop()) {
+                    return Err(error);
+                }
+                if !request.wait.is_zero() {
+                    let ready = timeout(request.wait, self.any_ready(&limited));
+                    request.cancel.run_until_cancelled(ready).await;
+                }
+                return Ok(Vec::new());
             }
-            return Ok(Vec::new());
-        }
-        request.cancel = request.cancel.child_token();
-        let (cancel, waits) = (request.cancel.clone(), !request.wait.is_zero());
-        let interrupt = async {
-            self.any_ready(&limited).await;
-            cancel.cancel();
-            std::future::pending().await
-        };
-        tokio::select! {
-            biased;
-            never = interrupt, if waits => never,
-            jobs = driver.reserve_by(request, weights) => jobs,
-        }
+            request.cancel = request.cancel.child_token();
+            let (cancel, waits) = (request.cancel.clone(), !request.wait.is_zero());
+            let interrupt = async {
+                self.any_ready(&limited).await;
+                cancel.cancel();
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                never = interrupt, if waits => never,
+                jobs = driver.reserve_by(request, weights) => jobs,
+            }
+        })
     }
 
     fn may_have_room(&self, queue: &QueueName) -> bool {
@@ -153,15 +155,21 @@ impl Rationing for Limits {
         pools.all(|pool| pool.lock().ready_at(now).is_some_and(|at| at <= now))
     }
 
-    async fn grant_one(&self, queue: &QueueName, permits: &mut Grants) -> bool {
-        let all = Arc::clone(&self.queues.borrow());
-        let Some(limited) = all.iter().find(|one| one.name == *queue) else {
-            return true;
-        };
-        let mut entry = Entry::new(limited, false, Instant::now());
-        let refused = entry.take_permit().await;
-        permits.push((queue.clone(), std::mem::take(&mut entry.permits)));
-        refused.is_none()
+    fn grant_one<'a>(
+        &'a self,
+        queue: &'a QueueName,
+        permits: &'a mut Grants,
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let all = Arc::clone(&self.queues.borrow());
+            let Some(limited) = all.iter().find(|one| one.name == *queue) else {
+                return true;
+            };
+            let mut entry = Entry::new(limited, false, Instant::now());
+            let refused = entry.take_permit().await;
+            permits.push((queue.clone(), std::mem::take(&mut entry.permits)));
+            refused.is_none()
+        })
     }
 
     fn applies_to(&self, queue: &QueueName) -> bool {
@@ -175,30 +183,36 @@ impl Rationing for Limits {
     }
 
     /// An idle worker asks the backend, so that it does not wait for a permit only to find the queue empty.
-    async fn withholds_jobs(&self, shared: &Shared, is_idle: bool) -> Result<bool> {
-        let (driver, all) = (self.owner.queue.driver(), Arc::clone(&self.queues.borrow()));
-        let mut waiting = Vec::new();
-        for queue in all.iter().filter(|queue| shared.serves(&queue.name)) {
-            if let Some(error) = queue.error() {
-                return Err(error);
-            }
-            let was_empty = queue.backlog.lock().was_empty();
-            let has_jobs = match driver.inspect() {
-                _ if !is_idle => true,
-                _ if was_empty => {
-                    driver
-                        .has_skipped_jobs(std::slice::from_ref(&queue.name))
-                        .await?
+    fn withholds_jobs<'a>(
+        &'a self,
+        shared: &'a Shared,
+        is_idle: bool,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let (driver, all) = (self.owner.queue.driver(), Arc::clone(&self.queues.borrow()));
+            let mut waiting = Vec::new();
+            for queue in all.iter().filter(|queue| shared.serves(&queue.name)) {
+                if let Some(error) = queue.error() {
+                    return Err(error);
                 }
-                Some(inspect) => inspect.quick_stats(&queue.name).await?.stats.ready > 0,
-                None => true,
-            };
-            waiting.extend(has_jobs.then_some(queue));
-        }
-        if !waiting.is_empty() {
-            let _ = timeout(POLL, self.any_ready(&waiting)).await;
-        }
-        Ok(!waiting.is_empty())
+                let was_empty = queue.backlog.lock().was_empty();
+                let has_jobs = match driver.inspect() {
+                    _ if !is_idle => true,
+                    _ if was_empty => {
+                        driver
+                            .has_skipped_jobs(std::slice::from_ref(&queue.name))
+                            .await?
+                    }
+                    Some(inspect) => inspect.quick_stats(&queue.name).await?.stats.ready > 0,
+                    None => true,
+                };
+                waiting.extend(has_jobs.then_some(queue));
+            }
+            if !waiting.is_empty() {
+                let _ = timeout(POLL, self.any_ready(&waiting)).await;
+            }
+            Ok(!waiting.is_empty())
+        })
     }
 }
 
@@ -222,14 +236,14 @@ impl Limits {
                 let jobs = self.wanted(queue, request);
                 (jobs > 0).then(|| queue.ask(jobs))
             });
-        let asks = join_all(asks);
+        let asks = concurrent::join_all(Vec::from_iter(asks));
         let _pins = request.cancel.run_until_cancelled(asks).await;
         if limited.len() > 1 {
             self.shuffle(&mut request.queues);
         }
         let mut jobs = driver.claim_within(request, weights, &mut round).await?;
         let probed = (round.0.iter_mut()).filter(|entry| entry.probe == Probe::Found);
-        let refused = join_all(Vec::from_iter(probed.map(Entry::take_permit))).await;
+        let refused = concurrent::join_all(Vec::from_iter(probed.map(Entry::take_permit))).await;
         for queue in Vec::from_iter(refused.into_iter().flatten()) {
             if let Some(at) = jobs.iter().position(|job| job.lease.queue == queue.name) {
                 shared.give_back(vec![jobs.remove(at)], now).await;
@@ -268,7 +282,7 @@ impl Limits {
     fn shuffle(&self, shares: &mut [QueueShare]) {
         let Some(weights) = &self.weights else { return };
         let seed = self.shuffles.fetch_add(1, Ordering::Relaxed);
-        shares.sort_by_cached_key(|share| {
+        shares.order_by_key(|share| {
             let mut hasher = DefaultHasher::new();
             (seed, &share.queue).hash(&mut hasher);
             let uniform = hasher.finish() as f64 / u64::MAX as f64;

@@ -6,8 +6,11 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
-use async_trait::async_trait;
-use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use futures_util::{
+    StreamExt,
+    future::{BoxFuture, join_all},
+    stream::FuturesUnordered,
+};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, watch},
@@ -245,18 +248,19 @@ impl Watch for Limits {
     }
 }
 
-#[async_trait]
 impl Background for Limits {
-    async fn run(&self, shared: &Shared, _: Mode) {
-        let leave = async {
-            shared.settled().await;
-            self.leave().await;
-        };
-        tokio::select! {
-            biased;
-            () = self.run_pools(&shared.running) => {}
-            () = self.keep_declared(shared) => {}
-            () = leave => {}
-        }
+    fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let leave = async {
+                shared.settled().await;
+                self.leave().await;
+            };
+            tokio::select! {
+                biased;
+                () = self.run_pools(&shared.running) => {}
+                () = self.keep_declared(shared) => {}
+                () = leave => {}
+            }
+        })
     }
 }

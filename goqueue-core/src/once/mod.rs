@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 
 use crate::{
@@ -157,7 +157,7 @@ impl AtEnd for ReceiptKeeper {
         changes.sort_unstable();
         changes.dedup();
         let queue = shared.patient.clone();
-        shared.tasks.spawn(async move {
+        let task = async move {
             for alike in changes.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
                 let (place, keep, _) = alike[0];
                 let keys = Vec::from_iter(alike.iter().map(|(.., key)| key.clone()));
@@ -167,7 +167,8 @@ impl AtEnd for ReceiptKeeper {
                     tracing::debug!(%error, "failed to change the expiry of receipts");
                 }
             }
-        });
+        };
+        shared.tasks.spawn(task.boxed());
     }
 }
 

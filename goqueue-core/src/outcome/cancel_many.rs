@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
-
 use super::Cancelled;
 use crate::{
+    concurrent,
     driver::{JobState, Removal},
     ending::{Cause, Ties, stage_of},
     error::Result,
     job::{JobId, QueueName},
     queue::Queue,
+    sorted::set_of,
 };
 
 const AT_ONCE: usize = 16;
@@ -25,14 +25,11 @@ impl Queue {
         name: &QueueName,
         ids: &[JobId],
     ) -> Result<Vec<(JobId, Cancelled)>> {
-        let mut left = BTreeSet::from_iter(ids.iter().copied());
+        let mut left = set_of(ids.iter().copied());
         let mut rounds = BTreeMap::<_, (Vec<JobId>, Vec<Ties>)>::new();
         if self.can_look_up() {
             let lookups = Vec::from_iter(left.iter().map(|id| self.look_up(name, *id)));
-            let found: Vec<_> = stream::iter(lookups)
-                .buffered(AT_ONCE)
-                .try_collect()
-                .await?;
+            let found = concurrent::try_buffered(AT_ONCE, lookups).await?;
             let mut keys = BTreeSet::new();
             for info in found.into_iter().flatten() {
                 let ties = Ties::of_listed(&info);
@@ -69,7 +66,7 @@ impl Queue {
         ids: Vec<JobId>,
     ) -> Result<Vec<(JobId, Cancelled)>> {
         let cancel = async |id| Ok((id, self.job(name.as_str(), id).cancel().await?));
-        let all = stream::iter(Vec::from_iter(ids.into_iter().map(cancel)));
-        all.buffered(AT_ONCE).try_collect().await
+        let all = Vec::from_iter(ids.into_iter().map(cancel));
+        concurrent::try_buffered(AT_ONCE, all).await
     }
 }

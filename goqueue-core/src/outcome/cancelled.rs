@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use super::{JobRecord, Outcome, outcome_key};
 use crate::{
@@ -10,31 +10,33 @@ use crate::{
     ending::{Ends, OnEnd, Ties},
     error::Result,
     queue::Queue,
+    sorted::Order,
     store::{Write, decode},
     system::now_millis,
 };
 
 pub(crate) struct CancelledOutcomes;
 
-#[async_trait]
 impl OnEnd for CancelledOutcomes {
     fn wants(&self, _: &Queue, job: &Ties) -> bool {
         job.tracked_for.is_some()
     }
 
-    async fn ended(&self, queue: &Queue, ends: &Ends) -> Result<()> {
-        let mut jobs = Vec::from_iter(ends.live().iter().filter(|job| self.wants(queue, job)));
-        // The copies of a job have its id.
-        jobs.sort_by_key(|job| job.id);
-        jobs.dedup_by_key(|job| job.id);
-        let write = |job: &&Ties, stored: Option<&Record>| write(ends, job, stored);
-        let store = queue.store("tracked")?;
-        store
-            .update_all(&mut jobs.clone(), |job| outcome_key(job.id), write)
-            .await?;
-        jobs.iter()
-            .for_each(|job| queue.announce(&outcome_key(job.id)));
-        Ok(())
+    fn ended<'a>(&'a self, queue: &'a Queue, ends: &'a Ends) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let mut jobs = Vec::from_iter(ends.live().iter().filter(|job| self.wants(queue, job)));
+            // The copies of a job have its id.
+            jobs.order_by_key(|job| job.id);
+            jobs.dedup_by_key(|job| job.id);
+            let write = |job: &&Ties, stored: Option<&Record>| write(ends, job, stored);
+            let store = queue.store("tracked")?;
+            store
+                .update_all(&mut jobs.clone(), |job| outcome_key(job.id), write)
+                .await?;
+            jobs.iter()
+                .for_each(|job| queue.announce(&outcome_key(job.id)));
+            Ok(())
+        })
     }
 }
 

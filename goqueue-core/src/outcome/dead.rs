@@ -7,6 +7,8 @@
 
 use std::time::Duration;
 
+use futures_util::{FutureExt, future::BoxFuture};
+
 use super::{
     JobRecord, Outcome, outcome_key,
     recorder::{Outcomes, keep_progress},
@@ -33,14 +35,20 @@ type Note = fn(&mut JobRecord, u32) -> bool;
 
 const ANY_DELIVERY: u32 = u32::MAX - 1;
 
-#[async_trait::async_trait]
 impl AtEnd for Outcomes {
-    async fn stays(&self, shared: &Shared, job: &RunningJob, outcome: JobOutcome) {
-        if let JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay) = outcome {
-            shared
-                .unless_aborted(keep_progress(shared, job, delay))
-                .await;
-        }
+    fn stays<'a>(
+        &'a self,
+        shared: &'a Shared,
+        job: &'a RunningJob,
+        outcome: JobOutcome,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if let JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay) = outcome {
+                shared
+                    .unless_aborted(keep_progress(shared, job, delay))
+                    .await;
+            }
+        })
     }
 
     fn settled(&self, shared: &Shared, runs: &[Run]) {
@@ -52,13 +60,14 @@ impl AtEnd for Outcomes {
         let jobs = Vec::from_iter(runs.iter().filter_map(dead));
         if !jobs.is_empty() {
             let queue = shared.patient.clone();
-            shared.tasks.spawn(async move {
+            let task = async move {
                 let write =
                     async { write_notes(queue.store("tracked")?, jobs, note_left_queue).await };
                 if let Err(error) = write.await {
                     tracing::debug!(%error, "failed to note that jobs are dead letters");
                 }
-            });
+            };
+            shared.tasks.spawn(task.boxed());
         }
     }
 }

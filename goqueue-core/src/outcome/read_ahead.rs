@@ -13,6 +13,8 @@ use std::{
 
 use foldhash::fast::RandomState;
 
+use futures_util::FutureExt;
+
 use super::outcome_key;
 use crate::{
     context::{Attachment, JobContext},
@@ -59,7 +61,7 @@ impl BeforeClaim for ReadAhead {
         }
         self.untracked.store(0, Relaxed);
         let shared = Arc::clone(shared);
-        tokio::spawn(async move {
+        let task = async move {
             if let Some(store) = shared.patient.optional_store() {
                 shared
                     .stop
@@ -67,7 +69,8 @@ impl BeforeClaim for ReadAhead {
                     .await;
             }
             shared.start(tracked);
-        });
+        };
+        tokio::spawn(task.boxed());
     }
 }
 

@@ -5,8 +5,8 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use async_trait::async_trait;
 use foldhash::fast::RandomState;
+use futures_util::future::BoxFuture;
 use tokio::{
     sync::{Notify, mpsc},
     time::{Instant, sleep_until},
@@ -83,7 +83,6 @@ impl BeforeRun for StoredOutcomes {
     }
 }
 
-#[async_trait]
 impl Recorder for Outcomes {
     fn wants(&self, job: &RunningJob, decision: &Decision) -> bool {
         decision.outcome.is_final()
@@ -92,38 +91,45 @@ impl Recorder for Outcomes {
                 .is_some_and(|tracked| !tracked.keeps_outcome())
     }
 
-    async fn record(&self, shared: &Shared, mut runs: mpsc::Receiver<Run>, onward: Onward<'_>) {
-        let mut group = Vec::new();
-        let mut progress_due = None;
-        loop {
-            let store_progress = async {
-                match progress_due {
-                    Some(due) => sleep_until(due).await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                biased;
-                () = self.reported.notified(), if progress_due.is_none() => {
-                    progress_due = Some(Instant::now() + PROGRESS_INTERVAL);
-                }
-                () = store_progress => {
-                    progress_due = None;
-                    record_progress(shared).await;
-                }
-                count = runs.recv_many(&mut group, MAX_GROUP) => {
-                    if count == 0 {
-                        return;
+    fn record<'a>(
+        &'a self,
+        shared: &'a Shared,
+        mut runs: mpsc::Receiver<Run>,
+        onward: Onward<'a>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let mut group = Vec::new();
+            let mut progress_due = None;
+            loop {
+                let store_progress = async {
+                    match progress_due {
+                        Some(due) => sleep_until(due).await,
+                        None => std::future::pending().await,
                     }
-                    add_simultaneous(&mut runs, &mut group, MAX_GROUP).await;
-                    while !group.is_empty() {
-                        for run in record_all(shared, take_distinct(&mut group)).await {
-                            onward.send(run).await;
+                };
+                tokio::select! {
+                    biased;
+                    () = self.reported.notified(), if progress_due.is_none() => {
+                        progress_due = Some(Instant::now() + PROGRESS_INTERVAL);
+                    }
+                    () = store_progress => {
+                        progress_due = None;
+                        record_progress(shared).await;
+                    }
+                    count = runs.recv_many(&mut group, MAX_GROUP) => {
+                        if count == 0 {
+                            return;
+                        }
+                        add_simultaneous(&mut runs, &mut group, MAX_GROUP).await;
+                        while !group.is_empty() {
+                            for run in record_all(shared, take_distinct(&mut group)).await {
+                                onward.send(run).await;
+                            }
                         }
                     }
                 }
             }
-        }
+        })
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures_util::{
-    Stream, StreamExt,
+    FutureExt, Stream, StreamExt,
     stream::{self, BoxStream},
 };
 use parking_lot::Mutex;
@@ -153,7 +153,7 @@ fn join<W: Watched>(watched: &W) -> Result<Arc<SharedPoll<W::Status>>> {
         }),
         changed: Notify::new(),
     });
-    let task = runtime.spawn(poll(watched.clone(), Publisher(Arc::clone(&feed))));
+    let task = runtime.spawn(poll(watched.clone(), Publisher(Arc::clone(&feed))).boxed());
     let _task = AbortOnDropHandle::new(task);
     let new = Arc::new(SharedPoll { feed, _task });
     all.retain(|_, poll| poll.strong_count() > 0);

@@ -28,7 +28,7 @@ mod raw;
 
 use std::{
     any::TypeId,
-    collections::{BTreeSet, HashMap},
+    collections::HashMap,
     fmt,
     future::poll_fn,
     panic::catch_unwind,
@@ -49,6 +49,7 @@ use crate::{
         into_job_error, note_instance, note_shared_key,
     },
     schedule::Declared,
+    sorted::set_of,
 };
 
 pub use raw::RawHandler;
@@ -251,7 +252,7 @@ impl Registry {
         if of.derives_unique_key {
             note_shared_key(of.queue, of.name);
         }
-        for name in BTreeSet::from_iter([&[of.name], of.aliases, of.variants].concat()) {
+        for name in set_of([&[of.name], of.aliases, of.variants].concat()) {
             check_job_name(name)?;
             match self.0.get(name) {
                 Some(known) if (known.of.type_id)() != (of.type_id)() => {

@@ -5,13 +5,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use async_trait::async_trait;
-use futures_util::future::{join, join_all};
+use futures_util::future::{BoxFuture, join};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::results::Results;
 use crate::{
+    concurrent,
     driver::{Record, RecordKey},
     job::QueueName,
     registry::{Pattern, Registry},
@@ -81,17 +81,18 @@ impl Watch for Endpoints {
     }
 }
 
-#[async_trait]
 impl Background for Endpoints {
-    async fn run(&self, shared: &Shared, _: Mode) {
-        let changed = || {
-            shared.interrupt_claim();
-            shared.has_news.notify_one();
-        };
-        let endpoints = self.all.iter().filter_map(|one| one.handler.remote());
-        let follow = endpoints.map(|endpoint| endpoint.follow(&shared.queue, &changed));
-        let results = shared.stop.run_until_cancelled(self.results.run(shared));
-        let all = join(join_all(Vec::from_iter(follow)), results);
-        shared.until_settled(all).await;
+    fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let changed = || {
+                shared.interrupt_claim();
+                shared.has_news.notify_one();
+            };
+            let endpoints = self.all.iter().filter_map(|one| one.handler.remote());
+            let follow = endpoints.map(|endpoint| endpoint.follow(&shared.queue, &changed));
+            let results = shared.stop.run_until_cancelled(self.results.run(shared));
+            let all = join(concurrent::join_all(Vec::from_iter(follow)), results);
+            shared.until_settled(all).await;
+        })
     }
 }

@@ -5,7 +5,7 @@
 
 use std::{panic::AssertUnwindSafe, time::Duration};
 
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::FutureExt;
 use tokio::{sync::Semaphore, time::Instant};
 
 use super::{
@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     batch::{creation::start::IN_TURN, records::ledger::Ledger},
+    concurrent,
     error::{Error, Result},
     job::{JobId, QueueName},
     outcome::JobStatus,
@@ -113,14 +114,14 @@ impl<'a> Firing<'a> {
     }
 
     /// Awaits the work for each schedule, by its name.
-    pub(super) async fn all(&self, fires: Vec<(String, impl Future<Output = Result<()>>)>) {
+    pub(super) async fn all(&self, fires: Vec<(String, impl Future<Output = Result<()>> + Send)>) {
         let mut tries = Vec::new();
         for (name, fire) in fires {
             tries.push(try_to_fire(name, fire));
         }
         // No more than one push takes, or holds would end while jobs wait for theirs.
         let at_once = self.queue.capabilities().batch.jobs.max(SINGLE_CALLS);
-        stream::iter(tries).buffer_unordered(at_once).count().await;
+        concurrent::unordered(at_once, tries).await;
     }
 
     /// Enqueues the jobs that are due, and notes them in `record`. Returns false if the hold is lost.

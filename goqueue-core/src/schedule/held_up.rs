@@ -10,6 +10,7 @@ use crate::{
     job::{JobId, QueueName},
     queue::Queue,
     select::State,
+    sorted::Order,
 };
 
 /// How many schedules are read, by name, and how many of their jobs are looked up.
@@ -57,7 +58,7 @@ impl Queue {
             all.extend(self.declared_schedules().await?);
         }
         all.retain(|one| is_skipping(one, now));
-        all.sort_by_key(|one| one.last_run);
+        all.order_by_key(|one| one.last_run);
         let checks = all.into_iter().take(LOOKUPS).map(|one| self.held_up(one));
         let found = few_at_a_time(Vec::from_iter(checks)).await?;
         Ok(found.into_iter().flatten().collect())

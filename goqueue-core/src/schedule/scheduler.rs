@@ -5,8 +5,7 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use async_trait::async_trait;
-use futures_util::future::{OptionFuture, join, join_all};
+use futures_util::future::{BoxFuture, OptionFuture, join};
 use tokio::sync::Semaphore;
 
 use super::{
@@ -15,6 +14,7 @@ use super::{
     run_time, schedule_key,
 };
 use crate::{
+    concurrent,
     error::{Error, Result},
     job::Job,
     queue::Queue,
@@ -72,37 +72,41 @@ impl Scheduler {
     }
 }
 
-#[async_trait]
 impl Background for Scheduler {
-    async fn run(&self, shared: &Shared, mode: Mode) {
-        if mode == Mode::Serve && shared.queue.0.fires_schedules {
-            let (passes, single_calls) =
-                (Semaphore::new(CHUNKS_AT_ONCE), Semaphore::new(SINGLE_CALLS));
-            let chunks = self.0.chunks(CHUNK);
-            let declared =
-                join_all(chunks.map(|chunk| serve(shared, chunk, &passes, &single_calls)));
-            let has_store = shared.queue.state_store().is_some();
-            let set = has_store.then(|| run_time::serve(shared, &single_calls));
-            join(declared, OptionFuture::from(set)).await;
-        }
+    fn run<'a>(&'a self, shared: &'a Shared, mode: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if mode == Mode::Serve && shared.queue.0.fires_schedules {
+                let (passes, single_calls) =
+                    (Semaphore::new(CHUNKS_AT_ONCE), Semaphore::new(SINGLE_CALLS));
+                let chunks = self.0.chunks(CHUNK);
+                let declared = concurrent::join_all(Vec::from_iter(
+                    chunks.map(|chunk| serve(shared, chunk, &passes, &single_calls)),
+                ));
+                let has_store = shared.queue.state_store().is_some();
+                let set = has_store.then(|| run_time::serve(shared, &single_calls));
+                join(declared, OptionFuture::from(set)).await;
+            }
+        })
     }
 
     /// Makes one pass over all schedules.
-    async fn before_drain(&self, shared: &Shared) -> Result<()> {
-        if !shared.queue.0.fires_schedules {
-            return Ok(());
-        }
-        let single_calls = Semaphore::new(SINGLE_CALLS);
-        for chunk in self.0.chunks(CHUNK) {
-            pass(
-                &shared.queue,
-                chunk,
-                &mut Declarations::new(chunk),
-                &single_calls,
-            )
-            .await?;
-        }
-        run_time::fire_due(shared, &single_calls).await.map(drop)
+    fn before_drain<'a>(&'a self, shared: &'a Shared) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if !shared.queue.0.fires_schedules {
+                return Ok(());
+            }
+            let single_calls = Semaphore::new(SINGLE_CALLS);
+            for chunk in self.0.chunks(CHUNK) {
+                pass(
+                    &shared.queue,
+                    chunk,
+                    &mut Declarations::new(chunk),
+                    &single_calls,
+                )
+                .await?;
+            }
+            run_time::fire_due(shared, &single_calls).await.map(drop)
+        })
     }
 }
 

@@ -68,6 +68,7 @@ use crate::{
     dead_letter::DeadReason,
     job::{JobId, Priority, shorten_key},
     queue::Queue,
+    sorted::set_of,
 };
 
 /// Jobs that meet conditions, from [`Queue::jobs`].
@@ -124,7 +125,7 @@ impl JobSelection {
 
     /// Selects the jobs with any of these ids.
     pub fn ids(self, ids: impl IntoIterator<Item = JobId>) -> Self {
-        let ids = Vec::from_iter(BTreeSet::from_iter(ids));
+        let ids = Vec::from_iter(set_of(ids));
         self.with(Condition::Ids(Arc::from(ids)))
     }
 
@@ -137,7 +138,7 @@ impl JobSelection {
             shorten_key(&mut key);
             key
         };
-        let keys = BTreeSet::from_iter(keys.into_iter().map(Into::into).map(stored_form));
+        let keys = set_of(keys.into_iter().map(Into::into).map(stored_form));
         self.with(Condition::UniqueKeys(Arc::from(Vec::from_iter(keys))))
     }
 

@@ -4,12 +4,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::value::RawValue;
 use tokio::time::sleep;
 
 use super::{action::transfer, chosen::Entry};
 use crate::{
+    concurrent,
     control::{Cancellations, cancellations_key, exempt_from_names, is_requeued},
     driver::{JobState, MovedJob},
     error::Result,
@@ -140,8 +140,8 @@ async fn candidates(
             cancelled_at: in_target.by_name(&envelope),
         }))
     };
-    let lookups = stream::iter(Vec::from_iter(jobs.iter().copied().map(candidate)));
-    let found: Vec<_> = lookups.buffered(AT_ONCE).try_collect().await?;
+    let lookups = Vec::from_iter(jobs.iter().copied().map(candidate));
+    let found = concurrent::try_buffered(AT_ONCE, lookups).await?;
     Ok(Vec::from_iter(found.into_iter().flatten()))
 }
 

@@ -61,7 +61,7 @@ mod strays;
 
 use std::time::Duration;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -139,19 +139,20 @@ pub(crate) struct Place {
 /// Renews the steps of jobs that wait for long, and deletes those of jobs that were removed.
 pub(crate) struct StepKeeper;
 
-#[async_trait]
 impl Background for StepKeeper {
-    async fn run(&self, shared: &Shared, _: Mode) {
-        let review = async {
-            sleep(FIRST_REVIEW).await;
-            loop {
-                tokio::join!(shared.queue.review_steps(), shared.rest(REVIEW_INTERVAL));
-            }
-        };
-        shared.until_settled(review).await;
+    fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let review = async {
+                sleep(FIRST_REVIEW).await;
+                loop {
+                    tokio::join!(shared.queue.review_steps(), shared.rest(REVIEW_INTERVAL));
+                }
+            };
+            shared.until_settled(review).await;
+        })
     }
 
-    async fn after_empty_drain(&self, shared: &Shared) {
-        shared.queue.review_steps().await;
+    fn after_empty_drain<'a>(&'a self, shared: &'a Shared) -> BoxFuture<'a, ()> {
+        Box::pin(shared.queue.review_steps())
     }
 }

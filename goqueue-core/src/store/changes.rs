@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
@@ -73,7 +74,9 @@ impl Changes {
             state.unsent += &format!("{hash:0DIGITS$x}");
         }
         if has_ended(state.sender.as_ref()) {
-            state.sender = Some(tokio::spawn(send(Arc::clone(&self.0), Arc::clone(driver))));
+            state.sender = Some(tokio::spawn(
+                send(Arc::clone(&self.0), Arc::clone(driver)).boxed(),
+            ));
         }
     }
 
@@ -130,7 +133,7 @@ impl Pauses<'_> {
         let mut state = self.changes.0.lock();
         if has_ended(state.listener.as_ref()) {
             let listen = listen(Arc::clone(&self.changes.0), Arc::clone(self.driver));
-            state.listener = Some(tokio::spawn(listen));
+            state.listener = Some(tokio::spawn(listen.boxed()));
         }
     }
 }

@@ -13,6 +13,7 @@ use super::{Combiner, READ, Reading, Store, WRITE};
 use crate::{
     driver::{Record, RecordKey, RecordWrite},
     error::{Error, Result},
+    sorted::Order,
 };
 
 type Reads<const CALLS: usize> = Combiner<Arc<[RecordKey]>, Vec<Option<Record>>, CALLS>;
@@ -202,7 +203,7 @@ fn serve_writes(
                     .map(|(at, write)| ((request, at), write)),
             );
         }
-        rest.sort_by_key(|(_, write)| &write.key);
+        rest.order_by_key(|(_, write)| &write.key);
         // A second write of a key waits for another call.
         while !rest.is_empty() {
             let (mut places, mut call) = (Vec::new(), Vec::<RecordWrite>::new());

@@ -12,6 +12,7 @@ use crate::{
     driver::{Routing, is_extra},
     error::Result,
     job::{Envelope, JobId, QueueName},
+    sorted::Order,
 };
 
 /// The most jobs per call.
@@ -40,7 +41,7 @@ fn redundant(bodies: &[Bytes], starting: &Envelope) -> Vec<JobId> {
     let mut jobs = Vec::from_iter(extras.filter_map(|body| Envelope::decode(body).ok()));
     jobs.retain(|job| job.unique_key == starting.unique_key && job.name == starting.name);
     jobs.retain(|job| job.tracked_for.is_none() && job.not_understood().is_none());
-    jobs.sort_by_key(|job| Reverse(job.id));
+    jobs.order_by_key(|job| Reverse(job.id));
     jobs.dedup_by_key(|job| job.id);
     let mut kinds = BTreeSet::new();
     jobs.retain(|job| !kinds.insert((job.priority.steps(), job.delayed_for)));

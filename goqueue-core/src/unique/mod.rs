@@ -10,8 +10,7 @@ mod extras;
 
 use std::{sync::Arc, time::Duration};
 
-use async_trait::async_trait;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future::BoxFuture, stream};
 use tokio::{
     sync::{Semaphore, mpsc},
     time::{Instant, sleep, timeout},
@@ -152,7 +151,6 @@ impl BeforeRun for KeyStarts {
     }
 }
 
-#[async_trait]
 impl Recorder for KeyStarts {
     fn wants(&self, job: &RunningJob, decision: &Decision) -> bool {
         self.has_pins
@@ -162,20 +160,28 @@ impl Recorder for KeyStarts {
             && holder(job).is_some()
     }
 
-    async fn record(&self, shared: &Shared, mut runs: mpsc::Receiver<Run>, onward: Onward<'_>) {
-        let queue = &shared.queue;
-        let pass_on = |run: Run| async move {
-            if let Some(job) = holder(&run.running) {
-                // After an error the settler takes over, which retries while the backend is unreachable.
-                let check = || queue.within_deadline("check a job", self.is_unpinned(queue, &job));
-                while matches!(check().await, Ok(false)) && !shared.must_give_up() {
-                    sleep(POSTPONED).await;
+    fn record<'a>(
+        &'a self,
+        shared: &'a Shared,
+        mut runs: mpsc::Receiver<Run>,
+        onward: Onward<'a>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let queue = &shared.queue;
+            let pass_on = |run: Run| async move {
+                if let Some(job) = holder(&run.running) {
+                    // After an error the settler takes over, which retries while the backend is unreachable.
+                    let check =
+                        || queue.within_deadline("check a job", self.is_unpinned(queue, &job));
+                    while matches!(check().await, Ok(false)) && !shared.must_give_up() {
+                        sleep(POSTPONED).await;
+                    }
                 }
-            }
-            onward.send(run).await;
-        };
-        stream::poll_fn(|cx| runs.poll_recv(cx))
-            .for_each_concurrent(MOST_ENDED, pass_on)
-            .await;
+                onward.send(run).await;
+            };
+            stream::poll_fn(|cx| runs.poll_recv(cx))
+                .for_each_concurrent(MOST_ENDED, pass_on)
+                .await;
+        })
     }
 }

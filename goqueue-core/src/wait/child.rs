@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -21,6 +21,7 @@ use crate::{
     job::parent::Parent,
     queue::Queue,
     retry::TransientBackoff,
+    sorted::map_of,
     step::{self, KEEP},
     store::{Clock, Store, Write},
     telemetry::JobOutcome,
@@ -97,21 +98,27 @@ impl BeforeRun for StoredEndings {
     }
 }
 
-#[async_trait]
 impl Recorder for Children {
     fn wants(&self, job: &RunningJob, decision: &Decision) -> bool {
         decision.outcome.is_final() && job.attachments.get::<Called>().is_some()
     }
 
-    async fn record(&self, shared: &Shared, mut runs: mpsc::Receiver<Run>, onward: Onward<'_>) {
-        let mut group = Vec::new();
-        while runs.recv_many(&mut group, MAX_GROUP).await > 0 {
-            add_simultaneous(&mut runs, &mut group, MAX_GROUP).await;
-            record_or_release(shared, &self.0, &mut group).await;
-            for run in group.drain(..) {
-                onward.send(run).await;
+    fn record<'a>(
+        &'a self,
+        shared: &'a Shared,
+        mut runs: mpsc::Receiver<Run>,
+        onward: Onward<'a>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let mut group = Vec::new();
+            while runs.recv_many(&mut group, MAX_GROUP).await > 0 {
+                add_simultaneous(&mut runs, &mut group, MAX_GROUP).await;
+                record_or_release(shared, &self.0, &mut group).await;
+                for run in group.drain(..) {
+                    onward.send(run).await;
+                }
             }
-        }
+        })
     }
 }
 
@@ -181,7 +188,7 @@ pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Resul
     keys.sort_unstable();
     keys.dedup();
     let starts = store.get_all::<Start>(&keys).await?;
-    let starts = BTreeMap::from_iter(keys.into_iter().zip(starts));
+    let starts = map_of(keys.into_iter().zip(starts));
     let (mut current, mut parents) = (BTreeMap::new(), Vec::new());
     for (parent, ending) in ends {
         let key = start_key(parent.id, &parent.step);

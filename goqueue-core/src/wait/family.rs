@@ -5,8 +5,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use async_trait::async_trait;
-use futures_util::{StreamExt, future::BoxFuture, stream};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::{
@@ -17,6 +16,7 @@ use super::{
     },
 };
 use crate::{
+    concurrent,
     driver::{JobState, Record, RecordKey},
     ending::{Cause, Ends, OnEnd, Ties, stage_of},
     error::Result,
@@ -43,55 +43,57 @@ pub(super) fn log(result: Result<()>) {
 /// Ends the calls of children that were removed.
 pub(crate) struct Parents;
 
-#[async_trait]
 impl OnEnd for Parents {
     fn wants(&self, _: &Queue, job: &Ties) -> bool {
         job.parent.is_some()
     }
 
-    async fn ended(&self, queue: &Queue, ends: &Ends) -> Result<()> {
-        let call = |job: &Ties| {
-            Some((
-                *job.parent.clone()?,
-                Ending::failed(Failure::Cancelled).of_child(job.id),
-            ))
-        };
-        end_calls_now(queue, Vec::from_iter(ends.live().iter().filter_map(call))).await
+    fn ended<'a>(&'a self, queue: &'a Queue, ends: &'a Ends) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let call = |job: &Ties| {
+                Some((
+                    *job.parent.clone()?,
+                    Ending::failed(Failure::Cancelled).of_child(job.id),
+                ))
+            };
+            end_calls_now(queue, Vec::from_iter(ends.live().iter().filter_map(call))).await
+        })
     }
 }
 
 /// Cancels the children of jobs that were removed, and deletes their steps and waits.
 pub(crate) struct RemovedWaits;
 
-#[async_trait]
 impl OnEnd for RemovedWaits {
     fn wants(&self, _: &Queue, job: &Ties) -> bool {
         job.has_run
     }
 
-    async fn ended(&self, queue: &Queue, ends: &Ends) -> Result<()> {
-        let ids = Vec::from_iter(ends.jobs.iter().map(|job| job.id));
-        let mut indexed = Vec::new();
-        for job in index::indexed(queue.store("waits")?, &ids).await? {
-            // The selection may also name a live job.
-            if ends.cause != Cause::Deleted
-                || !queue
-                    .within_deadline(CHECK, queue.has_job(&ends.queue, job))
-                    .await?
-            {
-                indexed.push(job);
+    fn ended<'a>(&'a self, queue: &'a Queue, ends: &'a Ends) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let ids = Vec::from_iter(ends.jobs.iter().map(|job| job.id));
+            let mut indexed = Vec::new();
+            for job in index::indexed(queue.store("waits")?, &ids).await? {
+                // The selection may also name a live job.
+                if ends.cause != Cause::Deleted
+                    || !queue
+                        .within_deadline(CHECK, queue.has_job(&ends.queue, job))
+                        .await?
+                {
+                    indexed.push(job);
+                }
             }
-        }
-        // The worker of a job that has run may have been lost before it stored the index.
-        let has_run = ends.jobs.iter().filter(|job| job.has_run).map(|job| job.id);
-        // A job that a mover has taken still needs its steps.
-        let unneeded = if ends.is_fresh { &*indexed } else { &[] };
-        leave(
-            queue,
-            has_run.chain(indexed.iter().copied()).collect(),
-            unneeded,
-        )
-        .await
+            // The worker of a job that has run may have been lost before it stored the index.
+            let has_run = ends.jobs.iter().filter(|job| job.has_run).map(|job| job.id);
+            // A job that a mover has taken still needs its steps.
+            let unneeded = if ends.is_fresh { &*indexed } else { &[] };
+            leave(
+                queue,
+                has_run.chain(indexed.iter().copied()).collect(),
+                unneeded,
+            )
+            .await
+        })
     }
 }
 
@@ -109,8 +111,8 @@ pub(crate) async fn leave(
     .await
 }
 
-async fn for_each(work: Vec<impl Future<Output = Result<()>>>) -> Result<()> {
-    let results: Vec<_> = stream::iter(work).buffer_unordered(AT_ONCE).collect().await;
+async fn for_each(work: Vec<impl Future<Output = Result<()>> + Send>) -> Result<()> {
+    let results = concurrent::unordered(AT_ONCE, work).await;
     results.into_iter().collect()
 }
 
@@ -168,10 +170,10 @@ pub(crate) fn stop_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()> {
 }
 
 /// Visits the calls of these jobs. A child that may block others comes last, since those would start if it was cancelled first.
-async fn for_callers<F: Future<Output = Result<()>>>(
+async fn for_callers<F: Future<Output = Result<()>> + Send>(
     queue: &Queue,
     parents: BTreeSet<JobId>,
-    visit: impl Fn(Waiter) -> F,
+    visit: impl Fn(Waiter) -> F + Sync,
 ) -> Result<()> {
     let blocking = Mutex::new(Vec::new());
     let visit_or_keep = async |caller: Waiter| match may_block(queue, &caller).await? {

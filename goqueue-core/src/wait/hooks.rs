@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
+use futures_util::{FutureExt, future::BoxFuture};
 use tokio::time::sleep;
 
 use super::{
@@ -33,11 +33,12 @@ impl AtEnd for Waits {
         let copied = Vec::from_iter(surplus.map(|run| run.running.lease().id));
         if !copied.is_empty() && shared.queue.can_look_up() {
             let queue = shared.patient.clone();
-            shared.tasks.spawn(async move {
+            let task = async move {
                 if let Err(error) = wake_copied(&queue, &copied).await {
                     tracing::debug!(%error, "failed to set a timer for jobs that had a surplus copy");
                 }
-            });
+            };
+            shared.tasks.spawn(task.boxed());
         }
         let cancelled = runs
             .iter()
@@ -49,7 +50,7 @@ impl AtEnd for Waits {
             let queue = shared.patient.clone();
             shared
                 .tasks
-                .spawn(async move { family::log(leave(&queue, ended).await) });
+                .spawn(async move { family::log(leave(&queue, ended).await) }.boxed());
         }
     }
 }
@@ -69,38 +70,41 @@ async fn leave(queue: &Queue, jobs: Vec<(JobId, bool)>) -> Result<()> {
     .await
 }
 
-#[async_trait]
 impl Background for Waits {
-    async fn run(&self, shared: &Shared, _: Mode) {
-        let timers = async {
-            let (mut alarm, mut next) = (shared.alarm(LONGEST_PAUSE), Some(Duration::ZERO));
-            loop {
-                alarm.wait(next.map(|next| next.max(TIMER_INTERVAL))).await;
-                next = fire_due(&shared.patient).await.unwrap_or_else(|error| {
-                    tracing::debug!(%error, "failed to check the timers of waiting jobs");
-                    Some(Duration::ZERO)
-                });
-            }
-        };
-        let reviews = async {
-            sleep(FIRST_REVIEW).await;
-            loop {
-                tokio::join!(
-                    family::review(&shared.patient),
-                    shared.rest(REVIEW_INTERVAL)
-                );
-            }
-        };
-        shared
-            .until_settled(async { tokio::join!(biased; timers, reviews) })
-            .await;
+    fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let timers = async {
+                let (mut alarm, mut next) = (shared.alarm(LONGEST_PAUSE), Some(Duration::ZERO));
+                loop {
+                    alarm.wait(next.map(|next| next.max(TIMER_INTERVAL))).await;
+                    next = fire_due(&shared.patient).await.unwrap_or_else(|error| {
+                        tracing::debug!(%error, "failed to check the timers of waiting jobs");
+                        Some(Duration::ZERO)
+                    });
+                }
+            };
+            let reviews = async {
+                sleep(FIRST_REVIEW).await;
+                loop {
+                    tokio::join!(
+                        family::review(&shared.patient),
+                        shared.rest(REVIEW_INTERVAL)
+                    );
+                }
+            };
+            shared
+                .until_settled(async { tokio::join!(biased; timers, reviews) })
+                .await;
+        })
     }
 
-    async fn before_drain(&self, shared: &Shared) -> Result<()> {
-        fire_due(&shared.patient).await.map(drop)
+    fn before_drain<'a>(&'a self, shared: &'a Shared) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { fire_due(&shared.patient).await.map(drop) })
     }
 
-    async fn after_empty_drain(&self, shared: &Shared) {
-        family::review(&shared.patient).await;
+    fn after_empty_drain<'a>(&'a self, shared: &'a Shared) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            family::review(&shared.patient).await;
+        })
     }
 }

@@ -1,11 +1,7 @@
 //! The steps and waits of a job, for operators.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::SystemTime,
-};
+use std::{collections::BTreeMap, time::SystemTime};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::value::RawValue;
 
 use super::{
@@ -18,10 +14,12 @@ use super::{
 use crate::{
     attempts::failed_attempts,
     codec::DecodeError,
+    concurrent,
     driver::{JobInfo, JobState, RecordKey, Selection},
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::Queue,
+    sorted::{Order, map_of, set_of},
     step::{
         self, Place,
         history::{self, Event, History, Id},
@@ -152,7 +150,7 @@ impl Queue {
         let with_steps = index::indexed(store, &ids).await?;
         let keys = Vec::from_iter(with_steps.iter().copied().map(history::key));
         let histories = store.get_all::<History>(&keys).await?;
-        let histories = BTreeMap::from_iter(with_steps.into_iter().zip(histories));
+        let histories = map_of(with_steps.into_iter().zip(histories));
         let correct = async |job: &mut JobInfo| {
             let history = histories[&job.id].as_ref();
             let step_retry = history.and_then(|history| history.step_retry.as_ref());
@@ -178,10 +176,8 @@ impl Queue {
         let is_meant = |job: &&mut JobInfo| {
             job.state == JobState::Scheduled && histories.contains_key(&job.id)
         };
-        let checks = stream::iter(Vec::from_iter(
-            jobs.iter_mut().filter(is_meant).map(correct),
-        ));
-        checks.buffered(16).try_collect().await
+        let checks = Vec::from_iter(jobs.iter_mut().filter(is_meant).map(correct));
+        concurrent::try_buffered(16, checks).await.map(drop)
     }
 
     pub(crate) async fn step_summaries(&self, job: JobId) -> Result<Vec<StepSummary>> {
@@ -194,7 +190,7 @@ impl Queue {
             false => None,
         };
         let history = history.unwrap_or_default();
-        let lost = BTreeSet::from_iter(history.with(|event| event == Event::Lost));
+        let lost = set_of(history.with(|event| event == Event::Lost));
         let (others, names): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|name| name.ends_with(START));
         let endings = Vec::from_iter(names.iter().map(|name| step::key(job, name)));
@@ -217,7 +213,7 @@ impl Queue {
         steps.extend(
             failed.map(|(name, one)| StepSummary::failed(name, one.place, &one.text, one.at)),
         );
-        steps.sort_by_key(|step| step.place.number);
+        steps.order_by_key(|step| step.place.number);
         Ok(steps)
     }
 
@@ -281,7 +277,7 @@ impl Queue {
         {
             family::abandon(self, &waiter).await?;
         }
-        let ids = BTreeSet::from_iter(forgotten.iter().map(|step| Id::of(&step.name)));
+        let ids = set_of(forgotten.iter().map(|step| Id::of(&step.name)));
         let (given, others): (Vec<_>, _) = forgotten.into_iter().partition(|one| one.name == step);
         // The given step goes last, so that a call that has failed can be repeated.
         for steps in [others, given] {
@@ -291,8 +287,8 @@ impl Queue {
                     second_chance_name(&step.stored_name),
                 ]
             });
-            let starts = BTreeSet::from_iter(names.flatten());
-            let endings = BTreeSet::from_iter(steps.iter().map(|step| step.stored_name.clone()));
+            let starts = set_of(names.flatten());
+            let endings = set_of(steps.iter().map(|step| step.stored_name.clone()));
             index::delete_steps(store, job, &starts).await?;
             index::delete_steps(store, job, &endings).await?;
         }
@@ -331,7 +327,7 @@ async fn failed_steps(
             .filter_map(|name| Some((failed_step(name)?, name))),
     );
     let failed = history.with(|event| matches!(event, Event::Failure | Event::Held));
-    let failed = BTreeSet::from_iter(failed);
+    let failed = set_of(failed);
     names.retain(|(step, _)| failed.contains(&Id::of(step)));
     let keys = Vec::from_iter(names.iter().map(|(_, name)| step::key(job, name)));
     let found = names.into_iter().zip(store.get_all(&keys).await?);

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     codec::{Codecs, Encoded, StoredValue},
+    sorted::Order,
     step::{Place, shown},
 };
 
@@ -120,7 +121,7 @@ impl StepSummary {
 
     /// Returns the steps as a job keeps them that has ended at this time, by the clock of its worker.
     pub(crate) fn for_keeping(mut steps: Vec<Self>, ended_at: u64) -> Vec<Self> {
-        steps.sort_by_key(|step| step.place.number);
+        steps.order_by_key(|step| step.place.number);
         let mut room = KEPT_OF_ALL;
         for step in &mut steps {
             for time in [&mut step.began_at, &mut step.ended_at]

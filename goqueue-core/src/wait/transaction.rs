@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, future::BoxFuture};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -148,11 +148,12 @@ impl Sender<'_> {
         self.insert(&key, encode(&timer), Lifetime::WakesIn(REPEAT))
             .await?;
         let queue = self.queue;
-        tokio::spawn(async move {
+        let task = async move {
             if let Err(error) = fire_after_commit(&queue, key).await {
                 tracing::debug!(%error, "failed to wake waiting jobs; a worker does it");
             }
-        });
+        };
+        tokio::spawn(task.boxed());
         Ok(())
     }
 }

@@ -5,7 +5,6 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -14,10 +13,12 @@ use super::{
     signal::{Sent, deliver_late},
 };
 use crate::{
+    concurrent,
     driver::{JobState, RecordKey},
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::Queue,
+    sorted::set_of,
     step::{self, history},
     store::{Labels, OnMove, Owner, Pages, RecordKind, Write},
     system::random_uuid,
@@ -138,7 +139,7 @@ pub(super) async fn wake(queue: &Queue, sleepers: &[Sleeper]) -> Result<()> {
 async fn wake_later(queue: &Queue, sleepers: &[&Sleeper]) -> Result<()> {
     let timer = |sleepers: &[&Sleeper]| {
         let id = |one: &&Sleeper| (one.waiter.kind.to_owned(), one.waiter.id.clone());
-        let waiters = Vec::from_iter(BTreeSet::from_iter(sleepers.iter().map(id)));
+        let waiters = Vec::from_iter(set_of(sleepers.iter().map(id)));
         let timer = Timer {
             waiters,
             ..Timer::default()
@@ -182,7 +183,7 @@ pub(super) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
             .timers
             .into_iter()
             .map(|(key, timer)| fire(queue, key, timer.value));
-        for error in join_all(Vec::from_iter(fires))
+        for error in concurrent::join_all(Vec::from_iter(fires))
             .await
             .into_iter()
             .filter_map(Result::err)
@@ -209,7 +210,7 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
             .iter()
             .filter_map(|(kind, id)| Some(RecordKind::named(kind)?.key(id))),
     );
-    for job in BTreeSet::from_iter(timer.copied) {
+    for job in set_of(timer.copied) {
         keys.extend(ended_waits(queue, job).await?);
     }
     let (mut states, mut is_done) = (BTreeMap::new(), true);
@@ -235,7 +236,7 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
 async fn ended_waits(queue: &Queue, job: JobId) -> Result<BTreeSet<RecordKey>> {
     let steps = queue.steps(job).await?.into_iter();
     let ended = steps.filter(|step| !matches!(step.state, StepState::Waiting));
-    let mut keys = BTreeSet::from_iter(ended.filter_map(|step| step.waiter_key(job)));
+    let mut keys = set_of(ended.filter_map(|step| step.waiter_key(job)));
     // The list of steps is not stored again after an error. Calls can be found without it.
     let (store, mut callers) = (
         queue.store("waits")?,

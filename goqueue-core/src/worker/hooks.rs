@@ -12,6 +12,10 @@
 //! A feature keeps what it holds for a job as an [`Attachment`]. A job is *plain* if it has none and its envelope asks for no
 //! feature. If it then succeeds at once, no hook is called for it alone. A feature that has to see plain jobs for a while holds
 //! an [`Attention`].
+//!
+//! The hooks return a `BoxFuture` and do not use `async_trait`. That macro adds lifetime bounds to each method, and the compiler
+//! keeps its proofs of `Send` apart for each set of bounds. It would then check all futures below a hook again for each hook, which
+//! makes this crate compile noticeably slower.
 
 use std::{
     sync::{
@@ -21,7 +25,6 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use tokio::{sync::mpsc, time::Instant};
 
@@ -69,22 +72,22 @@ pub(crate) trait BeforeClaim: Send + Sync {
 pub(crate) type Grants = Vec<(QueueName, Vec<Box<dyn Attachment>>)>;
 
 /// Reserves only as many jobs as may run. The worker then prefetches none, since other workers could use their grants.
-#[async_trait]
 pub(crate) trait Rationing: Send + Sync {
     /// Reserves jobs as the driver does. May end without a job before the wait is over.
-    async fn reserve(
-        &self,
-        shared: &Arc<Shared>,
+    fn reserve<'a>(
+        &'a self,
+        shared: &'a Arc<Shared>,
         request: ReserveRequest,
-        weights: &mut Weights,
-        grants: &mut Grants,
-    ) -> Result<Vec<Reserved>>;
+        weights: &'a mut Weights,
+        grants: &'a mut Grants,
+    ) -> BoxFuture<'a, Result<Vec<Reserved>>>;
 
     /// Returns false if a job of this queue is known to get no grant now.
     fn may_have_room(&self, queue: &QueueName) -> bool;
 
     /// Adds a grant for a job that the worker has failed to release, if its queue needs one. Returns false if a limit is full.
-    async fn grant_one(&self, queue: &QueueName, grants: &mut Grants) -> bool;
+    fn grant_one<'a>(&'a self, queue: &'a QueueName, grants: &'a mut Grants)
+    -> BoxFuture<'a, bool>;
 
     /// Returns whether the jobs of this queue need a grant.
     fn applies_to(&self, queue: &QueueName) -> bool;
@@ -93,7 +96,11 @@ pub(crate) trait Rationing: Send + Sync {
     fn expect_jobs(&self);
 
     /// After an empty reservation of a drain: if jobs may have been kept from it, waits a while for room and returns true.
-    async fn withholds_jobs(&self, shared: &Shared, is_idle: bool) -> Result<bool>;
+    fn withholds_jobs<'a>(
+        &'a self,
+        shared: &'a Shared,
+        is_idle: bool,
+    ) -> BoxFuture<'a, Result<bool>>;
 }
 
 /// Why a job does not run now.
@@ -138,16 +145,31 @@ pub(crate) trait BeforeRun: Send + Sync {
 }
 
 /// Follows a job from the end of its handler until it is settled.
-#[async_trait]
 pub(crate) trait AtEnd: Send + Sync {
     /// Called when a handler has returned an error, before the decision. It may still stop the job.
-    async fn failed(&self, _shared: &Shared, _job: &RunningJob) {}
+    fn failed<'a>(&'a self, _shared: &'a Shared, _job: &'a RunningJob) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
 
     /// Called with the decision to run a job again later, which it may change.
-    async fn revise(&self, _shared: &Shared, _job: &JobContext, _decision: &mut Decision) {}
+    fn revise<'a>(
+        &'a self,
+        _shared: &'a Shared,
+        _job: &'a JobContext,
+        _decision: &'a mut Decision,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
 
     /// Called when a run has left its job for later, or as a dead letter. Once that is settled, anyone may remove the job.
-    async fn stays(&self, _shared: &Shared, _job: &RunningJob, _outcome: JobOutcome) {}
+    fn stays<'a>(
+        &'a self,
+        _shared: &'a Shared,
+        _job: &'a RunningJob,
+        _outcome: JobOutcome,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
 
     /// Called when the decision stands, before recorders and settler. Not called for jobs that were only released.
     fn ended(&self, _run: &Run) {}
@@ -157,18 +179,21 @@ pub(crate) trait AtEnd: Send + Sync {
 }
 
 /// Stores results before their jobs are settled. If the worker is lost in between, the next one finds them.
-#[async_trait]
 pub(crate) trait Recorder: Send + Sync {
     /// Returns whether this result has to be stored.
     fn wants(&self, job: &RunningJob, decision: &Decision) -> bool;
 
     /// Stores the results from `runs` and passes them on, until the channel is closed. After an error it tries again,
     /// until [`Shared::must_give_up`].
-    async fn record(&self, shared: &Shared, runs: mpsc::Receiver<Run>, onward: Onward<'_>);
+    fn record<'a>(
+        &'a self,
+        shared: &'a Shared,
+        runs: mpsc::Receiver<Run>,
+        onward: Onward<'a>,
+    ) -> BoxFuture<'a, ()>;
 }
 
 /// Follows records of the state store. One call reads those of all features.
-#[async_trait]
 pub(crate) trait Watch: Send + Sync {
     /// Returns the records to read now.
     fn keys(&self, shared: &Shared) -> Vec<RecordKey>;
@@ -183,26 +208,27 @@ pub(crate) trait Watch: Send + Sync {
     );
 
     /// Called after a regular read, for work that needs further calls. The read counts as done only afterwards.
-    async fn follow_up(&self, _shared: &Shared) -> Result<()> {
-        Ok(())
+    fn follow_up<'a>(&'a self, _shared: &'a Shared) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async { Ok(()) })
     }
 }
 
 /// Work beside the jobs. One that has timers waits for them with [`Shared::alarm`].
-#[async_trait]
 pub(crate) trait Background: Send + Sync {
     /// Runs as a task from the start of the worker. It returns at the latest when [`Shared::settled`] does, or after the
     /// last writes that follow. One deadline of the stopping worker ends all that take longer, so what they leave behind has to
     /// expire.
-    async fn run(&self, shared: &Shared, mode: Mode);
+    fn run<'a>(&'a self, shared: &'a Shared, mode: Mode) -> BoxFuture<'a, ()>;
 
     /// Called before a drain asks for jobs, to enqueue those that are due.
-    async fn before_drain(&self, _shared: &Shared) -> Result<()> {
-        Ok(())
+    fn before_drain<'a>(&'a self, _shared: &'a Shared) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async { Ok(()) })
     }
 
     /// Called when a drain has found no job at all. A program that only drains never runs long enough for rare work.
-    async fn after_empty_drain(&self, _shared: &Shared) {}
+    fn after_empty_drain<'a>(&'a self, _shared: &'a Shared) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
 }
 
 /// While one exists, the worker treats no job as plain.

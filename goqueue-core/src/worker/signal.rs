@@ -1,5 +1,6 @@
 use std::sync::LazyLock;
 
+use futures_util::FutureExt;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -30,11 +31,12 @@ pub fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
         let mut signals = signals.unwrap_or_else(Signals::listen);
         signals.next().await;
         tracing::info!("shutting down; a second signal aborts");
-        tokio::spawn(async move {
+        let task = async move {
             signals.next().await;
             tracing::warn!("second signal: aborting");
             SECOND.cancel();
-        });
+        };
+        tokio::spawn(task.boxed());
     }
 }
 

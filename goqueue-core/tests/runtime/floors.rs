@@ -13,7 +13,9 @@ const FLOORS: &[(&str, &[&str])] = &[
         "ground",
         &[
             "system",
+            "sorted",
             "error",
+            "concurrent",
             "retry",
             "job",
             "codec",

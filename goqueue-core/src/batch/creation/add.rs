@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use super::{builder::next_chunk, definition::Definition};
+use super::{builder::Chunks, builder::next_chunk, definition::Definition};
 use crate::{
     batch::{
         Batch,
@@ -155,10 +155,18 @@ impl CurrentBatch {
         &'a self,
         jobs: impl IntoIterator<Item: IntoEnqueue, IntoIter: Send + 'a>,
     ) -> BoxFuture<'a, Result<Vec<Enqueued>>> {
-        let (mut jobs, mut results) = (jobs.into_iter().fuse(), Vec::new());
+        let mut jobs = jobs.into_iter().fuse();
+        self.add_chunks(Box::new(move |queue| next_chunk(queue, &mut jobs)))
+    }
+
+    fn add_chunks<'a>(
+        &'a self,
+        mut next_chunk: Chunks<'a>,
+    ) -> BoxFuture<'a, Result<Vec<Enqueued>>> {
         Box::pin(async move {
+            let mut results = Vec::new();
             loop {
-                let chunk = next_chunk(&self.queue, &mut jobs);
+                let chunk = next_chunk(&self.queue);
                 if chunk.is_empty() {
                     return Ok(results);
                 }

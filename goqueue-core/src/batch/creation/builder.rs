@@ -58,23 +58,28 @@ impl BatchBuilder {
         self,
         jobs: impl IntoIterator<Item: IntoEnqueue, IntoIter: Send + 'a>,
     ) -> BoxFuture<'a, Result<Batch>> {
+        let mut jobs = jobs.into_iter().fuse();
+        self.enqueue_chunks(Box::new(move |queue| next_chunk(queue, &mut jobs)))
+    }
+
+    fn enqueue_chunks(self, mut next_chunk: Chunks<'_>) -> BoxFuture<'_, Result<Batch>> {
         let options = self.options.finish(false);
-        let (span, mut jobs) = (options.span(), jobs.into_iter().fuse());
+        let span = options.span();
         let enqueue = async move {
             let (ledger, mut definition) = options.define()?;
             ledger.queue.check_room(&definition.queues()).await?;
             if let Some(key) = definition.head.key.clone() {
-                return enqueue_with_key(&ledger, &key, definition, &mut jobs).await;
+                return enqueue_with_key(&ledger, &key, definition, next_chunk).await;
             }
             let tags = definition.head.tags.clone();
-            let mut chunk = prepare(&ledger, &tags, 0, next_chunk(&ledger.queue, &mut jobs))?;
+            let mut chunk = prepare(&ledger, &tags, 0, next_chunk(&ledger.queue))?;
             definition.head.initial = chunk.len() as u64;
             definition.head.note_jobs(&chunk);
             let fill = async {
                 let mut first = 0;
                 loop {
                     first += push(&ledger, first, chunk).await?;
-                    chunk = prepare(&ledger, &tags, first, next_chunk(&ledger.queue, &mut jobs))?;
+                    chunk = prepare(&ledger, &tags, first, next_chunk(&ledger.queue))?;
                     if chunk.is_empty() {
                         return Ok(());
                     }
@@ -92,7 +97,6 @@ impl BatchBuilder {
             ledger.launch(definition, fill).await?;
             Ok(ledger.queue.batch_by_id(ledger.id))
         };
-        // Boxed, since the compiler cannot prove a future `Send` that holds an iterator with a borrowing closure.
         Box::pin(enqueue.instrument(span))
     }
 
@@ -122,12 +126,15 @@ impl BatchBuilder {
     }
 }
 
+/// Returns the next jobs, or none after the last. It hides the caller's iterator, so that no program compiles a batch's creation again.
+pub(super) type Chunks<'a> = Box<dyn FnMut(&Queue) -> Vec<Enqueue> + Send + 'a>;
+
 /// Adds the members as a member does, so that a call that is repeated or concurrent adds none twice.
 async fn enqueue_with_key(
     own: &Ledger,
     key: &str,
     definition: Definition,
-    jobs: &mut impl Iterator<Item: IntoEnqueue>,
+    mut next_chunk: Chunks<'_>,
 ) -> Result<Batch> {
     let (ledger, head) = own.claim(key, definition).await?;
     let (mut is_open, added) = (
@@ -135,7 +142,7 @@ async fn enqueue_with_key(
         Added::default(),
     );
     while is_open {
-        let chunk = next_chunk(&ledger.queue, jobs);
+        let chunk = next_chunk(&ledger.queue);
         if chunk.is_empty() {
             ledger.commit(false).await?;
             break;

@@ -1,8 +1,8 @@
 //! Stores a new batch or workflow, and deals with a creator that is lost on the way.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use futures_util::future::try_join;
+use futures_util::{FutureExt, future::try_join};
 use tokio::{runtime::Handle, time::Instant};
 
 use super::definition::{Definition, Listed};
@@ -20,6 +20,7 @@ use crate::{
     },
     driver::RecordKey,
     error::{Error, Result},
+    sorted::map_of,
     store::{Write, sharing},
     system::random_number,
 };
@@ -155,7 +156,7 @@ impl Ledger {
         let decided = Decided {
             head,
             stored: self.take_known(),
-            jobs: BTreeMap::from_iter(released.iter().filter_map(job)),
+            jobs: map_of(released.iter().filter_map(job)),
             released,
             has_ended: false,
         };
@@ -181,12 +182,13 @@ impl Ledger {
     /// the same.
     fn finish_later(&self, timer: RecordKey, checks: bool) {
         let ledger = self.other(self.id);
-        tokio::spawn(async move {
+        let task = async move {
             if checks && let Err(error) = ledger.advance(false, |_| {}).await {
                 return tracing::debug!(%error, batch = %ledger.id, "failed to check a new batch; a worker does it");
             }
             sharing(ledger.stop_timer(timer)).await;
-        });
+        };
+        tokio::spawn(task.boxed());
     }
 
     /// Declares the batch complete, and enqueues what is then due.
@@ -271,11 +273,12 @@ impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         if let (Some(ledger), Ok(runtime)) = (self.0, Handle::try_current()) {
             let ledger = ledger.other(ledger.id);
-            runtime.spawn(async move {
+            let task = async move {
                 if let Err(error) = ledger.withdraw().await {
                     tracing::warn!(%error, batch = %ledger.id, "failed to cancel an incomplete batch or workflow");
                 }
-            });
+            };
+            runtime.spawn(task.boxed());
         }
     }
 }

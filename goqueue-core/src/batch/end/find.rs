@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
 
 use crate::{
@@ -17,6 +16,7 @@ use crate::{
         marks::Mark,
         pages::{FIRST_ADDED, PAGE},
     },
+    concurrent,
     driver::{JobInfo, JobState},
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
@@ -286,8 +286,8 @@ impl Ledger {
             }
             Result::<_>::Ok(None)
         };
-        let lookups = stream::iter(Vec::from_iter(places.into_iter().map(find)));
-        let found: Vec<_> = lookups.buffered(AT_ONCE).try_collect().await?;
+        let lookups = Vec::from_iter(places.into_iter().map(find));
+        let found = concurrent::try_buffered(AT_ONCE, lookups).await?;
         Ok(Vec::from_iter(found.into_iter().flatten()))
     }
 

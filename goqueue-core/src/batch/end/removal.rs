@@ -1,8 +1,8 @@
 //! Records the end of members that are removed from their queue, which no worker sees.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -15,24 +15,26 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
     queue::Queue,
+    sorted::set_of,
     store::Store,
 };
 
 pub(crate) struct RemovedMembers;
 
-#[async_trait]
 impl OnEnd for RemovedMembers {
     fn wants(&self, _: &Queue, job: &Ties) -> bool {
         job.batch.is_some()
     }
 
-    async fn ended(&self, queue: &Queue, ends: &Ends) -> Result<()> {
-        // A caller that was lost may not have pushed the job that was to do the work.
-        let mark = match (ends.cause, ends.is_certain) {
-            (Cause::Duplicate, true) => Mark::Void,
-            _ => Mark::Cancelled,
-        };
-        record(queue, ends.live(), mark, !ends.is_certain).await
+    fn ended<'a>(&'a self, queue: &'a Queue, ends: &'a Ends) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            // A caller that was lost may not have pushed the job that was to do the work.
+            let mark = match (ends.cause, ends.is_certain) {
+                (Cause::Duplicate, true) => Mark::Void,
+                _ => Mark::Cancelled,
+            };
+            record(queue, ends.live(), mark, !ends.is_certain).await
+        })
     }
 }
 
@@ -65,7 +67,7 @@ async fn record(queue: &Queue, jobs: &[Ties], mark: Mark, repairs: bool) -> Resu
             _ => None,
         });
         ledger
-            .delete_documents(&Vec::from_iter(BTreeSet::from_iter(payloads)))
+            .delete_documents(&Vec::from_iter(set_of(payloads)))
             .await?;
     }
     Ok(())

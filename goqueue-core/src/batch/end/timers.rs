@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -23,6 +22,7 @@ use crate::{
         },
         running::member::AT_ONCE,
     },
+    concurrent,
     driver::RecordKey,
     error::Result,
     queue::Queue,
@@ -86,7 +86,7 @@ pub(crate) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
                 }
             });
         }
-        join_all(fires).await;
+        concurrent::join_all(fires).await;
         if pages.position() > Some(&format!("{:015}~", due.clock.time)) {
             break;
         }

@@ -1,11 +1,7 @@
 //! Chooses one of the copies of a job. A push is repeated if it is unknown whether it took effect, and backends store both.
 //! So each push has a token, and the first token that is stored here wins.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    iter,
-    time::Duration,
-};
+use std::{collections::BTreeSet, iter, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +16,7 @@ use crate::{
     driver::RecordKey,
     error::Result,
     job::{Envelope, JobId, QueueName, membership::JobCopy},
+    sorted::{map_of, set_of},
     store::{Pages, Write},
 };
 
@@ -58,10 +55,10 @@ impl Ledger {
 
     /// Returns the copies that were chosen for these keys.
     pub(crate) async fn chosen(&self, keys: &[String]) -> Result<Vec<Option<Chosen>>> {
-        let distinct = BTreeSet::from_iter(keys);
+        let distinct = set_of(keys);
         let records = Vec::from_iter(distinct.iter().map(|key| self.copy_key(key)));
         let found = self.store()?.get_all(&records).await?;
-        let found = BTreeMap::from_iter(distinct.into_iter().zip(found));
+        let found = map_of(distinct.into_iter().zip(found));
         Ok(keys.iter().map(|key| *found.get(key)?).collect())
     }
 

@@ -1,11 +1,6 @@
 //! Finds out whether jobs are the chosen copies, and whether they have ended before. Jobs that start together share the calls.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    iter,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, iter, sync::Arc, time::Duration};
 
 use futures_util::future::try_join4;
 
@@ -20,6 +15,7 @@ use crate::{
         JobId,
         membership::{JobCopy, Membership, Role},
     },
+    sorted::{map_of, set_of},
     store::{decode, sharing},
 };
 
@@ -169,9 +165,9 @@ impl Ledger {
             }
         }
         let copies = Vec::from_iter(copies.iter().map(|(copy, _)| self.copy_key(&copy.key)));
-        let keys = BTreeSet::from_iter(members.keys().chain(&copies).cloned());
+        let keys = set_of(members.keys().chain(&copies).cloned());
         let keys = Vec::from_iter(keys);
-        let records = BTreeMap::from_iter(iter::zip(&keys, self.store()?.read(&keys).await?));
+        let records = map_of(iter::zip(&keys, self.store()?.read(&keys).await?));
         let mut marks = BTreeMap::new();
         for (key, members) in &members {
             let page = decode::<Page>(key, records[key].as_ref())?.unwrap_or_default();

@@ -2,8 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
-use futures_util::future::try_join;
+use futures_util::future::{BoxFuture, try_join};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -244,14 +243,13 @@ impl Watch for Batches {
     }
 }
 
-#[async_trait]
 impl Background for Batches {
-    async fn run(&self, shared: &Shared, _: Mode) {
-        shared.until_settled(timers::run(shared)).await;
+    fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(shared.until_settled(timers::run(shared)))
     }
 
     /// The callbacks of batches whose deadline has passed are to be run as well.
-    async fn before_drain(&self, _: &Shared) -> Result<()> {
-        timers::fire_due(&self.queue).await.map(drop)
+    fn before_drain<'a>(&'a self, _: &'a Shared) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { timers::fire_due(&self.queue).await.map(drop) })
     }
 }

@@ -1,9 +1,6 @@
 //! Pushes the jobs of a batch. A job only counts as a duplicate if the holder of its unique key does the work instead.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
@@ -20,6 +17,7 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, hash_key, membership::Role},
     queue::{Enqueued, Prepared},
+    sorted::set_of,
     system::random_number,
 };
 
@@ -138,7 +136,7 @@ impl Ledger {
         let ids = duplicates
             .iter()
             .filter_map(|one| BatchId::of_job(one.holder));
-        let ids: BTreeSet<_> = ids.map(|(id, _)| id).collect();
+        let ids = set_of(ids.map(|(id, _)| id));
         let keys: Vec<_> = ids.iter().map(|id| self.other(*id).head_key()).collect();
         let heads = self.store()?.get_all(&keys).await?;
         holders.heads = ids.into_iter().zip(heads).collect();

@@ -5,8 +5,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use async_trait::async_trait;
-use futures_util::{StreamExt, future::try_join3, stream::FuturesUnordered};
+use futures_util::{
+    StreamExt,
+    future::{BoxFuture, try_join3},
+    stream::FuturesUnordered,
+};
 use tokio::{
     sync::{Notify, mpsc},
     time::timeout,
@@ -76,14 +79,18 @@ fn wait_of(decision: &Decision) -> Option<Duration> {
 /// Records the runs that end a job of a batch, or let it wait.
 pub(crate) struct MemberEnds;
 
-#[async_trait]
 impl Recorder for MemberEnds {
     fn wants(&self, job: &RunningJob, decision: &Decision) -> bool {
         job.member().is_some() && (decision.outcome.is_final() || wait_of(decision).is_some())
     }
 
-    async fn record(&self, shared: &Shared, runs: mpsc::Receiver<Run>, onward: Onward<'_>) {
-        sharing(run(shared, runs, onward)).await;
+    fn record<'a>(
+        &'a self,
+        shared: &'a Shared,
+        runs: mpsc::Receiver<Run>,
+        onward: Onward<'a>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(sharing(run(shared, runs, onward)))
     }
 }
 

@@ -22,6 +22,7 @@ use self::{drops::Unexpected, failures::Failure, pauses::Pauses};
 use super::{idle::LINGER, phase::Leaf};
 use crate::{
     job::JobError,
+    sorted::map_of,
     step::{
         MAX_STEPS, Place,
         history::{CatchUp, Event, History, Id, StepRetry},
@@ -180,7 +181,7 @@ impl Log {
     /// Gives up the order of the history. Its results still hold, and so does each drop that was the last event of its leaf.
     pub(super) fn diverge(&mut self) {
         self.has_diverged = true;
-        let last = BTreeMap::from_iter(self.expected.iter().map(|(event, id, _)| (*id, *event)));
+        let last = map_of(self.expected.iter().map(|(event, id, _)| (*id, *event)));
         self.expected
             .retain(|(event, id, _)| event.is_result() || (event.is_drop() && last[id].is_drop()));
     }

@@ -1,12 +1,10 @@
 //! Turns the log into records.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    iter,
-};
+use std::{collections::BTreeMap, iter};
 
 use super::{Log, drops::KEPT_DROPS, failures::Failure};
 use crate::{
+    sorted::{map_of, set_of},
     step::history::{CatchUp, Event, History, Id},
     wait::failure::Failed,
 };
@@ -97,7 +95,7 @@ impl Log {
             true => self.own_events(),
             false => Default::default(),
         };
-        let mut drops = BTreeMap::from_iter(pending.iter().map(|id| (*id, 0)));
+        let mut drops = map_of(pending.iter().map(|id| (*id, 0)));
         events.retain(|(event, id)| {
             let count = drops.get_mut(id).filter(|_| event.is_drop());
             count.is_none_or(|count| {
@@ -130,7 +128,7 @@ impl Log {
         let inner = events
             .iter()
             .flat_map(|(_, id)| self.outer_steps(*id).chain([*id]));
-        let outer = BTreeMap::from_iter(inner.filter_map(|id| Some((id, *self.outer.get(&id)?))));
+        let outer = map_of(inner.filter_map(|id| Some((id, *self.outer.get(&id)?))));
         let retries = self.to_retry.iter().map(|id| (Event::Retry, *id));
         let denials = self.all_denials().into_iter();
         let denials = denials.flat_map(|(id, count)| iter::repeat_n((Event::Denied, id), count));
@@ -153,7 +151,7 @@ impl Log {
         if let Some(history) = changes.history {
             self.saved.1 = history;
         }
-        let written = BTreeSet::from_iter(changes.failures.into_iter().map(|(name, _)| name));
+        let written = set_of(changes.failures.into_iter().map(|(name, _)| name));
         let entries = self.entries.iter_mut();
         for failure in entries.filter_map(|entry| entry.failure.as_mut()) {
             failure.unwritten.take_if(|name| written.contains(name));

@@ -4,6 +4,7 @@
 
 use std::{collections::VecDeque, mem, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use tokio::{
     task::yield_now,
     time::{Instant, timeout_at},
@@ -85,7 +86,7 @@ impl Prefetch {
     /// Releases all jobs in a task of its own.
     pub(super) fn release_in(self, tasks: &TaskTracker, shared: &Arc<Shared>) {
         let shared = Arc::clone(shared);
-        tasks.spawn(async move { self.release(&shared).await });
+        tasks.spawn(async move { self.release(&shared).await }.boxed());
     }
 
     /// Returns all jobs to the front of their queues. They count as unstarted until that is done.

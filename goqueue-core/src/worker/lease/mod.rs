@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, stream};
+use futures_util::FutureExt;
 use tokio::{
     sync::oneshot,
     task::JoinSet,
@@ -19,8 +19,10 @@ use tokio::{
 
 use super::{pass_panic_on, shared::Shared};
 use crate::{
+    concurrent,
     context::{Interruption, RunningJob},
     driver::{Lease, LeaseOutcome},
+    sorted::Order,
 };
 
 /// The maximum number of leases per call and of concurrent calls. Calls must complete long before
@@ -51,9 +53,10 @@ async fn keep(shared: &Arc<Shared>) {
         }
         // A pass that is late may hang or be slow. So it continues beside the next one.
         let (shared, (done, answer)) = (Arc::clone(shared), oneshot::channel());
-        passes.spawn(async move {
+        let task = async move {
             let _ = done.send(timeout(lease, extend_due(&shared, lease)).await == Ok(true));
-        });
+        };
+        passes.spawn(task.boxed());
         let answer = timeout(lease / 4, answer).await;
         if answer.is_err() {
             tracing::warn!("timed out extending leases");
@@ -103,7 +106,7 @@ async fn extend_due(shared: &Shared, lease: Duration) -> bool {
             && job.interruption() != Some(Interruption::LeaseLost)
             && !job.is_in_place()
     });
-    due.sort_unstable_by_key(|job| job.expires_at());
+    due.order_by_key(|job| job.expires_at());
     // Refused jobs get a call of their own: a lock on one of them must not cost the other jobs their leases.
     let refused = Vec::from_iter(due.extract_if(.., |job| job.is_refused.load(Relaxed)));
     tokio::join!(extend_now(shared, &due), extend_now(shared, &refused)) == (true, true)
@@ -114,10 +117,7 @@ pub(super) async fn extend_now(shared: &Shared, jobs: &[Arc<RunningJob>]) -> boo
     let lease = shared.settings.lease;
     let calls = jobs.chunks(CHUNK).map(|jobs| extend(shared, jobs, lease));
     let calls: Vec<_> = calls.collect();
-    stream::iter(calls)
-        .buffer_unordered(CALLS)
-        .fold(true, async |all, is_answered| all && is_answered)
-        .await
+    !concurrent::unordered(CALLS, calls).await.contains(&false)
 }
 
 async fn extend(shared: &Shared, jobs: &[Arc<RunningJob>], lease: Duration) -> bool {

@@ -9,6 +9,7 @@ use crate::{
     job::QueueName,
     queue::Queue,
     registry::{choose, endpoint::EndpointInfo},
+    sorted::Order,
     store::WORKER,
     worker::Shared,
 };
@@ -96,7 +97,7 @@ impl Queue {
             .map(|(_, report)| report.value)
             .collect();
         workers.retain(|worker| !worker.is_lost(now));
-        workers.sort_by(|a, b| (&a.host, a.started_at).cmp(&(&b.host, b.started_at)));
+        workers.order_by(|a, b| (&a.host, a.started_at).cmp(&(&b.host, b.started_at)));
         Ok((workers, now))
     }
 }

@@ -1,6 +1,6 @@
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -10,6 +10,7 @@ use super::{
 use crate::{
     driver::WriteCondition,
     error::Result,
+    sorted::set_of,
     store::{Clock, Store, Versioned, WORKER, Write, encode, millis},
     system::random_number,
     worker::{Mode, Shared, hooks::Background},
@@ -42,40 +43,41 @@ struct Places {
 /// Reports the worker, so that [`Queue::workers`](crate::Queue::workers) lists it.
 pub(crate) struct Presence;
 
-#[async_trait]
 impl Background for Presence {
-    async fn run(&self, shared: &Shared, _: Mode) {
-        let Some(store) = shared.patient.optional_store() else {
-            return;
-        };
-        let (began, id) = (Instant::now(), crate::system::random_uuid().to_string());
-        let (mut places, clock) = (Places::default(), Clock::default());
-        let reports = async {
-            let _ = timeout(FIRST_AFTER, shared.has_news.notified()).await;
-            loop {
-                let report = report(shared, store, &clock, &mut places, &id, began);
-                let is_dormant = report.await.unwrap_or_else(|error| {
-                    tracing::debug!(%error, "failed to report the worker");
-                    false
-                });
-                let news = async {
-                    shared.has_news.notified().await;
-                    sleep(NEWS_AFTER).await;
-                };
-                tokio::select! {
-                    biased;
-                    () = shared.rest(REPORT_INTERVAL), if is_dormant => {}
-                    () = sleep(REPORT_INTERVAL), if !is_dormant => {}
-                    () = news => {}
+    fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(store) = shared.patient.optional_store() else {
+                return;
+            };
+            let (began, id) = (Instant::now(), crate::system::random_uuid().to_string());
+            let (mut places, clock) = (Places::default(), Clock::default());
+            let reports = async {
+                let _ = timeout(FIRST_AFTER, shared.has_news.notified()).await;
+                loop {
+                    let report = report(shared, store, &clock, &mut places, &id, began);
+                    let is_dormant = report.await.unwrap_or_else(|error| {
+                        tracing::debug!(%error, "failed to report the worker");
+                        false
+                    });
+                    let news = async {
+                        shared.has_news.notified().await;
+                        sleep(NEWS_AFTER).await;
+                    };
+                    tokio::select! {
+                        biased;
+                        () = shared.rest(REPORT_INTERVAL), if is_dormant => {}
+                        () = sleep(REPORT_INTERVAL), if !is_dormant => {}
+                        () = news => {}
+                    }
                 }
+            };
+            shared.until_settled(reports).await;
+            // If this fails, the worker is listed for another minute.
+            for Place { number, version } in places.held.into_iter().chain(places.unanswered) {
+                let remove = Write::delete_if(WORKER.key(number), version);
+                shared.unless_aborted(store.write_one(remove)).await;
             }
-        };
-        shared.until_settled(reports).await;
-        // If this fails, the worker is listed for another minute.
-        for Place { number, version } in places.held.into_iter().chain(places.unanswered) {
-            let remove = Write::delete_if(WORKER.key(number), version);
-            shared.unless_aborted(store.write_one(remove)).await;
-        }
+        })
     }
 }
 
@@ -169,7 +171,7 @@ fn choose(
             WriteCondition::Version(other.stored.version),
         );
     }
-    let taken = BTreeSet::from_iter(reports.iter().map(|(number, _)| number));
+    let taken = set_of(reports.iter().map(|(number, _)| number));
     let numbers = (1_u64..).map(|number| number.to_string());
     let mut free = numbers.filter(|number| !taken.contains(number));
     let choice = any_below(conflicts * CHOICES + conflicts.min(1) * taken.len());

@@ -10,6 +10,7 @@ use crate::{
     error::Result,
     job::JobId,
     queue::Queue,
+    sorted::Order,
     store::millis,
     worker::Shared,
 };
@@ -48,7 +49,7 @@ pub(super) struct ReportedRun(JobId, u32, u64);
 /// Returns the jobs of a worker that have run longest.
 pub(super) fn longest(shared: &Shared) -> Vec<ReportedRun> {
     let (mut jobs, now) = (shared.running.matching(|_| true), Instant::now());
-    jobs.sort_by_key(|job| job.started);
+    jobs.order_by_key(|job| job.started);
     let reported = jobs.iter().take(MOST).map(|job| {
         let lasted = millis(now.saturating_duration_since(job.started));
         ReportedRun(job.lease().id, job.attempt(), lasted)
@@ -71,7 +72,7 @@ impl Queue {
     pub(crate) async fn runs(&self) -> Result<Runs> {
         let (mut workers, now) = self.worker_reports().await?;
         // A job that was released keeps its attempt, so the newest report counts.
-        workers.sort_by_key(|worker| worker.reported_at);
+        workers.order_by_key(|worker| worker.reported_at);
         let mut runs = Runs::default();
         for worker in workers {
             for ReportedRun(id, attempt, lasted) in worker.jobs {

@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -150,7 +151,8 @@ pub(super) fn add(shared: &Arc<Shared>, runs: Vec<Run>) {
         let front = match queues.entry(queue.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
-                kept.tasks.spawn(repeat(Arc::clone(shared), queue.clone()));
+                kept.tasks
+                    .spawn(repeat(Arc::clone(shared), queue.clone()).boxed());
                 entry.insert(Front::new())
             }
         };

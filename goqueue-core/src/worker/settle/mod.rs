@@ -18,6 +18,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
+use futures_util::FutureExt;
 use tokio::{
     sync::{Notify, futures::OwnedNotified, mpsc},
     task::JoinSet,
@@ -200,7 +201,7 @@ async fn settle(shared: &Arc<Shared>, mut group: Vec<Run>, refused: &mut JoinSet
             refused.join_next().await;
         }
         if let Some(run) = group.pop() {
-            refused.spawn(retry_settlement(Arc::clone(shared), run, error));
+            refused.spawn(retry_settlement(Arc::clone(shared), run, error).boxed());
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{slice, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::{
     sync::mpsc::{self, error::TrySendError},
@@ -16,6 +15,7 @@ use super::{
     finish,
 };
 use crate::{
+    concurrent,
     driver::Verdict,
     retry::TransientBackoff,
     telemetry::JobOutcome,
@@ -63,7 +63,7 @@ pub(in crate::worker) async fn record(shared: Arc<Shared>, receivers: Vec<mpsc::
         recorder.record(shared, runs, Onward { shared, next }).await;
         shared.settle.channel(next).close();
     });
-    join_all(Vec::from_iter(tasks)).await;
+    concurrent::join_all(Vec::from_iter(tasks)).await;
 }
 
 /// The rest of the way after a recorder.
