@@ -8,7 +8,10 @@ use goqueue_conformance::InProcess;
 #[path = "../../list_driver.rs"]
 mod driver;
 
-goqueue_conformance::suite!(InProcess::new("list", || Arc::new(ListDriver::default())));
+goqueue_conformance::suite!(
+    InProcess::new("list", || Arc::new(ListDriver::default())),
+    only_the_driver
+);
 
 #[tokio::test]
 async fn its_scheme_is_registered() {

@@ -61,10 +61,13 @@ impl fmt::Debug for Case {
 /// goqueue_conformance::suite!(InProcess::new("memory", || Arc::new(MemoryDriver::new())));
 /// # fn main() {}
 /// ```
+///
+/// `suite!(harness, only_the_driver)` leaves out the cases of the features that the core builds on a driver's calls, such as batches and
+/// waits. Use it for a further set-up of a driver that has passed the whole suite.
 #[macro_export]
 macro_rules! suite {
-    ($harness:expr) => {
-        $crate::for_each_case! { [$crate::suite_of_tests] [$harness] }
+    ($harness:expr $(, $selection:ident)?) => {
+        $crate::for_each_case! { [$crate::suite_of_tests] [$harness, [$($selection)?]] }
 
         #[test]
         fn child_entry() {
@@ -78,10 +81,10 @@ macro_rules! suite {
 #[macro_export]
 macro_rules! suite_of_tests {
     (
-        [$harness:expr]
+        [$harness:expr, $selection:tt]
         $($clause:ident $module:ident { $($name:ident $(: $clock:ident)?,)+ })+
     ) => {
-        $(
+        $($crate::if_selected! { $selection $module
             mod $module {
                 #[allow(unused_imports, reason = "the harness may be named by a path")]
                 use super::*;
@@ -93,6 +96,39 @@ macro_rules! suite_of_tests {
                     }
                 )+
             }
-        )+
+        })+
+    };
+}
+
+/// Part of [`suite!`]. Expands to the item, unless the selection leaves out its module.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! if_selected {
+    ([] $module:ident $item:item) => {
+        $item
+    };
+    ([only_the_driver] c04_retry_schedule $item:item) => {};
+    ([only_the_driver] c07_answers $item:item) => {};
+    ([only_the_driver] c07_bulk_handlers $item:item) => {};
+    ([only_the_driver] c08_long_jobs $item:item) => {};
+    ([only_the_driver] c09_shutdown $item:item) => {};
+    ([only_the_driver] c13_weights $item:item) => {};
+    ([only_the_driver] c17_schedules $item:item) => {};
+    ([only_the_driver] c17_set_at_run_time $item:item) => {};
+    ([only_the_driver] c18_pause_and_cancel $item:item) => {};
+    ([only_the_driver] c18_cancel_races $item:item) => {};
+    ([only_the_driver] c18_copies $item:item) => {};
+    ([only_the_driver] c19_one_outcome $item:item) => {};
+    ([only_the_driver] c20_batches $item:item) => {};
+    ([only_the_driver] c20_repeated $item:item) => {};
+    ([only_the_driver] c21_workflows $item:item) => {};
+    ([only_the_driver] c22_limits $item:item) => {};
+    ([only_the_driver] c26_generated $item:item) => {};
+    ([only_the_driver] c26_restarts $item:item) => {};
+    ([only_the_driver] c26_waits $item:item) => {};
+    ([only_the_driver] c27_endings $item:item) => {};
+    ([only_the_driver] c28_selections $item:item) => {};
+    ([only_the_driver] $module:ident $item:item) => {
+        $item
     };
 }

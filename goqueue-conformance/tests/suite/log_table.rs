@@ -1,8 +1,6 @@
-//! Every clause of the log has cases, and the README lists them.
+//! Every clause of the log has cases and a mutant.
 
-use std::path::Path;
-
-use goqueue_conformance::log::{LOG_CASES, LOG_MUTANTS, LogCase, LogClause, check_log_table};
+use goqueue_conformance::log::{LOG_CASES, LOG_MUTANTS, LogCase, LogClause};
 
 #[test]
 fn every_clause_has_a_case_and_a_mutant() {
@@ -19,9 +17,4 @@ fn every_clause_has_a_case_and_a_mutant() {
             "{mutant:?} names a case that does not exist"
         );
     }
-}
-
-#[test]
-fn the_readme_lists_the_cases() {
-    check_log_table(&Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md"));
 }

@@ -1,9 +1,9 @@
-//! Every clause has cases, and the README lists them.
+//! Every clause has cases and a mutant.
 
-use std::{collections::HashSet, path::Path};
+use std::collections::HashSet;
 
 use goqueue_conformance::{
-    CASES, Clause, Mutant, check_table,
+    CASES, Clause, Mutant,
     mutants::{MUTANTS, STATE_MUTANTS},
 };
 
@@ -30,9 +30,4 @@ fn every_clause_has_a_mutant() {
             "no mutant violates {clause}"
         );
     }
-}
-
-#[test]
-fn the_readme_lists_the_cases() {
-    check_table(&Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md"));
 }

@@ -3,14 +3,16 @@
 
 use std::time::Duration;
 
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     Handler, Job, JobContext, JobError, JobRef, JobResult, Worker, state::FailedAttempt,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::rig::{Rig, pass};
+use crate::{
+    rig::{Rig, pass},
+    wrap::Op,
+};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 

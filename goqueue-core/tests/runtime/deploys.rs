@@ -3,10 +3,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use goqueue_conformance::wrap::{FaultyDriver, Op};
 use goqueue_core::{Config, Queue};
 
-use crate::rig::{Rig, every, pass};
+use crate::{
+    rig::{Rig, every, pass},
+    wrap::{FaultyDriver, Op},
+};
 
 async fn rule(rig: &Rig) -> String {
     rig.queue.schedules().await.unwrap()[0].schedule.to_string()

@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
-use goqueue_conformance::wrap::Op;
-
 use crate::{
     prefetch::tasks,
     rig::{Rig, pass},
+    wrap::Op,
 };
 
 /// Enqueues three jobs, one after the other. The first push outlasts a reservation, and the next settlements fail.

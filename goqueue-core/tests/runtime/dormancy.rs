@@ -3,11 +3,13 @@
 
 use std::time::Duration;
 
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{BatchState, Config, JobStatus, limit::Limit};
 use tokio::time::sleep;
 
-use crate::rig::{Rig, Task, every, pass};
+use crate::{
+    rig::{Rig, Task, every, pass},
+    wrap::Op,
+};
 
 const MOMENT: Duration = Duration::from_millis(100);
 

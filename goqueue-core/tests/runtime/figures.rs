@@ -4,7 +4,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
     Error, Handler, Job, JobContext, JobError, JobResult, Queue, Result, Worker, WorkerHandle,
     async_trait,
@@ -13,6 +12,8 @@ use goqueue_core::{
 use goqueue_memory::MemoryDriver;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
+
+use crate::wrap::{Around, Wrapped};
 
 const SECOND: Duration = Duration::from_secs(1);
 

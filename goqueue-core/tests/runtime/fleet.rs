@@ -10,7 +10,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
     JobId, QueueName, Result,
     driver::{
@@ -25,6 +24,8 @@ use tokio::{
     task::JoinHandle,
     time::{Instant, sleep},
 };
+
+use crate::wrap::{Around, Wrapped};
 
 /// Half of a round trip.
 const WAY: Duration = Duration::from_millis(5);

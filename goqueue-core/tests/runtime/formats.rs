@@ -6,7 +6,6 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
     Handler, Job, JobContext, JobResult, Queue, QueueName, Result, Worker, async_trait,
     dead_letter::DeadReason,
@@ -17,7 +16,10 @@ use goqueue_core::{
 };
 use serde_json::{Value, json};
 
-use crate::rig::{Rig, Task, every, pass};
+use crate::{
+    rig::{Rig, Task, every, pass},
+    wrap::{Around, Wrapped},
+};
 
 async fn write(rig: &Rig, kind: &'static str, id: &str, value: &Value) {
     let record = Some(Record::new(value.to_string()));

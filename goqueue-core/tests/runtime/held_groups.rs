@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     BatchState, Error, Handler, Job, JobContext, JobError, JobId, JobResult, Queue,
     backlog::Reason,
@@ -14,7 +13,10 @@ use goqueue_memory::MemoryDriver;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::rig::{Rig, Task, pass};
+use crate::{
+    rig::{Rig, Task, pass},
+    wrap::Op,
+};
 
 const QUEUE: &str = "default";
 const HOUR: Duration = Duration::from_secs(3_600);

@@ -3,14 +3,16 @@
 
 use std::time::Duration;
 
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     Envelope, RetryPolicy, WorkerHandle,
     driver::{Record, RecordKey, RecordWrite, WriteCondition},
     history::{Period, Runs},
 };
 
-use crate::rig::{Rig, Task, pass};
+use crate::{
+    rig::{Rig, Task, pass},
+    wrap::Op,
+};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 

@@ -4,13 +4,13 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use goqueue_conformance::wrap::{FaultyDriver, Op};
 use goqueue_core::{Queue, batch::BatchState, limit::Limit};
 use goqueue_memory::MemoryDriver;
 
 use crate::{
     meter::{Meter, Warnings},
     rig::{Rig, Task, every, pass},
+    wrap::{FaultyDriver, Op},
 };
 
 const HOUR: Duration = Duration::from_secs(3600);

@@ -4,7 +4,6 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
     Error, QueueName, Result, WorkerBuilder, WorkerHandle,
     driver::{Driver, Lease, LeaseOutcome, QueueShare, ReserveRequest, Settlement, Verdict},
@@ -18,6 +17,7 @@ use crate::{
     prefetch::tasks,
     prefetch_refusals::refusal,
     rig::{Rig, pass},
+    wrap::{Around, Op, Wrapped},
 };
 
 const LEASE: Duration = Duration::from_secs(30);

@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
     Handler, Job, JobContext, JobResult, Queue, Result, Worker, async_trait,
     driver::{Driver, Lease, LeaseOutcome},
@@ -19,6 +18,7 @@ use tokio::time::sleep;
 use crate::{
     meter::Warnings,
     rig::{Rig, Task, pass},
+    wrap::{Around, Op, Wrapped},
 };
 
 /// A backend that takes a millisecond per extended lease.

@@ -4,7 +4,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use goqueue_conformance::wrap::{Around, FaultyDriver, Op, Wrapped};
 use goqueue_core::{
     Handler, Job, JobContext, JobResult, Queue, QueueName, Result, Worker, WorkerBuilder,
     WorkerHandle, async_trait,
@@ -16,6 +15,8 @@ use tokio::{
     runtime::{Builder, Handle},
     time::{Instant, sleep, timeout},
 };
+
+use crate::wrap::{Around, FaultyDriver, Op, Wrapped};
 
 const LEASE: Duration = Duration::from_secs(600);
 

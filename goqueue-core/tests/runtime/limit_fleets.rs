@@ -4,7 +4,6 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
     Handler, Job, JobContext, JobResult, Result, WorkerBuilder,
     driver::{Capabilities, Claim, ClaimRequest, Driver, LongPoll, ReserveRequest, Reserved},
@@ -18,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     meter::Meter,
     rig::{Rig, Task, pass},
+    wrap::{Around, Op, Wrapped},
 };
 
 const ROUND_TRIP: Duration = Duration::from_millis(10);

@@ -3,12 +3,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use goqueue_conformance::wrap::{FaultControl, Faults, FaultyDriver, Op};
 use goqueue_core::{Handler, Job, JobContext, JobResult, Queue, Worker, limit::Limit};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use crate::rig::{Rig, Task, pass};
+use crate::{
+    rig::{Rig, Task, pass},
+    wrap::{FaultControl, Faults, FaultyDriver, Op},
+};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

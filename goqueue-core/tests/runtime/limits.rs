@@ -3,7 +3,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use goqueue_conformance::wrap::{FaultControl, Faults, FaultyDriver, Op};
 use goqueue_core::{
     Config, Handler, Job, JobContext, JobError, JobResult, Queue, Worker, WorkerBuilder,
     WorkerHandle, limit::Limit,
@@ -13,7 +12,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use crate::rig::pass;
+use crate::{
+    rig::pass,
+    wrap::{FaultControl, Faults, FaultyDriver, Op},
+};
 
 const HOUR: u64 = 3_600_000;
 

@@ -59,3 +59,13 @@ mod starting;
 mod suspects;
 mod waits;
 mod watching;
+
+// Included by path, so that these tests do not wait for the cases of the conformance suite to compile.
+#[path = "../../../goqueue-conformance/src/wrap/mod.rs"]
+#[allow(
+    dead_code,
+    unused_imports,
+    unreachable_pub,
+    reason = "a module of another crate"
+)]
+mod wrap;

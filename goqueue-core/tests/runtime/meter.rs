@@ -4,7 +4,6 @@
 use std::{fmt, mem, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
     Result,
     driver::{
@@ -17,7 +16,10 @@ use parking_lot::Mutex;
 use tracing::{Event, Level, Subscriber, field::Field, subscriber::DefaultGuard};
 use tracing_subscriber::{Layer, layer::Context, prelude::*};
 
-use crate::rig::Rig;
+use crate::{
+    rig::Rig,
+    wrap::{Around, Wrapped},
+};
 
 #[derive(Debug, Default)]
 pub(crate) struct Counts {

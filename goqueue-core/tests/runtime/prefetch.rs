@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     Config, JobRef, JobStatus, QueueName, WorkerHandle,
     driver::{QueueShare, ReserveRequest},
@@ -12,7 +11,10 @@ use goqueue_core::{
 };
 use tokio::time::sleep;
 
-use crate::rig::{Rig, Task, pass};
+use crate::{
+    rig::{Rig, Task, pass},
+    wrap::Op,
+};
 
 pub(crate) fn tasks(jobs: usize, tag: &str, seconds: u64) -> impl Iterator<Item = Task> {
     (0..jobs).map(move |n| Task(format!("{tag} {n}"), seconds))

@@ -4,7 +4,6 @@
 use std::{mem, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
     Error, JobId, QueueName, Result,
     driver::{Driver, LeaseOutcome, Settlement, Verdict},
@@ -19,6 +18,7 @@ use crate::{
     prefetch::tasks,
     prefetch_releases::Front,
     rig::{Rig, pass},
+    wrap::{Around, Op, Wrapped},
 };
 
 pub(crate) fn refusal(transient: bool) -> Error {

@@ -4,7 +4,6 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use goqueue_conformance::wrap::{Around, Op, Wrapped};
 use goqueue_core::{
     JobId, QueueName, Result, WorkerHandle,
     driver::{Driver, LeaseOutcome, Settlement, Verdict},
@@ -17,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     prefetch::tasks,
     rig::{Rig, pass},
+    wrap::{Around, Op, Wrapped},
 };
 
 /// A backend whose released jobs go to the front, as on Redis. Its calls take the longer, the more jobs they have.

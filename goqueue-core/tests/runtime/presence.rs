@@ -3,13 +3,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use goqueue_conformance::wrap::{FaultyDriver, Op};
 use goqueue_core::{Handler, Job, JobContext, JobResult, Queue, Worker};
 use goqueue_memory::MemoryDriver;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::rig::{Rig, pass};
+use crate::{
+    rig::{Rig, pass},
+    wrap::{FaultyDriver, Op},
+};
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Long;

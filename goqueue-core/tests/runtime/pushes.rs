@@ -10,7 +10,6 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
     Error, JobId, QueueName, Result, async_trait,
     driver::{Capabilities, Driver, NewJob, PushOutcome},
@@ -20,6 +19,8 @@ use tokio::{
     runtime::{Builder, Runtime},
     time::{sleep, timeout},
 };
+
+use crate::wrap::{Around, Wrapped};
 
 const CALL: Duration = Duration::from_millis(10);
 

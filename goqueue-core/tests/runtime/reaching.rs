@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
     Error, Handler, Job, JobContext, JobResult, Queue, Result, Worker, WorkerHandle, async_trait,
     driver::{
@@ -19,6 +18,8 @@ use goqueue_core::{
 use goqueue_memory::MemoryDriver;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+
+use crate::wrap::{Around, Wrapped};
 
 /// A backend whose reserving and settling can be made to fail, and which records when they succeed
 /// again.

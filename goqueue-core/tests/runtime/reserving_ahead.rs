@@ -3,7 +3,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     Job, JobContext, JobResult, Priority, Worker, WorkerBuilder, WorkerHandle, limit::Limit,
 };
@@ -11,7 +10,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use crate::rig::{Rig, pass};
+use crate::{
+    rig::{Rig, pass},
+    wrap::Op,
+};
 
 const CALL: Duration = Duration::from_millis(2);
 const URGENT: usize = usize::MAX;

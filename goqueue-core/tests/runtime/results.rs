@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{JobRef, JobStatus};
 use tokio::time::timeout;
 
-use crate::rig::{Rig, Task, pass};
+use crate::{
+    rig::{Rig, Task, pass},
+    wrap::Op,
+};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 

@@ -3,7 +3,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     Handler, Job, JobContext, JobError, JobResult, QueueName,
     dead_letter::DeadReason,
@@ -13,7 +12,10 @@ use goqueue_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::rig::{Rig, Task, pass};
+use crate::{
+    rig::{Rig, Task, pass},
+    wrap::Op,
+};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -7,7 +7,6 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use goqueue_conformance::wrap::{Around, FaultControl, FaultyDriver, Op, Wrapped};
 use goqueue_core::{
     Handler, Job, JobContext, JobResult, Queue, Schedule, Worker, WorkerBuilder, WorkerHandle,
     driver::{Capabilities, Driver, InspectCapability},
@@ -16,6 +15,8 @@ use goqueue_core::{
 use goqueue_memory::MemoryDriver;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+
+use crate::wrap::{Around, FaultControl, FaultyDriver, Op, Wrapped};
 
 type Started = Arc<Mutex<Vec<String>>>;
 

@@ -6,13 +6,15 @@ use std::{
     time::Duration,
 };
 
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{Handler, Job, JobContext, JobResult, Queue, Schedule, Worker};
 use goqueue_memory::MemoryDriver;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::rig::{Rig, Task, pass};
+use crate::{
+    rig::{Rig, Task, pass},
+    wrap::Op,
+};
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Work;

@@ -4,7 +4,6 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::join_all;
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{
     Envelope, Priority, Queue, QueueName, Schedule,
     driver::{JobState, PageRequest},
@@ -14,7 +13,10 @@ use goqueue_core::{
 };
 use goqueue_memory::MemoryDriver;
 
-use crate::rig::{Rig, Task, every, pass};
+use crate::{
+    rig::{Rig, Task, every, pass},
+    wrap::Op,
+};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

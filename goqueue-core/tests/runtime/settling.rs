@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
     Error, Handler, Job, JobContext, JobOutcome, JobResult, Queue, QueueName, Result, Worker,
     async_trait,
@@ -20,6 +19,8 @@ use goqueue_core::{
 use goqueue_memory::MemoryDriver;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Barrier;
+
+use crate::wrap::{Around, Wrapped};
 
 const JOBS: usize = 6;
 

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{Schedule, WorkerBuilder};
 
-use crate::rig::{Rig, Task, pass};
+use crate::{
+    rig::{Rig, Task, pass},
+    wrap::Op,
+};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 

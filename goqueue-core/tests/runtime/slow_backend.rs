@@ -4,10 +4,12 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{JobId, JobStatus, Queue, state::Cancelled};
 
-use crate::rig::{Rig, Task, every, pass};
+use crate::{
+    rig::{Rig, Task, every, pass},
+    wrap::Op,
+};
 
 #[tokio::test(start_paused = true)]
 async fn a_pause_takes_effect() {

@@ -12,7 +12,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use goqueue_conformance::wrap::{Around, FaultControl, Faults, FaultyDriver, Op, Wrapped};
 use goqueue_core::{
     Handler, Job, JobContext, JobError, JobId, JobResult, Queue, QueueName, Result, Worker,
     WorkerBuilder,
@@ -30,6 +29,8 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
+
+use crate::wrap::{Around, FaultControl, Faults, FaultyDriver, Op, Wrapped};
 
 const LEASE: Duration = Duration::from_secs(3);
 const SECOND: Duration = Duration::from_secs(1);

@@ -4,10 +4,12 @@
 use std::time::Duration;
 
 use futures_util::{TryStreamExt, future::join_all};
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{BatchState, Error, JobId, JobRef, JobStatus, queue::Updates};
 
-use crate::rig::{Rig, Task, pass};
+use crate::{
+    rig::{Rig, Task, pass},
+    wrap::Op,
+};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 

@@ -10,8 +10,8 @@ mod postgres {
 mod pgbouncer {
     use crate::support::PostgresHarness;
 
-    goqueue_conformance::suite!(PostgresHarness::through_pooler(
-        "pgbouncer",
-        "GOQUEUE_TEST_PGBOUNCER_URL"
-    ));
+    goqueue_conformance::suite!(
+        PostgresHarness::through_pooler("pgbouncer", "GOQUEUE_TEST_PGBOUNCER_URL"),
+        only_the_driver
+    );
 }

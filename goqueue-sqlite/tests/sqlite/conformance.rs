@@ -97,7 +97,7 @@ impl Harness for SqliteHarness {
 mod one_handle {
     use super::SqliteHarness;
 
-    goqueue_conformance::suite!(SqliteHarness::new("sqlite", true));
+    goqueue_conformance::suite!(SqliteHarness::new("sqlite", true), only_the_driver);
 }
 
 mod several_handles {

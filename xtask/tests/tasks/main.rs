@@ -9,4 +9,3 @@ mod readme;
 mod repeatable;
 mod session;
 mod tree;
-mod words;

@@ -1,10 +1,10 @@
 //! The real worker, with a fault at each of its calls in turn. Every call takes a millisecond of the paused clock.
 
-use goqueue_conformance::wrap::{Faults, Op};
 use goqueue_core::JobError;
 use tokio::time::sleep;
 
 use super::*;
+use crate::wrap::{Faults, Op};
 
 const CALL: Duration = Duration::from_millis(1);
 

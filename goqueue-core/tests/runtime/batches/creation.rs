@@ -1,10 +1,10 @@
 //! Creators and workers that are lost half-way.
 
-use goqueue_conformance::wrap::{Faults, Op};
 use goqueue_core::{BatchState::*, JobError, driver::PageRequest};
 use tokio::time::{sleep, timeout};
 
 use super::*;
+use crate::wrap::{Faults, Op};
 
 const CALL: Duration = Duration::from_millis(1);
 

@@ -1,13 +1,15 @@
 //! Jobs that come again when their batch is due to be deleted.
 
-use goqueue_conformance::{Faults, wrap::Op};
 use goqueue_core::{
     JobError,
     driver::{JobState, NewJob, PageRequest},
 };
 
 use super::*;
-use crate::rig::without_lookups;
+use crate::{
+    rig::without_lookups,
+    wrap::{Faults, Op},
+};
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_ends_again_during_the_deletion_leaves_no_marks() {

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use goqueue_conformance::wrap::{Faults, Op};
 use goqueue_core::{BatchState::*, driver::PageRequest};
 use tokio::time::{sleep, timeout};
 
 use super::*;
+use crate::wrap::{Faults, Op};
 
 #[tokio::test(start_paused = true)]
 async fn a_repeated_batch_runs_the_rows_of_the_one_that_failed() {

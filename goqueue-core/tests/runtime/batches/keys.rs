@@ -1,10 +1,10 @@
 //! With a key, repeating the call is safe.
 
-use goqueue_conformance::wrap::{Faults, Op};
 use goqueue_core::{BatchState::*, Workflow, driver::PageRequest};
 use tokio::time::timeout;
 
 use super::*;
+use crate::wrap::{Faults, Op};
 
 const CALL: Duration = Duration::from_millis(1);
 

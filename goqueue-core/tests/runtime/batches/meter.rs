@@ -9,7 +9,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
     Queue, Result,
     driver::{
@@ -19,6 +18,8 @@ use goqueue_core::{
     },
 };
 use tokio::time::sleep;
+
+use crate::wrap::{Around, Wrapped};
 
 pub(super) const ROUND_TRIP: Duration = Duration::from_millis(10);
 

@@ -21,7 +21,6 @@ mod workflows;
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use goqueue_conformance::wrap::{FaultControl, FaultyDriver};
 use goqueue_core::{
     BatchState, BatchStatus, Handler, Job, JobContext, JobResult, Queue, QueueName, RetryPolicy,
     Worker, WorkerBuilder, driver::Selection,
@@ -29,6 +28,8 @@ use goqueue_core::{
 use goqueue_memory::testing::TestQueue;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+
+use crate::wrap::{FaultControl, FaultyDriver};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);

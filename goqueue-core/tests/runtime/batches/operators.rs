@@ -1,6 +1,5 @@
 //! Cancelling, retrying and scheduling batches and workflows.
 
-use goqueue_conformance::wrap::{Faults, Op};
 use goqueue_core::{
     BatchState::*,
     Error, JobError, Schedule,
@@ -11,6 +10,7 @@ use goqueue_core::{
 use tokio::time::sleep;
 
 use super::*;
+use crate::wrap::{Faults, Op};
 
 #[tokio::test(start_paused = true)]
 async fn a_packed_batch_can_be_cancelled_before_it_is_unpacked() {
@@ -156,7 +156,7 @@ async fn a_schedule_runs_one_batch_at_a_time() {
 async fn a_job_of_a_workflow_is_waiting_until_its_push_succeeds() {
     let app = App::succeeding();
     let (queue, faults) = app.faulty();
-    faults.fail(goqueue_conformance::wrap::Op::Push, 1);
+    faults.fail(crate::wrap::Op::Push, 1);
     let mut flow = queue.workflow("w");
     flow.add("a", tag("a"));
     let flow = flow.enqueue().await.unwrap();

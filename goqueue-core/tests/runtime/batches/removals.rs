@@ -1,6 +1,5 @@
 //! Members that leave their queue without a worker, and a member whose bulk call is repeated.
 
-use goqueue_conformance::wrap::{Around, Faults, Op, Wrapped};
 use goqueue_core::{
     Batch,
     BatchState::*,
@@ -12,6 +11,7 @@ use goqueue_core::{
 use tokio::time::{sleep, timeout};
 
 use super::*;
+use crate::wrap::{Around, Faults, Op, Wrapped};
 
 const CALL: Duration = Duration::from_millis(1);
 

@@ -1,8 +1,8 @@
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{BatchState::*, Error, JobError, driver::PageRequest};
 use tokio::time::{sleep, timeout};
 
 use super::*;
+use crate::wrap::Op;
 
 #[tokio::test(start_paused = true)]
 async fn an_empty_batch_ends_at_once() {

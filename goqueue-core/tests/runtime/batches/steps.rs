@@ -1,9 +1,9 @@
 use std::future::ready;
 
-use goqueue_conformance::wrap::Op;
 use goqueue_core::{JobError, driver::RecordKey, state::MAX_OUTPUT, step::MAX_STEPS};
 
 use super::*;
+use crate::wrap::Op;
 
 #[tokio::test(start_paused = true)]
 async fn steps_outlast_a_dead_letter_and_end_with_the_job() {

@@ -1,6 +1,5 @@
 //! Planned waits stop the clocks of a batch, and records go when they are no longer needed.
 
-use goqueue_conformance::wrap::{Faults, Op, Wrapped};
 use goqueue_core::{
     BatchId,
     BatchState::*,
@@ -9,7 +8,11 @@ use goqueue_core::{
 };
 
 use super::*;
-use crate::{rig::without_lookups, waits::costs::Distant};
+use crate::{
+    rig::without_lookups,
+    waits::costs::Distant,
+    wrap::{Faults, Op, Wrapped},
+};
 
 pub(super) async fn pass_days(app: &App, days: u32) {
     for _ in 0..days {
@@ -206,7 +209,7 @@ async fn a_batch_is_kept_while_a_surplus_copy_waits() {
     let app = App::succeeding();
     let (queue, faults) = app.faulty();
     let batch = |queue: &Queue| queue.batch("b").key("k").keep(SECOND);
-    faults.lose(goqueue_conformance::wrap::Op::Push, 1);
+    faults.lose(crate::wrap::Op::Push, 1);
     let delayed = queue.enqueue(tag("a")).delay(DAY);
     batch(&queue).enqueue_all([delayed]).await.unwrap_err();
     batch(&app.queue).enqueue_all([tag("a")]).await.unwrap();
@@ -230,7 +233,7 @@ async fn a_batch_is_kept_while_a_surplus_copy_is_held_for_weeks() {
     let batch = |queue: &Queue| queue.batch("b").key("k").keep(SECOND);
     let ahead = app.queue.enqueue(tag("ahead")).ordering_key("o");
     ahead.delay(40 * DAY).await.unwrap();
-    faults.lose(goqueue_conformance::wrap::Op::Push, 1);
+    faults.lose(crate::wrap::Op::Push, 1);
     let held = queue.enqueue(tag("a")).ordering_key("o");
     batch(&queue).enqueue_all([held]).await.unwrap_err();
     batch(&app.queue).enqueue_all([tag("a")]).await.unwrap();

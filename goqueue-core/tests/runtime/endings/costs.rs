@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use async_trait::async_trait;
-use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
     Enqueued, Result,
     driver::{
@@ -14,6 +13,7 @@ use goqueue_core::{
 use goqueue_memory::MemoryDriver;
 
 use super::*;
+use crate::wrap::{Around, Wrapped};
 
 #[derive(Debug, Default)]
 struct Counts {

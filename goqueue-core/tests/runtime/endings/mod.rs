@@ -8,14 +8,16 @@ mod leftovers;
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
-use goqueue_conformance::wrap::{Faults, FaultyDriver, Op};
 use goqueue_core::{
     Error, Handler, Job, JobContext, JobId, JobResult, JobStatus, Queue, QueueName, RetryPolicy,
     driver::PageRequest, state::Cancelled,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::rig::{Rig, Task, pass};
+use crate::{
+    rig::{Rig, Task, pass},
+    wrap::{Faults, FaultyDriver, Op},
+};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -15,7 +15,6 @@ use std::{
     time::Duration,
 };
 
-use goqueue_conformance::wrap::{Around, Wrapped};
 use goqueue_core::{
     Config, Error, Handler, Job, JobContext, JobId, JobResult, Priority, Queue, QueueName, Result,
     Worker, WorkerBuilder, async_trait,
@@ -26,7 +25,10 @@ use goqueue_memory::MemoryDriver;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::rig::pass;
+use crate::{
+    rig::pass,
+    wrap::{Around, Wrapped},
+};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -116,7 +116,7 @@ async fn a_caller_sees_each_progress_before_a_wait_and_none_twice() {
     });
     // The worker stores the progress of all jobs while this one repeats its sleeps.
     let driver = Arc::clone(stage.queue.driver());
-    let state = goqueue_conformance::wrap::Op::State;
+    let state = crate::wrap::Op::State;
     costs::count_calls(&mut stage, driver).slow(state, SECOND * 6 / 10);
     let id = stage.queue.enqueue(role("")).tracked(HOUR).await.unwrap();
     let job = stage.test.queue().job("default", id.id());

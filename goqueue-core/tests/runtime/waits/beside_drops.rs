@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use futures_util::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
-use goqueue_conformance::wrap::{Faults, FaultyDriver, Op};
 use goqueue_core::{QueueName, driver::Selection};
 use tokio::{
     sync::Notify,
@@ -12,7 +11,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::rig::pass;
+use crate::{
+    rig::pass,
+    wrap::{Faults, FaultyDriver, Op},
+};
 
 const NEVER: u64 = 1_000_000;
 

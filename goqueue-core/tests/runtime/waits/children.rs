@@ -1,14 +1,16 @@
 //! Parents and children that end in unusual ways.
 
 use futures_util::{StreamExt, TryStreamExt};
-use goqueue_conformance::wrap::{Faults, FaultyDriver, Op, Wrapped};
 use goqueue_core::{
     Envelope, QueueName,
     driver::{JobState, NewJob, Selection},
 };
 
 use super::{costs::Distant, *};
-use crate::rig::{pass, without_lookups};
+use crate::{
+    rig::{pass, without_lookups},
+    wrap::{Faults, FaultyDriver, Op, Wrapped},
+};
 
 /// The parent calls a child, which calls a grandchild in a queue that no worker serves.
 async fn family(run: Run) -> JobResult {

@@ -1,7 +1,6 @@
 //! How many calls waits take, in all and one after the other.
 
 use futures_util::future::try_join_all;
-use goqueue_conformance::wrap::{Around, FaultControl, FaultyDriver, Op, Wrapped};
 use goqueue_core::{
     QueueName, Result, async_trait,
     driver::{DeadLetterInfo, Driver, Inspect, JobInfo, JobState, Page, QueueStats, Selection},
@@ -9,7 +8,10 @@ use goqueue_core::{
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::rig::pass;
+use crate::{
+    rig::pass,
+    wrap::{Around, FaultControl, FaultyDriver, Op, Wrapped},
+};
 
 const TRIP: Duration = Duration::from_millis(10);
 const OPS: [Op; 6] = [

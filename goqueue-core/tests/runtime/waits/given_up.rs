@@ -6,11 +6,13 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use goqueue_conformance::wrap::{Faults, FaultyDriver, Op};
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::rig::pass;
+use crate::{
+    rig::pass,
+    wrap::{Faults, FaultyDriver, Op},
+};
 
 const NEVER: u64 = 1_000_000;
 

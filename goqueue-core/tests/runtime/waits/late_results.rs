@@ -5,7 +5,6 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use goqueue_conformance::wrap::{FaultyDriver, Op};
 use tokio::{
     select,
     sync::Notify,
@@ -13,7 +12,10 @@ use tokio::{
 };
 
 use super::*;
-use crate::rig::pass;
+use crate::{
+    rig::pass,
+    wrap::{FaultyDriver, Op},
+};
 
 const MILLI: Duration = Duration::from_millis(1);
 

@@ -5,11 +5,13 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use goqueue_conformance::wrap::{FaultyDriver, Op};
 use goqueue_core::wait::{MAX_UNREAD, MESSAGE_KEEP, StepKind};
 
 use super::*;
-use crate::rig::pass;
+use crate::{
+    rig::pass,
+    wrap::{FaultyDriver, Op},
+};
 
 /// Notes the messages of the key that is its role, until there is none for a day.
 async fn reader(run: Run) -> JobResult {

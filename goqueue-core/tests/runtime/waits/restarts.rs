@@ -1,10 +1,12 @@
 //! Jobs that start afresh. What depends on a driver is in the conformance suite.
 
-use goqueue_conformance::wrap::{Faults, FaultyDriver, Op};
 use goqueue_core::{BatchState, wait::StepState};
 
 use super::*;
-use crate::rig::pass;
+use crate::{
+    rig::pass,
+    wrap::{Faults, FaultyDriver, Op},
+};
 
 /// Has a step and a sleep for each number up to 3.
 async fn counter(run: Run) -> JobResult {

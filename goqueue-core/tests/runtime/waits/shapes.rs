@@ -5,12 +5,11 @@ use futures_util::{
     future::{join_all, try_join_all},
     stream::FuturesUnordered,
 };
-use goqueue_conformance::wrap::Op;
 use goqueue_core::wait::StepState;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
-use crate::{meter::Warnings, rig::pass};
+use crate::{meter::Warnings, rig::pass, wrap::Op};
 
 pub(super) fn warned(warnings: &Warnings, of: &str) -> usize {
     let warnings = warnings.0.lock();
