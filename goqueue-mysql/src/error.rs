@@ -363,6 +363,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs a server: `cargo xtask test`"]
     async fn every_number_is_told_apart() {
         for (number, is_transient, is_contention, is_unconnected) in [
             (1205, true, true, false),
@@ -421,6 +422,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs a server: `cargo xtask test`"]
     async fn a_failover_of_vitess_is_transient() {
         let error = "1105, MESSAGE_TEXT = 'target: shop.0.primary: primary is not serving'";
         assert!(reported(error).await.is_transient());

@@ -47,10 +47,15 @@ fn step(arguments: &str) -> Step {
 }
 
 /// Returns the lints. `advisories` adds the one that downloads the advisory database.
-pub(crate) fn lints(advisories: bool) -> Vec<Step> {
+pub(crate) fn lints(advisories: bool, workspace: &Metadata) -> Vec<Step> {
+    // `--all-targets` leaves these out.
+    let with_servers = crate::test::programs_with_servers(workspace.workspace_packages()).join(" ");
     let mut steps = vec![
         step("fmt --all --check"),
         step("clippy --workspace --all-targets --all-features -- --deny warnings"),
+        step(&format!(
+            "clippy --workspace {with_servers} --all-features -- --deny warnings"
+        )),
         // With an example, dependencies have the features with which clippy has checked them.
         step("doc --workspace --no-deps --all-features --lib --example quickstart"),
         step("deny --all-features check licenses bans sources"),

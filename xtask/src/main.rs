@@ -176,7 +176,7 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
         Task::Check(ref args) | Task::Ci(ref args) => {
             let mut steps = Vec::new();
             if !args.builds {
-                steps.extend(check::lints(args.advisories));
+                steps.extend(check::lints(args.advisories, &workspace));
             }
             if !args.lints {
                 steps.push(check::facade("--no-default-features"));

@@ -223,6 +223,7 @@ async fn letters_that_are_named_twice_or_not_there_are_counted_as_what_they_are(
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn what_is_no_job_is_shown_and_named_harmless() {
     let place = Place::new(Kind::Mysql).await;
     let queue = place.queue().await;

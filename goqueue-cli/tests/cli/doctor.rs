@@ -133,6 +133,7 @@ fn a_configuration_that_cannot_be_used_is_a_problem() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn wrong_logins_and_databases_say_what_to_correct() {
     let place = Place::new(Kind::Mysql).await;
     let url = Kind::Mysql.url();
@@ -160,6 +161,7 @@ async fn wrong_logins_and_databases_say_what_to_correct() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn tables_that_are_missing_are_a_problem_where_nobody_makes_them() {
     let place = Place::with(Kind::Mysql, "mysql.auto_migrate = false").await;
     let answer = place.run(&["doctor"]);
@@ -186,6 +188,7 @@ async fn tables_that_are_missing_are_a_problem_where_nobody_makes_them() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn the_state_store_is_diagnosed_and_migrated_too() {
     let state = Place::new(Kind::Mysql).await;
     let settings = format!("state.url = '{}'\nmysql.auto_migrate = false", state.url);

@@ -15,6 +15,7 @@ use super::{
 const TEXT: &str = "red\u{1b}[31m\u{9b}2J\u{202e}";
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn control_characters_are_escaped() {
     let place = Place::new(Kind::Redis).await;
     let queue = place.queue().await;

@@ -38,6 +38,7 @@ async fn finding(place: &Place, processes: std::ops::Range<u32>) -> Option<Value
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn workers_that_can_use_all_connections_are_reported() {
     for (kind, each) in [(Kind::Postgres, 11), (Kind::Mysql, 10)] {
         let place = Place::new(kind).await;

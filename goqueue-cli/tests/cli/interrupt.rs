@@ -133,6 +133,7 @@ async fn a_scan_that_is_stopped_loses_nothing_and_goes_on(kind: Kind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_removal_that_is_stopped_goes_on() {
     let place = Place::new(Kind::Redis).await;
     let queue = place.queue().await;

@@ -8,6 +8,7 @@ use super::{
 };
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_backlog_moves_after_confirmation() {
     let (old, new) = (
         Place::new(Kind::Sqlite).await,
@@ -38,6 +39,7 @@ async fn a_backlog_moves_after_confirmation() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn unfit_targets_leave_the_jobs_in_the_source() {
     let (old, sqs) = (Place::new(Kind::Sqlite).await, Place::new(Kind::Sqs).await);
     old.queue()
@@ -69,6 +71,7 @@ async fn unfit_targets_leave_the_jobs_in_the_source() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_limit_is_carried_or_reported() {
     let (old, new, sqs) = tokio::join!(
         Place::new(Kind::Sqlite),

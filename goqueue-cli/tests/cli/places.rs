@@ -34,12 +34,21 @@ macro_rules! on_backends {
         on_backends!($test: redis, cluster, mysql, postgres, sqlite $(, $more)*);
     };
     ($test:ident: $($backend:ident),+) => {
-        mod $test {$(
-            #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-            async fn $backend() {
-                super::$test(crate::places::Kind::named(stringify!($backend))).await;
-            }
-        )+}
+        mod $test { $(crate::places::on_backends!(@choose $test $backend);)+ }
+    };
+    ($test:ident with Python and Node: $($backend:ident),+) => {
+        mod $test { $(crate::places::on_backends!(@declare $test $backend "needs Python and Node: `cargo xtask test --extended`");)+ }
+    };
+    (@choose $test:ident sqlite) => { crate::places::on_backends!(@declare $test sqlite); };
+    (@choose $test:ident $backend:ident) => {
+        crate::places::on_backends!(@declare $test $backend "needs a server: `cargo xtask test`, with and without `--extended`");
+    };
+    (@declare $test:ident $backend:ident $($reason:literal)?) => {
+        #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+        $(#[ignore = $reason])?
+        async fn $backend() {
+            super::$test(crate::places::Kind::named(stringify!($backend))).await;
+        }
     };
 }
 pub(super) use on_backends;

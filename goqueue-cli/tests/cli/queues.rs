@@ -139,6 +139,7 @@ async fn a_long_list_goes_on_where_it_ended(kind: Kind) {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_name_that_nobody_used_is_pointed_out() {
     let place = Place::new(Kind::Redis).await;
     place.run(&["enqueue", "n", "1", "--queue", "mail"]).out();

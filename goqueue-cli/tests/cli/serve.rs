@@ -198,6 +198,7 @@ async fn payloads_are_encrypted_in_the_backend_and_plain_in_replies() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn sqs_takes_jobs_and_names_what_it_lacks() {
     let place = Place::new(Kind::Sqs).await;
     let (served, job) = (Served::start(&place), json!({ "name": "n" }));

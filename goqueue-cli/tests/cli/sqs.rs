@@ -17,6 +17,7 @@ fn refusals(place: &Place, commands: &[&[&str]]) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn what_it_cannot_do_is_refused_by_name_with_what_to_use_instead() {
     for (kind, name) in [
         (Kind::Sqs, "sqs-refusals.txt"),

@@ -217,6 +217,7 @@ async fn the_live_view_follows_the_queues_and_leaves_the_screen_as_it_was(kind: 
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn no_colour_is_asked_for_in_words_and_control_c_ends_it() {
     let place = Place::new(Kind::Redis).await;
     three_die(&place.queue().await).await;
@@ -240,6 +241,7 @@ async fn no_colour_is_asked_for_in_words_and_control_c_ends_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn into_a_pipe_go_plain_lines() {
     let place = Place::new(Kind::Redis).await;
     three_die(&place.queue().await).await;
@@ -266,6 +268,7 @@ async fn into_a_pipe_go_plain_lines() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn long_errors_are_cut_on_a_terminal_and_whole_in_a_pipe() {
     let place = Place::new(Kind::Redis).await;
     three_die(&place.queue().await).await;
@@ -286,6 +289,7 @@ async fn long_errors_are_cut_on_a_terminal_and_whole_in_a_pipe() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_job_that_is_tried_again_says_why_on_80_columns() {
     let place = Place::new(Kind::Redis).await;
     fail_once(&place.queue().await).await;
@@ -300,6 +304,7 @@ async fn a_job_that_is_tried_again_says_why_on_80_columns() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_question_is_asked_and_only_yes_is_yes() {
     let place = Place::new(Kind::Redis).await;
     three_die(&place.queue().await).await;

@@ -129,6 +129,7 @@ async fn the_dashboard_shows_what_the_command_prints(kind: Kind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn the_dashboard_is_safe_by_default() {
     let place = Place::new(Kind::Redis).await;
     let web = Web::start(&place, &["--read-only", "--host", "jobs.example.org"]);
@@ -178,6 +179,7 @@ async fn running_workers_are_listed(kind: Kind) {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_host_name_without_a_password_is_a_warning() {
     let place = Place::new(Kind::Redis).await;
     for (args, warns) in [(&["--host", "jobs.example.org"][..], true), (&[], false)] {
@@ -193,6 +195,7 @@ async fn a_host_name_without_a_password_is_a_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn the_counts_of_a_slow_backend_are_late_and_not_missing() {
     const QUEUES: usize = 30;
     let place = Place::new(Kind::Redis).await;

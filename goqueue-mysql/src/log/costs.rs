@@ -121,6 +121,7 @@ impl Counted {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn partitions_are_found_without_reading_messages() {
     let counted = Counted::new().await;
     counted.publish(3_000, 30).await;
@@ -154,6 +155,7 @@ async fn partitions_are_found_without_reading_messages() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_batch_takes_a_constant_number_of_statements() {
     let counted = Counted::new().await;
     counted.publish(1_212, 1).await;
@@ -249,6 +251,7 @@ async fn idle_rows(keys: usize, keep: Duration, has_slow_group: bool) -> i64 {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn finished_keys_are_not_read_again() {
     for (keep, has_slow_group) in [
         (Duration::ZERO, false),

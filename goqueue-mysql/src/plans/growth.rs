@@ -37,6 +37,7 @@ async fn reading<T>(driver: &MysqlDriver, call: impl Future<Output = T>) -> (T, 
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_backlog() {
     let (tables, queue) = (Tables::on(SERVER).await, queue());
     let driver = &tables.driver;
@@ -78,6 +79,7 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn among_other_workers_a_claim_begins_behind_their_jobs_and_ends_its_turn() {
     let mut tables = Tables::on(SERVER).await;
     tables.fill(4_000, "n DIV 700").await;
@@ -115,6 +117,7 @@ async fn among_other_workers_a_claim_begins_behind_their_jobs_and_ends_its_turn(
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn jobs_join_and_leave_groups_without_reading_the_backlog() {
     let tables = Tables::on(SERVER).await;
     let driver = &tables.driver;
@@ -146,6 +149,7 @@ async fn jobs_join_and_leave_groups_without_reading_the_backlog() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_listing_passes_a_bounded_number_of_other_jobs() {
     let (mut tables, queue) = (Tables::on(SERVER).await, queue());
     tables.fill(500, "n").await;
@@ -171,6 +175,7 @@ async fn a_listing_passes_a_bounded_number_of_other_jobs() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn an_estimate_reads_as_many_rows_in_any_backlog() {
     let (mut tables, mut reads) = (Tables::on(SERVER).await, Vec::new());
     tables.fill(3_000, "n").await;

@@ -141,6 +141,7 @@ async fn handler_log(file: PathBuf) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn one_program_has_one_handler_log_whatever_its_file_says() {
     let queue = format!("swap-{}", unique());
     let drivers = [

@@ -140,6 +140,7 @@ fn schema() -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_job_causes_few_claims_of_30_workers_on_redis() {
     let prefix = format!("redis.prefix = '{}'", unique());
     let claims = claims_per_job("GOQUEUE_TEST_REDIS_URL", &prefix, 30, 20).await;
@@ -147,12 +148,14 @@ async fn a_job_causes_few_claims_of_30_workers_on_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_job_causes_few_claims_of_12_workers_on_postgres() {
     let claims = claims_per_job("GOQUEUE_TEST_POSTGRES_URL", &schema(), 12, 20).await;
     assert!(claims <= 5, "{claims}");
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn empty_queues_are_not_claimed_from_on_mysql() {
     let prefix = format!("mysql.prefix = 'f{}'", &unique()[16..]);
     let claims = claims_per_job("GOQUEUE_TEST_MYSQL_URL", &prefix, 1, 20).await;

@@ -29,6 +29,7 @@ async fn redis() -> Queue {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn layers_hooks_and_sampler_work_over_redis() {
     let recorder = PrometheusBuilder::new().build_recorder();
     let figures = recorder.handle();
@@ -102,6 +103,7 @@ async fn layers_hooks_and_sampler_work_over_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn short_jobs_follow_each_other_over_redis() {
     let queue = redis().await;
     queue.enqueue_all(vec![Act::Brief; 200]).await.unwrap();

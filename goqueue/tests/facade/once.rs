@@ -47,6 +47,7 @@ async fn answers(jobs: &str, state: Option<&str>) -> Vec<Result<bool, String>> {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn the_database_is_that_of_the_jobs_or_of_the_state() {
     let (postgres, redis) = (
         url("GOQUEUE_TEST_POSTGRES_URL"),
@@ -62,6 +63,7 @@ async fn the_database_is_that_of_the_jobs_or_of_the_state() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn any_other_queue_refuses_by_name() {
     let (redis, mysql) = (url("GOQUEUE_TEST_REDIS_URL"), url("GOQUEUE_TEST_MYSQL_URL"));
     let sqs = sqs(&unique()[8..], false);
@@ -96,6 +98,7 @@ impl Handler for Monthly {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_job_that_starts_afresh_has_its_effect_once_more() {
     let config = patient(&url("GOQUEUE_TEST_POSTGRES_URL"), "");
     let (queue, name) = (Queue::connect(&config).await.unwrap(), unique());

@@ -102,6 +102,7 @@ async fn trace(queue: &Queue, name: &str) -> Vec<Step> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_failing_job_has_one_trace_on_every_driver() {
     let drivers = drivers().await;
     let queue = format!("trace-{}", goqueue::JobId::new());

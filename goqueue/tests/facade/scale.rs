@@ -76,6 +76,7 @@ impl Handler for Invoice {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn one_call_cancels_any_number_of_jobs() {
     const BATCH: usize = 500;
     let jobs = std::env::var("GOQUEUE_TEST_JOBS").map_or(2_000, |jobs| jobs.parse().unwrap());
@@ -120,6 +121,7 @@ impl Handler for Answer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_thousand_callers_get_the_result() {
     for (driver, queue, name) in all().await {
         let enqueued = queue.enqueue(Answer).queue(&name).tracked(KEPT).await;
@@ -171,6 +173,7 @@ impl Handler for Export {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_million_updates_take_one_write_a_second() {
     const JOBS: usize = 50;
     for (driver, queue, name) in all().await {

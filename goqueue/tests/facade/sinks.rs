@@ -27,6 +27,7 @@ impl Handler for Hopeless {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn jobs_on_sqs_leave_their_dead_letters_in_mysql() {
     let unique = unique();
     let name = format!("sinks{}", &unique[16..]);
@@ -67,6 +68,7 @@ async fn jobs_on_sqs_leave_their_dead_letters_in_mysql() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_requeued_dead_letter_has_its_keys() {
     let config = patient(&url("GOQUEUE_TEST_MYSQL_URL"), "");
     let queue = Queue::connect(&config).await.unwrap();

@@ -73,21 +73,25 @@ async fn lends_its_store(state: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn redis_lends_its_store() {
     lends_its_store(&url("GOQUEUE_TEST_REDIS_URL")).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn postgres_lends_its_store() {
     lends_its_store(&url("GOQUEUE_TEST_POSTGRES_URL")).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn mysql_lends_its_store() {
     lends_its_store(&url("GOQUEUE_TEST_MYSQL_URL")).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn sqlite_lends_its_store() {
     lends_its_store(&sqlite(&unique())).await;
 }

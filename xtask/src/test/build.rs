@@ -81,11 +81,20 @@ pub(super) async fn tests(
         args.extend(crates.iter().map(|name| format!("--package={name}")));
         args.push("--all-features".into());
     }
-    let mut build = Command::new(cargo());
-    build.args(&args).current_dir(&workspace.workspace_root);
-    build.args(["--no-run", "--message-format=json-render-diagnostics"]);
+    let packages = match (crates, is_second_tier) {
+        ([], false) => workspace.workspace_default_packages(),
+        _ => workspace.workspace_packages(),
+    };
+    let selected = packages
+        .into_iter()
+        .filter(|package| crates.is_empty() || crates.contains(&package.name));
+    let with_servers = programs_with_servers(selected);
+    let mut messages = build(&args, &[], workspace).await?;
+    if !with_servers.is_empty() {
+        messages += &build(&args, &with_servers, workspace).await?;
+    }
     let (mut tests, mut has_documentation) = (Vec::new(), false);
-    for message in Message::parse_stream(output(&mut build).await?.as_bytes()) {
+    for message in Message::parse_stream(messages.as_bytes()) {
         if let Message::CompilerArtifact(artifact) = message?
             && artifact.profile.test
         {
@@ -107,6 +116,32 @@ pub(super) async fn tests(
         });
     }
     Ok(tests)
+}
+
+/// Returns the arguments of cargo that select the test programs with `test = false`. Those need servers, and cargo only builds them if
+/// they are named.
+pub(crate) fn programs_with_servers<'a>(
+    packages: impl IntoIterator<Item = &'a Package>,
+) -> Vec<String> {
+    let targets = packages.into_iter().flat_map(|package| &package.targets);
+    let left_out = targets.filter(|target| target.is_test() && !target.test);
+    left_out
+        .map(|target| format!("--test={}", target.name))
+        .collect()
+}
+
+/// Builds test programs, and returns the messages of cargo.
+async fn build(
+    args: &[String],
+    targets: &[String],
+    workspace: &Metadata,
+) -> Result<String, Box<dyn Error>> {
+    let mut build = Command::new(cargo());
+    build
+        .args(args)
+        .args(targets)
+        .current_dir(&workspace.workspace_root);
+    output(build.args(["--no-run", "--message-format=json-render-diagnostics"])).await
 }
 
 async fn list(artifact: &Artifact, package: &Package) -> Result<Vec<Test>, Box<dyn Error>> {

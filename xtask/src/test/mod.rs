@@ -15,6 +15,7 @@ use clap::builder::PossibleValuesParser;
 
 use crate::{services, session};
 use build::Test;
+pub(crate) use build::programs_with_servers;
 use passes::{PASSES, Pass};
 use results::Results;
 

@@ -51,6 +51,7 @@ fn is_running(pid: &str) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_command_gets_the_url_and_success_leaves_nothing() {
     let script = format!("redis-cli -u ${REDIS} ping >&2; echo ${REDIS}");
     let (mut command, services) = with(&["redis"], "success", &script);
@@ -64,6 +65,7 @@ async fn a_command_gets_the_url_and_success_leaves_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_failure_gives_the_exit_code_and_keeps_the_log() {
     let (mut command, services) = with(&["redis"], "failure", "exit 7");
     let (output, _, stderr) = run(&mut command).await;
@@ -95,6 +97,7 @@ async fn an_unknown_service_is_named() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test --extended`"]
 async fn postgres_answers_queries_directly_and_through_pgbouncer() {
     let query = "CREATE TABLE t (x INT); INSERT INTO t VALUES (42)";
     let script = format!(
@@ -107,6 +110,7 @@ async fn postgres_answers_queries_directly_and_through_pgbouncer() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn no_process_survives_an_interrupted_run() {
     // The second process ignores signals.
     let script = format!("(trap '' INT TERM; exec sleep 600) & echo $$ $! ${REDIS}; wait");

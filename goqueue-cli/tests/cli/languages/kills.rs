@@ -78,7 +78,7 @@ async fn assert_done(queue: &Queue, id: JobId) {
     assert_eq!(output.to_string(), OUTPUT);
 }
 
-on_backends!(jobs_survive_kills: redis, postgres, sqlite);
+on_backends!(jobs_survive_kills with Python and Node: redis, postgres, sqlite);
 async fn jobs_survive_kills(kind: Kind) {
     let language = if kind == Kind::Postgres {
         Language::Python

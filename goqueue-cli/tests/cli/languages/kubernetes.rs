@@ -181,6 +181,7 @@ fn terminate(process: &Process) {
 }
 
 #[tokio::test]
+#[ignore = "needs Python and Node: `cargo xtask test --extended`"]
 async fn the_manifests_migrate_serve_scale_and_stop() {
     let place = Place::new(Kind::Postgres).await;
     let pod = |file, kind| manifest(file, kind)["spec"]["template"]["spec"].take();

@@ -11,7 +11,7 @@ use nix::{
 use super::{Language, Setup, until};
 use crate::places::{Kind, on_backends};
 
-on_backends!(results_count_although_the_rate_is_used_up: redis, mysql, postgres, sqlite);
+on_backends!(results_count_although_the_rate_is_used_up with Python and Node: redis, mysql, postgres, sqlite);
 async fn results_count_although_the_rate_is_used_up(kind: Kind) {
     let setup = Setup::new(kind).await;
     let (queue, name) = (setup.place.queue().await, QueueName::new("files").unwrap());
@@ -56,7 +56,7 @@ async fn results_count_although_the_rate_is_used_up(kind: Kind) {
 }
 
 // More than a worker reads with one call.
-on_backends!(many_results_count_behind_a_rate: redis);
+on_backends!(many_results_count_behind_a_rate with Python and Node: redis);
 async fn many_results_count_behind_a_rate(kind: Kind) {
     let setup = Setup::new(kind).await;
     let (queue, name) = (setup.place.queue().await, QueueName::new("files").unwrap());
@@ -77,7 +77,7 @@ async fn many_results_count_behind_a_rate(kind: Kind) {
     setup.place.leave().await;
 }
 
-on_backends!(a_cancellation_stops_a_long_job: postgres, sqs_with_state);
+on_backends!(a_cancellation_stops_a_long_job with Python and Node: postgres, sqs_with_state);
 async fn a_cancellation_stops_a_long_job(kind: Kind) {
     let setup = Setup::new(kind).await;
     let (mut handler, _server) = (setup.handler(Language::Node).await, setup.serve(&[]).await);

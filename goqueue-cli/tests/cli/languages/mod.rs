@@ -170,7 +170,7 @@ impl Setup {
     }
 }
 
-on_backends!(python_enqueues_and_node_handles: redis, mysql, postgres, sqlite, sqs_with_state);
+on_backends!(python_enqueues_and_node_handles with Python and Node: redis, mysql, postgres, sqlite, sqs_with_state);
 async fn python_enqueues_and_node_handles(kind: Kind) {
     let setup = Setup::new(kind).await;
     let processes = (setup.handler(Language::Node).await, setup.serve(&[]).await);
@@ -180,6 +180,7 @@ async fn python_enqueues_and_node_handles(kind: Kind) {
 }
 
 #[tokio::test]
+#[ignore = "needs Python and Node: `cargo xtask test --extended`"]
 async fn both_handlers_work_and_refuse_another_key() {
     for language in [Language::Python, Language::Node] {
         let setup = Setup::new(Kind::Sqlite).await;

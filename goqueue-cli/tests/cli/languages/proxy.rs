@@ -76,6 +76,7 @@ impl Proxy {
 }
 
 #[tokio::test]
+#[ignore = "needs Python and Node: `cargo xtask test --extended`"]
 async fn a_workflow_and_a_long_job_run_behind_nginx_and_through_a_change_of_keys() {
     for language in [Language::Python, Language::Node] {
         let setup = Setup::new(Kind::Sqlite).await;
@@ -108,6 +109,7 @@ async fn a_workflow_and_a_long_job_run_behind_nginx_and_through_a_change_of_keys
 }
 
 #[tokio::test]
+#[ignore = "needs Python and Node: `cargo xtask test --extended`"]
 async fn nginx_passes_on_keys_with_slashes_and_the_refusal_of_a_large_body() {
     const CLIENT: &str = "
 import sys, urllib.error, urllib.request
@@ -128,6 +130,7 @@ for path, body in [('signals/a%2Fb', b'1'), ('queues/a/jobs', b' ' * 6_000_000)]
 }
 
 #[tokio::test]
+#[ignore = "needs Python and Node: `cargo xtask test --extended`"]
 async fn no_job_with_one_attempt_dies_of_ten_restarts_of_its_handler() {
     for (has_proxy, jobs) in [(false, 10_000), (true, 2_000)] {
         let setup = Setup::new(Kind::Sqlite).await;

@@ -6,6 +6,7 @@ use super::{dead, read, some_read};
 use crate::places::{Kind, Place};
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn dead_letters_go_back_once_and_are_removed_for_good() {
     let place = Place::new(Kind::Mysql).await;
     let log = some_read(&place).await;
@@ -50,6 +51,7 @@ async fn dead_letters_go_back_once_and_are_removed_for_good() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn messages_offsets_and_leases_are_steered() {
     let place = Place::new(Kind::Mysql).await;
     let log = some_read(&place).await;
@@ -178,6 +180,7 @@ async fn messages_offsets_and_leases_are_steered() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_backend_without_a_log_says_what_to_use() {
     let place = Place::new(Kind::Redis).await;
     let refused = place.run(&["log", "topics"]).refused(1);
@@ -190,6 +193,7 @@ async fn a_backend_without_a_log_says_what_to_use() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn groups_are_listed_and_deleted_and_a_reset_says_what_is_gone() {
     let place = Place::new(Kind::Mysql).await;
     some_read(&place).await;

@@ -12,6 +12,7 @@ use crate::{
 };
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn everything_is_listed_and_shown() {
     let place = Place::new(Kind::Mysql).await;
     let log = some_read(&place).await;

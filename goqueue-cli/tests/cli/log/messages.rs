@@ -8,6 +8,7 @@ use super::some_read;
 use crate::places::{Kind, Place};
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn published_messages_are_tailed_unchanged() {
     let place = Place::new(Kind::Mysql).await;
     let run = |args: &[&str]| place.run(&[&["log"], args].concat());
@@ -71,6 +72,7 @@ async fn published_messages_are_tailed_unchanged() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_replay_is_confirmed_and_warns_of_removed_messages() {
     let place = Place::new(Kind::Mysql).await;
     some_read(&place).await;

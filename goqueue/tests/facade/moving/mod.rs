@@ -6,11 +6,15 @@
 macro_rules! on_pairs {
     ($($test:ident),+) => {$(
         mod $test {
-            on_pairs!($test: sqlite postgres, postgres redis, redis mysql, mysql memory, memory sqlite, redis_cluster memory);
+            on_pairs!($test: memory sqlite);
+            on_pairs!($test: #[ignore = "needs a server: `cargo xtask test`"] sqlite postgres, #[ignore = "needs a server: `cargo xtask test`"] postgres redis);
+            on_pairs!($test: #[ignore = "needs a server: `cargo xtask test`"] redis mysql, #[ignore = "needs a server: `cargo xtask test`"] mysql memory);
+            on_pairs!($test: #[ignore = "needs a server: `cargo xtask test --extended`"] redis_cluster memory);
         }
     )+};
-    ($test:ident: $($source:ident $target:ident),+) => {$(
+    ($test:ident: $($(#[$ignored:meta])? $source:ident $target:ident),+) => {$(
         #[tokio::test]
+        $(#[$ignored])?
         async fn $source() {
             let (source, target) = $crate::moving::pair(stringify!($source), stringify!($target)).await;
             super::$test(source, target).await;

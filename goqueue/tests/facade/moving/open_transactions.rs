@@ -78,6 +78,7 @@ macro_rules! on_databases {
             }
 
             #[tokio::test]
+            #[ignore = "needs a server: `cargo xtask test`"]
             async fn a_pass_has_all_jobs_of_a_transaction_or_none() {
                 let (source, _, mut connection) = start().await;
                 let mut tx = connection.begin().await.unwrap();
@@ -96,6 +97,7 @@ macro_rules! on_databases {
             }
 
             #[tokio::test]
+            #[ignore = "needs a server: `cargo xtask test`"]
             async fn a_late_job_waits_for_the_running_one_of_its_key() {
                 let (source, target, mut connection) = start().await;
                 let mut tx = connection.begin().await.unwrap();
@@ -109,6 +111,7 @@ macro_rules! on_databases {
             }
 
             #[tokio::test]
+            #[ignore = "needs a server: `cargo xtask test`"]
             async fn an_open_transaction_does_not_hold_up_a_mover() {
                 let (source, target, mut connection) = start().await;
                 let mut tx = connection.begin().await.unwrap();
@@ -124,6 +127,7 @@ macro_rules! on_databases {
             }
 
             #[tokio::test]
+            #[ignore = "needs a server: `cargo xtask test`"]
             async fn an_open_transaction_does_not_hold_up_a_worker() {
                 let (source, _, mut connection) = start().await;
                 let mut tx = connection.begin().await.unwrap();

@@ -5,6 +5,7 @@ use tokio::time::Instant;
 use super::{HOUR, of_key, pair};
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_standard_queue_takes_what_it_can_hold_and_returns_what_is_visible() {
     let (memory, sqs) = pair("memory", "sqs").await;
     let refused = [
@@ -45,6 +46,7 @@ async fn a_standard_queue_takes_what_it_can_hold_and_returns_what_is_visible() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn a_fifo_queue_keeps_order_and_times_and_drops_no_job_that_returns() {
     let (memory, fifo) = pair("memory", "fifo").await;
     let began = Instant::now();

@@ -142,6 +142,7 @@ async fn all_records_are_listed_with_their_times(source: End, _: End) {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn attempts_pass_through_sqs() {
     let (memory, sqs) = pair("memory", "sqs").await;
     memory.job("p").await.unwrap();

@@ -116,6 +116,7 @@ async fn a_job_is_unique_by_its_whole_payload() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn unique_values_may_be_any_text_on_every_driver() {
     let name = crate::support::unique();
     let long = "é/".repeat(1_000);
@@ -141,6 +142,7 @@ async fn unique_values_may_be_any_text_on_every_driver() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn expired_dead_letters_stay_on_every_driver() {
     let name = QueueName::new(crate::support::unique()).unwrap();
     for (driver, queue) in crate::retry_trace::drivers().await {

@@ -175,6 +175,7 @@ async fn no_job_disappears_if_its_dead_letter_is_retried_days_later() {
 
 /// SQS refuses half of the options, and cannot run a job early.
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn no_job_disappears_on_any_backend() {
     let drivers = crate::retry_trace::drivers().await;
     let drivers = drivers
