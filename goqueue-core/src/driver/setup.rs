@@ -25,8 +25,13 @@ impl Setup {
             config: config.clone(),
             ..Self::default()
         };
+        // A further backend must not get the password of a pool's server.
         let own = config.with_own_server(driver.capabilities().driver);
         let config_of = |url: &DriverUrl| own.clone().with_driver(url.clone());
+        if own.driver != config.driver {
+            // Neither must a sink that connects with the configuration of the queue.
+            setup.config = config_of(&config.driver);
+        }
         if let Some(url) = &config.state {
             setup.state = Some(url.connect(&config_of(url)).await?);
         }

@@ -13,7 +13,10 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use super::{builder::Chunks, builder::next_chunk, definition::Definition};
+use super::{
+    builder::{Chunks, next_chunk},
+    definition::Definition,
+};
 use crate::{
     batch::{
         Batch,

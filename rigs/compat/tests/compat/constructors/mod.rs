@@ -33,7 +33,7 @@ use columns::{Place, check_row};
 
 /// Returns the names of all tables of settings, which the error about an unknown one lists.
 fn tables() -> Vec<String> {
-    let error = Config::from_toml("[unknown]\nkey = 1").unwrap_err();
+    let error = Config::from_toml("[unknown]\nkey = 1").expect_err("an unknown table");
     let error = error.to_string();
     let (_, known) = error.split_once("expected one of ").expect("a list");
     Vec::from_iter(known.split('`').skip(1).step_by(2).map(String::from))

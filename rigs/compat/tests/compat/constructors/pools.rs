@@ -137,6 +137,15 @@ async fn a_pool_with_a_password_callback_has_further_backends() -> Result {
     let worker = Worker::builder(&queue).handle(|_: Task, _| async { JobResult::Ok(()) });
     worker.only_registered().build()?.drain().await?;
     assert_eq!(queue.finished().await?.items.len(), 1);
+    let for_sink = queue
+        .config()
+        .clone()
+        .with_driver("postgres://sink:own@elsewhere");
+    assert!(
+        for_sink
+            .password("postgres", Some("/run/secret".as_ref()))?
+            .is_none()
+    );
     let own = Queue::connect(&Config::default().with_driver(url)).await?;
     assert_eq!(own.finished().await?.items.len(), 0);
     Ok(())
