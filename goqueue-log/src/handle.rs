@@ -52,7 +52,7 @@ impl Inner {
         self.backend.inner.capabilities().driver
     }
 
-    /// Warns once if the configuration encrypts. It is no error, since a queue and a log usually share their configuration.
+    /// Warns once if the configuration encrypts. It is not an error, since a queue and a log usually share their configuration.
     pub(crate) fn warn_of_encryption(&self) {
         let encrypts =
             |setting: &Setting| setting.key == "encryption.write" && setting.value != "none";

@@ -385,6 +385,7 @@ macro_rules! for_each_case {
             }
             State c28_selections {
                 a_selection_has_exactly_its_jobs,
+                pages_skip_no_job_that_becomes_due,
                 only_a_job_whose_last_run_has_failed_is_retrying,
                 a_cancellation_starts_and_fails_no_job,
                 a_cancelled_grandchild_does_not_fail_its_parent,

@@ -72,7 +72,8 @@ impl Listing {
             if self.pass != Pass::First || self.seen.len() >= MOST_IDS {
                 return Ok(None);
             }
-            let mut second = self.selection.reader(None).await?;
+            let lists = self.selection.states.lists_by_life_cycle();
+            let mut second = self.selection.reader_of(lists, None).await?;
             second.now = self.reader.now;
             second.checked = self.reader.checked;
             self.reader = second;
@@ -101,7 +102,8 @@ impl Listing {
 }
 
 impl JobSelection {
-    /// Returns the jobs, by queue and then by state. The jobs of one state are in the order in which they will run.
+    /// Returns the jobs, by queue and then by state: scheduled, ready, running, dead. The jobs of one state are in the order in which
+    /// they will run.
     ///
     /// A job may end or change its state while the list is read. The list has each job once, unless more than
     /// 250,000 are selected.
@@ -120,8 +122,8 @@ impl JobSelection {
 
     /// Returns one page of the [list](Self::list), for a caller that continues with another request.
     ///
-    /// A job that changes its state between two requests may be on both pages, or on neither. A running job whose lease is
-    /// extended in between may be on both.
+    /// A job that becomes due, starts, gets a longer lease or dies between two requests may be on two pages. A job is left out only
+    /// if it goes back to a place that earlier pages have covered: for example, it runs between two requests and then waits for a retry.
     ///
     /// # Errors
     /// An invalid condition, cursor or limit, [`Error::Unsupported`] for live jobs on SQS, or the error of the backend.
@@ -158,10 +160,11 @@ impl JobSelection {
     /// Begins a list, or continues one at the cursor of a page.
     #[doc(hidden)]
     pub async fn listing(&self, after: Option<&str>) -> Result<Listing> {
-        let reads_twice = after.is_none() && self.states.lists().len() > 1 && !self.has_index();
+        let lists = self.states.lists_by_life_cycle();
+        let reads_twice = after.is_none() && lists.len() > 1 && !self.has_index();
         Ok(Listing {
             selection: self.clone(),
-            reader: self.reader(after).await?,
+            reader: self.reader_of(lists, after).await?,
             seen: BTreeSet::new(),
             pass: if reads_twice { Pass::First } else { Pass::Only },
         })

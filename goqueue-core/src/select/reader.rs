@@ -56,6 +56,15 @@ impl JobSelection {
     /// Starts at the beginning, or at the [position](Reader::position) of an earlier reader of the same selection.
     #[doc(hidden)]
     pub async fn reader(&self, position: Option<&str>) -> Result<Reader> {
+        self.reader_of(self.states.lists(), position).await
+    }
+
+    /// Like [`reader`](Self::reader), but reads the lists of each queue in the order of `states`.
+    pub(super) async fn reader_of(
+        &self,
+        mut states: Vec<State>,
+        position: Option<&str>,
+    ) -> Result<Reader> {
         self.check()?;
         let named = self.queues.iter().map(QueueName::new);
         let mut names = match &named.collect::<Result<Vec<_>>>()?[..] {
@@ -65,7 +74,6 @@ impl JobSelection {
             _ => Vec::new(),
         };
         names.sort_unstable();
-        let mut states = self.states.lists();
         if self.has_index() {
             // A lookup finds a live job in any state.
             states.dedup_by_key(|state| *state == State::Dead);

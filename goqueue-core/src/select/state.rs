@@ -132,7 +132,7 @@ impl States {
         self.0 & 1 << state as u8 != 0
     }
 
-    /// Returns the lists of a queue that have these jobs, in the order in which they are read.
+    /// Returns the lists of a queue that have these jobs. A change reads the ready jobs first, since workers are about to take them.
     pub(super) fn lists(self) -> Vec<State> {
         let scheduled = match self.has(State::Scheduled) {
             true => State::Scheduled,
@@ -140,5 +140,15 @@ impl States {
         };
         let all = [State::Ready, scheduled, State::Running, State::Dead];
         Vec::from_iter(all.into_iter().filter(|state| self.has(*state)))
+    }
+
+    /// Returns the same lists in the order in which a job passes through them. A job that becomes due, starts or dies while
+    /// they are read then moves to a list that is still to come.
+    pub(super) fn lists_by_life_cycle(self) -> Vec<State> {
+        let mut lists = self.lists();
+        if let [State::Ready, State::Scheduled | State::Retrying, ..] = lists[..] {
+            lists.swap(0, 1);
+        }
+        lists
     }
 }

@@ -1,11 +1,11 @@
-//! Changes of selections beside claims that come and go.
+//! Lists and changes of selections, while their jobs change state.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use goqueue_core::{
     QueueName,
-    driver::{QueueShare, ReserveRequest, Reserved, Settlement, Verdict},
+    driver::{PageRequest, QueueShare, ReserveRequest, Reserved, Settlement, Verdict},
 };
 
 use crate::rig::{Rig, Task, pass};
@@ -70,4 +70,25 @@ async fn a_job_that_is_leased_for_a_moment_is_cancelled_without_a_run() {
         }
     }
     assert!(has_met_the_lease);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pages_skip_no_job_that_becomes_due_or_starts() {
+    let rig = Rig::new();
+    for _ in 0..10 {
+        let job = rig.queue.enqueue(Task("later".into(), 999));
+        job.delay(Duration::from_secs(2)).await.unwrap();
+    }
+    rig.start(|worker| worker.concurrency(3));
+    let (mut listed, mut request) = (BTreeSet::new(), PageRequest::first(4));
+    loop {
+        let page = rig.queue.jobs().page(request.clone()).await.unwrap();
+        listed.extend(page.items.iter().map(|job| job.id()));
+        request.after = page.next;
+        if request.after.is_none() {
+            break;
+        }
+        pass(3).await;
+    }
+    assert_eq!((listed.len(), rig.runs("later")), (10, 3));
 }

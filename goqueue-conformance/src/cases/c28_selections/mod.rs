@@ -3,10 +3,12 @@
 mod moves;
 mod scene;
 
+use std::collections::BTreeSet;
+
 use goqueue_core::{
     Job, JobId,
     driver::PageRequest,
-    select::{JobSelection, State},
+    select::{JobSelection, SelectedJob, State},
 };
 
 pub(crate) use self::moves::{
@@ -121,7 +123,24 @@ pub(crate) async fn a_selection_has_exactly_its_jobs(h: &dyn Harness) {
             after: Some(after),
         });
     }
-    promise!(tags == ["ready", "snoozed", "failed", "running", "dead"], "the pages have each job once"; "{tags:?}");
+    promise!(tags == ["snoozed", "failed", "ready", "running", "dead"], "the pages have each job once"; "{tags:?}");
+    s.end().await;
+}
+
+pub(crate) async fn pages_skip_no_job_that_becomes_due(h: &dyn Harness) {
+    let Some(s) = Scene::new(h).await else { return };
+    let job = |_| s.queue.enqueue(Probe::succeeding("later")).queue(IDLE);
+    let jobs = (0..10).map(|at| job(at).tag(OWN).delay(FAR));
+    ok(s.queue.enqueue_each(jobs.collect()).await);
+    let mut page = ok(s.own().page(PageRequest::first(4)).await);
+    ok(s.own().run_now().await);
+    let mut listed = BTreeSet::from_iter(page.items.iter().map(SelectedJob::id));
+    while let Some(after) = page.next.take() {
+        let after = Some(after);
+        page = ok(s.own().page(PageRequest { limit: 4, after }).await);
+        listed.extend(page.items.iter().map(SelectedJob::id));
+    }
+    promise!(listed.len() == 10, "the pages have all 10 jobs"; "they have {}", listed.len());
     s.end().await;
 }
 
