@@ -3,13 +3,13 @@
 use async_trait::async_trait;
 use goqueue_core::{
     JobId, Priority, QueueName, Result,
-    driver::{Feature, ReadyPriorities, Routing},
+    driver::{Feature, KeySearch, ReadyPriorities, Routing},
     job::Route,
 };
 
 use crate::{
     MemoryDriver,
-    queue::{Queue, Rank},
+    queue::{Job, Queue, Rank},
 };
 
 impl Queue {
@@ -43,6 +43,25 @@ impl Queue {
             }
         }
         has_changed
+    }
+
+    fn search_keys(&self, search: &KeySearch<'_>) -> Vec<JobId> {
+        let needs_scan = match search.ordering_key {
+            // If no job is blocked, the known one is the only one.
+            Some(key) => (self.ordering_keys.get(key))
+                .is_some_and(|blocked| !blocked.is_empty() || search.known.is_none()),
+            None => self.ordering_keys.keys().any(|key| search.covers(key)),
+        };
+        if !needs_scan {
+            return Vec::new();
+        }
+        let is_wanted = |job: &Job| {
+            let key = job.ordering_key.as_deref();
+            key.is_some_and(|key| search.covers(key)) && search.matches(&job.body)
+        };
+        let all = [&self.waiting, &self.blocked, &self.running];
+        let all = all.into_iter().flat_map(|jobs| jobs.values());
+        all.filter(|job| is_wanted(job)).map(|job| job.id).collect()
     }
 
     /// Returns the first jobs of one priority that can be claimed.
@@ -80,6 +99,10 @@ impl Routing for MemoryDriver {
 
     async fn key_holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
         Ok(self.store()?.queue(queue).holder(key))
+    }
+
+    async fn search_keys(&self, search: &KeySearch<'_>) -> Result<Vec<JobId>> {
+        Ok(self.store()?.queue(search.queue).search_keys(search))
     }
 
     async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {

@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use goqueue_core::{
     JobId, Priority, QueueName, Result,
-    driver::{Feature, KeyHolder, NewJob, ReadyPriorities, Routing},
+    driver::{Feature, KeyHolder, KeySearch, NewJob, ReadyPriorities, Routing},
     job::Route,
 };
 use goqueue_sql::ScanStarts;
@@ -35,6 +35,9 @@ pub(crate) const ROUTE: &str = "LEFT(body, 48)";
 /// Computes the [`offset`] of the row `job` from its route.
 pub(crate) const OFFSET: &str =
     r#"1000000000000000 * FIELD(LEFT(job.body, 11), '{"route":"l', '{"route":"h')"#;
+/// Selects the ordering keys that do not begin with `goqueue.replace:`.
+const OTHER_KEYS: &str =
+    "place.ordering_key < 'goqueue.replace:' OR place.ordering_key >= 'goqueue.replace;'";
 /// The most jobs that one call reads.
 const MOST: usize = 1_000;
 /// How long after it is due a job may be committed and is still sorted, in milliseconds.
@@ -242,6 +245,30 @@ impl Routing for MysqlDriver {
             answers[0].rows.first().map(row::id).transpose()
         };
         shared.call("read a unique key", holder).await
+    }
+
+    async fn search_keys(&self, search: &KeySearch<'_>) -> Result<Vec<JobId>> {
+        let shared = self.shared();
+        let keys = match search.ordering_key {
+            Some(key) => format!("place.ordering_key = {}", Hex(key.as_bytes())),
+            None => OTHER_KEYS.into(),
+        };
+        let find = sql!(
+            "without_key",
+            shared.settings.prefix,
+            queue = Name(search.queue),
+            keys = keys
+        );
+        let ids = async {
+            let mut ids = Vec::new();
+            for row in &shared.ask(|| Message::of(&find)).await?[0].rows {
+                if search.matches(row::get(row, "body")?) {
+                    ids.push(row::id(row)?);
+                }
+            }
+            Ok::<_, Fault>(ids)
+        };
+        shared.call("read a unique key", ids).await
     }
 
     async fn blocked_jobs(

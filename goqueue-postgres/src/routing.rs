@@ -8,11 +8,17 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use goqueue_core::{
     JobId, Priority, QueueName, Result,
-    driver::{Feature, KeyHolder, NewJob, ReadyPriorities, Routing},
+    driver::{Feature, KeyHolder, KeySearch, NewJob, ReadyPriorities, Routing},
     job::Route,
 };
 
-use crate::{PostgresDriver, connections::column, holders, push::secs, sql};
+use crate::{
+    PostgresDriver,
+    connections::column,
+    holders,
+    push::{job_id, secs},
+    sql,
+};
 
 /// The most jobs that one call sorts.
 const MOST: i64 = 1_000;
@@ -63,6 +69,21 @@ impl Routing for PostgresDriver {
         };
         let row = &self.connections().rows("read a unique key", find).await?[0];
         Ok(holders::id_in(column(row, "value")?))
+    }
+
+    async fn search_keys(&self, search: &KeySearch<'_>) -> Result<Vec<JobId>> {
+        let queue = search.queue.as_str();
+        let find = || match search.ordering_key {
+            Some(key) => sqlx::query(sql::WITHOUT_KEY).bind(queue).bind(key),
+            None => sqlx::query(sql::WITHOUT_KEY_OF_OTHERS).bind(queue),
+        };
+        let mut ids = Vec::new();
+        for row in self.connections().rows("read a unique key", find).await? {
+            if search.matches(column(&row, "body")?) {
+                ids.push(job_id(&row)?);
+            }
+        }
+        Ok(ids)
     }
 
     /// Need not wait: no further transaction pins a job that is claimed or postponed, or has lost its key.

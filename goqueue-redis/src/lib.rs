@@ -35,6 +35,7 @@ mod finished;
 mod full;
 mod info;
 mod inspect;
+mod key_search;
 mod layout;
 mod listener;
 mod maintain;

@@ -49,7 +49,7 @@ impl Record {
         !self.ordering_key.is_empty() || !self.unique_key.is_empty()
     }
 
-    fn decode(mut record: Bytes) -> Option<Self> {
+    pub(crate) fn decode(mut record: Bytes) -> Option<Self> {
         let text = |record: &mut Bytes, length: usize| {
             if length == 0 {
                 return Some(String::new());

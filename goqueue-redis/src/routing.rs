@@ -6,7 +6,7 @@
 use async_trait::async_trait;
 use goqueue_core::{
     JobId, QueueName, Result,
-    driver::{Feature, Lease, ReadyPriorities, Routing},
+    driver::{Feature, KeySearch, Lease, ReadyPriorities, Routing},
 };
 use uuid::Uuid;
 
@@ -58,6 +58,10 @@ impl Routing for RedisDriver {
             .run("read a unique key", &UNIQUE_KEY, &command)
             .await?;
         Ok(holder.map(JobId::from))
+    }
+
+    async fn search_keys(&self, search: &KeySearch<'_>) -> Result<Vec<JobId>> {
+        crate::key_search::run(self, search).await
     }
 
     async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {

@@ -7,9 +7,10 @@
 use async_trait::async_trait;
 use goqueue_core::{
     JobId, Priority, QueueName, Result,
-    driver::{Feature, ReadyPriorities, Routing},
+    driver::{Feature, KeySearch, ReadyPriorities, Routing},
+    job::{MAX_KEY, reserved::REPLACE},
 };
-use rusqlite::{OptionalExtension, params};
+use rusqlite::{Connection, OptionalExtension, params};
 
 use crate::{SqliteDriver, push::job_id, writer::Tx};
 
@@ -41,6 +42,18 @@ fn ready_priorities(tx: &Tx<'_>, queue: &str) -> rusqlite::Result<ReadyPrioritie
     Ok(ReadyPriorities::new([high?, normal?, low?], sorted == MOST))
 }
 
+/// Returns the first and the last ordering key of each range that a search covers.
+fn ranges(search: &KeySearch<'_>) -> Vec<[String; 2]> {
+    match search.ordering_key {
+        Some(key) => vec![[key.into(), key.into()]],
+        // Hexadecimal digits follow the prefix.
+        None => vec![
+            [String::new(), REPLACE.into()],
+            [format!("{REPLACE}g"), char::MAX.to_string().repeat(MAX_KEY)],
+        ],
+    }
+}
+
 #[async_trait]
 impl Routing for SqliteDriver {
     fn supports(&self, feature: Feature) -> bool {
@@ -70,6 +83,25 @@ impl Routing for SqliteDriver {
                 .optional()
         });
         Ok(find.await?.map(job_id))
+    }
+
+    async fn search_keys(&self, search: &KeySearch<'_>) -> Result<Vec<JobId>> {
+        let (queue, ranges) = (search.queue.to_string(), ranges(search));
+        let read = move |connection: &Connection| {
+            let mut find = connection.prepare_cached(sql!("without_key"))?;
+            let mut jobs = Vec::new();
+            for [first, last] in ranges {
+                let mut rows = find.query(params![queue, first, last])?;
+                while let Some(row) = rows.next()? {
+                    let body = row.get_ref("body")?.as_bytes()?.to_vec();
+                    jobs.push((job_id(row.get("id")?), body));
+                }
+            }
+            Ok(jobs)
+        };
+        let mut jobs = self.read("read a unique key", read).await?;
+        jobs.retain(|(_, body)| search.matches(body));
+        Ok(jobs.into_iter().map(|(id, _)| id).collect())
     }
 
     async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {

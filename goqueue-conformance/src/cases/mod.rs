@@ -21,6 +21,7 @@ pub(crate) mod c08_long_jobs;
 pub(crate) mod c09_shutdown;
 pub(crate) mod c10_next_of_key;
 pub(crate) mod c10_order;
+pub(crate) mod c11_by_key;
 pub(crate) mod c11_replace;
 pub(crate) mod c11_unique;
 pub(crate) mod c11_until_started;

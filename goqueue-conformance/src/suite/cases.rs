@@ -215,6 +215,10 @@ macro_rules! for_each_case {
                 many_concurrent_replacements_leave_one_job,
                 the_last_of_concurrent_replacements_runs_last,
             }
+            State c11_by_key {
+                a_job_that_has_started_is_found_by_its_key,
+                a_running_job_that_was_replaced_is_found_by_its_key,
+            }
             C11 c11_until_started {
                 one_job_waits_behind_the_one_that_has_started,
             }

@@ -65,7 +65,7 @@ pub use lease::{Lease, LeaseToken, Reserved};
 pub use patch::RecordPatch;
 pub use polling::Polling;
 pub use quick_stats::{QuickStats, StateSample};
-pub use routing::{Feature, KeyHolder, ReadyPriorities, Routing};
+pub use routing::{Feature, KeyHolder, KeySearch, ReadyPriorities, Routing};
 pub(crate) use setup::Setup;
 pub use state::{
     Announcements, DueRecords, Lifetime, MAX_RECORD, Record, RecordKey, RecordWrite, StateStore,

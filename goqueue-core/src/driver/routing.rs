@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use super::{Driver, Lease, Verdict};
 use crate::{
     error::{Error, Result},
-    job::{GroupRoute, JobId, Priority, QueueName},
+    job::{Envelope, GroupRoute, JobId, Priority, QueueName, reserved::REPLACE},
 };
 
 /// An option of jobs that needs the support of the driver.
@@ -46,6 +46,41 @@ pub struct KeyHolder {
     pub frees_key: bool,
 }
 
+/// A search for the live jobs that were enqueued with some unique keys, but do not hold them.
+///
+/// Such a job has started with `unique_until_started`, has been replaced, or is an [extra job](super::NewJob::to_extra). It has an
+/// ordering key, so only the jobs with such a key have to be read.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct KeySearch<'a> {
+    /// The queue.
+    pub queue: &'a QueueName,
+    /// The ordering key of the jobs. `None` stands for all that do not begin with `goqueue.replace:`.
+    pub ordering_key: Option<&'a str>,
+    /// A job with that ordering key which the caller has found already.
+    pub known: Option<JobId>,
+    /// Sorted.
+    pub(crate) unique_keys: &'a [String],
+}
+
+impl KeySearch<'_> {
+    /// Returns whether the jobs with an ordering key have to be read.
+    #[must_use]
+    pub fn covers(&self, ordering_key: &str) -> bool {
+        match self.ordering_key {
+            Some(wanted) => ordering_key == wanted,
+            None => !ordering_key.starts_with(REPLACE),
+        }
+    }
+
+    /// Returns whether a job was enqueued with one of the unique keys. This decodes the body.
+    #[must_use]
+    pub fn matches(&self, body: &[u8]) -> bool {
+        let key = Envelope::decode(body).ok().and_then(|job| job.unique_key);
+        key.is_some_and(|key| self.unique_keys.binary_search(&key).is_ok())
+    }
+}
+
 /// What a driver adds for groups, priorities and debouncing. It finds the first two with
 /// [`Route::of`](crate::job::Route::of).
 #[async_trait]
@@ -57,7 +92,7 @@ pub trait Routing: Send + Sync {
     /// have ready jobs. Called up to ten times a second while a queue has a backlog.
     ///
     /// # Errors
-    /// If the backend cannot be reached. The defaults of all methods return [`Error::Unsupported`].
+    /// If the backend cannot be reached. Unless a method says otherwise, its default returns [`Error::Unsupported`].
     async fn ready_priorities(&self, _queue: &QueueName) -> Result<ReadyPriorities> {
         Err(unsupported::<Self>("priority"))
     }
@@ -65,6 +100,12 @@ pub trait Routing: Send + Sync {
     /// Returns the job that has a unique key.
     async fn key_holder(&self, _queue: &QueueName, _key: &str) -> Result<Option<JobId>> {
         Err(unsupported::<Self>("replace"))
+    }
+
+    /// Returns the jobs that a search [covers](KeySearch::covers) and [matches](KeySearch::matches), in any order. It may leave out
+    /// those that hold their unique key. The default returns none, so a selection by unique key finds only the holders.
+    async fn search_keys(&self, _search: &KeySearch<'_>) -> Result<Vec<JobId>> {
+        Ok(Vec::new())
     }
 
     /// Takes a unique key away from a job, if it has it, and ends its hold. The job stays, in whatever state.

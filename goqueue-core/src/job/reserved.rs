@@ -1,18 +1,23 @@
 //! The job names and keys that goqueue makes for itself. The HTTP API, the dashboard and the command refuse them as input.
 
-use super::JobId;
+use super::{JobId, hash_key};
 use crate::error::{Error, Result};
 
 /// The job that creates a batch or workflow.
 pub(crate) const BATCH_START: &str = "goqueue.batch.start";
 /// Begins the unique key by which a moved job is recognized.
 pub(crate) const MOVED: &str = "goqueue.moved:";
-/// Begins the ordering key of jobs that replace each other.
-pub(crate) const REPLACE: &str = "goqueue.replace:";
+/// Begins the ordering key that a job with `replace` or `unique_until_started` gets if it has none of its own.
+pub const REPLACE: &str = "goqueue.replace:";
 /// Begins the unique key of a job whose request had an `Idempotency-Key`.
 pub const IDEMPOTENT: &str = "goqueue.idempotent:";
 /// Begins the key of the signal with the result of a forwarded job. The id of the request follows.
 pub const CALLBACK: &str = "callback:";
+
+/// Returns the ordering key that goes with a unique key; see [`REPLACE`].
+pub(crate) fn ordering_key_of(unique_key: &str) -> String {
+    format!("{REPLACE}{:032x}", hash_key(unique_key))
+}
 
 fn refuse(what: &'static str, given: &str) -> Result<()> {
     Err(Error::Invalid {

@@ -6,7 +6,7 @@ use super::{Enqueue, Queue};
 use crate::{
     driver::Feature,
     error::{Error, Result},
-    job::{JobOptions, hash_key, reserved::REPLACE},
+    job::{JobOptions, reserved::ordering_key_of},
 };
 
 impl Enqueue {
@@ -84,7 +84,7 @@ pub(super) fn prepare(queue: &Queue, options: &mut JobOptions, replaces: bool) -
     if options.group.is_some() {
         return invalid("both", with_group);
     }
-    let own = || format!("{REPLACE}{:032x}", hash_key(key));
+    let own = || ordering_key_of(key);
     options.ordering_key.get_or_insert_with(own);
     Ok(())
 }

@@ -29,6 +29,7 @@
 //! [`Error::Unsupported`](crate::Error::Unsupported).
 
 mod action;
+mod by_key;
 mod change;
 mod chosen;
 mod condition;
@@ -129,9 +130,10 @@ impl JobSelection {
         self.with(Condition::Ids(Arc::from(ids)))
     }
 
-    /// Selects the live jobs that hold any of these unique keys, and the dead letters that have one.
+    /// Selects the jobs that were enqueued with any of these unique keys, also those that do not hold their key: a job with
+    /// `unique_until_started` that has started, an extra job, or a running job that was replaced.
     ///
-    /// The key of a job with `unique_by` is `NAME#VALUE`. A job with `unique_until_started` no longer holds its key once it has started.
+    /// The key of a job with `unique_by` is `NAME#VALUE`. If a queue has no job for a key, this reads its jobs with ordering keys.
     pub fn unique_keys(self, keys: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let stored_form = |key: String| {
             let mut key = key;

@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::{JobSelection, SelectedJob, State, condition::Condition};
+use super::{JobSelection, SelectedJob, State, by_key, condition::Condition};
 use crate::{
-    driver::{Feature, JobInfo, JobState, Page, PageRequest},
+    driver::{JobInfo, JobState, Page, PageRequest},
     error::{Error, Result},
-    job::{JobId, QueueName},
+    job::QueueName,
     worker::monitor::runs::Runs,
 };
 
@@ -19,7 +19,7 @@ const PAGE_BYTES: usize = 2 << 20;
 const FIRST_PAGE: usize = 8;
 const LARGEST_PAGE: usize = 1_000;
 /// The number of lookups at the same time.
-const AT_ONCE: usize = 16;
+pub(super) const AT_ONCE: usize = 16;
 
 /// A further condition of the caller.
 pub(super) type Also<'a> = &'a mut (dyn FnMut(&SelectedJob) -> bool + Send);
@@ -234,11 +234,7 @@ impl Reader {
                 look_up(ids, &request, |id| inspect.job(name, *id)).await?
             }
             Some(Condition::UniqueKeys(keys)) => {
-                let holder = async |key: &String| match self.holder(name, key).await? {
-                    Some(id) => inspect.job(name, id).await,
-                    None => Ok(None),
-                };
-                look_up(keys, &request, holder).await?
+                by_key::page(backend, name, keys, &request).await?
             }
             _ => inspect.quick_peek(name, state, request).await?,
         };
@@ -268,14 +264,6 @@ impl Reader {
         match self.selection.backend.runs().await {
             Err(_) if !are_needed => Ok(Runs::default()),
             read => read,
-        }
-    }
-
-    async fn holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
-        let backend = &self.selection.backend;
-        match backend.driver().routing_for(Feature::Replace) {
-            Some(routing) => routing.key_holder(queue, key).await,
-            None => Err(backend.unsupported("finding a job by its unique key")),
         }
     }
 }

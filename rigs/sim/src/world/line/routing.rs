@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use goqueue::{
     JobId, QueueName, Result,
-    driver::{Feature, KeyHolder, ReadyPriorities, Routing},
+    driver::{Feature, KeyHolder, KeySearch, ReadyPriorities, Routing},
 };
 
 use super::Line;
@@ -27,6 +27,12 @@ impl Routing for Line {
     async fn key_holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
         self.process
             .call(false, self.routes()?.key_holder(queue, key))
+            .await
+    }
+
+    async fn search_keys(&self, search: &KeySearch<'_>) -> Result<Vec<JobId>> {
+        self.process
+            .call(false, self.routes()?.search_keys(search))
             .await
     }
 

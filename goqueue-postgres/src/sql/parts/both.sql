@@ -1,0 +1,2 @@
+{first}UNION ALL
+{second}
