@@ -22,13 +22,14 @@ pub(super) async fn merge(
     routing: &dyn Routing,
     queue: &QueueName,
     starting: &Envelope,
+    now: u64,
 ) -> Result<()> {
     let Some(ordering_key) = &starting.ordering_key else {
         return Ok(());
     };
     loop {
         let blocked = routing.blocked_jobs(queue, ordering_key, PAGE).await?;
-        let ids = redundant(&blocked, starting);
+        let ids = redundant(&blocked, starting, now);
         if ids.is_empty() || routing.remove_blocked(queue, &ids).await? < PAGE / 2 {
             return Ok(());
         }
@@ -36,14 +37,22 @@ pub(super) async fn merge(
 }
 
 /// Returns the extra jobs whose work a newer one does. A tracked job stays, since its caller may wait for its result.
-fn redundant(bodies: &[Bytes], starting: &Envelope) -> Vec<JobId> {
+///
+/// The newer job has the same priority. It also has the same delay, or both are due, as are jobs that were enqueued for one time.
+fn redundant(bodies: &[Bytes], starting: &Envelope, now: u64) -> Vec<JobId> {
+    // The starting job is due, even if this worker's clock is behind. Due times are rounded to a millisecond.
+    let now = now.max(starting.first_due_at().saturating_add(1));
     let extras = bodies.iter().filter(|body| is_extra(body));
     let mut jobs = Vec::from_iter(extras.filter_map(|body| Envelope::decode(body).ok()));
     jobs.retain(|job| job.unique_key == starting.unique_key && job.name == starting.name);
     jobs.retain(|job| job.tracked_for.is_none() && job.not_understood().is_none());
     jobs.order_by_key(|job| Reverse(job.id));
     jobs.dedup_by_key(|job| job.id);
-    let mut kinds = BTreeSet::new();
-    jobs.retain(|job| !kinds.insert((job.priority.steps(), job.delayed_for)));
+    let (mut delays, mut due) = (BTreeSet::new(), BTreeSet::new());
+    jobs.retain(|job| {
+        let priority = job.priority.steps();
+        !delays.insert((priority, job.delayed_for))
+            || (job.first_due_at() <= now && !due.insert(priority))
+    });
     jobs.iter().map(|job| job.id).collect()
 }

@@ -139,10 +139,9 @@ impl BeforeRun for KeyStarts {
                     return Err(Refusal::InTurn(PATIENCE));
                 }
             }
+            let merge = || extras::merge(routing, &holder.queue, job, queue.now_millis());
             if is_extra(context.running().body())
-                && let Err(error) = queue
-                    .within_deadline("check a job", extras::merge(routing, &holder.queue, job))
-                    .await
+                && let Err(error) = queue.within_deadline("check a job", merge()).await
             {
                 tracing::debug!(%error, job = %job.id, "failed to remove extra jobs; the next one tries again");
             }
