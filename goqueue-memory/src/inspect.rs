@@ -57,7 +57,7 @@ impl Queue {
         parts.into_iter().map(move |jobs| jobs.range(range))
     }
 
-    /// Returns jobs in one state in the order they will run.
+    /// Returns jobs in one state. Those of one priority are in the order they will run.
     ///
     /// # Errors
     /// If `page.after` is not the `next` of another page.

@@ -5,7 +5,9 @@ use std::time::Duration;
 use goqueue_core::{
     Enqueued, Envelope,
     Priority::{High, Low, Normal},
-    driver::{ClaimRequest, Feature, JobState, PageRequest, QueueShare, Selection},
+    driver::{
+        ClaimRequest, Feature, InspectCapability, JobState, PageRequest, QueueShare, Selection,
+    },
 };
 
 use crate::{
@@ -218,5 +220,37 @@ pub(crate) async fn an_urgent_duplicate_raises_the_priority(h: &dyn Harness) {
         for job in &jobs {
             client.ack(&job.lease).await;
         }
+    }
+}
+
+pub(crate) async fn each_priority_is_listed_in_the_order_of_its_runs(h: &dyn Harness) {
+    let Some(b) = Bench::with(h, Feature::Priorities).await else {
+        return;
+    };
+    if b.can().inspect != InspectCapability::Full {
+        return not_applicable("the backend cannot list jobs");
+    }
+    for priority in [Low, Normal, High].repeat(4) {
+        b.job("job").priority(priority).await.expect("enqueue");
+    }
+    let (mut listed, mut after) = (Vec::new(), None);
+    loop {
+        let page = b.queue().jobs().page(PageRequest { limit: 5, after }).await;
+        let page = page.expect("list");
+        listed.extend(page.items.iter().filter_map(|job| job.envelope().cloned()));
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    let claimed = b.client().take(12).await;
+    let decoded = claimed.iter().map(|job| Envelope::decode(&job.body));
+    let claimed = Vec::from_iter(decoded.flatten());
+    for priority in [High, Normal, Low] {
+        let [listed, claimed] = [&listed, &claimed].map(|jobs| {
+            let own = jobs.iter().filter(|job| job.priority == priority);
+            Vec::from_iter(own.map(|job| job.id))
+        });
+        promise!(listed.len() == 4 && listed == claimed, "the jobs of {priority:?} are listed as they run: {claimed:?}"; "{listed:?}");
     }
 }

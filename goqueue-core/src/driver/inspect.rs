@@ -31,8 +31,8 @@ pub trait Inspect: Send + Sync {
         self.stats(queue).await.map(QuickStats::exact)
     }
 
-    /// Returns jobs in one state in the order they will run, or running jobs in the order their
-    /// leases expire.
+    /// Returns jobs in one state: waiting jobs of one priority in the order they will run, and running jobs in the order their
+    /// leases expire. Ready jobs of different priorities may come in any order.
     async fn peek(
         &self,
         queue: &QueueName,

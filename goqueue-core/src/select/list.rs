@@ -102,8 +102,8 @@ impl Listing {
 }
 
 impl JobSelection {
-    /// Returns the jobs, by queue and then by state: scheduled, ready, running, dead. The jobs of one state are in the order in which
-    /// they will run.
+    /// Returns the jobs, by queue and then by state: scheduled, ready, running, dead. The jobs of one state and priority are in the order
+    /// in which they will run. The order of different priorities depends on the backend.
     ///
     /// A job may end or change its state while the list is read. The list has each job once, unless more than
     /// 250,000 are selected.

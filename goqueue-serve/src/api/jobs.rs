@@ -101,7 +101,7 @@ struct InState {
 
 /// List the live jobs of a queue
 #[utoipa::path(get, path = "/v1/queues/{queue}/jobs", params(InState, Conditions, Paging),
-    responses((status = 200, description = "The jobs, in the order they will run. A page may be short although others follow", body = replies::Jobs)))]
+    responses((status = 200, description = "The jobs, those of one priority in the order they will run. A page may be short although others follow", body = replies::Jobs)))]
 pub(super) async fn list_jobs(call: Call) -> Reply {
     let (queue, backend, InState { state }) = (call.queue()?, call.backend(), call.query()?);
     let (state, selector) = (

@@ -181,8 +181,8 @@ pub struct Rows<'a> {
     pub queue: &'a str,
     /// The value of `--state`.
     pub state: &'a str,
-    /// The jobs of each queue and state, in the order in which they will run. Running jobs are sorted by the end of
-    /// their leases.
+    /// The jobs of each queue and state, those of one priority in the order in which they will run. Running jobs are sorted by
+    /// the end of their leases.
     pub jobs: Vec<Row>,
     /// The cursor for the next page.
     pub next: Option<String>,
