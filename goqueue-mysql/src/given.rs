@@ -86,12 +86,14 @@ fn lock_of(job: &NewJob) -> Option<u8> {
     Some(hash % u8::MAX)
 }
 
-/// Returns a message whose third result is that of a query which also sees the uncommitted rows of the caller's transaction.
-pub(crate) fn uncommitted(query: &str) -> Message {
+/// Returns a message with queries that also see the uncommitted rows of the caller's transaction. Their results begin with the third.
+pub(crate) fn uncommitted(queries: &[String]) -> Message {
     let mut message = Message::of("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;\n");
-    for statement in [BEGIN, query, COMMIT] {
-        message.add(statement);
+    message.add(BEGIN);
+    for query in queries {
+        message.add(query);
     }
+    message.add(COMMIT);
     message
 }
 

@@ -15,7 +15,7 @@ use crate::{
     error::Fault,
     given::uncommitted,
     routing, row,
-    sql::{Hex, Message, by_key, list, sql},
+    sql::{Hex, Message, Name, by_key, list, sql},
     transaction::{Holders, Key, key_of},
 };
 
@@ -29,22 +29,28 @@ pub(crate) struct Urgent {
     priorities: BTreeMap<Key, Priority>,
     /// The jobs that the call has dropped duplicates for.
     holders: BTreeSet<JobId>,
+    /// The ordering keys under which those unique keys may have extra jobs.
+    ordering_keys: BTreeMap<Key, String>,
 }
 
 impl Urgent {
-    /// An extra job waits behind the holder of its key, so an urgent one counts as a duplicate.
-    pub(crate) fn add(&mut self, job: &NewJob, outcome: &PushOutcome, is_extra: bool) {
+    /// A job with `unique_until_started` may wait behind the holder of its key and behind extra jobs. So one with high priority
+    /// raises those even if it was stored.
+    pub(crate) fn add(&mut self, job: &NewJob, outcome: &PushOutcome) {
         let priority = Route::of(&job.body).priority;
+        let may_wait = priority == Priority::High && job.is_unique_until_started();
         match outcome {
             PushOutcome::Duplicate(holder) if priority != Priority::Low => {
                 self.holders.insert(*holder);
             }
-            _ if is_extra && priority == Priority::High => {}
+            _ if may_wait => {}
             _ => return,
         }
-        if let Some(key) =
-            key_of(job).filter(|key| self.priorities.get(key) != Some(&Priority::High))
-        {
+        let Some(key) = key_of(job) else { return };
+        if may_wait && let Some(ordering_key) = &job.ordering_key {
+            self.ordering_keys.insert(key.clone(), ordering_key.clone());
+        }
+        if self.priorities.get(&key) != Some(&Priority::High) {
             self.priorities.insert(key, priority);
         }
     }
@@ -124,6 +130,28 @@ impl Shared {
             })
     }
 
+    /// Returns the queries for the holders and the extra jobs. For the caller's transaction, they also see its uncommitted jobs.
+    fn jobs_to_raise(&self, urgent: &Urgent, in_given: bool) -> Message {
+        let mut queries = vec![self.holder_jobs(urgent.priorities.keys(), urgent.has_high())];
+        for ((queue, unique_key), ordering_key) in &urgent.ordering_keys {
+            queries.push(sql!(
+                "extra_jobs",
+                self.settings.prefix,
+                queue = Name(queue),
+                unique_key = Hex(unique_key),
+                key = Hex(ordering_key.as_bytes())
+            ));
+        }
+        if in_given {
+            return uncommitted(&queries);
+        }
+        let mut message = Message::new();
+        for query in queries {
+            message.add(query);
+        }
+        message
+    }
+
     async fn try_raise(&self, urgent: &Urgent, in_given: bool) -> Result<Message, Fault> {
         let prefix = &self.settings.prefix;
         let ask = |message: Message| async move {
@@ -134,12 +162,7 @@ impl Shared {
                 false => self.ask(|| message.clone()).await,
             }
         };
-        let read = self.holder_jobs(urgent.priorities.keys(), urgent.has_high());
-        let read = if in_given {
-            uncommitted(&read)
-        } else {
-            Message::of(&read)
-        };
+        let read = self.jobs_to_raise(urgent, in_given);
         let mut lower = BTreeMap::<u64, _>::new();
         for row in ask(read).await?.iter().flat_map(|answer| &answer.rows) {
             if let Some(to) = urgent.priorities.get(&key_in(row)?)

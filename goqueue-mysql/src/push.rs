@@ -73,7 +73,7 @@ impl Shared {
             self.join_pushed(&accepted).await;
             let mut urgent = Urgent::default();
             for (job, outcome) in accepted.iter().zip(&outcomes) {
-                urgent.add(job, outcome, false);
+                urgent.add(job, outcome);
             }
             self.raise(&urgent, false).await;
         }

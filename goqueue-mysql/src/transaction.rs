@@ -69,8 +69,8 @@ impl Shared {
             })
             .await?;
         let mut urgent = Urgent::default();
-        for ((job, outcome), is_extra) in jobs.iter().zip(&outcomes).zip(busy) {
-            urgent.add(job, outcome, is_extra);
+        for (job, outcome) in jobs.iter().zip(&outcomes) {
+            urgent.add(job, outcome);
         }
         let own_jobs = self.raise(&urgent, true).await;
         self.with_timeout(self.run_in(connection, own_jobs)).await?;

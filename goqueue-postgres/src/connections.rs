@@ -153,6 +153,12 @@ impl Connections {
         }
     }
 
+    /// Returns whether a statement may have to wait for a connection. A pooler may have given all of its own to the program's
+    /// transactions, which the driver cannot see.
+    pub(crate) fn may_lack_connection(&self) -> bool {
+        self.servers.is_pooled() || self.pool.is_exhausted()
+    }
+
     /// Runs a query if a connection is free. Returns `None` otherwise, and after an error.
     pub(crate) async fn spare_rows(&self, query: Query) -> Option<Vec<PgRow>> {
         let _pass = self.gate.enter().ok()?;

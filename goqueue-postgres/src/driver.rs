@@ -192,7 +192,7 @@ impl PostgresDriver {
         Ok(driver)
     }
 
-    pub(crate) fn connections(&self) -> &Connections {
+    pub(crate) fn connections(&self) -> &Arc<Connections> {
         &self.0.connections
     }
 

@@ -1,11 +1,12 @@
 //! Finds the jobs that have the unique keys of duplicates, and raises their priorities.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use goqueue_core::{JobId, Priority, Result, driver::NewJob, job::Route, transaction::Statement};
 use tokio::time::timeout;
 
 use crate::{
+    connections::Connections,
     driver::NAME,
     push::unique_key,
     routing::offset,
@@ -15,6 +16,8 @@ use crate::{
 
 /// How long the caller's transaction waits for a statement on a connection of the driver.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The same if that statement may be waiting for the connection of the caller itself.
+const SHORT_PATIENCE: Duration = Duration::from_millis(250);
 
 /// Returns the queues and the unique keys as parameters.
 pub(crate) fn keys<'a>(jobs: &[&'a NewJob]) -> Vec<Array<'a>> {
@@ -44,15 +47,19 @@ pub(crate) async fn find(runner: &mut Runner<'_>, jobs: &[&NewJob]) -> Result<Ve
 
 /// Returns whether a worker has claimed the holder of one of these keys, which the caller's snapshot may not show. Without a free
 /// connection, that is unknown and counts as no.
-pub(crate) async fn is_any_running(outside: Option<Runner<'_>>, jobs: &[&NewJob]) -> bool {
-    let Some(Runner::Own(own)) = outside.filter(|_| !jobs.is_empty()) else {
+pub(crate) async fn is_any_running(outside: Option<&Arc<Connections>>, jobs: &[&NewJob]) -> bool {
+    let Some(own) = outside.filter(|_| !jobs.is_empty()) else {
         return false;
     };
     let query = sqlx::query(sql!("running_holders"));
     let query = keys(jobs)
         .iter()
         .fold(query, |query, array| array.bind(query));
-    let rows = timeout(PATIENCE, Box::pin(own.spare_rows(query))).await;
+    let patience = match own.may_lack_connection() {
+        true => SHORT_PATIENCE,
+        false => PATIENCE,
+    };
+    let rows = timeout(patience, Box::pin(own.spare_rows(query))).await;
     matches!(rows, Ok(Some(rows)) if !rows.is_empty())
 }
 
@@ -82,44 +89,74 @@ pub(crate) async fn read_and_raise(
                 urgent.push(*job);
             }
         }
-        // No other connection sees the holders that the caller's transaction has stored, so that transaction raises them.
-        let left = raise_outside(runner.outside(), urgent, to).await;
-        raise(runner, left, to).await?;
+        if !urgent.is_empty() {
+            if runner.outside().is_some() {
+                // No other connection sees the holders that the caller's transaction has stored.
+                let arrays = arrays_to_raise(&urgent, to, Vec::new());
+                Box::pin(runner.values(sql::RAISE_UNCOMMITTED, &arrays)).await?;
+            }
+            raise(runner, &urgent, to).await;
+        }
     }
     Ok(rows.iter().map(|row| id_in(row)).collect())
 }
 
-/// Raises committed jobs on a connection of the driver, and returns the duplicates of other jobs. An update in the caller's
-/// transaction would lock the job, and so block the call that acknowledges its predecessor. A failure does not fail the caller.
-pub(crate) async fn raise_outside<'a>(
-    outside: Option<Runner<'_>>,
-    duplicates: Vec<&'a NewJob>,
-    to: Priority,
-) -> Vec<&'a NewJob> {
-    let Some(mut outside) = outside.filter(|_| !duplicates.is_empty()) else {
-        return duplicates;
-    };
-    match timeout(PATIENCE, raise(&mut outside, duplicates, to)).await {
-        Ok(Ok(left)) => return left,
-        Ok(Err(error)) => tracing::warn!(%error, "failed to raise the priority of a job"),
-        Err(_) => tracing::warn!("timed out raising the priority of a job"),
+/// Raises the jobs behind which urgent jobs with `unique_until_started` wait: the holder of the key, and its extra jobs.
+pub(crate) async fn raise_predecessors(runner: &mut Runner<'_>, jobs: &[NewJob]) {
+    let mut urgent = Vec::from_iter(jobs);
+    urgent.retain(|job| {
+        Route::of(&job.body).priority == Priority::High && job.is_unique_until_started()
+    });
+    if !urgent.is_empty() {
+        raise(runner, &urgent, Priority::High).await;
     }
-    Vec::new()
 }
 
-/// Returns the duplicates whose holders the connection does not see.
-async fn raise<'a>(
-    runner: &mut Runner<'_>,
-    duplicates: Vec<&'a NewJob>,
-    to: Priority,
-) -> Result<Vec<&'a NewJob>> {
-    if duplicates.is_empty() {
-        return Ok(duplicates);
+/// Raises the committed jobs with the unique keys of these jobs, on a connection of the driver. An update in the caller's transaction
+/// would lock a job, and so block the call that acknowledges its predecessor.
+///
+/// That transaction does not wait for the connection, since a pooler may have none left until it ends.
+async fn raise(runner: &mut Runner<'_>, jobs: &[&NewJob], to: Priority) {
+    let Some(own) = runner.outside() else {
+        return Box::pin(raise_committed(runner, jobs, to)).await;
+    };
+    let waits = !own.may_lack_connection();
+    let (own, jobs) = (
+        Arc::clone(own),
+        Vec::from_iter(jobs.iter().copied().cloned()),
+    );
+    let task = tokio::spawn(async move {
+        raise_committed(&mut Runner::Own(&own), &Vec::from_iter(&jobs), to).await;
+    });
+    if waits {
+        let _ = timeout(PATIENCE, task).await;
     }
-    let mut arrays = keys(&duplicates);
-    arrays.push(Array::Bytes(vec![&to.as_str().as_bytes()[..1]]));
-    arrays.push(Array::Seconds(vec![Some(offset(to))]));
-    let unseen = Box::pin(runner.values(sql::RAISE, &arrays)).await?;
-    let job = |at: &String| duplicates.get(at.parse::<usize>().ok()?).copied();
-    Ok(unseen.iter().filter_map(job).collect())
+}
+
+/// A failure is only logged, since the jobs of the call are stored.
+async fn raise_committed(runner: &mut Runner<'_>, jobs: &[&NewJob], to: Priority) {
+    let mut ordering_keys = Vec::new();
+    for job in jobs {
+        let raises_extras = to == Priority::High && job.is_unique_until_started();
+        ordering_keys.push(job.ordering_key.as_deref().filter(|_| raises_extras));
+    }
+    let arrays = arrays_to_raise(jobs, to, ordering_keys);
+    if let Err(error) = runner.values(sql::RAISE, &arrays).await {
+        tracing::warn!(%error, "failed to raise the priority of a job");
+    }
+}
+
+/// Returns the parameters of `raise.sql`.
+fn arrays_to_raise<'a>(
+    jobs: &[&'a NewJob],
+    to: Priority,
+    ordering_keys: Vec<Option<&'a str>>,
+) -> Vec<Array<'a>> {
+    let mut arrays = keys(jobs);
+    arrays.extend([
+        Array::Bytes(vec![&to.as_str().as_bytes()[..1]]),
+        Array::Seconds(vec![Some(offset(to))]),
+        Array::Texts(ordering_keys),
+    ]);
+    arrays
 }

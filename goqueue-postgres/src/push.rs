@@ -68,6 +68,9 @@ pub(crate) async fn push_with(
         let missing = |at: &usize| outcomes[*at].is_none();
         let left: Vec<usize> = (0..jobs.len()).filter(missing).collect();
         if left.is_empty() {
+            if let Runner::Own(_) = runner {
+                holders::raise_predecessors(runner, jobs).await;
+            }
             return Ok(outcomes.into_iter().flatten().collect());
         }
         let found =

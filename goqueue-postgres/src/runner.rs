@@ -1,5 +1,7 @@
 //! Runs the statements of a push on the driver's connections, or in the caller's transaction.
 
+use std::sync::Arc;
+
 use goqueue_core::{
     Result,
     transaction::{SqlClient, Statement},
@@ -16,19 +18,19 @@ use crate::{
 /// Where a statement runs.
 pub(crate) enum Runner<'a> {
     /// In a transaction of its own.
-    Own(&'a Connections),
+    Own(&'a Arc<Connections>),
     /// In the caller's transaction, whose search path may lack the schema of the driver.
-    Given(&'a mut PgConnection, &'a Connections),
+    Given(&'a mut PgConnection, &'a Arc<Connections>),
     /// The same through another client than sqlx.
-    Client(&'a mut dyn SqlClient, &'a Connections),
+    Client(&'a mut dyn SqlClient, &'a Arc<Connections>),
 }
 
 impl<'a> Runner<'a> {
     /// Returns the driver's connections, unless the statements run there anyway.
-    pub(crate) fn outside(&self) -> Option<Self> {
+    pub(crate) fn outside(&self) -> Option<&'a Arc<Connections>> {
         match self {
             Self::Own(_) => None,
-            Self::Given(_, own) | Self::Client(_, own) => Some(Self::Own(own)),
+            Self::Given(_, own) | Self::Client(_, own) => Some(own),
         }
     }
 

@@ -64,7 +64,12 @@ pub(crate) const PUSH_BY_KEY: &str = sql!(
 pub(crate) const MAY_NUMBER: &str = sql!("may_number", sequence = sql!("parts/sequence"));
 
 const NEW_PRIORITY: &str = sql!("parts/new_priority");
-pub(crate) const RAISE: &str = sql!("raise", new_priority = NEW_PRIORITY);
+pub(crate) const RAISE: &str = sql!("raise", new_priority = NEW_PRIORITY, only = "");
+pub(crate) const RAISE_UNCOMMITTED: &str = sql!(
+    "raise",
+    new_priority = NEW_PRIORITY,
+    only = sql!("parts/uncommitted")
+);
 pub(crate) const SET_PRIORITY: &str = sql!("set_priority", new_priority = NEW_PRIORITY);
 
 const HELD_LEASES: &str = sql!("parts/held_leases");

@@ -3,9 +3,8 @@
 use std::slice;
 
 use goqueue_core::{
-    JobId, Priority, Result,
+    JobId, Result,
     driver::{Lifetime, NewJob, PushOutcome, Record, RecordKey},
-    job::Route,
     transaction::{Connection, Statement},
 };
 
@@ -31,46 +30,9 @@ impl PostgresDriver {
         jobs: &[NewJob],
     ) -> Result<Vec<PushOutcome>> {
         let mut runner = self.runner_on(connection)?;
-        let kinds = Vec::from_iter(jobs.iter().map(NewJob::is_unique_until_started));
-        let until_started = jobs
-            .iter()
-            .zip(&kinds)
-            .filter_map(|(job, is)| is.then_some(job));
-        let until_started = Vec::from_iter(until_started);
-        if until_started.is_empty() {
-            return store(&mut runner, jobs).await;
-        }
-        if let [job] = jobs {
-            let mut arrays = push::arrays(&[job]);
-            arrays.push(Array::Texts(vec![push::unique_key(job)]));
-            if !runner.values(sql::PUSH_IF_FREE, &arrays).await?.is_empty() {
-                return Ok(vec![PushOutcome::Stored]);
-            }
-        }
-        let rows = runner
-            .values(sql::TRY_KEYS, &holders::keys(&until_started))
-            .await?;
-        let pinned = holders::read_and_raise(&mut runner, &until_started, &rows).await?;
-        let mut tried = pinned.into_iter().zip(rows);
-        let mut duplicates = Vec::new();
-        let mut left = Vec::new();
-        let mut busy = Vec::new();
-        for (job, is_tried) in jobs.iter().zip(kinds) {
-            let (holder, row) = is_tried.then(|| tried.next()).flatten().unwrap_or_default();
-            duplicates.push(holder.map(PushOutcome::Duplicate));
-            if row == "busy" {
-                busy.push(job);
-                left.push(job.to_extra());
-            } else if holder.is_none() {
-                left.push(job.clone());
-            }
-        }
-        raise_for_extras(runner.outside(), busy).await;
-        let mut stored = store(&mut runner, &left).await?.into_iter();
-        Ok(duplicates
-            .into_iter()
-            .filter_map(|outcome| outcome.or_else(|| stored.next()))
-            .collect())
+        let outcomes = store_with_extras(&mut runner, jobs).await?;
+        holders::raise_predecessors(&mut runner, jobs).await;
+        Ok(outcomes)
     }
 
     pub(crate) async fn insert_record_in(
@@ -107,10 +69,45 @@ impl PostgresDriver {
     }
 }
 
-/// An extra job waits behind the holder of its key, so an urgent one raises that job as a duplicate would.
-async fn raise_for_extras(outside: Option<Runner<'_>>, mut jobs: Vec<&NewJob>) {
-    jobs.retain(|job| Route::of(&job.body).priority == Priority::High);
-    holders::raise_outside(outside, jobs, Priority::High).await;
+/// Stores jobs in order. One with `unique_until_started` becomes an extra job if taking its key might wait.
+async fn store_with_extras(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
+    let kinds = Vec::from_iter(jobs.iter().map(NewJob::is_unique_until_started));
+    let until_started = jobs
+        .iter()
+        .zip(&kinds)
+        .filter_map(|(job, is)| is.then_some(job));
+    let until_started = Vec::from_iter(until_started);
+    if until_started.is_empty() {
+        return store(runner, jobs).await;
+    }
+    if let [job] = jobs {
+        let mut arrays = push::arrays(&[job]);
+        arrays.push(Array::Texts(vec![push::unique_key(job)]));
+        if !runner.values(sql::PUSH_IF_FREE, &arrays).await?.is_empty() {
+            return Ok(vec![PushOutcome::Stored]);
+        }
+    }
+    let rows = runner
+        .values(sql::TRY_KEYS, &holders::keys(&until_started))
+        .await?;
+    let pinned = holders::read_and_raise(runner, &until_started, &rows).await?;
+    let mut tried = pinned.into_iter().zip(rows);
+    let mut duplicates = Vec::new();
+    let mut left = Vec::new();
+    for (job, is_tried) in jobs.iter().zip(kinds) {
+        let (holder, row) = is_tried.then(|| tried.next()).flatten().unwrap_or_default();
+        duplicates.push(holder.map(PushOutcome::Duplicate));
+        if row == "busy" {
+            left.push(job.to_extra());
+        } else if holder.is_none() {
+            left.push(job.clone());
+        }
+    }
+    let mut stored = store(runner, &left).await?.into_iter();
+    Ok(duplicates
+        .into_iter()
+        .filter_map(|outcome| outcome.or_else(|| stored.next()))
+        .collect())
 }
 
 /// Stores jobs in order.
@@ -150,7 +147,6 @@ async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutco
                 (Err(_), Err(error), _) | (Err(error), Ok(_), _) => return Err(error),
                 (_, Ok(duplicate), [_]) => outcomes.extend(duplicate),
                 (_, _, [job]) if job.is_unique_until_started() => {
-                    raise_for_extras(runner.outside(), vec![job]).await;
                     outcomes.extend(push::push(runner, &[job.to_extra()]).await?);
                 }
                 (_, Err(error), [job]) => {

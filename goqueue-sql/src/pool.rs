@@ -261,6 +261,12 @@ impl<C: Connector> Pool<C> {
         }
     }
 
+    /// Returns whether a call would have to wait until another one releases its connection.
+    pub fn is_exhausted(&self) -> bool {
+        let status = self.inner.status();
+        status.available == 0 && status.size + status.waiting >= status.max_size
+    }
+
     /// Returns whether another call would open a connection beyond the first few.
     fn would_grow(&self) -> bool {
         let status = self.inner.status();

@@ -158,7 +158,7 @@ impl Inner {
             // Finds duplicates first, because an insert that meets one locks a gap in the index of ids, which all partitions share.
             // All reads come before the first insert. The caller can still commit if the call is dropped during a read on another
             // connection, and must not commit a part of the messages.
-            let find = uncommitted(&self.find_ids(&Batch::new(&batch), ""));
+            let find = uncommitted(&[self.find_ids(&Batch::new(&batch), "")]);
             let found = self
                 .shared
                 .beside(find)

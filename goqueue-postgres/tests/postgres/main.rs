@@ -15,6 +15,7 @@ mod errors;
 mod groups;
 mod growth;
 mod id_index;
+mod key_contention;
 mod migrations;
 mod notifications;
 mod open_transactions;

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The files with slots, and the statements that are made of them.
-const FILLED: [(&str, &str); 32] = [
+const FILLED: [(&str, &str); 33] = [
     ("ack", sql::ACK),
     ("ack_ordered", sql::ACK_ORDERED),
     ("extend", sql::EXTEND),
@@ -32,6 +32,7 @@ const FILLED: [(&str, &str); 32] = [
     ("push_unique", sql::PUSH_UNIQUE),
     ("push_unique by key", sql::PUSH_BY_KEY),
     ("raise", sql::RAISE),
+    ("raise uncommitted", sql::RAISE_UNCOMMITTED),
     ("set_priority", sql::SET_PRIORITY),
     ("remove_job", sql::REMOVE_JOB),
     ("remove_job keeping hold", sql::REMOVE_JOB_KEEPING_HOLD),
