@@ -12,6 +12,7 @@ pub mod applications;
 pub mod clients;
 pub mod connections;
 pub mod copies;
+pub mod extra_jobs;
 pub mod open_transactions;
 pub mod pins;
 pub mod receipts;
@@ -66,6 +67,9 @@ macro_rules! database_tests {
             clients::a_client_that_drops_the_rows_gets_an_error
             connections::losing_all_connections_fails_at_most_one_call
             connections::one_timeout_is_enough_to_leave_a_silent_primary
+            extra_jobs::a_selection_by_key_cancels_extra_jobs
+            extra_jobs::an_urgent_job_raises_the_extra_jobs_before_it
+            extra_jobs::extra_jobs_for_one_time_are_merged
             open_transactions::a_cancelled_job_that_is_pinned_holds_up_no_other
             open_transactions::a_job_starts_although_transactions_with_its_key_keep_overlapping
             open_transactions::a_move_leaves_the_job_whose_key_a_transaction_has_taken

@@ -32,7 +32,7 @@ pub struct Application<D> {
 }
 
 impl<D: Database> Application<D> {
-    async fn at_read_committed() -> Self {
+    pub(super) async fn at_read_committed() -> Self {
         let database = D::create().await;
         Self {
             queue: queue_in(&database).await,
@@ -41,7 +41,7 @@ impl<D: Database> Application<D> {
         }
     }
 
-    async fn begin(&self) -> Open<D> {
+    pub(super) async fn begin(&self) -> Open<D> {
         let mut connection = self.database.connection().await;
         D::execute(&mut connection, self.begin).await;
         Open(connection)
@@ -61,18 +61,18 @@ impl<D: Database> Application<D> {
     }
 }
 
-struct Open<D: Database>(D::Connection);
+pub(super) struct Open<D: Database>(D::Connection);
 
 impl<D: Database> Open<D> {
-    async fn store(&mut self, job: Enqueue) -> Enqueued {
+    pub(super) async fn store(&mut self, job: Enqueue) -> Enqueued {
         job.store_in(&mut D::client(&mut self.0)).await.unwrap()
     }
 
-    async fn commit(mut self) {
+    pub(super) async fn commit(mut self) {
         D::execute(&mut self.0, "COMMIT").await;
     }
 
-    async fn roll_back(mut self) {
+    pub(super) async fn roll_back(mut self) {
         D::execute(&mut self.0, "ROLLBACK").await;
     }
 }
