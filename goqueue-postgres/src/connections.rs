@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use goqueue_core::{Error, Result, driver::Gate, retry::TransientBackoff};
-use goqueue_sql::{Connector, KeyPermits, KeysHeld, Pool, Pooled, RowKey};
+use goqueue_sql::{Connector, KeyPermits, Pool, Pooled, RowKey};
 use sqlx::{
     AssertSqlSafe, Connection, PgConnection, Postgres,
     postgres::{PgArguments, PgRow},
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::{
     config::PostgresConfig, driver::NAME, error::Fault, id_index, migrate, sequences,
@@ -121,21 +122,31 @@ impl Connections {
         }
     }
 
-    /// Runs a statement that may wait for the key of an open transaction. `query` gets the lock timeout that replaces the session's.
+    /// Runs a statement that may wait for the keys of an open transaction. `query` gets the lock timeout that replaces the session's.
+    ///
+    /// Only a call with permits waits on the server. Any other first tries without waiting, since most keys are not locked, and calls
+    /// that queued for the permits of one key would each take a round trip.
     pub(crate) async fn rows_taking_keys(
         &self,
+        keys: BTreeSet<RowKey>,
         query: impl Fn(Option<&'static str>) -> Query,
     ) -> Result<Vec<PgRow>> {
         let _pass = self.gate.enter()?;
         let (give_up, mut backoff) = (Instant::now() + self.lock_limit(), TransientBackoff::new());
+        let mut held = self.key_permits.acquire(keys.clone()).now_or_never();
         loop {
-            let permit = self.pool.permit_to_wait();
+            let permit = held.as_ref().and_then(|_| self.pool.permit_to_wait());
             let short = permit.is_none().then_some("1ms");
             match self.run_until_decided(|| query(short)).await {
                 Err(fault) if fault.is_lock_timeout() && Instant::now() < give_up => drop(permit),
                 done => return done.map_err(|fault| fault.during("push")),
             }
-            sleep(backoff.next_pause()).await;
+            if held.is_some() {
+                sleep(backoff.next_pause()).await;
+            } else {
+                let permits = self.key_permits.acquire(keys.clone());
+                held = timeout_at(give_up, permits).await.ok();
+            }
         }
     }
 
@@ -167,13 +178,6 @@ impl Connections {
             |error| tracing::debug!(%error, "failed to run a statement beside a transaction"),
         )
         .ok()
-    }
-
-    /// Waits until a call may store jobs with these unique keys, for as long as a statement would wait for their locks.
-    pub(crate) async fn acquire_keys(&self, keys: BTreeSet<RowKey>) -> Result<Arc<KeysHeld>> {
-        let limit = self.lock_limit();
-        let held = timeout(limit, self.key_permits.acquire(keys)).await;
-        held.map_err(|_| Fault::KeyBusy(limit).during("push"))
     }
 
     fn lock_limit(&self) -> Duration {

@@ -43,11 +43,6 @@ pub(crate) enum Fault {
          `postgres.max_connections`"
     )]
     PoolExhausted { max: u32, wait: Duration },
-    #[error(
-        "timed out after {0:?} behind other calls with the same unique key; a transaction that has \
-         enqueued a job with that key may still be open"
-    )]
-    KeyBusy(Duration),
     #[error("{0} is read-only: connect to the primary")]
     ReadOnly(String),
     #[error("timed out after {0:?}")]
@@ -129,7 +124,6 @@ impl Fault {
         match self {
             Self::ConnectTimeout { .. }
             | Self::PoolExhausted { .. }
-            | Self::KeyBusy(_)
             | Self::ReadOnly(_)
             | Self::NoLogin(_)
             | Self::Silent(_) => true,

@@ -55,14 +55,6 @@ pub(crate) async fn push_with(
         runner.values(sql!("push"), &arrays(&jobs)).await?;
         return Ok(jobs.iter().map(|_| PushOutcome::Stored).collect());
     }
-    let _permits = match runner {
-        Runner::Own(own) => {
-            let keys = BTreeSet::from_iter(jobs.iter().filter_map(row_key));
-            Some(own.acquire_keys(keys).await?)
-        }
-        // These wait on the caller's connection, and may be what the other calls wait for.
-        Runner::Given(..) | Runner::Client(..) => None,
-    };
     let mut outcomes: Vec<Option<PushOutcome>> = jobs.iter().map(|_| None).collect();
     loop {
         let missing = |at: &usize| outcomes[*at].is_none();
@@ -159,7 +151,8 @@ async fn push_unique(
     } else {
         sql::PUSH_UNIQUE
     };
-    let ids = runner.values_taking_keys(statement, arrays).await?;
+    let keys = BTreeSet::from_iter(jobs.iter().copied().filter_map(row_key));
+    let ids = runner.values_taking_keys(statement, keys, arrays).await?;
     ids.iter().map(|id| id.parse()).collect()
 }
 

@@ -1,11 +1,12 @@
 //! Runs the statements of a push on the driver's connections, or in the caller's transaction.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use goqueue_core::{
     Result,
     transaction::{SqlClient, Statement},
 };
+use goqueue_sql::RowKey;
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use crate::{
@@ -68,8 +69,10 @@ impl<'a> Runner<'a> {
     pub(crate) async fn values_taking_keys(
         &mut self,
         statement: &'static str,
+        keys: BTreeSet<RowKey>,
         mut arrays: Vec<Array<'_>>,
     ) -> Result<Vec<String>> {
+        // The caller's transaction needs no permit: it waits on its own connection, and may be what the other calls wait for.
         let Self::Own(own) = self else {
             arrays.push(Array::Texts(Vec::new()));
             return self.values(statement, &arrays).await;
@@ -79,7 +82,7 @@ impl<'a> Runner<'a> {
             let query = arrays.iter().fold(query, |query, array| array.bind(query));
             query.bind(lock_timeout.as_slice())
         };
-        let rows = own.rows_taking_keys(query).await?;
+        let rows = own.rows_taking_keys(keys, query).await?;
         rows.iter().map(|row| column(row, "value")).collect()
     }
 }

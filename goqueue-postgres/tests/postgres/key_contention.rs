@@ -2,15 +2,23 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use goqueue_core::{Job, JobOptions, Priority, Queue};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use goqueue_core::{
+    BoxError, Job, JobOptions, Priority, Queue, async_trait,
+    driver::{Driver, PushOutcome},
+    transaction::{SqlClient, Statement},
+};
 use goqueue_postgres::{
     PostgresDriver,
     sqlx::{Connection, Executor, PgConnection},
 };
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
+use tokio::{sync::oneshot, time::timeout};
 
 use crate::{
+    clients::Client,
     set_ups::{own_database, pgbouncer},
     support::*,
 };
@@ -82,5 +90,29 @@ async fn a_transaction_raises_its_own_job_and_locks_no_other() {
     let raised =
         r#"SELECT count(*) FROM goqueue_jobs WHERE substring(body FOR 11) = '{"route":"h'"#;
     assert_eq!(database.number(raised).await, 2);
+    database.drop().await;
+}
+
+/// A distant server is slow to answer. Here, no statement ends until five have arrived.
+#[tokio::test]
+async fn calls_with_one_key_do_not_queue_unless_it_is_locked() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    let gather = "CREATE SEQUENCE arrived;
+        CREATE FUNCTION gather() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            PERFORM nextval('arrived');
+            WHILE (SELECT last_value FROM arrived) < 5 LOOP PERFORM pg_sleep(0.01); END LOOP;
+            RETURN NULL;
+        END $$;
+        CREATE TRIGGER gather BEFORE INSERT ON goqueue_jobs EXECUTE FUNCTION gather()";
+    database.run(gather).await;
+    let calls = (0..400).map(|_| driver.push(vec![unique("key", Duration::ZERO)]));
+    let outcomes = timeout(HANG, join_all(calls)).await.unwrap();
+    let mut stored = 0;
+    for outcome in outcomes.into_iter().flat_map(Result::unwrap) {
+        assert!(!matches!(outcome, PushOutcome::Refused(_)), "{outcome:?}");
+        stored += u32::from(matches!(outcome, PushOutcome::Stored));
+    }
+    assert_eq!(stored, 1);
     database.drop().await;
 }
