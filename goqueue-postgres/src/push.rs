@@ -79,7 +79,7 @@ pub(crate) async fn push_with(
 
 /// Stores jobs whose unique key is free, and finds the jobs that have the other keys. There is no outcome for a job whose
 /// key was freed in the meantime.
-async fn push_or_find(
+pub(crate) async fn push_or_find(
     runner: &mut Runner<'_>,
     jobs: Vec<&NewJob>,
     attempts: &AttemptsById,

@@ -4,7 +4,7 @@ use std::slice;
 
 use goqueue_core::{
     JobId, Result,
-    driver::{Lifetime, NewJob, PushOutcome, Record, RecordKey},
+    driver::{AttemptsById, Lifetime, NewJob, PushOutcome, Record, RecordKey},
     transaction::{Connection, Statement},
 };
 
@@ -122,17 +122,18 @@ async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutco
     if jobs.is_empty() {
         return Ok(Vec::new());
     }
-    if jobs.iter().all(|job| job.unique.is_none())
-        || runner.values(LEVEL, &[]).await? == ["read committed"]
+    let keys = jobs.iter().filter(|job| job.unique.is_some()).count();
+    let is_read_committed = keys > 0 && runner.values(LEVEL, &[]).await? == ["read committed"];
+    if keys == 0
+        || (keys == 1 && is_read_committed)
         // A connection without a transaction has no savepoints, and no old snapshot.
         || runner.values(SAVEPOINT, &[]).await.is_err()
     {
         return push::push(runner, jobs).await;
     }
-    let checked = |outcome| match outcome {
-        PushOutcome::Refused(error) => Err(error),
-        outcome => Ok(outcome),
-    };
+    if is_read_committed {
+        return store_all_or_none(runner, jobs).await;
+    }
     let mut outcomes = Vec::new();
     let mut parts = vec![jobs];
     while let Some(part) = parts.pop() {
@@ -162,6 +163,42 @@ async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutco
         }
     }
     Ok(outcomes)
+}
+
+/// Stores jobs with several unique keys at READ COMMITTED, under a savepoint that is set already.
+///
+/// The holder of a key may end between the insert and the search for it. Taking that key afterwards could deadlock, since the
+/// transaction has later keys by then. So it gives up all keys and starts over. The holders that remain are pinned before the next
+/// savepoint, so that they cannot cause another round.
+async fn store_all_or_none(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
+    let mut outcomes: Vec<Option<PushOutcome>> = jobs.iter().map(|_| None).collect();
+    loop {
+        let mut left = Vec::from_iter((0..jobs.len()).filter(|at| outcomes[*at].is_none()));
+        let some = Vec::from_iter(left.iter().map(|at| &jobs[*at]));
+        let tried = push::push_or_find(runner, some, &AttemptsById::new()).await?;
+        if tried.iter().all(Option::is_some) {
+            for (at, outcome) in left.into_iter().zip(tried) {
+                outcomes[at] = outcome.map(checked).transpose()?;
+            }
+            runner.values(RELEASE, &[]).await?;
+            return Ok(outcomes.into_iter().flatten().collect());
+        }
+        runner.values(ROLL_BACK, &[]).await?;
+        runner.values(RELEASE, &[]).await?;
+        left.retain(|at| jobs[*at].unique.is_some());
+        let keyed = Vec::from_iter(left.iter().map(|at| &jobs[*at]));
+        for (at, holder) in left.into_iter().zip(holders::find(runner, &keyed).await?) {
+            outcomes[at] = holder.map(PushOutcome::Duplicate);
+        }
+        runner.values(SAVEPOINT, &[]).await?;
+    }
+}
+
+fn checked(outcome: PushOutcome) -> Result<PushOutcome> {
+    match outcome {
+        PushOutcome::Refused(error) => Err(error),
+        outcome => Ok(outcome),
+    }
 }
 
 /// Returns the duplicates whose holders keep their keys while they run. A pin of any other holder fails once it has started.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use goqueue_core::{
-    BoxError, Job, JobOptions, Priority, Queue, async_trait,
+    BoxError, Enqueued, Job, JobOptions, Priority, Queue, async_trait,
     driver::{Driver, PushOutcome},
     transaction::{SqlClient, Statement},
 };
@@ -114,5 +114,66 @@ async fn calls_with_one_key_do_not_queue_unless_it_is_locked() {
         stored += u32::from(matches!(outcome, PushOutcome::Stored));
     }
     assert_eq!(stored, 1);
+    database.drop().await;
+}
+
+/// Stops before its first search for the holders of keys.
+struct Pausing<'a> {
+    client: Client<'a>,
+    /// Reports that it has stopped, and is told to go on.
+    pause: Option<(oneshot::Sender<()>, oneshot::Receiver<()>)>,
+}
+
+#[async_trait]
+impl SqlClient for Pausing<'_> {
+    async fn run(&mut self, statement: Statement) -> Result<Vec<String>, BoxError> {
+        let is_search = statement.sql.contains("must_pin");
+        if let Some((stopped, goes_on)) = self.pause.take_if(|_| is_search) {
+            stopped.send(()).unwrap();
+            goes_on.await?;
+        }
+        self.client.run(statement).await
+    }
+}
+
+#[tokio::test]
+async fn a_holder_that_ends_during_a_call_with_several_keys_causes_no_deadlock() {
+    let database = Database::new().await;
+    let queue = Queue::new(database.driver().await);
+    queue.enqueue(Keyed(1)).await.unwrap();
+    let stays = queue.enqueue(Keyed(3)).await.unwrap().id();
+    let (mut first, mut second) = (database.connection().await, database.connection().await);
+    first.execute("BEGIN").await.unwrap();
+    second.execute("BEGIN").await.unwrap();
+    let ((stopped, has_stopped), (go_on, goes_on)) = (oneshot::channel(), oneshot::channel());
+    let first_call = async {
+        let mut client = Pausing {
+            client: Client(&mut first),
+            pause: Some((stopped, goes_on)),
+        };
+        let jobs = queue.enqueue_all([1, 2, 3, 4].map(Keyed));
+        jobs.store_in(&mut client).await.unwrap()
+    };
+    let second_call = async {
+        has_stopped.await.unwrap();
+        // The first transaction has the key 2 now, and the second takes the key 1 before it.
+        database
+            .run("DELETE FROM goqueue_jobs WHERE unique_key = '1'")
+            .await;
+        let one = queue.enqueue(Keyed(1)).store_in(&mut second).await.unwrap();
+        go_on.send(()).unwrap();
+        let two = queue.enqueue(Keyed(2)).store_in(&mut second).await.unwrap();
+        second.execute("COMMIT").await.unwrap();
+        [one.id(), two.id()]
+    };
+    let both = timeout(HANG, async { tokio::join!(first_call, second_call) });
+    let (outcomes, [one, two]) = both.await.unwrap();
+    assert_eq!(outcomes[..3], [one, two, stays].map(Enqueued::Duplicate));
+    assert!(!outcomes[3].is_duplicate());
+    first.execute("COMMIT").await.unwrap();
+    assert_eq!(
+        database.number("SELECT count(*) FROM goqueue_jobs").await,
+        4
+    );
     database.drop().await;
 }
