@@ -21,7 +21,10 @@ use goqueue_core::{
 use goqueue_sql::{KeyPermits, KeysHeld, RowKey, ScanStarts, config_of_pool};
 use parking_lot::Mutex;
 use sqlx::MySqlPool;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
 
 use crate::{
     claim::Position,
@@ -126,6 +129,7 @@ impl MysqlDriver {
             crowds: Crowds::default(),
             priorities: Priorities::default(),
             key_permits: Arc::default(),
+            key_lock_repair: Arc::new(Semaphore::new(1)),
             known_queues: Mutex::default(),
             transaction_queues: Mutex::default(),
         }));
@@ -296,6 +300,8 @@ pub(crate) struct Shared {
     pub(crate) crowds: Crowds,
     pub(crate) priorities: Priorities,
     key_permits: Arc<KeyPermits>,
+    /// The task that creates the locks of unique keys again has the only permit. It closes this if the user lacks the privilege.
+    pub(crate) key_lock_repair: Arc<Semaphore>,
     /// Queues that are in the table of queues.
     pub(crate) known_queues: Mutex<HashSet<QueueName>>,
     /// Queues with jobs from the program's own transactions, whose commits the driver does not see.

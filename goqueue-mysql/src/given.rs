@@ -1,6 +1,6 @@
 //! Runs statements in the caller's transaction, whose isolation level the driver does not know.
 
-use std::{collections::BTreeSet, fmt::Write, time::Duration};
+use std::{collections::BTreeSet, fmt::Write, sync::Arc, time::Duration};
 
 use goqueue_core::{driver::NewJob, transaction::Connection};
 use sqlx::MySqlConnection;
@@ -43,7 +43,7 @@ pub(crate) async fn prepare(
         }
     }
     match make_key_locks(connection, prefix).await {
-        // A replica, or a user that may only read. Without the rows, each key counts as busy.
+        // A replica, or a user that may only read.
         Err(error) if error.is_answer() => {
             tracing::debug!(%error, "failed to create the locks of unique keys");
         }
@@ -101,16 +101,22 @@ impl Shared {
     /// Returns for each job whether it has `unique_until_started`, and taking its key might wait for another transaction.
     ///
     /// No statement can skip an uncommitted key without locking the gap around it. So transactions tell each other with one of 255 rows
-    /// that always exist.
+    /// that exist beforehand. If the table was emptied, no key is busy until the driver has created them again.
     pub(crate) async fn busy_keys(
-        &self,
+        self: &Arc<Self>,
         connection: &mut Connection<'_>,
         jobs: &[NewJob],
     ) -> Result<Vec<bool>, Fault> {
         let locks = Vec::from_iter(jobs.iter().map(lock_of));
-        let mut message = Message::new();
-        for bucket in BTreeSet::from_iter(locks.iter().flatten()) {
-            message.add(sql!("try_key_lock", self.settings.prefix, bucket = bucket));
+        let buckets = BTreeSet::from_iter(locks.iter().flatten().copied());
+        if buckets.is_empty() {
+            return Ok(vec![false; jobs.len()]);
+        }
+        let prefix = &self.settings.prefix;
+        // First, so that a lock whose row is being created does not count as that of another transaction.
+        let mut message = Message::of(&sql!("share_last_key_lock", prefix));
+        for bucket in buckets {
+            message.add(sql!("try_key_lock", prefix, bucket = bucket));
         }
         let taken = match self.run_in(connection, message).await {
             // The caller's user may lack access to this table, which earlier releases did not use in its transaction. Each key then
@@ -119,11 +125,38 @@ impl Shared {
                 tracing::debug!(%error, "failed to take the locks of unique keys");
                 Vec::new()
             }
+            Ok(rows) if !rows.contains(&u8::MAX.to_string()) && self.restore_key_locks() => {
+                return Ok(vec![false; jobs.len()]);
+            }
             taken => taken?,
         };
         let is_busy =
             |lock: Option<u8>| lock.is_some_and(|lock| !taken.contains(&lock.to_string()));
         Ok(locks.into_iter().map(is_busy).collect())
+    }
+
+    /// Creates the missing rows of the locks in a task, since the caller's transaction may have locked the gap in which they belong.
+    /// Returns false if the driver's user may not create them.
+    fn restore_key_locks(self: &Arc<Self>) -> bool {
+        if let Ok(permit) = Arc::clone(&self.key_lock_repair).try_acquire_owned() {
+            let shared = Arc::clone(self);
+            tokio::spawn(async move {
+                let _permit = permit;
+                if let Err(error) = shared.with_timeout(shared.make_key_locks()).await {
+                    tracing::debug!(%error, "failed to create the locks of unique keys");
+                    if error.is_denial() {
+                        shared.key_lock_repair.close();
+                    }
+                }
+            });
+        }
+        !self.key_lock_repair.is_closed()
+    }
+
+    async fn make_key_locks(&self) -> Result<(), Fault> {
+        let mut session = self.pool.session().await?;
+        let made = make_key_locks(session.connection()?, &self.settings.prefix).await;
+        session.end(made).await
     }
 
     /// Runs statements with any client, and returns the column `value` of all rows.
