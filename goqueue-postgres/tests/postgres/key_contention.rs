@@ -23,6 +23,8 @@ use crate::{
     support::*,
 };
 
+const ONE_CONNECTION: &str = "pool_mode = transaction\ndefault_pool_size = 1\nignore_startup_parameters = extra_float_digits";
+
 #[derive(Serialize, Deserialize)]
 struct Keyed(u32);
 
@@ -41,8 +43,7 @@ impl Job for Keyed {
 #[tokio::test]
 async fn behind_pgbouncer_a_transaction_raises_jobs_without_a_second_connection() {
     let database = own_database().await;
-    let settings = "pool_mode = transaction\ndefault_pool_size = 1\nignore_startup_parameters = extra_float_digits";
-    let (_pooler, url) = pgbouncer(&database, settings).await;
+    let (_pooler, url) = pgbouncer(&database, ONE_CONNECTION).await;
     let config = config_of(&url, "[postgres]\npooler = true");
     let queue = Queue::new(PostgresDriver::connect(&config).await.unwrap());
     let job = |key, priority| queue.enqueue(Keyed(key)).priority(priority);
@@ -175,5 +176,28 @@ async fn a_holder_that_ends_during_a_call_with_several_keys_causes_no_deadlock()
         database.number("SELECT count(*) FROM goqueue_jobs").await,
         4
     );
+    database.drop().await;
+}
+
+/// Above READ COMMITTED, the driver checks on a connection of its own whether the holder of a key has started.
+#[tokio::test]
+async fn behind_pgbouncer_a_duplicate_with_a_snapshot_does_without_a_second_connection() {
+    let database = own_database().await;
+    let (_pooler, url) = pgbouncer(&database, ONE_CONNECTION).await;
+    let config = config_of(&url, "[postgres]\npooler = true");
+    let queue = Queue::new(PostgresDriver::connect(&config).await.unwrap());
+    queue.enqueue(Keyed(1)).await.unwrap();
+    let mut tx = PgConnection::connect(&url).await.unwrap();
+    let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ";
+    tx.execute(begin).await.unwrap();
+    // Five seconds for each call would be more than `HANG` in all.
+    let calls = async {
+        for _ in 0..25 {
+            let again = queue.enqueue(Keyed(1)).store_in(&mut tx);
+            assert!(again.await.unwrap().is_duplicate());
+        }
+    };
+    timeout(HANG, calls).await.unwrap();
+    tx.execute("COMMIT").await.unwrap();
     database.drop().await;
 }
