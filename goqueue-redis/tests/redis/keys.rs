@@ -1,11 +1,16 @@
-//! What the keys of jobs leave behind, and where the next job of an ordering key goes.
+//! What the keys of jobs leave behind, where the next job of an ordering key goes, and how jobs are found by their keys.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::time::Duration;
 
 use crate::support::*;
-use goqueue_core::driver::{Driver, UniqueKey};
+use goqueue_core::{
+    Queue,
+    driver::{Driver, Inspect, PageRequest, UniqueKey},
+    queue::Enqueue,
+    select::SelectedJob,
+};
 
 #[tokio::test]
 async fn jobs_of_a_key_do_not_wait_behind_later_jobs() {
@@ -48,4 +53,58 @@ async fn jobs_with_keys_leave_nothing() {
     tokio::time::sleep(Duration::from_millis(310)).await;
     driver.maintain(&[queue("q")]).await.unwrap();
     assert_eq!(server.keys().await, ["goqueue:queues"]);
+}
+
+#[tokio::test]
+async fn a_job_without_its_key_is_found_in_long_lists() {
+    let server = Server::start().await;
+    let driver = connect(&server.url()).await;
+    let jobs = Queue::new(driver.clone());
+    let raw = || jobs.enqueue_raw("sync", "1").queue("q");
+    let mut expected = Vec::new();
+    for (key, ordering_key) in [("a", None), ("b", Some("account"))] {
+        let job = || ordering_key.into_iter().fold(raw(), Enqueue::ordering_key);
+        let replacing = || job().unique_key(key).replace();
+        // A job that has lost its key waits for a retry, after all scheduled jobs.
+        let first = replacing().await.unwrap().id();
+        let taken = take(&driver, "q", 1).await;
+        let second = replacing().await.unwrap().id();
+        let failed = settled(&taken[0].lease, retry(2 * HOUR));
+        driver.settle(vec![failed]).await.unwrap();
+        expected.extend([first, second]);
+    }
+    for _ in 0..600 {
+        raw().await.unwrap();
+        raw().delay(HOUR).await.unwrap();
+        raw().ordering_key("account").await.unwrap();
+    }
+    let found = async || {
+        let selection = jobs.jobs().unique_keys(["a", "b"]);
+        let page = selection.page(PageRequest::first(9)).await.unwrap();
+        Vec::from_iter(page.items.iter().map(SelectedJob::id))
+    };
+    assert_eq!(found().await, expected);
+    for holder in [expected.remove(3), expected.remove(1)] {
+        driver.remove(&queue("q"), holder).await.unwrap();
+    }
+    assert_eq!(found().await, expected);
+}
+
+#[tokio::test]
+async fn a_selection_by_key_reads_no_list_while_no_job_has_started() {
+    let server = Server::start().await;
+    let driver = connect(&server.url()).await;
+    let jobs = Queue::new(driver.clone());
+    let backlog = (0..2_000).map(|_| job("q", "x".repeat(500)));
+    for some in Vec::from_iter(backlog).chunks(100) {
+        driver.push(some.to_vec()).await.unwrap();
+    }
+    let raw = |key| jobs.enqueue_raw("sync", "1").queue("q").unique_key(key);
+    raw("plain").await.unwrap();
+    raw("waiting").unique_until_started().await.unwrap();
+    let selection = jobs.jobs().unique_keys(["plain", "waiting", "missing"]);
+    let before = server.info("total_net_output_bytes").await;
+    assert_eq!(selection.count().await.unwrap(), 2);
+    let sent = server.info("total_net_output_bytes").await - before;
+    assert!(sent < 100_000, "{sent} bytes");
 }
