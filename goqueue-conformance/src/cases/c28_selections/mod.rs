@@ -123,7 +123,7 @@ pub(crate) async fn a_selection_has_exactly_its_jobs(h: &dyn Harness) {
             after: Some(after),
         });
     }
-    promise!(tags == ["snoozed", "failed", "ready", "running", "dead"], "the pages have each job once"; "{tags:?}");
+    promise!(tags == ["ready", "snoozed", "failed", "running", "dead"], "the pages have each job once"; "{tags:?}");
     s.end().await;
 }
 
