@@ -2,7 +2,7 @@
 //!
 //! No run can make that timer fire sooner. So a later run keeps the leaf pending until the handler drops it again.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::Instant;
 
@@ -25,6 +25,21 @@ pub(super) const KEPT_DROPS: usize = 3;
 const MAX_DROPS: usize = 2 * MAX_STEPS;
 /// Drops that are less than this far apart count as having the same cause.
 const SAME_TIME: Duration = Duration::from_millis(10);
+
+#[derive(Debug, Default)]
+pub(super) struct Drops {
+    /// How long after the start of a run the handler has dropped a leaf, at most. In milliseconds.
+    pub(super) dropped_after: Option<u64>,
+    /// The times at which the handler has repeated a drop of the history. Until each, the other leaves had to wait.
+    repeated_at: Vec<Instant>,
+    pub(super) unexpected: Vec<Unexpected>,
+    /// The waits that have lost a race, until they begin again.
+    pub(super) lost: BTreeSet<Id>,
+    /// The [recent](super::recent) drops of an earlier run that this one has yet to repeat.
+    pub(super) recent: BTreeSet<Id>,
+    /// Whether this run has a recent drop that it has not tried to store.
+    pub(super) has_new_drop: bool,
+}
 
 /// A drop that the history does not have. Its leaf has not run, or has lost most of its time to the repetition of the history.
 #[derive(Debug)]
@@ -50,7 +65,7 @@ impl Log {
         let is_step = !leaf.goal.is_wait();
         let has_run = is_step && matches!(leaf.phase, Phase::Running | Phase::Storing);
         if !leaf.goal.needs_turn_to_begin() && cause != Cause::Error {
-            self.lost.insert(leaf.id);
+            self.drops.lost.insert(leaf.id);
         }
         let (now, was_held_up) = (Instant::now(), self.has_held_up(name, leaf));
         let is_following = self.next().is_some();
@@ -70,15 +85,15 @@ impl Log {
         if event == Event::Dropped {
             // Rounded, so that it seldom changes.
             let after = millis(after).max(1_000).next_power_of_two();
-            self.dropped_after = self.dropped_after.max(Some(after));
+            self.drops.dropped_after = self.drops.dropped_after.max(Some(after));
         }
-        let was_recent = repeated.is_none() && self.recent.remove(&leaf.id);
+        let was_recent = repeated.is_none() && self.drops.recent.remove(&leaf.id);
         if is_following && matches!(repeated, Some(Event::Dropped | Event::Left)) {
-            self.repeated_at.push(now);
+            self.drops.repeated_at.push(now);
         }
         let is_starved = was_held_up && event == Event::Dropped && listed.is_none() && !was_recent;
         if (repeated.is_none() && !has_run) || is_starved {
-            self.unexpected.push(Unexpected {
+            self.drops.unexpected.push(Unexpected {
                 name: name.into(),
                 is_step,
                 was_unread: matches!(leaf.phase, Phase::Unread),
@@ -95,7 +110,7 @@ impl Log {
             entry.is_effect = leaf.goal.needs_turn_to_begin();
             entry.is_recent = is_recent;
             let is_new = entry.is_recent_drop() && !was_recent;
-            self.has_new_drop |= is_new;
+            self.drops.has_new_drop |= is_new;
         }
         repeated.is_some()
     }
@@ -104,7 +119,7 @@ impl Log {
     fn has_held_up(&self, name: &str, step: &Leaf) -> bool {
         let free_since = match self.next() {
             Some((Event::Dropped | Event::Left, _)) => Some(Instant::now()),
-            _ => self.repeated_at.last().copied(),
+            _ => self.drops.repeated_at.last().copied(),
         };
         !step.goal.is_wait()
             && matches!(step.phase, Phase::New | Phase::Running)
@@ -120,15 +135,15 @@ impl Log {
     pub(in crate::journal) fn starved_step(&self) -> Option<&str> {
         let has_begun = |id| {
             self.saved
-                .1
+                .history
                 .with(|event| event == Event::Open)
                 .any(|open| open == id)
         };
         let is_alone = |at: Instant| {
-            let mut others = self.repeated_at.iter();
+            let mut others = self.drops.repeated_at.iter();
             others.all(|other| at.max(*other) - at.min(*other) >= SAME_TIME)
         };
-        let starved = self.unexpected.iter().find(|drop| {
+        let starved = self.drops.unexpected.iter().find(|drop| {
             (drop.starved_at).is_some_and(|at| is_alone(at) || has_begun(Id::of(&drop.name)))
         });
         starved.map(|drop| &*drop.name)
@@ -154,24 +169,24 @@ impl Log {
             entry.standing = Standing::Caught;
             self.is_needed = true;
             self.revision += 1;
-            self.urgent = self.revision;
+            self.saved.urgent = self.revision;
         }
     }
 
     /// Has the history stored as it is now, without waiting for the next step or the end of the run.
     pub(in crate::journal) fn store_soon(&mut self) {
-        self.urgent = self.revision;
+        self.saved.urgent = self.revision;
     }
 
     /// Returns whether the history has changes that must not wait.
     pub(in crate::journal) fn has_urgent_changes(&self) -> bool {
-        !self.is_saved(self.urgent)
+        !self.is_saved(self.saved.urgent)
     }
 
     /// Notes that the run ends with a step that has begun, and that the handler has stopped polling.
     pub(in crate::journal) fn note_cut_off(&mut self, name: &str, leaf: &Leaf) {
         self.add(Event::Dropped, name, &leaf.within);
-        self.dropped_after = self.dropped_after.or(Some(0));
+        self.drops.dropped_after = self.drops.dropped_after.or(Some(0));
         self.is_needed = true;
     }
 
@@ -182,7 +197,9 @@ impl Log {
             let repeated = event.is_drop().then(|| self.repeat(id, Event::is_drop));
             if let Some(repeated) = repeated.flatten().filter(|event| event.is_drop()) {
                 self.entries[at].standing = standing_of(Some(repeated));
-                self.unexpected.retain(|other| Id::of(&other.name) != id);
+                self.drops
+                    .unexpected
+                    .retain(|other| Id::of(&other.name) != id);
             }
         }
     }
@@ -215,16 +232,16 @@ impl Log {
 
     /// Returns for how long the handler may need to drop a leaf again. `None` if an earlier release has stored the drop.
     pub(in crate::journal) fn dropped_after(&self) -> Option<Duration> {
-        self.saved.1.dropped_after.map(Duration::from_millis)
+        self.saved.history.dropped_after.map(Duration::from_millis)
     }
 
     /// Returns whether a wait has lost a race, and has not begun again.
     pub(in crate::journal) fn is_lost(&self, wait: Id) -> bool {
-        self.lost.contains(&wait)
+        self.drops.lost.contains(&wait)
     }
 
     pub(in crate::journal) fn unexpected_drops(&self) -> &[Unexpected] {
-        &self.unexpected
+        &self.drops.unexpected
     }
 }
 

@@ -1,6 +1,9 @@
 //! The errors that a handler has got from its leaves, and whether a later run gets them again.
 
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
@@ -18,6 +21,25 @@ use crate::{
 
 /// The most bytes of an error that the history has.
 const MAX_SHOWN: usize = 1024;
+
+/// What is tried again, and when.
+#[derive(Debug, Default)]
+pub(super) struct Retries {
+    /// How often each step has failed in this run. The next failure's record is named after that number.
+    failures: BTreeMap<String, u32>,
+    /// The calls whose dead children are to be retried. They are added when the job dies, and removed when that is done.
+    pub(super) dead_children: BTreeSet<Id>,
+    /// The leaves that had failed or were dropped in an earlier run, and get another try in this one.
+    pub(super) tried_again: BTreeSet<Id>,
+    /// When the retry of the whole job is due, by the clock of the store.
+    pub(super) not_before: Option<u64>,
+    /// The retry of the steps that have failed beside a wait, as it is stored.
+    pub(super) of_steps: Option<StepRetry>,
+    /// When that retry is due, by the clock of this process.
+    pub(super) due_at: Option<Instant>,
+    /// How many such retries there have been.
+    pub(super) count: u32,
+}
 
 /// An error that the handler has got.
 #[derive(Debug)]
@@ -65,7 +87,7 @@ impl Entry {
 impl Log {
     /// Returns the name of the record of the failure that an earlier run has got from a leaf.
     pub(in crate::journal) fn expected_failure(&self, name: &str, id: Id) -> Option<String> {
-        let number = || self.failures.get(name).map_or(1, |count| count + 1);
+        let number = || self.retries.failures.get(name).map_or(1, |count| count + 1);
         self.expected_end(id)
             .is_some_and(|(event, _)| event.is_failure())
             .then(|| failure_name(name, number()))
@@ -86,10 +108,10 @@ impl Log {
             Some(Event::Held) => Standing::Held,
             _ => Standing::Caught,
         };
-        if self.failures.values().sum::<u32>() as usize >= MAX_STEPS {
+        if self.retries.failures.values().sum::<u32>() as usize >= MAX_STEPS {
             return;
         }
-        let number = self.failures.entry(name.into()).or_default();
+        let number = self.retries.failures.entry(name.into()).or_default();
         *number += 1;
         let unwritten = (!is_stored).then(|| failure_name(name, *number));
         let entry = self.add(Event::Failure, name, &leaf.within);
@@ -127,7 +149,7 @@ impl Log {
     }
 
     pub(in crate::journal) fn current_hold(&self) -> Option<Hold> {
-        let left = self.retry_at? - Instant::now();
+        let left = self.retries.due_at? - Instant::now();
         let held = self.held_failures();
         let is_held = |entry: &Entry| entry.standing == Standing::Held && entry.is_among(&held);
         let since = &self.entries[self.entries.iter().position(is_held)?..];
@@ -141,8 +163,8 @@ impl Log {
     /// Makes all failures final, and lets the steps that fail later have all their retries.
     pub(in crate::journal) fn end_holds(&mut self) {
         self.confirm(|_| true);
-        self.retry_at = None;
-        self.revision += std::mem::take(&mut self.retries).min(1);
+        self.retries.due_at = None;
+        self.revision += std::mem::take(&mut self.retries.count).min(1);
     }
 
     /// Returns the failures that are not final, and whose errors the handler still has, as a `join!` does until its end.
@@ -164,7 +186,9 @@ impl Log {
 
     /// Returns how often steps were tried again beside a wait, not counting a retry that is still to come.
     pub(in crate::journal) fn retries(&self) -> u32 {
-        self.retries.saturating_sub(self.retry_at.is_some().into())
+        self.retries
+            .count
+            .saturating_sub(self.retries.due_at.is_some().into())
     }
 
     /// Keeps these failures until their retry, and makes the others final. Returns the time until then, and whether this run has
@@ -180,12 +204,12 @@ impl Log {
             has_waited &= entry.standing == Standing::Held;
             entry.standing = Standing::Held;
         }
-        if let Some(at) = self.retry_at.filter(|_| has_waited) {
+        if let Some(at) = self.retries.due_at.filter(|_| has_waited) {
             return (at - Instant::now(), false);
         }
-        self.retries = self.retries() + 1;
-        self.retry_at = Some(after(Instant::now(), delay));
-        self.step_retry = None;
+        self.retries.count = self.retries() + 1;
+        self.retries.due_at = Some(after(Instant::now(), delay));
+        self.retries.of_steps = None;
         self.is_needed = true;
         self.revision += 1;
         (delay, true)
@@ -194,7 +218,7 @@ impl Log {
     /// Notes when the held failures are tried again, by the clock of the store.
     pub(in crate::journal) fn set_step_retry(&mut self, due: u64, error: &str) {
         let error = error[..error.floor_char_boundary(MAX_SHOWN)].into();
-        self.step_retry = Some(StepRetry { due, error });
+        self.retries.of_steps = Some(StepRetry { due, error });
     }
 
     /// Has the next run try again the leaf whose error the handler has returned, perhaps inside another one. If the job `dies`,
@@ -253,9 +277,23 @@ impl Log {
         }
         self.forget_recent_drops(|_| true);
         if dies {
-            self.retries = 0;
+            self.retries.count = 0;
         }
         self.retry(dead);
+        self.revision += 1;
+    }
+
+    pub(in crate::journal) fn retry(&mut self, calls: impl IntoIterator<Item = Id>) {
+        self.retries.dead_children.extend(calls);
+        self.is_needed |= !self.retries.dead_children.is_empty();
+    }
+
+    pub(in crate::journal) fn is_to_retry(&self, call: Id) -> bool {
+        self.retries.dead_children.contains(&call)
+    }
+
+    pub(in crate::journal) fn note_retried(&mut self, call: Id) {
+        self.retries.dead_children.remove(&call);
         self.revision += 1;
     }
 }

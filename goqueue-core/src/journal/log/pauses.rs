@@ -26,6 +26,10 @@ pub(super) struct Pauses {
     longest: Option<Duration>,
     /// When the pause ends that the run is repeating.
     until: Option<Instant>,
+    /// For how long an earlier run has awaited other things than leaves.
+    pub(super) busy_before: Duration,
+    /// The same for this run, in milliseconds.
+    pub(super) busy_for: u64,
 }
 
 impl Log {

@@ -19,31 +19,34 @@ impl Log {
     /// Returns the steps that the next run has to hold back.
     pub(super) fn recent_drops(&self) -> BTreeSet<Id> {
         let own = self.entries.iter().filter(|entry| entry.is_recent_drop());
-        let earlier = self.recent.iter().copied();
+        let earlier = self.drops.recent.iter().copied();
         own.map(|entry| entry.id).chain(earlier).collect()
     }
 
     pub(in crate::journal) fn saved_recent_drops(&self) -> BTreeSet<Id> {
-        self.saved.1.with(|event| event == Event::Recent).collect()
+        self.saved
+            .history
+            .with(|event| event == Event::Recent)
+            .collect()
     }
 
     /// Returns whether a recent drop is to be stored. There is only one try, since no effect waits for it.
     pub(in crate::journal) fn has_new_drop(&self) -> bool {
-        self.has_new_drop && self.recent_drops() != self.saved_recent_drops()
+        self.drops.has_new_drop && self.recent_drops() != self.saved_recent_drops()
     }
 
     pub(in crate::journal) fn note_try_to_store(&mut self) {
-        self.has_new_drop = false;
+        self.drops.has_new_drop = false;
     }
 
     /// Returns whether this run has to hold a step back.
     pub(in crate::journal) fn holds_back(&self, step: Id) -> bool {
-        self.recent.contains(&step)
+        self.drops.recent.contains(&step)
     }
 
     /// Forgets the recent drops of some steps, which then run again.
     pub(in crate::journal) fn forget_recent_drops(&mut self, is_meant: impl Fn(Id) -> bool) {
-        self.recent.retain(|id| !is_meant(*id));
+        self.drops.recent.retain(|id| !is_meant(*id));
         for entry in &mut self.entries {
             entry.is_recent &= !is_meant(entry.id);
         }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, iter};
 
-use super::{Log, drops::KEPT_DROPS, failures::Failure};
+use super::{Log, denials::denials_in, drops::KEPT_DROPS, failures::Failure};
 use crate::{
     sorted::{map_of, set_of},
     step::history::{CatchUp, Event, History, Id},
@@ -11,6 +11,16 @@ use crate::{
 
 /// Records of failures, with their names.
 type Failures = Vec<(String, Failed)>;
+
+/// What the store has of the log.
+#[derive(Debug, Default)]
+pub(super) struct Saved {
+    /// The last revision that is stored, and its record.
+    revision: u32,
+    pub(super) history: History,
+    /// A revision that is to be stored even if no effect waits for it.
+    pub(super) urgent: u32,
+}
 
 /// What has to be written for a revision of the log.
 pub(in crate::journal) struct Changes {
@@ -22,29 +32,14 @@ pub(in crate::journal) struct Changes {
 impl Log {
     /// Returns whether all that a later run needs of this revision is stored.
     pub(in crate::journal) fn is_saved(&self, revision: u32) -> bool {
-        let (saved, history) = &self.saved;
+        let history = &self.saved.history;
         let is_needed = || {
             self.is_needed
-                || self.not_before != history.not_before
-                || self.all_denials() != denials_in(history)
+                || self.retries.not_before != history.not_before
+                || self.denials.with_those_of(&self.saved.history) != denials_in(history)
                 || self.recent_drops() != self.saved_recent_drops()
         };
-        *saved >= revision || !is_needed()
-    }
-
-    /// Returns how often `has_step` has returned false for each step, in the run that has asked most often.
-    fn all_denials(&self) -> BTreeMap<Id, usize> {
-        let mut all = denials_in(&self.saved.1);
-        for (id, own) in &self.denials {
-            // Nothing has followed from the new ones yet.
-            let new = self.new_denials.iter().filter(|(other, _)| other == id);
-            let own = own - new.count();
-            if own > 0 {
-                let most = all.entry(*id).or_default();
-                *most = own.max(*most);
-            }
-        }
-        all
+        self.saved.revision >= revision || !is_needed()
     }
 
     /// Returns the events of this run that a later one can repeat, and the records of its failures that are still to be written.
@@ -112,44 +107,50 @@ impl Log {
         events.extend(recent.map(|id| (Event::Recent, id)));
         let has = |is_it: fn(Event) -> bool| events.iter().any(|(event, _)| is_it(*event));
         let mut history = History::default();
-        history.not_before = self.not_before;
+        history.not_before = self.retries.not_before;
         // This run may end before it has come as far as the earlier ones.
-        let busy_for = self.busy_for.max(self.saved.1.busy_for);
+        let busy_for = self.pauses.busy_for.max(self.saved.history.busy_for);
         history.busy_for = if self.is_needed { busy_for } else { 0 };
         history.dropped_after = self
+            .drops
             .dropped_after
             .filter(|_| has(|one| one.is_drop() || one == Event::Recent));
-        history.retries = self.retries;
+        history.retries = self.retries.count;
         history.catch_up = self
             .catch_up
             .clone()
             .or(catch_up.filter(|_| self.is_needed));
-        history.step_retry = (self.step_retry.clone()).filter(|_| has(|one| one == Event::Held));
+        history.step_retry =
+            (self.retries.of_steps.clone()).filter(|_| has(|one| one == Event::Held));
         let inner = events
             .iter()
             .flat_map(|(_, id)| self.outer_steps(*id).chain([*id]));
-        let outer = map_of(inner.filter_map(|id| Some((id, *self.outer.get(&id)?))));
-        let retries = self.to_retry.iter().map(|id| (Event::Retry, *id));
-        let denials = self.all_denials().into_iter();
+        let outer = map_of(inner.filter_map(|id| Some((id, *self.nesting.outer.get(&id)?))));
+        let retries = self
+            .retries
+            .dead_children
+            .iter()
+            .map(|id| (Event::Retry, *id));
+        let denials = self.denials.with_those_of(&self.saved.history).into_iter();
         let denials = denials.flat_map(|(id, count)| iter::repeat_n((Event::Denied, id), count));
-        let lost = self.lost.iter().filter(|_| self.is_needed);
+        let lost = self.drops.lost.iter().filter(|_| self.is_needed);
         let lost = lost.map(|id| (Event::Lost, *id));
         history.set_events(retries.chain(events).chain(denials).chain(lost));
         history.set_outer(outer);
-        if history != History::default() || self.saved.1 != History::default() {
+        if history != History::default() || self.saved.history != History::default() {
             history.restarts = restarts;
         }
         Changes {
             revision: self.revision,
-            history: Some(history).filter(|new| *new != self.saved.1),
+            history: Some(history).filter(|new| *new != self.saved.history),
             failures,
         }
     }
 
     pub(in crate::journal) fn note_saved(&mut self, changes: Changes) {
-        self.saved.0 = changes.revision;
+        self.saved.revision = changes.revision;
         if let Some(history) = changes.history {
-            self.saved.1 = history;
+            self.saved.history = history;
         }
         let written = set_of(changes.failures.into_iter().map(|(name, _)| name));
         let entries = self.entries.iter_mut();
@@ -157,12 +158,4 @@ impl Log {
             failure.unwritten.take_if(|name| written.contains(name));
         }
     }
-}
-
-fn denials_in(history: &History) -> BTreeMap<Id, usize> {
-    let mut counts = BTreeMap::new();
-    for id in history.with(|event| event == Event::Denied) {
-        *counts.entry(id).or_default() += 1;
-    }
-    counts
 }

@@ -47,8 +47,10 @@ impl Run {
     fn next_run(&self) -> Self {
         let mut next = Self::default();
         let history = self.log.changes(&[], &[], None, 0).history;
-        next.log
-            .load(history.unwrap_or_else(|| self.log.saved.1.clone()), None);
+        next.log.load(
+            history.unwrap_or_else(|| self.log.saved.history.clone()),
+            None,
+        );
         next
     }
 
