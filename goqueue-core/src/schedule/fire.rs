@@ -136,34 +136,11 @@ impl<'a> Firing<'a> {
         hold: &mut Hold,
         is_repeated: bool,
     ) -> Result<bool> {
-        let now = self.now;
-        let outstanding = record.outstanding.take().map(Slot::at);
-        let mut due = Due::default();
-        if !record.is_paused {
-            due = record.schedule.due(timetable, record.last, now);
-            due.slots.splice(..0, outstanding);
-        }
-        match due.skipped {
-            0 => {}
-            // There may be 100,000 of these.
-            skipped if record.template.is_some() => {
-                tracing::info!(schedule = name, skipped, "{MISSED}");
-            }
-            skipped => tracing::warn!(schedule = name, skipped, "{MISSED}"),
-        }
-        record.skipped += due.skipped;
-        let keep = keep_until(timetable.next(now), now);
-        // A run by hand may be requested just at a time of this schedule or of the former one, and then needs another id.
-        let is_id_taken = record.requested.is_some_and(|at| {
-            timetable.next(at.saturating_sub(1)) == Some(at)
-                || outstanding == Some(Slot::at(at))
-                || record.job.as_ref().is_some_and(|job| job.slot == at)
-        });
-        let requested = record.requested.take().map(Slot::at);
-        let slots = due.slots.into_iter().map(|slot| (slot, false));
-        for (slot, is_requested) in slots.chain(requested.map(|slot| (slot, true))) {
-            if record.schedule.overlap_policy() == Overlap::Skip
-                && !is_requested
+        let keep = keep_until(timetable.next(self.now), self.now);
+        for run in take_due_runs(name, record, timetable, self.now) {
+            let overlap = record.schedule.overlap_policy();
+            if overlap == Overlap::Skip
+                && !run.is_requested
                 && let Some(job) = &mut record.job
                 && is_live(self, job).await?
             {
@@ -171,33 +148,19 @@ impl<'a> Firing<'a> {
                 record.skipped += 1;
                 continue;
             }
-            let id = match is_requested && is_id_taken {
-                true => slot.job_id(&format!("{name}\n")),
-                false => slot.job_id(name),
-            };
-            let mut job = make(slot).with_id(id).tracked_at_least(keep);
-            if record.schedule.overlap_policy() == Overlap::Queue {
+            let mut job = make(run.slot).with_id(run.id).tracked_at_least(keep);
+            if overlap == Overlap::Queue {
                 job = job.ordering_key(format!("{IN_TURN}{name}"));
             }
-            let (batch, mut job) = (job.starts_batch(), job.prepare()?);
-            let (queue, mut id) = (job.job.queue.clone(), job.job.id);
-            if !is_repeated || !is_known(self, &queue, id).await? {
-                let _permit = match job.job.is_plain() {
-                    true => None,
-                    false => Some(self.single_calls.acquire().await),
-                };
-                if !hold.keep(&self.writes).await? {
-                    return Ok(false);
-                }
-                if let Some(unique) = &mut job.job.unique {
-                    let now = now + millis(self.since.elapsed());
-                    unique.hold = key_hold(unique.hold, unix_millis(slot.time()), timetable, now);
-                }
-                let holder = enqueue(self, name, job).await?;
-                record.skipped += u64::from(holder != id);
-                id = holder;
-            }
-            let slot = unix_millis(slot.time());
+            let (batch, job) = (job.starts_batch(), job.prepare()?);
+            let (queue, own_id) = (job.job.queue.clone(), job.job.id);
+            let slot = unix_millis(run.slot.time());
+            let id = match is_repeated && is_known(self, &queue, own_id).await? {
+                true => Some(own_id),
+                false => self.enqueue(name, job, slot, timetable, hold).await?,
+            };
+            let Some(id) = id else { return Ok(false) };
+            record.skipped += u64::from(id != own_id);
             record.job = Some(LastJob {
                 queue,
                 id,
@@ -205,9 +168,90 @@ impl<'a> Firing<'a> {
                 batch,
             });
         }
-        record.last = record.last.max(now);
+        record.last = record.last.max(self.now);
         Ok(true)
     }
+
+    /// Enqueues the job for the time `slot`. Returns its id, or that of the job that has its unique key, or `None` if the hold is lost.
+    async fn enqueue(
+        &self,
+        schedule: &str,
+        mut job: Prepared,
+        slot: u64,
+        timetable: &Timetable,
+        hold: &mut Hold,
+    ) -> Result<Option<JobId>> {
+        let _permit = match job.job.is_plain() {
+            true => None,
+            false => Some(self.single_calls.acquire().await),
+        };
+        if !hold.keep(&self.writes).await? {
+            return Ok(None);
+        }
+        if let Some(unique) = &mut job.job.unique {
+            let now = self.now + millis(self.since.elapsed());
+            unique.hold = key_hold(unique.hold, slot, timetable, now);
+        }
+        let id = job.job.id;
+        let enqueued = push(self.queue.clone(), Ok(job)).await?;
+        if let Enqueued::Duplicate(existing) = enqueued
+            && existing != id
+        {
+            tracing::warn!(
+                schedule, job = %existing,
+                "the job of the schedule was not enqueued, since another one has its unique key"
+            );
+        }
+        Ok(Some(enqueued.id()))
+    }
+}
+
+/// A time for which a job is to be enqueued.
+struct DueRun {
+    slot: Slot,
+    id: JobId,
+    /// Whether someone has asked for this run by hand.
+    is_requested: bool,
+}
+
+/// Returns the runs that are due in their order, and removes them from `record`. Counts the times that were missed.
+fn take_due_runs(name: &str, record: &mut Record, timetable: &Timetable, now: u64) -> Vec<DueRun> {
+    let outstanding = record.outstanding.take().map(Slot::at);
+    let mut due = Due::default();
+    if !record.is_paused {
+        due = record.schedule.due(timetable, record.last, now);
+        due.slots.splice(..0, outstanding);
+    }
+    match due.skipped {
+        0 => {}
+        // There may be 100,000 of these.
+        skipped if record.template.is_some() => {
+            tracing::info!(schedule = name, skipped, "{MISSED}");
+        }
+        skipped => tracing::warn!(schedule = name, skipped, "{MISSED}"),
+    }
+    record.skipped += due.skipped;
+    let mut runs = Vec::from_iter(due.slots.into_iter().map(|slot| DueRun {
+        slot,
+        id: slot.job_id(name),
+        is_requested: false,
+    }));
+    if let Some(at) = record.requested.take() {
+        // A run by hand may be requested just at a time of this schedule or of the former one, and then needs another id.
+        let is_id_taken = timetable.next(at.saturating_sub(1)) == Some(at)
+            || outstanding == Some(Slot::at(at))
+            || record.job.as_ref().is_some_and(|job| job.slot == at);
+        let slot = Slot::at(at);
+        runs.push(DueRun {
+            slot,
+            id: match is_id_taken {
+                true => slot.second_job_id(name),
+                false => slot.job_id(name),
+            },
+            is_requested: true,
+        });
+    }
+    runs
 }
 
 /// Returns for how long from `now` the job for the time `slot` keeps its unique key.
@@ -229,21 +273,6 @@ fn key_hold(unique_for: Duration, slot: u64, timetable: &Timetable, now: u64) ->
     let left =
         |time: u64| Duration::from_millis(time.saturating_sub(now + MARGIN.min(interval / 2)));
     allowed.map_or(unique_for, left).min(unique_for)
-}
-
-/// Enqueues the job for one time. Returns its id, or that of the job that has its unique key.
-async fn enqueue(firing: &Firing<'_>, schedule: &str, job: Prepared) -> Result<JobId> {
-    let id = job.job.id;
-    let enqueued = push(firing.queue.clone(), Ok(job)).await?;
-    if let Enqueued::Duplicate(existing) = enqueued
-        && existing != id
-    {
-        tracing::warn!(
-            schedule, job = %existing,
-            "the job of the schedule was not enqueued, since another one has its unique key"
-        );
-    }
-    Ok(enqueued.id())
 }
 
 /// Returns whether a worker that was lost has enqueued the job.

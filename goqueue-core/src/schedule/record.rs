@@ -145,6 +145,12 @@ impl Schedule {
 }
 
 impl Slot {
+    /// Returns the id for a second job of a schedule at this time. It is the first id of a name that no schedule can have, since names
+    /// have no control characters. Workers of all releases have to compute the same id.
+    pub(crate) fn second_job_id(self, name: &str) -> JobId {
+        self.job_id(&format!("{name}\n"))
+    }
+
     /// Returns the id of the job for this time of a schedule. It is always the same, so that a worker that takes over
     /// finds the job of the one that was lost.
     pub(crate) fn job_id(self, name: &str) -> JobId {
