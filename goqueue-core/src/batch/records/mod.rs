@@ -8,6 +8,7 @@ pub(crate) mod ids;
 pub(crate) mod kinds;
 pub(crate) mod labels;
 pub(crate) mod ledger;
+mod marking;
 pub(crate) mod marks;
 pub(crate) mod outputs;
 pub(crate) mod pages;

@@ -2,15 +2,10 @@
 //!
 //! An end sets a mark and counts nothing up, so a job that ends twice counts once. The head is only checked when a page has no
 //! pending member left, or a member is dead.
-//!
-//! A worker patches only the marks of its own members, so workers do not conflict. That takes a fixed layout: the fields sorted,
-//! and a mark for each member. A page that differs, such as one of an earlier release, is rewritten whole. A new field has to
-//! come before `marks`, so that the patches of this release fail.
+//! `marking.rs` sets the marks.
 
 use std::{collections::BTreeMap, iter};
 
-use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -21,27 +16,21 @@ use super::{
     ledger::{CHUNK, FRESH, Ledger},
     marks::{Counts, Mark, Marks},
 };
-use crate::{
-    driver::{Record, RecordKey, RecordPatch},
-    error::Result,
-    job::membership::Role,
-    store::{Attempt, UNTIL_DELETED, decode, until_written},
-};
+use crate::{driver::RecordKey, error::Result, job::membership::Role};
 
 pub(crate) const PAGE: u64 = 1_024;
-/// The first number of members that other members add. These count once they have a mark, those of the creator without.
+/// The number of the first member that another member adds. The creator's members have the numbers from 0, and each of them is pending
+/// even before it has a mark. An added member gets its number before it is stored, so it only counts once it has a mark.
 pub(crate) const FIRST_ADDED: u64 = 1 << 40;
-/// The number of pages that are changed at the same time.
-const AT_ONCE: usize = 4;
 
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Page {
-    marks: Marks,
-    changed_at: u64,
+    pub(super) marks: Marks,
+    pub(super) changed_at: u64,
 }
 
 /// Returns how many members of the creator a page has.
-fn initial_in(number: u64, head: &Head) -> usize {
+pub(super) fn initial_in(number: u64, head: &Head) -> usize {
     head.initial.saturating_sub(number * PAGE).min(PAGE) as usize
 }
 
@@ -50,41 +39,7 @@ impl Page {
         self.marks.get((member % PAGE) as usize)
     }
 
-    /// Makes room for the marks of all known members, and for some that may be added.
-    fn widen(&mut self, number: u64, head: &Head) {
-        let members = match number.checked_sub(FIRST_ADDED / PAGE) {
-            Some(nth) => head.added.saturating_sub(nth * PAGE).min(PAGE) as usize,
-            None => initial_in(number, head),
-        };
-        let width = members.max(self.marks.0.len()).next_power_of_two();
-        self.marks.0.resize(width, Mark::Unset);
-    }
-
-    /// Returns the patch that changes the marks which differ from `before`.
-    fn patch(&self, key: RecordKey, before: &Marks) -> RecordPatch {
-        const START: &str = r#"{"changed_at":"#;
-        const MARKS: &str = r#","marks":""#;
-        let (time, marks) = (
-            self.changed_at.to_string(),
-            String::from(self.marks.clone()),
-        );
-        let whole = Record::new(format!(r#"{START}{time}{MARKS}{marks}","v":1}}"#));
-        let mut patch = RecordPatch::new(key, whole, UNTIL_DELETED);
-        let after_time = START.len() + time.len();
-        patch.expected = vec![(0, START.into()), (after_time, MARKS.into())];
-        patch.changes = vec![(START.len(), time.into())];
-        let differs = |at: &usize| self.marks.get(*at) != before.get(*at);
-        let changed = Vec::from_iter((0..marks.len()).filter(differs));
-        for run in changed.chunk_by(|a, b| a + 1 == *b) {
-            let bytes = |of: &Marks| Bytes::from_iter(run.iter().map(|at| of.get(*at) as u8));
-            let at = after_time + MARKS.len() + run[0];
-            patch.expected.push((at, bytes(before)));
-            patch.changes.push((at, bytes(&self.marks)));
-        }
-        patch
-    }
-
-    fn has_pending(&self, number: u64, head: &Head) -> bool {
+    pub(super) fn has_pending(&self, number: u64, head: &Head) -> bool {
         let mut counts = Counts::default();
         self.count(number, head, &mut counts);
         counts.pending > 0
@@ -137,14 +92,6 @@ impl SeenPages {
     }
 }
 
-/// What setting marks has found.
-pub(crate) struct Marked {
-    /// A member had ended before.
-    pub(crate) is_repeated: bool,
-    /// Each changed page has a pending member, whose end will lead to the next check.
-    pub(crate) has_pending: bool,
-}
-
 /// Returns the numbers of all pages, the newest first.
 fn pages(head: &Head) -> Vec<u64> {
     let added = FIRST_ADDED / PAGE..(FIRST_ADDED + head.added).div_ceil(PAGE);
@@ -155,7 +102,7 @@ fn pages(head: &Head) -> Vec<u64> {
 }
 
 impl Ledger {
-    fn page_key(&self, number: u64) -> RecordKey {
+    pub(super) fn page_key(&self, number: u64) -> RecordKey {
         self.key(kinds::PAGE, number)
     }
 
@@ -197,85 +144,6 @@ impl Ledger {
             Role::Dependent(at) => Ok(head.dependents.get(at)),
             Role::Start => Ok(Mark::Unset),
         }
-    }
-
-    /// Sets the marks of members, with one write per page. `head` may be outdated.
-    pub(crate) async fn mark(&self, head: &Head, members: &[(u64, Mark)]) -> Result<Marked> {
-        let mut pages = BTreeMap::<_, Vec<_>>::new();
-        for (member, mark) in members {
-            pages
-                .entry(member / PAGE)
-                .or_default()
-                .push(((member % PAGE) as usize, *mark));
-        }
-        let changes: Vec<_> = pages
-            .into_iter()
-            .map(|(number, marks)| self.mark_page(head, number, marks))
-            .collect();
-        let marked: Vec<_> = stream::iter(changes)
-            .buffer_unordered(AT_ONCE)
-            .try_collect()
-            .await?;
-        Ok(Marked {
-            is_repeated: marked.iter().any(|page| page.is_repeated),
-            // All, since any of these writes may have been the last one of the batch.
-            has_pending: marked.iter().all(|page| page.has_pending),
-        })
-    }
-
-    async fn mark_page(
-        &self,
-        head: &Head,
-        number: u64,
-        marks: Vec<(usize, Mark)>,
-    ) -> Result<Marked> {
-        let (store, key, marks) = (self.store()?, &self.page_key(number), &marks);
-        // The first attempt reads nothing, and expects the marks that such members mostly have.
-        let mut usual = Marks::default();
-        if number >= FIRST_ADDED / PAGE {
-            let ends = marks.iter().filter(|(_, mark)| mark.has_ended());
-            ends.for_each(|(at, _)| usual.set(*at, Mark::Queued));
-        }
-        let attempt = |usual: Option<Marks>| async move {
-            let (before, entry) = match usual {
-                Some(usual) => (usual, None),
-                None => {
-                    let entry = store.entry::<Page>(key.clone()).await?;
-                    (entry.value.marks.clone(), Some(entry))
-                }
-            };
-            let mut page = Page {
-                marks: before.clone(),
-                changed_at: self.roughly_now().await?,
-            };
-            let mut is_repeated = false;
-            for (at, mark) in marks {
-                is_repeated |= page.marks.record(*at, *mark);
-            }
-            if page.marks == before {
-                return Ok(Attempt::Done((page, is_repeated)));
-            }
-            page.widen(number, head);
-            let patch = page.patch(key.clone(), &before);
-            let stored = match entry.filter(|entry| patch.to_write(entry.stored()).is_none()) {
-                Some(mut entry) => {
-                    entry.value = page;
-                    let is_written = store.write_one(entry.write()).await?;
-                    is_written.then_some(entry.value)
-                }
-                None => decode(key, store.patch(patch).await?.as_ref())?,
-            };
-            Ok(stored.map_or(Attempt::Conflict(None), |page| {
-                Attempt::Done((page, is_repeated))
-            }))
-        };
-        let (page, is_repeated) = until_written(Some(usual), attempt).await?;
-        let has_pending = page.has_pending(number, head);
-        self.seen.keep(number * PAGE, page);
-        Ok(Marked {
-            is_repeated,
-            has_pending,
-        })
     }
 
     /// Returns whether a member on the last page of the creator has not ended.
