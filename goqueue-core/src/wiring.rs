@@ -27,7 +27,6 @@ use crate::{
     once::ReceiptKeeper,
     outcome::{
         cancelled::CancelledOutcomes,
-        read_ahead::ReadAhead,
         recorder::{Outcomes, StoredOutcomes},
     },
     queue::Queue,
@@ -159,19 +158,17 @@ impl WorkerBuilder {
         let held_groups = Arc::new(HeldGroups::default());
         self.state.insert_unlisted(held_groups.clone());
         let key_starts = Arc::new(KeyStarts::new(&self.queue, &self.settings));
-        let read_ahead = Arc::new(ReadAhead::default());
         let (replaced, journals) = (Arc::new(Replaced), Arc::new(Journals::default()));
         self.state.insert_unlisted(journals.clone());
         let children = Arc::new(Children(journals.clock.clone()));
         self.state.insert_unlisted(Gatherer::new(&self.settings));
 
         let mut hooks = Hooks {
-            before_claim: vec![controls.clone(), limits.clone(), read_ahead.clone()],
+            before_claim: vec![controls.clone(), limits.clone()],
             // Tracking is first, so that the outcome of a job that does not run is stored as well. Likewise a member joins
             // its batch before it can turn out to be cancelled.
             before_any_run: vec![
                 outcomes.clone(),
-                read_ahead,
                 children.clone(),
                 batches.clone(),
                 controls.clone(),

@@ -281,9 +281,10 @@ impl Driver for MemoryDriver {
         let mut store = self.store()?;
         let claim = |from: &QueueShare| {
             let queue = store.queue(&from.queue);
+            let bytes = request.max_bytes.unwrap_or(usize::MAX);
             match request.priority {
-                None => queue.claim(from.share, request.lease),
-                Some(priority) => queue.claim_with(priority, from.share, request.lease),
+                None => queue.claim_any(from.share, bytes, request.lease),
+                Some(priority) => queue.claim_with(priority, from.share, bytes, request.lease),
             }
         };
         Ok(request.queues.iter().map(claim).collect())

@@ -185,9 +185,12 @@ impl Queue {
 
     /// Claims the first ready jobs.
     pub fn claim(&mut self, max: usize, lease: Duration) -> Claim {
-        let ready = self.first_ready(max).into_iter();
-        let jobs = ready.filter_map(|(rank, _)| self.claim_at(rank, lease));
-        let jobs = jobs.collect();
+        self.claim_any(max, usize::MAX, lease)
+    }
+
+    /// Claims the first ready jobs, until their bodies have `bytes`.
+    pub(crate) fn claim_any(&mut self, max: usize, bytes: usize, lease: Duration) -> Claim {
+        let jobs = self.claim_each(self.first_ready(max), bytes, lease);
         let first =
             |jobs: &BTreeMap<Rank, Box<Job>>| jobs.first_key_value().map(|((at, _), _)| *at);
         let next = [first(&self.waiting), first(&self.running)];
@@ -200,16 +203,37 @@ impl Queue {
         }
     }
 
-    /// Claims the first ready jobs of one priority.
-    pub(crate) fn claim_with(&mut self, priority: Priority, max: usize, lease: Duration) -> Claim {
-        let ready = self.first_with(priority, max).into_iter();
+    /// Like [`claim_any`](Self::claim_any), for the jobs of one priority.
+    pub(crate) fn claim_with(
+        &mut self,
+        priority: Priority,
+        max: usize,
+        bytes: usize,
+        lease: Duration,
+    ) -> Claim {
         Claim {
-            jobs: ready
-                .filter_map(|(rank, _)| self.claim_at(rank, lease))
-                .collect(),
+            jobs: self.claim_each(self.first_with(priority, max), bytes, lease),
             has_more: !self.first_with(priority, 1).is_empty(),
             next: None,
         }
+    }
+
+    fn claim_each(
+        &mut self,
+        ready: Vec<(Rank, JobId)>,
+        mut bytes: usize,
+        lease: Duration,
+    ) -> Vec<Reserved> {
+        let mut jobs = Vec::with_capacity(ready.len());
+        for (rank, _) in ready {
+            if bytes > 0
+                && let Some(job) = self.claim_at(rank, lease)
+            {
+                bytes = bytes.saturating_sub(job.body.len());
+                jobs.push(job);
+            }
+        }
+        jobs
     }
 
     /// Claims one job, if it is ready.

@@ -85,6 +85,7 @@ pub(crate) struct Scan<'a> {
     pub(crate) queue: &'a QueueName,
     pub(crate) limit: usize,
     pub(crate) priority: Option<Priority>,
+    pub(crate) reads_sizes: bool,
     progress: goqueue_sql::Scan<Position>,
     /// The conditions for where it begins.
     from: String,
@@ -102,6 +103,21 @@ pub(crate) struct Found {
 pub(crate) struct FoundJob {
     pub(crate) seq: u64,
     pub(crate) ordering_key: Option<Vec<u8>>,
+    /// The length of its body, or 0 if the scan has not asked for that.
+    size: usize,
+}
+
+impl Found {
+    /// Leaves out the jobs that come after the bodies have reached this size. Returns whether they have.
+    fn cut_at(&mut self, mut bytes: usize) -> bool {
+        self.jobs.retain(|job| {
+            let fits = bytes > 0;
+            bytes = bytes.saturating_sub(job.size);
+            fits
+        });
+        self.has_more |= bytes == 0;
+        bytes == 0
+    }
 }
 
 impl Shared {
@@ -167,6 +183,10 @@ impl Shared {
             if jobs.jobs.iter().any(|job| job.ordering_key.is_some()) {
                 jobs = ordering::choose(self, &mut session, &mut message, &scan, jobs).await?;
             }
+            if request.max_bytes.is_some_and(|bytes| jobs.cut_at(bytes)) {
+                // The next scan must not start after the jobs that are left out.
+                self.scan_starts_of(scan.priority).reset([scan.queue]);
+            }
             found.push(jobs);
         }
         if found.iter().all(|found| found.jobs.is_empty()) {
@@ -195,6 +215,7 @@ impl Shared {
         let (mut message, mut scans, mut end_turn) = (Message::new(), Vec::new(), None);
         for (n, from) in request.queues.iter().enumerate() {
             let mut scan = self.scan(&from.queue, request.priority, from.share);
+            scan.reads_sizes = request.max_bytes.is_some();
             if self.crowds.is_crowded(&from.queue) {
                 if end_turn.is_none() {
                     let lock = crowds::lock_name(&self.settings.prefix, &from.queue);
@@ -239,6 +260,7 @@ impl Shared {
             queue,
             limit,
             priority,
+            reads_sizes: false,
             progress,
             from: from + &priority.map(routing::range).unwrap_or_default(),
             answer: 0,
@@ -269,6 +291,11 @@ impl Shared {
             queue = Name(scan.queue),
             from = scan.from,
             except = except,
+            size = if scan.reads_sizes {
+                "LENGTH(claimed.body)"
+            } else {
+                "0"
+            },
             limit = scan.limit
         ));
     }
@@ -291,6 +318,7 @@ impl Shared {
             Ok(FoundJob {
                 seq: row::get(row, "seq")?,
                 ordering_key: row::get(row, "ordering_key")?,
+                size: usize::try_from(row::get::<i64>(row, "size")?).unwrap_or(usize::MAX),
             })
         };
         Ok(Found {

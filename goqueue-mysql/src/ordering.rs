@@ -118,6 +118,7 @@ pub(crate) async fn choose(
             seen => format!("AND seq NOT IN ({seen})"),
         };
         let mut next = shared.scan(queue, scan.priority, limit);
+        next.reads_sizes = scan.reads_sizes;
         shared.put_scan(message, &mut next, &except);
         let answers = session.open(mem::take(message)).await?;
         found = shared.read_scan(&next, &answers)?;

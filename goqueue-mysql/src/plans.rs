@@ -203,6 +203,7 @@ async fn every_statement_uses_its_index(variable: &str) {
                 queue = queue,
                 from = none,
                 except = none,
+                size = "LENGTH(claimed.body)",
                 limit = 100
             ))
             .await,
@@ -217,6 +218,7 @@ async fn every_statement_uses_its_index(variable: &str) {
                 queue = queue,
                 from = from,
                 except = none,
+                size = "LENGTH(claimed.body)",
                 limit = 100
             ))
             .await,
@@ -423,6 +425,7 @@ async fn every_statement_uses_its_index(variable: &str) {
         queue = queue,
         from = none,
         except = none,
+        size = "LENGTH(claimed.body)",
         limit = 10
     ));
     let answers = send(&mut tables.connection, open).await.unwrap();

@@ -18,6 +18,8 @@ use crate::{
 
 /// The minimum time between two warnings about jobs of a later format.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// One call takes no further job once its records have this size.
+const MOST_BYTES: usize = 4 << 20;
 
 impl Inner {
     /// Claims jobs with one call per queue.
@@ -49,6 +51,7 @@ impl Inner {
                 .arg(&token.to_be_bytes()[..6])
                 .arg(millis(self.notified_for()))
                 .arg(has_old)
+                .arg(request.max_bytes.unwrap_or(MOST_BYTES).min(MOST_BYTES))
                 .arg(request.priority.map(Priority::as_str));
             match self.connection.run("claim", &CLAIM, &command).await? {
                 Some(reply) => break reply,

@@ -39,9 +39,10 @@ impl From<Delivery> for LeaseToken {
 pub(crate) fn claim(tx: &mut Tx<'_>, request: &ClaimRequest) -> rusqlite::Result<Vec<Claim>> {
     let until = tx.now + time::micros(request.lease);
     let range = routing::range(request.priority, tx.now);
+    let bytes = request.max_bytes.unwrap_or(usize::MAX);
     let claims = request.queues.iter().map(|from| {
         for _ in 0..=MOST_JOINED / from.share.max(1) {
-            if let Some(claim) = claim_from(tx, from, range, until)? {
+            if let Some(claim) = claim_from(tx, from, range, until, bytes)? {
                 return Ok(claim);
             }
         }
@@ -59,6 +60,7 @@ fn claim_from(
     from: &QueueShare,
     (first, last): (i64, i64),
     until: i64,
+    mut bytes_left: usize,
 ) -> rusqlite::Result<Option<Claim>> {
     let queue = from.queue.as_str();
     let token = random_token();
@@ -66,7 +68,9 @@ fn claim_from(
     let mut ready = tx.connection.prepare_cached(sql!("ready"))?;
     let limit = i64::try_from(from.share).unwrap_or(i64::MAX);
     let mut rows = ready.query(params![queue, last, limit, first])?;
-    while let Some(row) = rows.next()? {
+    while bytes_left > 0
+        && let Some(row) = rows.next()?
+    {
         let seq = row.get("seq")?;
         let body = Bytes::from(row.get::<_, Vec<u8>>("body")?);
         let delivery = Delivery {
@@ -76,6 +80,7 @@ fn claim_from(
             group: Route::of(&body).group,
         };
         seqs.push(seq);
+        bytes_left = bytes_left.saturating_sub(body.len());
         if let Some(group) = delivery.group
             && !row.get::<_, bool>("has_place")?
         {
@@ -92,6 +97,8 @@ fn claim_from(
             },
         });
     }
+    // Ends the query before its rows change.
+    drop(rows);
     let mut has_joined = false;
     for (seq, group) in without_place {
         has_joined |= groups::join(tx.connection, &from.queue, group, seq)?;
@@ -110,7 +117,7 @@ fn claim_from(
         None
     };
     Ok(Some(Claim {
-        has_more: jobs.len() == from.share,
+        has_more: jobs.len() == from.share || bytes_left == 0,
         jobs,
         next: next.map(|next| time::until(next, tx.now)),
     }))

@@ -153,6 +153,8 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
                 "run",
                 "--quiet",
                 "--release",
+                // The core asserts its invariants.
+                "--config=profile.release.package.goqueue-core.debug-assertions=true",
                 "--package",
                 "goqueue-sim",
                 "--",

@@ -61,6 +61,7 @@ macro_rules! for_each_case {
                 an_unknown_lease_is_lost,
                 an_expired_lease_returns_what_happened_to_the_job,
                 a_batch_returns_one_outcome_per_lease,
+                a_claim_ends_at_its_size_and_leaves_the_other_jobs_ready,
                 an_extended_lease_holds,
                 an_extension_counts_from_now,
                 two_clients_never_lease_the_same_job: real_time,

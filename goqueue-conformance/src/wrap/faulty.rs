@@ -109,6 +109,7 @@ impl Driver for FaultyDriver {
             .await
     }
 
+    #[allow(deprecated, reason = "wrappers still pass it on")]
     async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
         self.through(Op::Extend, self.inner.replace_tokens(leases))
             .await

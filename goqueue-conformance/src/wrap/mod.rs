@@ -63,6 +63,7 @@ pub trait Around: fmt::Debug + Send + Sync + 'static {
     }
 
     /// [`Driver::replace_tokens`]
+    #[allow(deprecated, reason = "wrappers still pass it on")]
     async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
         self.inner().replace_tokens(leases).await
     }

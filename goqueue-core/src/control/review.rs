@@ -24,7 +24,7 @@ use crate::{
     retry::jitter,
     store::Pages,
     telemetry::JobOutcome,
-    worker::{POLL_INTERVAL, Run, Shared, TIMER_INTERVAL},
+    worker::{POLL_INTERVAL, Run, Shared},
 };
 
 /// The most jobs that wait for their check. Further ones are left to a pass over their queue.
@@ -175,7 +175,7 @@ async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiti
 async fn cause_of(shared: &Shared, controls: &Controls, job: &Waiting) -> Result<Option<Cause>> {
     let envelope = job.envelope.as_deref();
     if controls
-        .is_on_list(shared, &job.queue, job.id, envelope)
+        .list_cancels(shared, &job.queue, job.id, envelope)
         .await?
     {
         let is_by_id = controls
@@ -200,14 +200,9 @@ async fn cause_of(shared: &Shared, controls: &Controls, job: &Waiting) -> Result
 
 /// Finishes the ends of jobs whose callers were lost.
 async fn repair(shared: &Shared) {
-    let (mut alarm, mut next) = (shared.alarm(LATEST), None::<Duration>);
-    loop {
-        alarm.wait(next.map(|next| next.max(TIMER_INTERVAL))).await;
-        next = finish_due(&shared.patient).await.unwrap_or_else(|error| {
-            tracing::debug!(%error, "failed to check for jobs whose ends are not recorded");
-            Some(Duration::ZERO)
-        });
-    }
+    let what = "for jobs whose ends are not recorded";
+    let fire = || finish_due(&shared.patient);
+    shared.fire_timers(what, None, LATEST, fire).await;
 }
 
 async fn pass_regularly(shared: &Shared, controls: &Controls) {

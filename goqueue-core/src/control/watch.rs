@@ -68,7 +68,7 @@ impl BeforeClaim for Controls {
 impl BeforeRun for Controls {
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
         let is_affected = self.is_active.load(Ordering::Acquire)
-            && (self.is_listed(job.running()) || !self.serves(&job.running().lease().queue));
+            && (self.may_be_cancelled(job.running()) || !self.serves(&job.running().lease().queue));
         is_affected.then(|| Box::pin(self.admit(shared, job)) as _)
     }
 }
@@ -145,7 +145,7 @@ impl Watch for Controls {
             let mut listed = shared.running.matching(|job| {
                 lists.contains_key(&job.lease().queue) && job.interruption().is_none()
             });
-            listed.retain(|job| self.is_listed(job));
+            listed.retain(|job| self.may_be_cancelled(job));
             if !listed.is_empty() {
                 // One of them may have been requeued and reserved while the reply was on its way.
                 shared.read_watched().await?;
@@ -172,7 +172,7 @@ impl Controls {
 
     async fn admit(&self, shared: &Shared, context: &JobContext) -> Admission {
         let job = context.running();
-        if self.is_listed(job) {
+        if self.may_be_cancelled(job) {
             let is_cancelled = if shared.read_again(job).await {
                 self.is_cancelled(shared, job).await.ok()
             } else {
@@ -189,8 +189,9 @@ impl Controls {
         Ok(())
     }
 
-    /// Returns whether a job is in the list that was last read. It may have been requeued since.
-    fn is_listed(&self, job: &RunningJob) -> bool {
+    /// Returns whether the list that was last read has the id or the name of a job. This makes no call, so it cannot tell whether the
+    /// job has been requeued since its cancellation.
+    fn may_be_cancelled(&self, job: &RunningJob) -> bool {
         self.lists().get(&job.lease().queue).is_some_and(|list| {
             list.has_job(job.lease().id)
                 || (list.has_names()
@@ -201,12 +202,12 @@ impl Controls {
     /// Returns whether a job is cancelled, by a list that was read after the job was reserved.
     async fn is_cancelled(&self, shared: &Shared, job: &RunningJob) -> Result<bool> {
         let (lease, envelope) = (job.lease(), job.envelope().ok());
-        self.is_on_list(shared, &lease.queue, lease.id, envelope.as_deref())
+        self.list_cancels(shared, &lease.queue, lease.id, envelope.as_deref())
             .await
     }
 
     /// Returns whether the list that was last read cancels a job. An undecodable job has no envelope.
-    pub(super) async fn is_on_list(
+    pub(super) async fn list_cancels(
         &self,
         shared: &Shared,
         queue: &QueueName,

@@ -160,9 +160,7 @@ impl dyn Driver {
                 return long_poll.wait_for_jobs(request).await;
             }
             let pause = found.next.map_or(left, |next| next.max(SHORTEST_PAUSE));
-            if !weights.keeps_order {
-                waiting.open();
-            }
+            waiting.open();
             tokio::select! {
                 biased;
                 () = request.cancel.cancelled() => return Ok(Vec::new()),
@@ -200,7 +198,8 @@ impl dyn Driver {
         let mut found = Found::default();
         let mut shares = Shares(request.queues.clone());
         let began = Instant::now();
-        while !request.cancel.is_cancelled() {
+        let mut bytes_left = weights.max_bytes;
+        while !request.cancel.is_cancelled() && bytes_left != Some(0) {
             let before = found.jobs.len();
             let mut asked = shares.next(request.max.saturating_sub(found.jobs.len()), weights);
             if asked.is_empty() {
@@ -221,6 +220,7 @@ impl dyn Driver {
                 } else {
                     Duration::ZERO
                 },
+                max_bytes: bytes_left.map(|left| left.div_ceil(asked.len())),
                 ..ClaimRequest::new(asked.clone(), request.lease)
             };
             let claims = self.claim_by_priority(claim, weights.is_rapid);
@@ -235,6 +235,8 @@ impl dyn Driver {
                 shares.took(&share.queue, claim.jobs.len(), claim.has_more);
                 weights.took(&share.queue, claim.jobs.len());
                 found.next = found.next.into_iter().chain(claim.next).min();
+                let bytes = || claim.jobs.iter().map(|job| job.body.len()).sum();
+                bytes_left = bytes_left.map(|left| left.saturating_sub(bytes()));
                 found.jobs.extend(claim.jobs);
             }
             if before > 0 && found.jobs.len() == before && began.elapsed() > LONGEST_SEARCH {

@@ -17,7 +17,7 @@ use crate::{
 const MAX_SAVINGS: f64 = 32.0;
 
 /// The weights and credits of some queues.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Weights {
     /// In order of preference.
     queues: Vec<Entry>,
@@ -25,12 +25,11 @@ pub(crate) struct Weights {
     strict: bool,
     /// Whether the next reservation follows within a few round trips.
     pub(crate) is_rapid: bool,
-    /// Whether the jobs have to start in the order of their queue. A push then passes none directly: if the reservation ended during
-    /// that push, the job would have to be released, and later ones would pass it if that failed.
-    pub(crate) keeps_order: bool,
+    /// The reservation takes no further job once its bodies have this size.
+    pub(crate) max_bytes: Option<usize>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Entry {
     name: QueueName,
     weight: u32,
@@ -58,7 +57,7 @@ impl Weights {
             queues,
             strict,
             is_rapid: false,
-            keeps_order: false,
+            max_bytes: None,
         }
     }
 

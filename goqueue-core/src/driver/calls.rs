@@ -123,6 +123,9 @@ pub struct ClaimRequest {
     pub wait: Duration,
     /// Takes only jobs of this priority. `None` takes any, high ones first where that costs nothing.
     pub priority: Option<Priority>,
+    /// Takes no further job of a queue once the bodies from that queue have this size, and then sets [`Claim::has_more`].
+    /// It is at least 1. A worker that reserves ahead sets it to bound its memory, since it does not know the size of the next jobs.
+    pub max_bytes: Option<usize>,
 }
 
 impl ClaimRequest {
@@ -135,6 +138,7 @@ impl ClaimRequest {
             idle: Duration::ZERO,
             wait: Duration::ZERO,
             priority: None,
+            max_bytes: None,
         }
     }
 }

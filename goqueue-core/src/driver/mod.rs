@@ -181,6 +181,7 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// If the call failed as a whole. Repeating it is safe. The default returns [`Unsupported`](crate::Error::Unsupported).
+    #[deprecated(since = "0.1.6", note = "workers no longer call it")]
     async fn replace_tokens(&self, _leases: Vec<Lease>) -> Result<Vec<Lease>> {
         Err(crate::error::Error::Unsupported {
             driver: self.capabilities().driver,

@@ -208,6 +208,7 @@ impl State {
     pub(super) fn store_value(&mut self, name: &str, value: StoredValue) {
         let mut ending = Ending::of(value).at(Stamp::new(now_millis()));
         if let Some(leaf) = self.leaves.get(name) {
+            Self::assert_first_result(leaf);
             ending.place = Some(self.leaves.place_of(leaf));
             ending.ran = Some((leaf.began_at, now_millis()));
         }

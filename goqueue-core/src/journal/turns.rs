@@ -315,6 +315,9 @@ impl State {
 
     /// Gives leaves the turn. Returns false if the task has to store a result first.
     pub(super) fn give_turns(&mut self, names: &[String], others: usize) -> bool {
+        if cfg!(debug_assertions) {
+            self.assert_turns(names);
+        }
         self.activity.note_others(others);
         for name in names {
             let Some(leaf) = self.leaves.get_mut(name) else {

@@ -67,6 +67,7 @@ impl Counter {
     /// Applies a decrease, and returns the increase. Reserved jobs keep theirs unless it has expired in the store.
     fn lower(&mut self, allowed: u32, stored: u32, free: u32) -> Step {
         let granted = allowed.max(self.taken.min(stored)).max(self.active);
+        debug_assert!(granted <= free.max(stored).max(self.active), "limit rule 3");
         self.granted = self.granted.min(granted).min(stored);
         self.allowed = self.allowed.min(allowed);
         Step {
@@ -215,6 +216,11 @@ impl Allowance {
         self.permits.taken > 0
     }
 
+    /// Returns whether the worker counts on no more permits than `stored`.
+    pub(super) fn is_within(&self, stored: u32) -> bool {
+        self.permits.granted <= stored
+    }
+
     pub(super) fn has_free_permit(&self) -> bool {
         self.permits.room() > 0
     }
@@ -260,6 +266,10 @@ impl Allowance {
         let jobs = jobs.min(self.room(now));
         self.permits.taken += jobs;
         self.starts.taken += jobs;
+        debug_assert!(
+            jobs == 0 || self.counters().all(|one| one.taken <= one.granted),
+            "limit rule 1"
+        );
         self.peaks[0] = self.peaks[0].max(self.permits.taken);
         jobs
     }
@@ -274,6 +284,7 @@ impl Allowance {
     pub(super) fn begin(&mut self, now: Instant) -> bool {
         self.permits.active += 1;
         self.starts.active += 1;
+        debug_assert!(self.permits.active <= self.permits.taken, "limit rule 2");
         now < self.open_until && self.counters().all(|one| one.active <= one.granted)
     }
 

@@ -55,6 +55,13 @@
 //! reads about three times a second, and less often if many workers compete. An idle queue costs no write, except on SQS
 //! FIFO queues. A job of a limited queue is never dispatched directly to a waiting worker.
 
+// Debug builds assert these rules:
+//
+// 1. A job takes room before it is reserved, and only room that the store has granted.
+// 2. A permit enters the middleware once, so no more jobs are active than have taken room.
+// 3. A worker's part of a limit grows only by what is free. The exception is a running job whose permit has expired in the store.
+// 4. A worker never counts on more permits than its entry in the store has.
+
 mod admin;
 mod allowance;
 mod backlog;

@@ -59,6 +59,7 @@ impl RunningJob {
 impl Attachment for Permit {
     /// Refuses if the permit has expired since the reservation.
     fn begin(&self) -> bool {
+        debug_assert_eq!(*self.phase.lock(), Phase::Reserved, "limit rule 2");
         let now = Instant::now();
         let refusing = self.pools.iter().filter(|pool| !pool.lock().begin(now));
         if refusing.count() > 0 {

@@ -309,7 +309,10 @@ impl Pool {
         own.spread = notes.spread;
         own.permits.raise(plan.permits, poll_at + later);
         own.starts.raise(plan.starts, start_at.min(poll_at) + later);
-        if let Some(holder) = usage.holder(self.identity.id) {
+        let holder = usage.holder(self.identity.id);
+        let stored = holder.map_or(0, |holder| holder.permits);
+        debug_assert!(own.is_within(stored), "limit rule 4");
+        if let Some(holder) = holder {
             let local = |until: u64| clock.before(until.saturating_sub(MARGIN));
             own.valid_until = local(holder.until);
             let last_start = if holder.starts > 0 {

@@ -148,30 +148,6 @@ impl Rationing for Limits {
         })
     }
 
-    fn may_have_room(&self, queue: &QueueName) -> bool {
-        let (all, now) = (Arc::clone(&self.queues.borrow()), Instant::now());
-        let limited = all.iter().filter(|one| one.name == *queue);
-        let mut pools = limited.flat_map(|one| one.pools.iter());
-        pools.all(|pool| pool.lock().ready_at(now).is_some_and(|at| at <= now))
-    }
-
-    fn grant_one<'a>(
-        &'a self,
-        queue: &'a QueueName,
-        permits: &'a mut Grants,
-    ) -> BoxFuture<'a, bool> {
-        Box::pin(async move {
-            let all = Arc::clone(&self.queues.borrow());
-            let Some(limited) = all.iter().find(|one| one.name == *queue) else {
-                return true;
-            };
-            let mut entry = Entry::new(limited, false, Instant::now());
-            let refused = entry.take_permit().await;
-            permits.push((queue.clone(), std::mem::take(&mut entry.permits)));
-            refused.is_none()
-        })
-    }
-
     fn applies_to(&self, queue: &QueueName) -> bool {
         self.queues.borrow().iter().any(|one| one.name == *queue)
     }

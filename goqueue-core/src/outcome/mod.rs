@@ -7,7 +7,6 @@ pub(crate) mod dead;
 mod details;
 mod job_ref;
 mod progress;
-pub(crate) mod read_ahead;
 mod record;
 pub(crate) mod recorder;
 mod run_now;

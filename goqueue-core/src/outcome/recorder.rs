@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{JobRecord, Outcome, Tracked, outcome_key, read_ahead::WithoutRecord};
+use super::{JobRecord, Outcome, Tracked, outcome_key};
 use crate::{
     batch::creation::start::Unpacked,
     context::{Attachment, Interruption, JobContext, RunningJob},
@@ -74,9 +74,6 @@ impl BeforeRun for StoredOutcomes {
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
         let running = job.running();
         let tracked = running.tracked()?;
-        if running.attachments.get::<WithoutRecord>().is_some() {
-            return None;
-        }
         Some(Box::pin(ask_store(shared, running, || {
             admit(shared, running, tracked)
         })))
@@ -300,8 +297,8 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
     };
     let store = shared.patient.store("tracked")?;
     let key = outcome_key(running.lease().id);
-    let record = store.read_one(&key).await?;
-    let record = record
+    let mut records = store.read_all_shared(vec![key.clone()]).await?;
+    let record = (records.pop().flatten())
         .map(|record| Versioned::<JobRecord>::decode(&key, &record))
         .transpose()?;
     if let Some(record) = &record

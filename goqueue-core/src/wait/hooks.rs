@@ -16,7 +16,7 @@ use crate::{
     step::{FIRST_REVIEW, REVIEW_INTERVAL, index},
     telemetry::JobOutcome,
     worker::{
-        Mode, Run, Shared, TIMER_INTERVAL,
+        Mode, Run, Shared,
         hooks::{AtEnd, Background},
     },
 };
@@ -73,16 +73,8 @@ async fn leave(queue: &Queue, jobs: Vec<(JobId, bool)>) -> Result<()> {
 impl Background for Waits {
     fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let timers = async {
-                let (mut alarm, mut next) = (shared.alarm(LONGEST_PAUSE), Some(Duration::ZERO));
-                loop {
-                    alarm.wait(next.map(|next| next.max(TIMER_INTERVAL))).await;
-                    next = fire_due(&shared.patient).await.unwrap_or_else(|error| {
-                        tracing::debug!(%error, "failed to check the timers of waiting jobs");
-                        Some(Duration::ZERO)
-                    });
-                }
-            };
+            let (what, fire) = ("the timers of waiting jobs", || fire_due(&shared.patient));
+            let timers = shared.fire_timers(what, Some(Duration::ZERO), LONGEST_PAUSE, fire);
             let reviews = async {
                 sleep(FIRST_REVIEW).await;
                 loop {

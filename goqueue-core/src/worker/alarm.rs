@@ -11,9 +11,10 @@ use tokio::{
 };
 
 use super::Shared;
+use crate::error::Result;
 
 /// The time between two queries while timers are being set. A change of the alarm stands for all that are set within as long.
-pub(crate) const TIMER_INTERVAL: Duration = Duration::from_secs(5);
+const TIMER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the poll knows of the alarm. Not a `watch` channel, which wakes its receivers in a random order.
 #[derive(Debug, Default)]
@@ -58,6 +59,25 @@ impl Shared {
             shared: self,
             longest,
             asked_at: Instant::now(),
+        }
+    }
+
+    /// Calls `fire` whenever one of its timers can be due, until this is dropped. `fire` returns the time until the next one is, and
+    /// `next` is that time at the start. `longest` is as for [`alarm`](Self::alarm).
+    pub(crate) async fn fire_timers<F: Future<Output = Result<Option<Duration>>>>(
+        &self,
+        what: &'static str,
+        mut next: Option<Duration>,
+        longest: Duration,
+        fire: impl Fn() -> F,
+    ) {
+        let mut alarm = self.alarm(longest);
+        loop {
+            alarm.wait(next.map(|next| next.max(TIMER_INTERVAL))).await;
+            next = fire().await.unwrap_or_else(|error| {
+                tracing::debug!(%error, "failed to check {what}");
+                Some(Duration::ZERO)
+            });
         }
     }
 }

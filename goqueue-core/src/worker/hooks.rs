@@ -28,7 +28,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use tokio::{sync::mpsc, time::Instant};
 
-use super::{Decision, Mode, Ready, Run, Shared, settle::Onward};
+use super::{Decision, Mode, Run, Shared, settle::Onward};
 use crate::{
     context::{Attachment, JobContext, RunningJob},
     dispatch::Weights,
@@ -62,10 +62,6 @@ pub(crate) trait BeforeClaim: Send + Sync {
     fn rationing(&self) -> Option<&dyn Rationing> {
         None
     }
-
-    /// Sees the jobs that are about to start together. It may take some, to prepare them with one call, and then passes them
-    /// to [`Shared::start`].
-    fn prepare(&self, _shared: &Arc<Shared>, _jobs: &mut Vec<Ready>) {}
 }
 
 /// What each reserved job of a queue gets attached.
@@ -81,13 +77,6 @@ pub(crate) trait Rationing: Send + Sync {
         weights: &'a mut Weights,
         grants: &'a mut Grants,
     ) -> BoxFuture<'a, Result<Vec<Reserved>>>;
-
-    /// Returns false if a job of this queue is known to get no grant now.
-    fn may_have_room(&self, queue: &QueueName) -> bool;
-
-    /// Adds a grant for a job that the worker has failed to release, if its queue needs one. Returns false if a limit is full.
-    fn grant_one<'a>(&'a self, queue: &'a QueueName, grants: &'a mut Grants)
-    -> BoxFuture<'a, bool>;
 
     /// Returns whether the jobs of this queue need a grant.
     fn applies_to(&self, queue: &QueueName) -> bool;

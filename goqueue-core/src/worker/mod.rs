@@ -23,6 +23,13 @@
 // of running jobs, `upkeep` runs the maintenance of the driver, `poll` reads shared state, and `monitor` reports on the
 // worker. The worker names no feature: they reach it through `hooks`.
 //
+// Debug builds assert these rules:
+//
+// 1. A job is in the `RunningSet` from its claim until it is settled, and it is settled once.
+// 2. A worker never runs a job that it has tried to release. That call may still take effect, and another worker may get the job.
+// 3. A worker with one slot reserves nothing ahead.
+// 4. A run in place has no lease, so it is never settled at the backend.
+//
 // A worker runs in its own task, which [`Worker::run_until`] only controls. So if that future is dropped, the worker still
 // shuts down in order: it waits for the reservation in progress and releases its jobs. That counts as no attempt, since a
 // deploy is not a failure of the job.
@@ -58,6 +65,7 @@ use tokio_util::{
 };
 use tracing::Instrument;
 
+use self::run::Ready;
 use crate::{context::after, error::Result, queue::Queue};
 
 pub use builder::{LayerRole, WorkerBuilder};
@@ -76,13 +84,11 @@ pub use signal::{StopSignal, shutdown_signal};
 pub use {run::handler::panic_message, signal::second_signal};
 
 pub(crate) use self::{
-    alarm::TIMER_INTERVAL,
     fetch::{Mode, queue_slots::QueueSlots, slots::Slots},
     lease::running::RunningSet,
     monitor::{info::REPORT_INTERVAL, presence::Presence},
     poll::POLL_INTERVAL,
     run::{
-        Ready,
         admission::{ask_store, check_in_turn},
         decision::Decision,
         suspects::is_suspect,
@@ -260,7 +266,7 @@ impl Worker {
         parts.extend((0..Handle::current().metrics().num_workers()).map(runner));
 
         shared.stop.cancelled().await;
-        let polls_end = from_now(fetch::longest_wait(&shared) + BACKEND_GRACE);
+        let polls_end = from_now(fetch::longest_wait(shared.settings.lease) + BACKEND_GRACE);
         let deadline = wind_down(&shared, &callers, &settling).await;
         shared.settled.cancel();
         background.close();
@@ -351,7 +357,6 @@ async fn wind_down(shared: &Shared, callers: &TaskTracker, settling: &TaskTracke
         // Needed after any grace period, to release the jobs of the last reservation.
         callers.wait().await;
         shared.tasks.wait().await;
-        shared.settle.kept.ended().await;
         shared.settle.close();
         settling.wait().await;
         // Features may have started work for the last jobs that were settled.

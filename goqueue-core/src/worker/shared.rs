@@ -45,8 +45,6 @@ pub(crate) struct Shared {
     pub(crate) running: RunningSet,
     pub(crate) slots: Slots,
     pub(super) queue_slots: QueueSlots,
-    /// Has tokens while claimed jobs have neither started nor been released, and during a claim for jobs ahead.
-    pub(super) unstarted: TaskTracker,
     /// Notified when a job that is reserved already waits for a slot.
     pub(super) slot_wanted: Notify,
     /// The slots for runs whose jobs stay in their queues.
@@ -96,9 +94,6 @@ impl Shared {
             .iter()
             .filter(|hook| hook.sees_plain_jobs());
         let attention = Arc::new(AtomicUsize::new(attentive.count()));
-        let unstarted = TaskTracker::new();
-        // Only a closed tracker can be waited for. It still gives out tokens.
-        unstarted.close();
         Self {
             patient: queue.patient(),
             mode: OnceLock::new(),
@@ -108,7 +103,6 @@ impl Shared {
             queue_slots: QueueSlots::new(&settings),
             in_place: Arc::new(Semaphore::new(in_place::AT_ONCE)),
             has_news: Notify::new(),
-            unstarted,
             slot_wanted: Notify::new(),
             settings,
             tasks: TaskTracker::new(),

@@ -20,15 +20,15 @@ pub(crate) fn tasks(jobs: usize, tag: &str, seconds: u64) -> impl Iterator<Item 
     (0..jobs).map(move |n| Task(format!("{tag} {n}"), seconds))
 }
 
-/// Starts a worker whose only slot is taken for a minute, and returns a job that it has prefetched.
+/// Starts a worker whose two slots are taken for a minute, and returns a job that it has prefetched.
 async fn with_waiting_job(rig: &Rig) -> (WorkerHandle, JobRef) {
-    let jobs = tasks(4, "short", 0).chain(tasks(1, "long", 60));
+    let jobs = tasks(16, "short", 0).chain(tasks(2, "long", 60));
     let jobs = rig.queue.enqueue_all(jobs.chain(tasks(3, "waiting", 0)));
     let jobs = jobs.tracked(Duration::from_secs(999)).await.unwrap();
-    let worker = rig.start(|worker| worker.concurrency(1).prefetch(50));
+    let worker = rig.start(|worker| worker.concurrency(2).prefetch(50));
     sleep(Duration::from_millis(500)).await;
-    assert_eq!((worker.stats().in_flight, rig.runs("waiting")), (4, 0));
-    (worker, rig.queue.job("default", jobs[6].id()))
+    assert_eq!((worker.stats().in_flight, rig.runs("waiting")), (5, 0));
+    (worker, rig.queue.job("default", jobs[19].id()))
 }
 
 /// Returns the attempts of the jobs that another worker would get.
@@ -103,15 +103,15 @@ async fn nothing_is_prefetched_under_a_limit() {
     let rig = Rig::new();
     let limit = Limit::new(["default"]).concurrency(10);
     rig.queue.set_limit("limit", limit).await.unwrap();
-    let jobs = tasks(4, "short", 0).chain(tasks(4, "long", 60));
+    let jobs = tasks(40, "short", 0).chain(tasks(9, "long", 60));
     rig.queue.enqueue_all(jobs).await.unwrap();
-    let worker = rig.start(|worker| worker.concurrency(1).prefetch(50));
+    let worker = rig.start(|worker| worker.concurrency(2).prefetch(50));
     sleep(Duration::from_millis(500)).await;
-    assert_eq!((rig.runs("long"), worker.stats().in_flight), (1, 1));
+    assert_eq!((rig.runs("long"), worker.stats().in_flight), (2, 2));
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_prefetched_if_a_crash_would_make_dead_letters_of_it() {
+async fn nothing_is_prefetched_for_one_slot_or_if_a_crash_would_make_dead_letters_of_it() {
     for (slots, most_lost) in [(1, 1), (4, 1), (1, 2), (4, 2)] {
         let rig = Rig::new();
         let jobs = tasks(40, "short", 0).chain(tasks(99, "long", 60));
@@ -122,6 +122,7 @@ async fn nothing_is_prefetched_if_a_crash_would_make_dead_letters_of_it() {
         });
         sleep(Duration::from_millis(500)).await;
         let has_prefetched = worker.stats().in_flight > slots as u64;
-        assert_eq!(has_prefetched, most_lost > 1, "{slots}, {most_lost}");
+        let may_prefetch = slots > 1 && most_lost > 1;
+        assert_eq!(has_prefetched, may_prefetch, "{slots}, {most_lost}");
     }
 }

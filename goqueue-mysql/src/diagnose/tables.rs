@@ -264,6 +264,7 @@ async fn plan_of_jobs(
         queue = "'goqueue-doctor'",
         from = "",
         except = "",
+        size = "LENGTH(claimed.body)",
         limit = 100
     );
     let plan = Plan {

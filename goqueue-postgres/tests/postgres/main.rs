@@ -21,7 +21,6 @@ mod notifications;
 mod open_transactions;
 mod plans;
 mod privileges;
-mod refused_releases;
 mod schemas;
 mod set_ups;
 mod shared;

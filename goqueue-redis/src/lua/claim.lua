@@ -2,7 +2,8 @@
 --
 -- ARGV: the maximum number of jobs, the duration of the lease in milliseconds, a token for this call
 -- (6 bytes), for how many milliseconds a worker that finds no job is notified, 1 if the client has
--- just moved jobs of layout 1, and optionally the only priority to take.
+-- just moved jobs of layout 1, the size of the records from which on it takes no more, and optionally
+-- the only priority to take.
 -- Returns the milliseconds until the next job is due if none is left now, whether there are more,
 -- the records of the jobs, and the number of jobs of a later format, which were postponed. Returns nil
 -- if the client has to move jobs first.
@@ -40,10 +41,10 @@ if recover(now) > 0 or has_due then
   high, low = count_priorities()
 end
 local normal = redis.call('LLEN', ready)
-local priority = ARGV[6] or high > 0 and 'high' or normal > 0 and 'normal' or 'low'
+local priority = ARGV[7] or high > 0 and 'high' or normal > 0 and 'normal' or 'low'
 local available = priority == 'normal' and normal or priority == 'high' and high or low
 
-if available == 0 and ARGV[6] then
+if available == 0 and ARGV[7] then
   return { false, false, {}, 0 }
 elseif available == 0 then
   return { begin_wait(), false, {}, 0 }
@@ -55,17 +56,19 @@ if priority ~= 'normal' then
 end
 most = math.min(most, available)
 
--- Stops after four megabytes. Reads one first, and then as many as fit if they are no larger than the largest so far.
-local records, size, largest, step = {}, 0, 0, 1
+-- Reads one record first, and then as many as fit if they are no larger than the largest so far.
+local records, room, largest, step = {}, tonumber(ARGV[6]), 0, 1
 repeat
   local asked = math.min(most - #records, step)
   local more = redis.call(range, source, first + #records, first + #records + asked - 1)
   for _, record in ipairs(more) do
-    records[#records + 1] = record
-    size, largest = size + #record, math.max(largest, #record)
+    if room > 0 then
+      records[#records + 1] = record
+      room, largest = room - #record, math.max(largest, #record)
+    end
   end
-  step = math.min(50, math.floor((2 ^ 22 - size) / largest))
-until #more < asked or #records == most or step < 1
+  step = math.min(50, math.ceil(room / largest))
+until #more < asked or #records == most or room <= 0
 
 local jobs, held, expiries = {}, {}, {}
 -- As text, so that Redis does not convert it for each job.
@@ -107,9 +110,9 @@ if source == ready then
 elseif #jobs > 0 then
   redis.call('ZREMRANGEBYRANK', scheduled, first, first + #jobs - 1)
 end
-local left = (ARGV[6] and available or high + normal + low) - #records
+local left = (ARGV[7] and available or high + normal + low) - #records
 local has_more = #jobs == 0 or left > 0
-local next_due = not has_more and not ARGV[6] and begin_wait()
+local next_due = not has_more and not ARGV[7] and begin_wait()
 if next_due and next_due <= 0 then
   -- More jobs are due than one call moves.
   next_due, has_more = false, true

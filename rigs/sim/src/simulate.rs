@@ -1,8 +1,10 @@
 //! Runs a program on the memory driver and on virtual time.
 
 use std::{
+    cell::Cell,
     fmt::Write,
-    sync::Arc,
+    panic,
+    sync::{Arc, Once},
     thread,
     time::{Duration, UNIX_EPOCH},
 };
@@ -50,28 +52,54 @@ pub struct Outcome {
 pub fn simulate(program: &Program, options: Options) -> Outcome {
     // In a thread of its own, since the library counts some random draws per thread.
     let run = || {
+        note_panics();
         let runtime = Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
             .build();
-        runtime.expect("a runtime can be created").block_on(async {
+        let history = runtime.expect("a runtime can be created").block_on(async {
             goqueue_core::system::simulate(program.seed, UNIX_EPOCH + START);
             let world = World::new(program, Arc::new(Memory::default()), options.planted).await;
             let world = world.expect("the memory driver connects");
             let log = Log(Arc::clone(&world)).with_filter(LevelFilter::from_level(Level::WARN));
             let _log = tracing::subscriber::set_default(tracing_subscriber::registry().with(log));
             world.play().await
-        })
+        });
+        (history, PANIC.take())
     };
-    let history = thread::scope(|scope| scope.spawn(run).join());
-    let history =
-        history.unwrap_or_else(|_| panic!("the run of seed {} has panicked", program.seed));
-    let (violations, excused) = check(program, &history);
+    let ended = thread::scope(|scope| scope.spawn(run).join());
+    let (history, panic) =
+        ended.unwrap_or_else(|_| panic!("the run of seed {} has panicked", program.seed));
+    let (mut violations, excused) = check(program, &history);
+    let panic = panic.map(|text| Violation {
+        rule: "panic",
+        text,
+        may_pass: false,
+    });
+    violations.splice(..0, panic);
     Outcome {
         history,
         violations,
         excused,
     }
+}
+
+thread_local! {
+    /// The first panic of this thread.
+    static PANIC: Cell<Option<String>> = const { Cell::new(None) };
+}
+
+/// Keeps failed assertions of the core from going unnoticed, since a worker catches the panics of its jobs. The handlers of the
+/// simulation panic with `resume_unwind`, which calls no hook.
+fn note_panics() {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let print = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            let _ = PANIC.try_with(|first| first.replace(first.take().or(Some(info.to_string()))));
+            print(info);
+        }));
+    });
 }
 
 /// Adds the library's log lines to the history.

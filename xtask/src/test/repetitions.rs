@@ -13,11 +13,10 @@ const REPETITIONS: &[&str] = &[
     "runtime batches::crashes::a_workflow_survives",
     "runtime batches::duplicates::the_late_cancellation_of_a_failed_batch",
     "runtime batches::keys::a_batch_is_continued_after_a_kill_at_every_point",
+    "runtime memory_bound::the_results",
     "runtime prefetch_releases::a_claim_that_hangs",
     "runtime prefetch_releases::a_release_that_hangs",
-    "runtime prefetch_releases::jobs_that_were_prefetched",
     "runtime prefetch_releases::jobs_without_a_slot",
-    "runtime prefetch_releases::one_slot_gives_its_jobs_back",
     "runtime selections::a_job_that_is_leased_for_a_moment",
     "runtime set_schedules::a_caller_that_is_lost_at_any_call",
     "runtime waits::children::a_child_runs_once_wherever",
@@ -72,7 +71,6 @@ const REPETITIONS: &[&str] = &[
     "runtime waits::given_up::a_pinned_step",
     // On each backend, after it has run in memory.
     "facade plain::pairs::no_job_disappears_on_any_backend",
-    "postgres refused_releases::",
     // At the other isolation levels, and through an outbox.
     "shared::copies_of_rows_are_current_at_repeatable_read",
     "shared::copies_of_rows_are_current_at_serializable",

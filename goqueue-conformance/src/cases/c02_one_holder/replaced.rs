@@ -1,4 +1,8 @@
 //! Leases that get another token.
+#![allow(
+    deprecated,
+    reason = "a driver that has this call must keep its promises"
+)]
 
 use std::{collections::BTreeSet, time::Duration};
 

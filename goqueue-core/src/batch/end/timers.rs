@@ -28,7 +28,7 @@ use crate::{
     queue::Queue,
     store::{Clock, Pages, Write},
     system::random_number,
-    worker::{Shared, TIMER_INTERVAL},
+    worker::Shared,
 };
 
 /// How often a worker checks at least for due timers.
@@ -60,14 +60,9 @@ pub(crate) struct Owned {
 
 /// Runs until aborted.
 pub(crate) async fn run(shared: &Shared) {
-    let (mut alarm, mut next) = (shared.alarm(LONGEST_PAUSE), Some(Duration::ZERO));
-    loop {
-        alarm.wait(next.map(|next| next.max(TIMER_INTERVAL))).await;
-        next = fire_due(&shared.patient).await.unwrap_or_else(|error| {
-            tracing::debug!(%error, "failed to check the deadlines of batches");
-            Some(Duration::ZERO)
-        });
-    }
+    let (what, fire) = ("the deadlines of batches", || fire_due(&shared.patient));
+    let timers = shared.fire_timers(what, Some(Duration::ZERO), LONGEST_PAUSE, fire);
+    timers.await;
 }
 
 /// Fires the timers that are due, and that no other worker has. Returns the time until the next one is.

@@ -140,7 +140,7 @@ impl WorkerBuilder {
     /// With 0, the default, the worker chooses the number. It also applies if `reserve_ahead` is off.
     ///
     /// A job that gets no slot within a second is released, so backends that count this as an attempt (SQS FIFO queues) do not
-    /// support it. It has no effect if `max_lost_workers` is 1.
+    /// support it. It has no effect with one slot, or if `max_lost_workers` is 1.
     pub fn prefetch(mut self, jobs: u16) -> Self {
         self.settings.prefetch = jobs;
         self

@@ -49,6 +49,8 @@ impl WorkerBuilder {
             .flat_map(|limit| &limit.queues);
         if settings.prefetch > 0 && limited.any(|queue| self.serves(queue)) {
             warn("prefetch", "the worker serves a queue with a limit");
+        } else if settings.prefetch > 0 && settings.concurrency == 1 {
+            warn("prefetch", "the `concurrency` is 1");
         } else if settings.prefetch > 0 && !may_prefetch(settings) {
             warn("prefetch", "`max_lost_workers` is 1");
         }

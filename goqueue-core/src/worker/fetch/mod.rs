@@ -1,14 +1,18 @@
 //! The first stage: reserves a job for each free slot, and for the slots that will soon be free.
 //!
+//! Each round waits for room, plans a claim (`plan.rs`), makes it (`reservation.rs`), and starts the jobs (`start.rs`).
 //! Only errors that no retry can fix stop a worker: its configuration, the schema, a closed driver.
 
+mod drain;
 pub(super) mod pace;
+mod plan;
 mod prefetch;
 pub(super) mod queue_slots;
 mod reservation;
 pub(super) mod slots;
+mod start;
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{future::pending, mem, sync::Arc, time::Duration};
 
 use tokio::{
     task::yield_now,
@@ -16,18 +20,19 @@ use tokio::{
 };
 use tokio_util::task::TaskTracker;
 
+pub(super) use self::plan::longest_wait;
 use self::{
     pace::{Ahead, Pace},
+    plan::{Last, Plan, Situation},
     prefetch::Prefetch,
     queue_slots::{FreeQueueSlots, FullQueues},
     reservation::{reserve, reserve_last},
     slots::FreeSlots,
+    start::{Started, start_all},
 };
 use super::{
-    BACKEND_GRACE, Decision, Ready, Run, Shared,
+    Shared,
     hooks::{Grants, Rationing},
-    run::suspects,
-    settle,
 };
 use crate::{
     dispatch::Weights,
@@ -36,20 +41,8 @@ use crate::{
     retry::TransientBackoff,
 };
 
-/// The maximum wait of one reservation, in total and as a fraction of the lease. It determines how
-/// often an idle worker polls and how much of a lease is left when a job arrives, since leases
-/// count from the start of the call.
-const WAIT: Duration = Duration::from_secs(20);
-const WAIT_OF_LEASE: u32 = 4;
-/// The wait of a reservation that also asks for jobs ahead. A reservation without any wait would also claim from the
-/// queues that are known to be empty.
-const WAIT_AHEAD: Duration = Duration::from_millis(1);
-/// How often the fetcher looks at a queue again while the worker keeps jobs that it has failed to release.
-const WAIT_FOR_KEPT: Duration = Duration::from_millis(250);
 /// How long prefetched jobs that cannot start wait for the claim in progress, so that they are released in order with its jobs.
 const SLOW_CLAIM: Duration = Duration::from_millis(250);
-/// How long a stopping worker with one slot waits for the claim after that. The rest of `BACKEND_GRACE` is left for the releases.
-const LAST_CLAIM: Duration = BACKEND_GRACE.saturating_sub(Duration::from_secs(1));
 
 /// How long to wait for free slots to fill a billed call while there is a backlog.
 pub(crate) const GATHER: Duration = Duration::from_millis(100);
@@ -63,6 +56,37 @@ pub(crate) enum Mode {
     Drain,
 }
 
+/// What the fetcher keeps from one round to the next.
+struct Fetcher<'a> {
+    shared: &'a Arc<Shared>,
+    mode: Mode,
+    /// Gets the tasks that release prefetched jobs, so that a stopping worker waits for them.
+    callers: &'a TaskTracker,
+    weights: Weights,
+    pace: Pace,
+    prefetch: Prefetch,
+    backoff: TransientBackoff,
+    last: Last,
+    began: Instant,
+    /// When a claim has last returned a job.
+    last_job: Option<Instant>,
+}
+
+/// What one round has for its jobs. Unused slots are freed on drop.
+struct Room<'a> {
+    slots: FreeSlots,
+    queue_slots: FreeQueueSlots<'a>,
+    ahead: Ahead,
+}
+
+/// The result of a claim.
+struct Claimed {
+    jobs: Vec<Reserved>,
+    grants: Grants,
+    /// When the claim began. The leases count from then.
+    asked: Instant,
+}
+
 /// Reserves a job for each free slot and starts them. `callers` gets the tasks that release prefetched jobs.
 pub(crate) async fn run(shared: Arc<Shared>, mode: Mode, callers: TaskTracker) -> Result<()> {
     let _strict = shared.settings.strict_priorities.then(|| {
@@ -74,236 +98,218 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode, callers: TaskTracker) -
             hook.before_drain(&shared).await?;
         }
     }
-    let mut prefetch = Prefetch::default();
-    let ended = fetch(&shared, mode, &mut prefetch, &callers).await;
+    let mut fetcher = Fetcher {
+        shared: &shared,
+        mode,
+        callers: &callers,
+        weights: Weights::new(&shared.settings.queues, shared.settings.strict),
+        pace: Pace::default(),
+        prefetch: Prefetch::default(),
+        backoff: TransientBackoff::new(),
+        last: Last::Partial,
+        began: Instant::now(),
+        last_job: None,
+    };
+    let ended = fetcher.fetch().await;
     // In a task of its own, so that an error is reported even if the release hangs.
-    prefetch.release_in(&callers, &shared);
+    fetcher.prefetch.release_in(&callers, &shared);
     ended
 }
 
-async fn fetch(
-    shared: &Arc<Shared>,
-    mode: Mode,
-    prefetch: &mut Prefetch,
-    callers: &TaskTracker,
-) -> Result<()> {
-    let mut weights = Weights::new(&shared.settings.queues, shared.settings.strict);
-    let mut backoff = TransientBackoff::new();
-    let full_call = shared.queue.capabilities().batch.full_call;
-    let all_slots = &shared.slots;
-    let mut pace = Pace::default();
-    let mut has_backlog = false;
-    let mut has_failed = false;
-    let mut had_suspect = false;
-    let mut had_jobs = false;
-    let mut last_job = Instant::now();
-    loop {
-        let ahead = pace.ahead(shared, prefetch.len());
-        // A worker with one slot only claims when that is free. The job in it may have to be released, and later jobs must not pass it.
-        let early = if all_slots.size() > 1 { ahead.jobs } else { 0 };
-        // If the concurrency falls to one during the claim, this token makes the release of a running job wait for that claim.
-        let mut claim_token = (early > 0).then(|| shared.unstarted.token());
-        let mut slots = match (prefetch.len(), early) {
-            _ if shared.stop.is_cancelled() => return Ok(()),
-            (0, 0) => tokio::select! {
-                biased;
-                () = shared.stop.cancelled() => return Ok(()),
-                slots = all_slots.take_free() => slots,
-            },
-            (0, _) => all_slots.take_free_now(),
-            // The next free slots are for the jobs that wait.
-            (waiting, _) if waiting <= early / 2 => all_slots.take_none(),
-            _ => {
-                if prefetch.feed_or_release(shared, early / 2).await {
-                    pace.reset();
+impl<'a> Fetcher<'a> {
+    async fn fetch(&mut self) -> Result<()> {
+        while let Some((room, full_queues)) = self.wait_for_room().await {
+            let plan = self.plan(&room, &full_queues);
+            let claimed = match self.claim(plan, &room, &full_queues).await {
+                Ok(claimed) => claimed,
+                Err(error) if error.is_fatal() || self.mode == Mode::Drain => return Err(error),
+                Err(error) => {
+                    drop(room);
+                    self.back_off(&error).await;
+                    continue;
                 }
-                continue;
+            };
+            self.note(&claimed, plan, &room);
+            let started = start_all(self.shared, claimed, room, &mut self.prefetch).await;
+            if self.follow_up(started).await == Started::Nothing
+                && self.mode == Mode::Drain
+                && !drain::may_have_more(self.shared, &full_queues, plan.may_end_drain).await?
+            {
+                if self.last_job.is_none() {
+                    drain::do_rare_work(self.shared).await;
+                }
+                break;
             }
+        }
+        Ok(())
+    }
+
+    /// Waits until a claim is due, and takes the slots for it. Returns `None` if the worker stops.
+    async fn wait_for_room(&mut self) -> Option<(Room<'a>, FullQueues<'a>)> {
+        let shared = self.shared;
+        let (mut slots, ahead) = loop {
+            let size = shared.slots.size();
+            let ahead = self.pace.ahead(shared, size, self.prefetch.len());
+            debug_assert!(size > 1 || ahead.jobs == 0, "worker rule 3");
+            let slots = match (self.prefetch.len(), ahead.jobs) {
+                _ if shared.stop.is_cancelled() => return None,
+                (0, 0) => tokio::select! {
+                    biased;
+                    () = shared.stop.cancelled() => return None,
+                    slots = shared.slots.take_free() => slots,
+                },
+                (0, _) => shared.slots.take_free_now(),
+                // The next free slots are for the jobs that wait.
+                (waiting, most) if waiting <= most / 2 => shared.slots.take_none(),
+                (_, most) => {
+                    if self.prefetch.feed_or_release(shared, most / 2).await {
+                        self.pace.reset();
+                    }
+                    continue;
+                }
+            };
+            break (slots, ahead);
         };
-        if has_backlog && full_call > 1 {
-            slots.gather(full_call.min(all_slots.size()), GATHER).await;
+        let full_call = shared.queue.capabilities().batch.full_call;
+        if self.last == Last::Full && full_call > 1 {
+            let enough = full_call.min(shared.slots.size());
+            slots.gather(enough, GATHER).await;
         }
         shared.stats.load.now(false);
         let (queue_slots, full_queues) = shared.queue_slots.take_free();
-        let has_kept = has_kept_jobs(shared);
-        // Read before the reservation: a job that ends during it may have enqueued another one.
-        let was_idle =
-            mode == Mode::Drain && full_queues.is_empty() && !has_kept && shared.running.is_idle();
-        // After a failure, find out quickly whether the backend is available again.
-        let wait = if mode == Mode::Drain || has_failed {
-            Duration::ZERO
-        } else if ahead.jobs > 0 {
-            WAIT_AHEAD
-        } else if has_kept {
-            WAIT_FOR_KEPT.min(longest_wait(shared))
-        } else {
-            longest_wait(shared)
+        let room = Room {
+            slots,
+            queue_slots,
+            ahead,
         };
-        // Suspects come in a row, and all but the first of a reservation are released.
-        let most = if had_suspect {
-            1
-        } else {
-            slots.len() + ahead.jobs - prefetch.len()
-        };
+        Some((room, full_queues))
+    }
+
+    fn plan(&self, room: &Room<'_>, full_queues: &FullQueues<'_>) -> Plan {
+        Plan::of(Situation {
+            mode: self.mode,
+            last: self.last,
+            lease: self.shared.settings.lease,
+            free_slots: room.slots.len(),
+            ahead: room.ahead,
+            waiting_jobs: self.prefetch.len(),
+            waiting_bytes: self.prefetch.bytes(),
+            // Read before the claim: a job that ends during it may have enqueued another one.
+            is_idle_drain: self.mode == Mode::Drain
+                && full_queues.is_empty()
+                && self.shared.running.is_idle(),
+        })
+    }
+
+    /// Reserves jobs. Meanwhile it starts the prefetched ones, and ends a waiting claim whose room is outdated.
+    async fn claim(
+        &mut self,
+        plan: Plan,
+        room: &Room<'_>,
+        full_queues: &FullQueues<'_>,
+    ) -> Result<Claimed> {
+        let (shared, asked, mut grants) = (self.shared, Instant::now(), Grants::new());
         let request = ReserveRequest {
-            idle: last_job.elapsed(),
-            wait,
-            ..ReserveRequest::new(Vec::new(), most, shared.settings.lease)
+            idle: self.last_job.unwrap_or(self.began).elapsed(),
+            wait: plan.wait,
+            ..ReserveRequest::new(Vec::new(), plan.jobs, shared.settings.lease)
         };
-        weights.is_rapid = ahead.jobs > 0;
-        weights.keeps_order = all_slots.size() == 1;
-        let asked = Instant::now();
-        let mut grants = Grants::new();
+        let (weights, queue_slots) = (&mut self.weights, &room.queue_slots);
+        weights.is_rapid = room.ahead.jobs > 0;
+        weights.max_bytes = plan.bytes;
         let reservation = async {
-            match was_idle {
-                true => {
-                    reserve_last(shared, request, &mut weights, &queue_slots, &mut grants).await
-                }
-                false => reserve(shared, request, &mut weights, &queue_slots, &mut grants).await,
+            match plan.may_end_drain {
+                true => reserve_last(shared, request, weights, queue_slots, &mut grants).await,
+                false => reserve(shared, request, weights, queue_slots, &mut grants).await,
             }
-        };
-        let interrupt = async {
-            tokio::select! {
-                biased;
-                () = shared.slot_wanted.notified() => {}
-                () = full_queues.any_has_room() => {}
-            }
-            shared.interrupt_claim();
-            std::future::pending().await
         };
         let feed = async {
-            prefetch.feed(shared, 0).await;
-            if prefetch.len() > 0 {
+            self.prefetch.feed(shared, 0).await;
+            if self.prefetch.len() > 0 {
                 sleep(SLOW_CLAIM).await;
-                if all_slots.size() > 1 {
-                    mem::take(prefetch).release_in(callers, shared);
-                }
+                mem::take(&mut self.prefetch).release_in(self.callers, shared);
             }
-            if claim_token.is_some() {
-                shared.stop.cancelled().await;
-                sleep(LAST_CLAIM).await;
-                mem::take(prefetch).release_in(callers, shared);
-                claim_token = None;
-            }
-            std::future::pending().await
+            pending().await
         };
-        let reserved = tokio::select! {
+        let mut jobs = tokio::select! {
             biased;
-            reserved = reservation => reserved,
-            never = interrupt => never,
+            jobs = reservation => jobs?,
+            never = interrupt_on_change(shared, full_queues) => never,
             never = feed => never,
         };
-        match reserved {
-            Ok(mut jobs) => {
-                if jobs.len() > slots.len() {
-                    weights.interleave(&mut jobs);
-                }
-                record_load(shared, jobs.len(), slots.len(), asked);
-                has_backlog = jobs.len() >= most;
-                match has_backlog {
-                    true => pace.note(&jobs, asked, all_slots.size()),
-                    false => pace.reset(),
-                }
-                shared.health.good();
-                backoff.reset();
-                // Only after a failed reservation: if reserving works and settling does not, the
-                // settler must keep its backoff.
-                if mem::take(&mut has_failed) {
-                    shared.settle.reached.notify_waiters();
-                }
-                let is_empty = jobs.is_empty();
-                if !is_empty {
-                    (had_jobs, last_job) = (true, Instant::now());
-                }
-                let room = Room {
-                    slots,
-                    queue_slots,
-                    ahead,
-                };
-                had_suspect = start_all(shared, jobs, room, prefetch, grants, asked).await;
-                drop(claim_token);
-                if had_suspect {
-                    pace.reset();
-                }
-                if (had_suspect || is_empty) && prefetch.feed_or_release(shared, 0).await {
-                    continue;
-                }
-                if had_suspect {
-                    shared
-                        .stop
-                        .run_until_cancelled(shared.running.isolation_ended())
-                        .await;
-                }
-                if has_backlog {
-                    // Lets short jobs finish, to make room for a larger reservation.
-                    yield_now().await;
-                }
-                if is_empty
-                    && mode == Mode::Drain
-                    && !may_have_more(shared, &full_queues, was_idle, has_kept).await?
-                {
-                    for hook in shared.hooks.background.iter().filter(|_| !had_jobs) {
-                        let work = hook.after_empty_drain(shared);
-                        shared.stop.run_until_cancelled(work).await;
-                    }
-                    return Ok(());
-                }
-            }
-            Err(error) if must_end(&error, mode) => return Err(error),
-            Err(error) => {
-                drop((queue_slots, slots, claim_token));
-                has_failed = true;
-                shared.health.bad(&error);
-                pace.reset();
-                prefetch.feed_or_release(shared, 0).await;
-                tokio::select! {
-                    biased;
-                    () = shared.stop.cancelled() => return Ok(()),
-                    () = sleep(backoff.next_pause()) => {}
-                }
-            }
+        if jobs.len() > room.slots.len() {
+            self.weights.interleave(&mut jobs);
         }
+        Ok(Claimed {
+            jobs,
+            grants,
+            asked,
+        })
+    }
+
+    /// Records what a successful claim says about the backend and the backlog.
+    fn note(&mut self, Claimed { jobs, asked, .. }: &Claimed, plan: Plan, room: &Room<'_>) {
+        let shared = self.shared;
+        record_load(shared, jobs.len(), room.slots.len(), *asked);
+        shared.health.good();
+        self.backoff.reset();
+        // Only after a failed claim: if claiming works and settling does not, the settler must keep its backoff.
+        if self.last == Last::Failed {
+            shared.settle.reached.notify_waiters();
+        }
+        self.last = plan.outcome(jobs);
+        match self.last {
+            Last::Full => self.pace.note(jobs, *asked, shared.slots.size()),
+            _ => self.pace.reset(),
+        }
+        if !jobs.is_empty() {
+            self.last_job = Some(Instant::now());
+        }
+    }
+
+    /// Does what has to come before the next claim. Returns [`Started::Nothing`] only if the queues seem to be empty.
+    async fn follow_up(&mut self, started: Started) -> Started {
+        let shared = self.shared;
+        match started {
+            // Lets short jobs finish, to make room for a larger claim.
+            Started::Jobs if self.last == Last::Full => yield_now().await,
+            Started::Jobs => {}
+            Started::Suspect => {
+                self.last = Last::Suspect;
+                self.pace.reset();
+                self.prefetch.feed_or_release(shared, 0).await;
+                let isolation = shared.running.isolation_ended();
+                shared.stop.run_until_cancelled(isolation).await;
+            }
+            // Jobs that are released now are ready again.
+            Started::Nothing if self.prefetch.feed_or_release(shared, 0).await => {
+                return Started::Jobs;
+            }
+            Started::Nothing => {}
+        }
+        started
+    }
+
+    /// Pauses after a failed claim.
+    async fn back_off(&mut self, error: &Error) {
+        self.last = Last::Failed;
+        self.shared.health.bad(error);
+        self.pace.reset();
+        self.prefetch.feed_or_release(self.shared, 0).await;
+        let pause = sleep(self.backoff.next_pause());
+        self.shared.stop.run_until_cancelled(pause).await;
     }
 }
 
-pub(super) fn longest_wait(shared: &Shared) -> Duration {
-    WAIT.min(shared.settings.lease / WAIT_OF_LEASE)
-}
-
-/// Returns whether the worker keeps jobs of a queue that is served now.
-fn has_kept_jobs(shared: &Shared) -> bool {
-    let mut queues = shared.settings.queues.iter();
-    queues.any(|(queue, _)| shared.settle.kept.holds_back(queue) && shared.serves(queue))
-}
-
-/// In a drain, waits until there may be jobs again. Returns false if there are none left or the worker stops.
-async fn may_have_more(
-    shared: &Shared,
-    full_queues: &FullQueues<'_>,
-    was_idle: bool,
-    has_kept: bool,
-) -> Result<bool> {
-    let has_more = async {
-        let withheld = async {
-            match rationing(shared).filter(|_| !shared.settings.skips_time) {
-                Some(rationing) => rationing.withholds_jobs(shared, was_idle).await,
-                None => Ok(false),
-            }
-        };
-        if was_idle {
-            return withheld.await;
-        }
-        tokio::select! {
-            biased;
-            () = shared.running.changed() => Ok(true),
-            () = full_queues.any_has_room() => Ok(true),
-            () = sleep(WAIT_FOR_KEPT), if has_kept => Ok(true),
-            // An error shows again when the worker is idle.
-            Ok(true) = withheld, if !has_kept => Ok(true),
-        }
-    };
-    let has_more = shared.stop.run_until_cancelled(has_more).await;
-    has_more.unwrap_or(Ok(false))
+/// Ends the claim in progress when a job needs one of its slots, or when a queue that it leaves out has room again.
+async fn interrupt_on_change<Never>(shared: &Shared, full_queues: &FullQueues<'_>) -> Never {
+    tokio::select! {
+        biased;
+        () = shared.slot_wanted.notified() => {}
+        () = full_queues.any_has_room() => {}
+    }
+    shared.interrupt_claim();
+    pending().await
 }
 
 pub(super) fn rationing(shared: &Shared) -> Option<&dyn Rationing> {
@@ -326,94 +332,4 @@ fn record_load(shared: &Shared, taken: usize, asked_for: usize, asked: Instant) 
         shared.stats.load.was_full();
         shared.stats.reserve.note(asked.elapsed());
     }
-}
-
-fn must_end(error: &Error, mode: Mode) -> bool {
-    error.is_fatal() || mode == Mode::Drain
-}
-
-/// What a reservation has for its jobs.
-struct Room<'a> {
-    slots: FreeSlots,
-    queue_slots: FreeQueueSlots<'a>,
-    ahead: Ahead,
-}
-
-/// Starts the reserved jobs, except those that have already succeeded here. If the worker is
-/// stopping, or the leases have expired in the meantime, no job is started and all are released.
-///
-/// A suspect is started alone, and the other jobs are released. Returns whether there was one.
-async fn start_all(
-    shared: &Arc<Shared>,
-    jobs: Vec<Reserved>,
-    mut room: Room<'_>,
-    prefetch: &mut Prefetch,
-    mut grants: Grants,
-    asked: Instant,
-) -> bool {
-    let _unstarted = shared.unstarted.token();
-    let is_late = asked.elapsed() >= shared.settings.lease;
-    if is_late && !jobs.is_empty() {
-        tracing::warn!(
-            jobs = jobs.len(), took = ?asked.elapsed(), lease = ?shared.settings.lease,
-            "reserving jobs took longer than their lease, so they are released without running: the backend is \
-             slow or the runtime is blocked; raise `worker.lease`"
-        );
-    }
-    let is_given_back = shared.stop.is_cancelled() || is_late;
-    // All jobs are added before the first one runs.
-    let add = |reserved| {
-        let job = shared.running.add(reserved, asked);
-        let mut of_queue = grants.iter_mut().filter(|(of, _)| *of == job.lease().queue);
-        if let Some(grant) = of_queue.find_map(|(_, grants)| grants.pop()) {
-            job.attachments.add(grant);
-        }
-        job
-    };
-    let held: Vec<_> = jobs.into_iter().map(add).collect();
-    let (mut ready, mut released) = (Vec::with_capacity(held.len()), Vec::new());
-    let suspect = suspects::choose(shared, &held);
-    if let Some(at) = suspect {
-        shared.running.isolate(&held[at]);
-    }
-    for (at, running) in held.into_iter().enumerate() {
-        let is_given_back = is_given_back
-            || suspect.is_some_and(|suspect| suspect != at)
-            || !room.queue_slots.admit(&running);
-        let lease = running.lease();
-        if shared.running.has_succeeded(lease.id) {
-            tracing::info!(
-                job = %lease.id, queue = %lease.queue,
-                "job already succeeded under an expired lease; not running it again"
-            );
-            shared
-                .settle
-                .send(Run::new(running, Decision::succeeded()))
-                .await;
-        } else if let (Some(slot), false) = (room.slots.fill_one(), is_given_back) {
-            ready.push(Ready {
-                running,
-                slot,
-                task: shared.tasks.token(),
-            });
-        } else if !is_given_back && prefetch.len() < room.ahead.jobs {
-            prefetch.add(shared, running, room.ahead.patience);
-        } else {
-            // Also if the driver returned more jobs than requested.
-            released.push(running);
-        }
-    }
-    prepare_and_start(shared, ready);
-    drop(room);
-    settle::release_all(shared, released).await;
-    suspect.is_some()
-}
-
-fn prepare_and_start(shared: &Arc<Shared>, mut jobs: Vec<Ready>) {
-    if jobs.len() > 1 {
-        for hook in &shared.hooks.before_claim {
-            hook.prepare(shared, &mut jobs);
-        }
-    }
-    shared.start(jobs);
 }

@@ -21,7 +21,7 @@ const LONGEST: Duration = Duration::from_millis(250);
 const PREFETCHED: Duration = Duration::from_millis(100);
 /// The most jobs ahead without `worker.prefetch`, and their largest size in bytes.
 pub(crate) const MOST_JOBS: usize = 1_500;
-const MOST_BYTES: usize = 2 << 20;
+pub(crate) const MOST_BYTES: usize = 2 << 20;
 /// Nothing is reserved ahead if jobs take this long on average.
 const LONG: Duration = Duration::from_secs(1);
 /// The shortest and the longest time after which a job without a slot is released.
@@ -43,8 +43,9 @@ pub(super) struct Pace {
     current: Option<Period>,
     /// How long the last two claims took.
     claims: [Duration; 2],
-    /// The mean size of a job in the last claim, in bytes.
-    job_size: usize,
+    /// The mean and the largest size of a job in the last claim, in bytes.
+    mean_job: usize,
+    largest_job: usize,
 }
 
 /// What to reserve beyond the free slots.
@@ -53,6 +54,8 @@ pub(super) struct Ahead {
     pub(super) jobs: usize,
     /// How long such a job may wait for a slot before it is left to other workers.
     pub(super) patience: Duration,
+    /// The size of the largest job of the last claim. `None` if the size of the next claim has no bound.
+    pub(super) largest_job: Option<usize>,
 }
 
 impl Pace {
@@ -60,7 +63,9 @@ impl Pace {
     pub(super) fn note(&mut self, jobs: &[Reserved], asked: Instant, slots: usize) {
         let began = Instant::now();
         self.claims = [self.claims[1], began - asked];
-        self.job_size = jobs.iter().map(|job| job.body.len()).sum::<usize>() / jobs.len().max(1);
+        let sizes = || jobs.iter().map(|job| job.body.len());
+        self.mean_job = sizes().sum::<usize>() / jobs.len().max(1);
+        self.largest_job = sizes().max().unwrap_or(0);
         let current = self.current.get_or_insert(Period { began, jobs: 0 });
         current.jobs += jobs.len();
         if current.jobs >= slots * JOBS_PER_SLOT {
@@ -74,11 +79,14 @@ impl Pace {
     }
 
     /// Returns the estimate for this moment. `waiting` jobs are reserved ahead already.
-    pub(super) fn ahead(&self, shared: &Shared, waiting: usize) -> Ahead {
+    pub(super) fn ahead(&self, shared: &Shared, slots: usize, waiting: usize) -> Ahead {
         let Some((previous, current)) = self.previous.zip(self.current) else {
             return Ahead::default();
         };
-        let slots = shared.slots.size();
+        // One slot runs its jobs in order. Later jobs would overtake those that it had reserved and could not start.
+        if slots == 1 {
+            return Ahead::default();
+        }
         let ended = (previous.jobs + current.jobs).saturating_sub(slots + waiting);
         let rate = ended as f64 / previous.began.elapsed().as_secs_f64().max(1e-6);
         if rate * LONG.as_secs_f64() <= slots as f64 || super::rationing(shared).is_some() {
@@ -87,15 +95,16 @@ impl Pace {
         let jobs_within = |time: Duration| (rate * time.as_secs_f64()) as usize;
         let time = (self.claims[0].max(self.claims[1]) * CLAIMS).min(LONGEST);
         match usize::from(shared.settings.prefetch) {
-            // Not with one slot: it runs its jobs in order, and after a crash later jobs would overtake all that it has reserved.
-            0 if shared.settings.reserve_ahead && slots > 1 => {
+            0 if shared.settings.reserve_ahead => {
                 // Jobs that have started together also end together, so the next slot may be a whole job away.
                 let job_time = Duration::from_secs_f64(slots as f64 / rate);
+                let jobs = jobs_within(time)
+                    .min(MOST_JOBS)
+                    .min(MOST_BYTES / self.mean_job.max(1));
                 Ahead {
-                    jobs: jobs_within(time)
-                        .min(MOST_JOBS)
-                        .min(MOST_BYTES / self.job_size.max(1)),
+                    jobs,
                     patience: (time * 2 + job_time).clamp(PATIENCE.0, PATIENCE.1),
+                    largest_job: (jobs > 0).then_some(self.largest_job),
                 }
             }
             0 => Ahead::default(),
@@ -103,6 +112,7 @@ impl Pace {
             most => Ahead {
                 jobs: jobs_within(time.max(PREFETCHED)).min(most),
                 patience: PATIENCE.1,
+                largest_job: None,
             },
         }
     }

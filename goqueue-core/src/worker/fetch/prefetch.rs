@@ -9,9 +9,8 @@ use tokio::{
     task::yield_now,
     time::{Instant, timeout_at},
 };
-use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
+use tokio_util::task::TaskTracker;
 
-use super::prepare_and_start;
 use crate::{
     context::RunningJob,
     worker::{Ready, Shared, settle},
@@ -28,7 +27,6 @@ struct Waiting {
     job: Arc<RunningJob>,
     /// When it is released if it still has no slot.
     until: Instant,
-    _unstarted: TaskTrackerToken,
 }
 
 impl Prefetch {
@@ -36,17 +34,21 @@ impl Prefetch {
         self.jobs.len()
     }
 
-    pub(super) fn add(&mut self, shared: &Shared, job: Arc<RunningJob>, patience: Duration) {
+    /// Returns the size of the bodies of all jobs.
+    pub(super) fn bytes(&self) -> usize {
+        self.jobs.iter().map(|one| one.job.body().len()).sum()
+    }
+
+    pub(super) fn add(&mut self, job: Arc<RunningJob>, patience: Duration) {
         self.jobs.push_back(Waiting {
             job,
             until: Instant::now() + patience,
-            _unstarted: shared.unstarted.token(),
         });
     }
 
     /// Starts jobs as slots become free, until at most `left` wait. Ends early if the worker stops, or at a job that was stopped or
     /// has waited too long.
-    pub(super) async fn feed(&mut self, shared: &Arc<Shared>, left: usize) {
+    pub(super) async fn feed(&mut self, shared: &Shared, left: usize) {
         let may_start = |Waiting { job, .. }: &&Waiting| {
             job.interruption().is_none() && Instant::now() < job.expires_at()
         };
@@ -69,12 +71,12 @@ impl Prefetch {
                     task: shared.tasks.token(),
                 }));
             }
-            prepare_and_start(shared, jobs);
+            shared.start(jobs);
         }
     }
 
     /// Like [`feed`](Self::feed), but releases all jobs if that ends early. Returns whether it did.
-    pub(super) async fn feed_or_release(&mut self, shared: &Arc<Shared>, left: usize) -> bool {
+    pub(super) async fn feed_or_release(&mut self, shared: &Shared, left: usize) -> bool {
         self.feed(shared, left).await;
         let is_stuck = self.jobs.len() > left;
         if is_stuck {
@@ -89,9 +91,9 @@ impl Prefetch {
         tasks.spawn(async move { self.release(&shared).await }.boxed());
     }
 
-    /// Returns all jobs to the front of their queues. They count as unstarted until that is done.
-    async fn release(self, shared: &Arc<Shared>) {
-        let jobs = self.jobs.iter().map(|waiting| Arc::clone(&waiting.job));
+    /// Returns all jobs to the front of their queues.
+    async fn release(self, shared: &Shared) {
+        let jobs = self.jobs.into_iter().map(|waiting| waiting.job);
         settle::release_all(shared, jobs.collect()).await;
     }
 }

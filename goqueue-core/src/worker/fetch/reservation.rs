@@ -4,13 +4,12 @@ use std::{mem, sync::Arc};
 
 use tokio::time::{Instant, timeout};
 
-use super::{WAIT_AHEAD, has_kept_jobs, queue_slots::FreeQueueSlots, rationing};
+use super::{queue_slots::FreeQueueSlots, rationing};
 use crate::{
     dispatch::Weights,
-    driver::{QueueShare, ReserveRequest, Reserved},
+    driver::{ReserveRequest, Reserved},
     error::Result,
-    job::QueueName,
-    worker::{Shared, hooks::Grants, settle},
+    worker::{Shared, hooks::Grants},
 };
 
 /// Makes a reservation that ends a drain if it is empty, and so must miss no job that is due.
@@ -55,10 +54,9 @@ pub(super) async fn reserve(
         shared.read_watched().await?;
     }
     request.cancel = change.clone();
-    let turns = has_kept_jobs(shared).then(|| weights.clone());
     request.queues = weights.shares(
         request.max,
-        |queue| shared.serves(queue) && !is_closed(shared, queue),
+        |queue| shared.serves(queue),
         |queue| queue_slots.room(queue),
     );
     if request.queues.is_empty() {
@@ -66,59 +64,17 @@ pub(super) async fn reserve(
         let _ = timeout(request.wait, request.cancel.cancelled()).await;
         return Ok(Vec::new());
     }
-    let (kept, most) = (leave_out_kept(shared, &mut request), request.max);
+    let most = request.max;
     let mut jobs = match rationing(shared) {
-        _ if request.queues.is_empty() => Vec::new(),
         Some(rationing) => rationing.reserve(shared, request, weights, grants).await?,
         None => shared.driver().reserve_by(request, weights).await?,
     };
     if jobs.len() > most && shared.queue.capabilities().direct_dispatch {
         shared.give_back(jobs.split_off(most), asked).await;
     }
-    if let Some(queue) = kept.filter(|_| jobs.is_empty()) {
-        let permit = async {
-            match rationing(shared) {
-                Some(rationing) => rationing.grant_one(&queue, grants).await,
-                None => true,
-            }
-        };
-        let reclaim = Box::pin(settle::reclaim(shared, &queue, permit));
-        jobs.extend(shared.stop.run_until_cancelled(reclaim).await.flatten());
-    }
-    if let Some(turns) = turns.filter(|_| jobs.is_empty()) {
-        // An empty reservation uses up no turn. Otherwise one queue could get all its turns while a shared limit is full.
-        *weights = turns;
-    }
     if !jobs.is_empty() && shared.catch_up().await && change.is_cancelled() {
         // A queue was paused or got a limit while the worker was dormant.
         shared.give_back(mem::take(&mut jobs), asked).await;
     }
     Ok(jobs)
-}
-
-/// Returns whether the worker keeps jobs of this queue, and none of them can start now.
-fn is_closed(shared: &Shared, queue: &QueueName) -> bool {
-    let kept = &shared.settle.kept;
-    let lacks_room = || rationing(shared).is_some_and(|rationing| !rationing.may_have_room(queue));
-    kept.holds_back(queue) && (!kept.may_reclaim(queue) || lacks_room())
-}
-
-/// Removes the queues with kept jobs from a request, and returns the one of them that is next in turn. The request then only asks
-/// the queues whose turn is earlier, and does not wait for their jobs. If the returned queue has a share, the request is left empty.
-fn leave_out_kept(shared: &Shared, request: &mut ReserveRequest) -> Option<QueueName> {
-    let mut next: Option<QueueShare> = None;
-    request.queues.retain(|from| {
-        let is_kept = shared.settle.kept.holds_back(&from.queue);
-        let is_earlier = next.as_ref().is_none_or(|next| from.share > next.share);
-        if is_kept && is_earlier {
-            next = Some(from.clone());
-        }
-        !is_kept && is_earlier
-    });
-    let next = next?;
-    if next.share > 0 {
-        request.queues.clear();
-    }
-    request.wait = request.wait.min(WAIT_AHEAD);
-    Some(next.queue)
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use tokio::{
-    sync::{Notify, Semaphore, SemaphorePermit},
+    sync::{Semaphore, SemaphorePermit},
     time::{Instant, sleep},
 };
 
@@ -22,7 +22,6 @@ struct Size {
     wanted: AtomicUsize,
     /// How many slots there are beyond the wanted number. They are removed once they are free.
     surplus: AtomicUsize,
-    resized: Notify,
 }
 
 impl Size {
@@ -47,7 +46,6 @@ impl Slots {
         let size = Size {
             wanted: AtomicUsize::new(concurrency),
             surplus: AtomicUsize::new(0),
-            resized: Notify::new(),
         };
         Self(Arc::new(Semaphore::new(concurrency)), Arc::new(size))
     }
@@ -64,18 +62,6 @@ impl Slots {
             self.0.add_permits(more - self.1.take_surplus(more));
         } else {
             self.1.surplus.fetch_add(before - wanted, Relaxed);
-        }
-        self.1.resized.notify_waiters();
-    }
-
-    /// Waits until there is more than one slot, free or not.
-    pub(crate) async fn several(&self) {
-        loop {
-            let resized = self.1.resized.notified();
-            if self.size() > 1 {
-                return;
-            }
-            resized.await;
         }
     }
 

@@ -113,7 +113,7 @@ async fn extend_due(shared: &Shared, lease: Duration) -> bool {
 }
 
 /// Extends the leases of these jobs, and stops those that have lost theirs. Returns whether all calls succeeded.
-pub(super) async fn extend_now(shared: &Shared, jobs: &[Arc<RunningJob>]) -> bool {
+async fn extend_now(shared: &Shared, jobs: &[Arc<RunningJob>]) -> bool {
     let lease = shared.settings.lease;
     let calls = jobs.chunks(CHUNK).map(|jobs| extend(shared, jobs, lease));
     let calls: Vec<_> = calls.collect();

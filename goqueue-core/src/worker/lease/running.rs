@@ -106,6 +106,10 @@ impl RunningSet {
         self.changed.notify_one();
     }
 
+    pub(crate) fn has(&self, job: &RunningJob) -> bool {
+        self.lock().contains_key(&job.key)
+    }
+
     pub(crate) fn remove(&self, job: &RunningJob) {
         self.lock().remove(&job.key);
         self.end_isolation(job);

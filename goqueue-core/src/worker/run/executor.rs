@@ -1,6 +1,9 @@
-//! The way of one job from its slot to the settler.
+//! The way of one job from its slot to the settler: decode it, admit it, call its handler, and pass the result on.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
@@ -27,6 +30,8 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
         slot,
         task: _task,
     } = job;
+    debug_assert!(shared.running.has(&running), "worker rule 1");
+    debug_assert!(!running.is_settling.load(Relaxed), "worker rule 2");
     running.occupy(slot);
     let _cleanup = Cleanup {
         shared: &shared,
@@ -39,52 +44,45 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
     {
         Box::pin(shared.abort.run_until_cancelled(refunds)).await;
     }
-    let ends = |decision: &Decision| decision.outcome.is_final();
-    if running.is_in_place() && !matches!(&ended, Ok(end) | Err(Refusal::Decided(end)) if ends(end))
-    {
-        return shared.running.remove(&running);
+    match conclude(&shared, running, ended) {
+        Next::Submit(mut run) => {
+            measure(&shared, &mut run, context.as_ref(), started);
+            submit(&shared, run).await;
+        }
+        Next::Postpone(run) => shared.settle.send(run).await,
+        Next::ReleaseInOrder(job) => Box::pin(release_all(&shared, vec![job])).await,
+        Next::Nothing => {}
     }
-    let mut run = match ended {
-        Ok(decision) | Err(Refusal::Decided(decision)) => Run::new(running, decision),
-        Err(Refusal::Surplus(decision)) => Run::new(running, decision).unrecorded(),
-        Err(Refusal::Passed) => return,
-        Err(Refusal::Later(Duration::ZERO)) if shared.slots.size() == 1 => {
-            running.end_attachments();
-            Box::pin(after_later_jobs(&shared, &running)).await;
-            // Not through the settler: while the job keeps its slot, the worker claims no later job.
-            return Box::pin(release_all(&shared, vec![running])).await;
-        }
-        Err(Refusal::Later(delay)) => {
-            return shared.settle.send(Run::released(running, delay)).await;
-        }
-        Err(Refusal::InTurn(delay)) => {
-            return shared
-                .settle
-                .send(Run::released(running, delay).keeping_place())
-                .await;
-        }
-    };
-    measure(&shared, &mut run, context.as_ref(), started);
-    if shared.stop.is_cancelled() && run.decision.verdict == Decision::released().verdict {
-        Box::pin(after_later_jobs(&shared, &run.running)).await;
-    }
-    submit(&shared, run).await;
 }
 
-/// Waits until the prefetched jobs are released, unless the worker has or gets several slots. On some backends each release goes
-/// to the front of the queue, so the job that came before them has to be released last. In a shutdown, it also waits for the kept
-/// jobs of its queue.
-async fn after_later_jobs(shared: &Shared, job: &RunningJob) {
-    let released = async {
-        shared.unstarted.wait().await;
-        if shared.stop.is_cancelled() {
-            shared.settle.kept.ended_in(&job.lease().queue).await;
+/// What is left to do after a run or a refusal.
+enum Next {
+    /// The result goes through the recorders to the settler.
+    Submit(Run),
+    /// The job has not run, and the settler releases it.
+    Postpone(Run),
+    /// The job has not run, and is released while it still has the only slot. So the worker claims no later job meanwhile.
+    ReleaseInOrder(Arc<RunningJob>),
+    /// The job is no longer this worker's.
+    Nothing,
+}
+
+fn conclude(shared: &Shared, job: Arc<RunningJob>, ended: Result<Decision, Refusal>) -> Next {
+    let is_final = matches!(&ended, Ok(end) | Err(Refusal::Decided(end)) if end.outcome.is_final());
+    if job.is_in_place() && !is_final {
+        shared.running.remove(&job);
+        return Next::Nothing;
+    }
+    match ended {
+        Ok(decision) | Err(Refusal::Decided(decision)) => Next::Submit(Run::new(job, decision)),
+        Err(Refusal::Surplus(decision)) => Next::Submit(Run::new(job, decision).unrecorded()),
+        Err(Refusal::Passed) => Next::Nothing,
+        Err(Refusal::Later(Duration::ZERO)) if shared.slots.size() == 1 => {
+            job.end_attachments();
+            Next::ReleaseInOrder(job)
         }
-    };
-    tokio::select! {
-        biased;
-        () = shared.slots.several() => {}
-        () = released => {}
+        Err(Refusal::Later(delay)) => Next::Postpone(Run::released(job, delay)),
+        Err(Refusal::InTurn(delay)) => Next::Postpone(Run::released(job, delay).keeping_place()),
     }
 }
 

@@ -90,8 +90,8 @@ impl Stage {
 
 /// A job that has a slot.
 #[derive(Debug)]
-pub(crate) struct Ready {
-    pub(crate) running: Arc<RunningJob>,
+pub(super) struct Ready {
+    pub(super) running: Arc<RunningJob>,
     pub(super) slot: Slot,
     /// Lets a stopping worker wait for the job.
     pub(super) task: TaskTrackerToken,
@@ -99,7 +99,7 @@ pub(crate) struct Ready {
 
 impl Shared {
     /// Passes jobs to the runners.
-    pub(crate) fn start(&self, jobs: Vec<Ready>) {
+    pub(super) fn start(&self, jobs: Vec<Ready>) {
         if !jobs.is_empty() {
             self.run.ready.lock().extend(jobs);
             self.run.added.notify_waiters();

@@ -5,8 +5,6 @@
 //! settlement is alone.
 
 mod dead_letter;
-mod fence;
-mod kept;
 mod release;
 mod result;
 mod route;
@@ -25,9 +23,8 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use self::{kept::Kept, route::Channel};
+use self::route::Channel;
 pub(super) use self::{
-    kept::reclaim,
     release::release_all,
     result::measure,
     route::{record, submit},
@@ -75,7 +72,6 @@ pub(super) struct Stage {
     settler: Channel,
     /// Notified when reserving works again after a failure.
     pub(super) reached: Arc<Notify>,
-    pub(super) kept: Kept,
 }
 
 /// The other ends of the channels of this stage.
@@ -92,13 +88,15 @@ impl Stage {
         sink: Option<Arc<dyn DeadLetters>>,
         on_complete: Vec<OnComplete>,
     ) -> (Self, Receivers) {
-        let ahead = match settings.prefetch {
-            0 if settings.reserve_ahead && settings.concurrency > 1 => MOST_JOBS / 2,
-            jobs => usize::from(jobs),
+        let room_for = |ahead: usize| (settings.concurrency + ahead).clamp(64, 4096);
+        let (settler, settled) = match settings.prefetch {
+            0 if settings.reserve_ahead && settings.concurrency > 1 => {
+                Channel::new(room_for(0), room_for(MOST_JOBS / 2) - room_for(0))
+            }
+            jobs => Channel::new(room_for(jobs.into()), 0),
         };
-        let held = settings.concurrency + ahead;
-        let (settler, settled) = Channel::new(held.clamp(64, 4096));
-        let channels = hooks.recorders.iter().map(|_| Channel::new(MAX_UNRECORDED));
+        let channels = hooks.recorders.iter();
+        let channels = channels.map(|_| Channel::new(MAX_UNRECORDED, 0));
         let (recorders, recorded) = channels.unzip();
         let stage = Self {
             sink,
@@ -106,7 +104,6 @@ impl Stage {
             recorders,
             settler,
             reached: Arc::default(),
-            kept: Kept::new(),
         };
         (
             stage,
@@ -265,6 +262,7 @@ async fn settle_group(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
 /// Makes one call for a batch, which is empty afterwards unless the call fails.
 async fn try_settle(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
     for run in group.iter() {
+        debug_assert!(!run.running.is_in_place(), "worker rule 4");
         run.running.is_settling.store(true, Relaxed);
     }
     let settlements = group.iter().map(Run::settlement).collect();
@@ -359,6 +357,7 @@ fn finish(shared: &Shared, runs: &mut [Run]) {
             }
         }
         // Last, so that a drained worker has reported everything.
+        debug_assert!(shared.running.has(&run.running), "worker rule 1");
         shared.running.remove(&run.running);
     }
 }

@@ -19,10 +19,10 @@ use crate::{
     driver::Verdict,
     retry::TransientBackoff,
     telemetry::JobOutcome,
-    worker::{Decision, Shared},
+    worker::{Decision, Shared, fetch::pace::MOST_BYTES},
 };
 
-/// How long the recorders and releases of a stopping worker try, and the maximum pause between two tries. Together shorter than it
+/// How long the recorders of a stopping worker try, and the maximum pause between two tries. Together shorter than it
 /// waits for its last settlements.
 const LAST_TRIES: Duration = Duration::from_secs(3);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -103,15 +103,14 @@ impl<'a> Onward<'a> {
 }
 
 impl Shared {
-    /// Returns whether a recorder or a release whose call has failed must give up, since the worker is stopping. A recorder then
-    /// releases its jobs.
+    /// Returns whether a recorder whose call has failed must give up, since the worker is stopping. It then releases its jobs.
     pub(crate) fn must_give_up(&self) -> bool {
         self.running
             .stopped_for()
             .is_some_and(|time| time >= LAST_TRIES)
     }
 
-    /// Waits until a recorder or a release tries again.
+    /// Waits until a recorder tries again.
     pub(crate) async fn pause_briefly(&self, backoff: &mut TransientBackoff) {
         sleep(backoff.next_pause().min(LONGEST_PAUSE)).await;
     }
@@ -131,18 +130,27 @@ pub(crate) async fn add_simultaneous(
 
 /// The channel to a recorder or to the settler.
 #[derive(Debug)]
-pub(super) struct Channel(Mutex<Option<mpsc::Sender<Run>>>);
+pub(super) struct Channel {
+    sender: Mutex<Option<mpsc::Sender<Run>>>,
+    /// The part of the capacity that is for the results of jobs that were reserved ahead. A result keeps the body of its job, so
+    /// only small jobs may fill this part.
+    ahead: usize,
+}
 
 impl Channel {
-    pub(super) fn new(capacity: usize) -> (Self, mpsc::Receiver<Run>) {
-        let (sender, receiver) = mpsc::channel(capacity);
-        (Self(Mutex::new(Some(sender))), receiver)
+    pub(super) fn new(capacity: usize, ahead: usize) -> (Self, mpsc::Receiver<Run>) {
+        let (sender, receiver) = mpsc::channel(capacity + ahead);
+        let sender = Mutex::new(Some(sender));
+        (Self { sender, ahead }, receiver)
     }
 
     /// Sends a result. Waits while the receiver is far behind, which keeps the slot of the job
     /// taken.
     pub(super) async fn send(&self, run: Run) {
-        let full = match &*self.0.lock() {
+        let fitting = MOST_BYTES / run.running.body().len().max(1);
+        let needed = 1 + self.ahead.saturating_sub(fitting);
+        let (sender, run) = match &*self.sender.lock() {
+            Some(sender) if needed > 1 && sender.capacity() < needed => (sender.clone(), run),
             Some(sender) => match sender.try_send(run) {
                 Err(TrySendError::Full(run)) => (sender.clone(), run),
                 // The receiver only ends early if the worker is aborted. Then the lease expires.
@@ -150,12 +158,15 @@ impl Channel {
             },
             None => return,
         };
-        let (sender, run) = full;
-        let _ = sender.send(run).await;
+        if let Ok(mut places) = sender.reserve_many(needed).await
+            && let Some(place) = places.next()
+        {
+            place.send(run);
+        }
     }
 
     /// Closes the channel. The receiver ends after the remaining results.
     pub(super) fn close(&self) {
-        self.0.lock().take();
+        self.sender.lock().take();
     }
 }

@@ -306,10 +306,11 @@ async fn build_warns_of_options_without_effect() {
 }
 
 #[tokio::test]
-async fn build_warns_of_prefetch_for_jobs_that_may_lose_no_worker() {
+async fn build_warns_of_prefetch_for_one_slot_and_for_jobs_that_may_lose_no_worker() {
     let queue = Queue::connect_url("memory://").await.unwrap();
-    for (most_lost, warns) in [(1, true), (2, false)] {
+    for (slots, most_lost, warns) in [(2, 1, true), (1, 2, true), (2, 2, false)] {
         let worker = worker(&queue, &Notes::new(), note_time).prefetch(9);
+        let worker = worker.concurrency(slots);
         let build = async { drop(worker.max_lost_workers(most_lost).build().unwrap()) };
         let text = crate::support::logged(tracing::Level::WARN, build).await;
         assert_eq!(text.contains("`prefetch` has no effect"), warns, "{text}");

@@ -211,12 +211,6 @@ impl Driver for Line {
             .await
     }
 
-    async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
-        self.process
-            .call(false, self.inner.replace_tokens(leases))
-            .await
-    }
-
     async fn restart(&self, lease: &Lease, body: bytes::Bytes) -> Result<LeaseOutcome> {
         self.process
             .change(false, &["settle"], self.inner.restart(lease, body))
