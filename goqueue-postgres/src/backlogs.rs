@@ -6,7 +6,10 @@ use goqueue_core::{QueueName, Result, driver::QueueShare};
 use parking_lot::Mutex;
 use sqlx::postgres::PgRow;
 
-use crate::connections::{Connections, Query, column};
+use crate::{
+    claimed::Claimed,
+    connections::{Connections, Query},
+};
 
 /// The number of jobs from which a claim is large.
 const LARGE: usize = 400;
@@ -16,31 +19,32 @@ const LARGE: usize = 400;
 pub(crate) struct Backlogs(Mutex<HashSet<QueueName>>);
 
 impl Backlogs {
-    /// Runs the statement that `claim` creates for a number of jobs, and returns the rows in the order of the queue.
+    /// Runs the statement that `claim` creates for a number of jobs and of bytes, and returns the jobs in the order of the queue.
     pub(crate) async fn claim(
         &self,
         connections: &Connections,
         from: &QueueShare,
-        claim: impl Fn(usize) -> Query,
-    ) -> Result<Vec<PgRow>> {
+        bytes: usize,
+        claim: impl Fn(usize, usize) -> Query,
+    ) -> Result<Vec<Claimed>> {
         let claim = &claim;
-        let run = |share| connections.rows("claim", move || claim(share));
-        if from.share < LARGE {
-            return run(from.share).await;
-        }
-        let has_backlog = self.0.lock().remove(&from.queue);
-        let rows = if has_backlog {
+        let run = |jobs, bytes| connections.rows("claim", move || claim(jobs, bytes));
+        let is_large = from.share >= LARGE;
+        let rows = if is_large && self.0.lock().remove(&from.queue) {
             merge(tokio::join!(
-                run(from.share / 2),
-                run(from.share.div_ceil(2))
+                run(from.share / 2, bytes.div_ceil(2)),
+                run(from.share.div_ceil(2), bytes.div_ceil(2))
             ))?
         } else {
-            run(from.share).await?
+            run(from.share, bytes).await?
         };
-        if rows.len() == from.share {
+        if is_large && rows.len() == from.share {
             self.0.lock().insert(from.queue.clone());
         }
-        Ok(rows)
+        let jobs: Result<Vec<_>> = rows.into_iter().map(|row| Claimed::of(&row)).collect();
+        let mut jobs = jobs?;
+        jobs.sort_by(|a, b| a.due.total_cmp(&b.due).then(a.seq.cmp(&b.seq)));
+        Ok(jobs)
     }
 }
 
@@ -48,10 +52,6 @@ fn merge(halves: (Result<Vec<PgRow>>, Result<Vec<PgRow>>)) -> Result<Vec<PgRow>>
     match halves {
         (Ok(mut rows), Ok(more)) => {
             rows.extend(more);
-            rows.sort_by_cached_key(|row| {
-                let micros = column::<f64>(row, "due").map(|due| (due * 1e6).round() as i64);
-                (micros.ok(), column::<i64>(row, "seq").ok())
-            });
             Ok(rows)
         }
         // These jobs have to be delivered.

@@ -9,22 +9,15 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use goqueue_core::{
     JobId, QueueName, Result,
-    driver::{Claim, ClaimRequest, Lease, LeaseToken, Polling, QueueShare, Reserved, random_token},
-    job::{GroupRoute, Route},
+    driver::{Claim, ClaimRequest, Lease, LeaseToken, Polling, QueueShare, random_token},
+    job::GroupRoute,
 };
-use sqlx::postgres::PgRow;
 use tokio::time::sleep;
 
-use crate::{
-    PostgresDriver,
-    connections::column,
-    push::{job_id, secs},
-    routing, sql,
-};
+use crate::{PostgresDriver, claimed::Claimed, connections::column, push::secs, routing, sql};
 
 /// When to ask again if jobs are ready but locked by another worker.
 const RETRY: Duration = Duration::from_millis(10);
@@ -136,6 +129,17 @@ impl PostgresDriver {
         Ok(next)
     }
 
+    /// Returns how far ahead to look for the next job.
+    fn horizon(&self, scan: &Scan, is_idle: bool) -> Duration {
+        // The worker may have been woken for the job of a long transaction, before the scan start.
+        let longest = match scan.until_front() {
+            None => Duration::MAX,
+            Some(time) if is_idle => time,
+            Some(time) => time.min(IDLE),
+        };
+        longest.min(Polling::poll_interval(self))
+    }
+
     /// Returns when the next job of each queue is ready, at most the poll interval.
     async fn next_due(
         &self,
@@ -143,15 +147,7 @@ impl PostgresDriver {
         scans: &[Scan],
         is_idle: bool,
     ) -> Result<Vec<Duration>> {
-        let horizon = |scan: &Scan| {
-            // The worker may have been woken for the job of a long transaction, before the scan start.
-            let longest = match scan.until_front() {
-                None => Duration::MAX,
-                Some(time) if is_idle => time,
-                Some(time) => time.min(IDLE),
-            };
-            longest.min(Polling::poll_interval(self))
-        };
+        let horizon = |scan: &Scan| self.horizon(scan, is_idle);
         let find = || {
             let names: Vec<_> = queues.iter().map(QueueName::as_str).collect();
             let starts: Vec<_> = scans
@@ -175,9 +171,7 @@ impl PostgresDriver {
                     self.scan_starts()
                         .end(queue, *scan, column::<f64>(row, "now")? - SLACK, 0);
                 }
-                let longest = horizon(scan);
-                let next = next.and_then(|next| Duration::try_from_secs_f64(next.max(0.0)).ok());
-                Ok(next.unwrap_or(longest).min(longest))
+                Ok(until(next.unwrap_or(f64::INFINITY), horizon(scan)))
             });
         next.collect()
     }
@@ -189,48 +183,75 @@ impl PostgresDriver {
         request: &ClaimRequest,
     ) -> Result<Claim> {
         let token = random_token();
-        let claim = |share: usize| {
-            let claim = sqlx::query(request.priority.map_or(sql::CLAIM, |_| sql::CLAIM_PRIORITY))
-                .bind(from.queue.as_str())
-                .bind(scan.start().unwrap_or(FRONT))
-                .bind(i64::try_from(share).unwrap_or(i64::MAX))
-                .bind(secs(request.lease))
-                .bind(token);
-            match request.priority {
-                Some(priority) => claim.bind(routing::offset(priority)),
-                None => claim,
+        let horizon = match request.wait.is_zero() {
+            true => Duration::ZERO,
+            false => self.horizon(&scan, false),
+        };
+        let claim = |jobs: usize, bytes: usize| {
+            let [jobs, bytes] = [jobs, bytes].map(|most| i64::try_from(most).unwrap_or(i64::MAX));
+            let query = |statement| {
+                sqlx::query(statement)
+                    .bind(from.queue.as_str())
+                    .bind(scan.start().unwrap_or(FRONT))
+                    .bind(jobs)
+                    .bind(secs(request.lease))
+                    .bind(token)
+            };
+            match (request.priority.map(routing::offset), request.max_bytes) {
+                (Some(offset), _) => query(sql::CLAIM_PRIORITY).bind(offset).bind(bytes),
+                (None, Some(_)) => query(sql::CLAIM_WITHIN_SIZE).bind(bytes),
+                (None, None) => query(sql::CLAIM).bind(secs(horizon)),
             }
         };
-        let rows = self
-            .backlogs()
-            .claim(self.connections(), from, claim)
+        let max_bytes = request.max_bytes.unwrap_or(usize::MAX);
+        let backlogs = self.backlogs();
+        let mut jobs = backlogs
+            .claim(self.connections(), from, max_bytes, claim)
             .await?;
-        let Some(last) = rows.last() else {
+        let Some((first, last)) = jobs.first().zip(jobs.last()) else {
             let next = Some(RETRY);
             return Ok(Claim {
                 next,
                 ..Claim::default()
             });
         };
-        let (due, now) = (column(last, "due")?, column(last, "now")?);
         let starts = self.scan_starts_of(request.priority);
-        starts.end(&from.queue, scan, next_start(due, now), rows.len());
+        starts.end(
+            &from.queue,
+            scan,
+            next_start(last.due, last.now),
+            jobs.len(),
+        );
+        // Each half of a split claim has half of the bytes, so the first one may have left out jobs before those of the second.
+        let bytes: usize = jobs.iter().map(|job| job.body.len()).sum();
+        let may_be_cut = jobs.len() < from.share && bytes >= max_bytes.div_ceil(2);
+        if may_be_cut {
+            starts.rewind(&from.queue, first.due - SLACK);
+        }
         self.remember([&from.queue]).await.ok();
-        let (mut blocked, postponed) = self.blocked(&rows, token).await?;
-        let joined = self.join_claimed(&from.queue, &rows, token).await?;
+        let (mut blocked, postponed) = self.blocked(&jobs, token).await?;
+        let joined = self.join_claimed(&from.queue, &jobs, token).await?;
         blocked.extend(&joined);
         if !blocked.is_empty() {
             // They may be ready again at their former places.
-            starts.rewind(&from.queue, due - SLACK);
+            starts.rewind(&from.queue, last.due - SLACK);
         }
-        let jobs = rows.iter().map(|row| reserved(row, from, token));
-        let jobs: Result<Vec<_>> = jobs.collect();
-        let mut jobs = jobs?;
-        jobs.retain(|(seq, _)| !blocked.contains(seq));
+        let is_full = may_be_cut || jobs.len() == from.share;
+        let has_more = is_full && postponed < jobs.len() || !joined.is_empty();
+        // Zero makes the worker claim again before it waits.
+        let next = match last.next.filter(|_| blocked.is_empty()) {
+            Some(next) => until(next - last.now, horizon),
+            None => Duration::ZERO,
+        };
+        jobs.retain(|job| !blocked.contains(&job.seq));
+        let reserved = |job: Claimed| {
+            let place = place(&job);
+            job.reserved(&from.queue, token, place)
+        };
         Ok(Claim {
-            jobs: jobs.into_iter().map(|(_, job)| job).collect(),
-            has_more: rows.len() == from.share && postponed < rows.len() || !joined.is_empty(),
-            next: Some(RETRY),
+            next: Some(if jobs.is_empty() { RETRY } else { next }),
+            jobs: jobs.into_iter().map(reserved).collect(),
+            has_more,
         })
     }
 
@@ -248,13 +269,9 @@ impl PostgresDriver {
 
     /// Returns which of the claimed jobs are blocked by another job with their ordering key, and how
     /// many of those could not be marked as such.
-    async fn blocked(&self, rows: &[PgRow], token: i64) -> Result<(HashSet<i64>, usize)> {
-        let mut asked = HashSet::new();
-        for row in rows {
-            if column(row, "is_ordered")? && !column::<bool>(row, "has_key")? {
-                asked.insert(column(row, "seq")?);
-            }
-        }
+    async fn blocked(&self, jobs: &[Claimed], token: i64) -> Result<(HashSet<i64>, usize)> {
+        let without_key = jobs.iter().filter(|job| job.is_ordered && !job.has_key);
+        let mut asked: HashSet<i64> = without_key.map(|job| job.seq).collect();
         let mut undecided: Vec<i64> = asked.iter().copied().collect();
         for tries in 1..=KEY_TRIES {
             if undecided.is_empty() {
@@ -271,7 +288,7 @@ impl PostgresDriver {
             };
             let not_blocked = match self.connections().rows("claim", take).await {
                 Ok(not_blocked) => not_blocked,
-                Err(error) if asked.len() == rows.len() => return Err(error),
+                Err(error) if asked.len() == jobs.len() => return Err(error),
                 // The other jobs have to be delivered.
                 Err(error) => {
                     tracing::warn!(
@@ -312,6 +329,11 @@ impl PostgresDriver {
     }
 }
 
+/// Returns the time until a job that is ready in so many seconds, and at most `longest`.
+fn until(seconds: f64, longest: Duration) -> Duration {
+    Duration::try_from_secs_f64(seconds.max(0.0)).map_or(longest, |time| time.min(longest))
+}
+
 /// Returns where to scan after a claim whose last job was due at `due`. In a backlog no INSERT of that time is still
 /// running, so the next scan need not pass the entries that finished jobs have left before it.
 fn next_start(due: f64, now: f64) -> f64 {
@@ -333,40 +355,16 @@ pub(crate) fn keys<'a>(leases: impl Iterator<Item = &'a Lease>) -> (Vec<i64>, Ve
     leases.map(key).unzip()
 }
 
-fn place(row: &PgRow, id: JobId) -> Result<f64> {
-    let mut due: f64 = column(row, "due")?;
-    if column(row, "is_ordered")? {
+fn place(job: &Claimed) -> f64 {
+    let mut due = job.due;
+    if job.is_ordered {
         // A delay or a retry has moved the job behind the others with its key.
-        let created = id.as_uuid().get_timestamp().map(|time| time.to_unix());
+        let created = job.id.as_uuid().get_timestamp().map(|time| time.to_unix());
         due = created.map_or(FRONT, |(secs, nanos)| {
             due.min(Duration::new(secs, nanos).as_secs_f64())
         });
     }
-    Ok(due - SLACK)
-}
-
-fn reserved(row: &PgRow, from: &QueueShare, token: i64) -> Result<(i64, Reserved)> {
-    let (id, seq) = (job_id(row)?, column(row, "seq")?);
-    let delivery = Delivery {
-        id,
-        group: Route::of(column(row, "body")?).group,
-        seq,
-        token,
-        is_ordered: column(row, "is_ordered")?,
-        place: place(row, id)?,
-    };
-    let count = |name| column::<i32>(row, name).map(i32::unsigned_abs);
-    let job = Reserved {
-        body: Bytes::from(column::<Vec<u8>>(row, "body")?),
-        attempt: count("attempt")?,
-        lost: count("lost")?,
-        lease: Lease {
-            queue: from.queue.clone(),
-            id,
-            token: delivery.into(),
-        },
-    };
-    Ok((seq, job))
+    due - SLACK
 }
 
 #[cfg(test)]

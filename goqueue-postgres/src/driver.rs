@@ -412,6 +412,11 @@ impl Polling for PostgresDriver {
         self.0.is_listening.load(Ordering::Acquire)
     }
 
+    fn last_claim_finds_empty(&self) -> bool {
+        // Without notifications, jobs that keep arriving would wait for the next poll.
+        self.0.is_listening.load(Ordering::Acquire)
+    }
+
     fn announce(&self, text: String) {
         let connections = Arc::clone(&self.0.connections);
         tokio::spawn(notifications::announce(connections, text));

@@ -8,9 +8,8 @@ use goqueue_core::{
     driver::{NewJob, Settlement},
     job::Route,
 };
-use sqlx::postgres::PgRow;
 
-use crate::{PostgresDriver, claim::Delivery, connections::column, sql};
+use crate::{PostgresDriver, claim::Delivery, claimed::Claimed, sql};
 
 /// Returns the group in which a settlement frees a place.
 pub(crate) fn left_by(Settlement { lease, verdict }: &Settlement) -> Option<String> {
@@ -42,16 +41,14 @@ impl PostgresDriver {
     pub(crate) async fn join_claimed(
         &self,
         queue: &QueueName,
-        rows: &[PgRow],
+        jobs: &[Claimed],
         token: i64,
     ) -> Result<Vec<i64>> {
         let (mut seqs, mut first) = (Vec::new(), f64::INFINITY);
-        for row in rows {
-            if Route::of(column(row, "body")?).group.is_some()
-                && !(column(row, "has_key")? || column(row, "is_ordered")?)
-            {
-                seqs.push(column(row, "seq")?);
-                first = first.min(column(row, "due")?);
+        for job in jobs {
+            if job.group.is_some() && !(job.has_key || job.is_ordered) {
+                seqs.push(job.seq);
+                first = first.min(job.due);
             }
         }
         if seqs.is_empty() {
@@ -66,7 +63,7 @@ impl PostgresDriver {
         };
         match self.connections().rows("claim", join).await {
             Ok(_) => self.scan_starts().reset([queue]),
-            Err(error) if seqs.len() == rows.len() => return Err(error),
+            Err(error) if seqs.len() == jobs.len() => return Err(error),
             // The other jobs have to be delivered.
             Err(error) => {
                 tracing::warn!(%error, "failed to add jobs to their groups; they run when their leases expire");

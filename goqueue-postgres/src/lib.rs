@@ -32,6 +32,7 @@ mod announcements;
 mod backlogs;
 mod blocking;
 mod claim;
+mod claimed;
 mod config;
 mod connections;
 mod dead_letters;

@@ -24,13 +24,33 @@ macro_rules! sql {
     }};
 }
 
+const ANY_PRIORITY: &str = "BETWEEN to_timestamp($2) AND statement_timestamp()";
+const TAKE_KEY: &str = sql!("parts/take_key", first_of_key = sql!("parts/first_of_key"));
+const SIZE: &str = ", octet_length(body) AS size";
 pub(crate) const CLAIM: &str = sql!(
     "claim",
-    range = "BETWEEN to_timestamp($2) AND statement_timestamp()",
-    take_key = sql!("parts/take_key", first_of_key = sql!("parts/first_of_key"))
+    range = ANY_PRIORITY,
+    take_key = TAKE_KEY,
+    size = "",
+    chosen = "ready",
+    next = sql!("parts/next_after_claim")
 );
-pub(crate) const CLAIM_PRIORITY: &str =
-    sql!("claim", range = sql!("parts/priority_range"), take_key = "");
+pub(crate) const CLAIM_WITHIN_SIZE: &str = sql!(
+    "claim",
+    range = ANY_PRIORITY,
+    take_key = TAKE_KEY,
+    size = SIZE,
+    chosen = sql!("parts/within_size", bytes = "$6"),
+    next = "NULL::float8"
+);
+pub(crate) const CLAIM_PRIORITY: &str = sql!(
+    "claim",
+    range = sql!("parts/priority_range"),
+    take_key = "",
+    size = SIZE,
+    chosen = sql!("parts/within_size", bytes = "$7"),
+    next = "NULL::float8"
+);
 pub(crate) const STANDING: &str = sql!("standing", first_of_key = sql!("parts/first_of_key"));
 pub(crate) const TAKE_KEYS: &str = sql!("take_keys", first_of_key = sql!("parts/first_of_key"));
 

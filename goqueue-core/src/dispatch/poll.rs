@@ -115,7 +115,9 @@ impl Quota for Pass<'_> {
         if has_jobs {
             self.dispatcher.queues.lock().found_jobs(queue);
         }
-        if !claim.has_more && (!has_jobs || self.polling.last_claim_finds_empty()) {
+        let is_known_empty =
+            || self.polling.last_claim_finds_empty() && claim.next != Some(Duration::ZERO);
+        if !claim.has_more && (!has_jobs || is_known_empty()) {
             self.found_empty(queue, question, claim.next);
         } else if has_jobs {
             self.dispatcher.queues.lock().wake(queue);

@@ -1,7 +1,12 @@
 //! Claims under conditions in which other queues on PostgreSQL have become slow or wrong.
 
+use std::time::Duration;
+
 use crate::support::*;
-use goqueue_core::driver::{Driver, Verdict};
+use goqueue_core::{
+    QueueName,
+    driver::{ClaimRequest, Driver, QueueShare, Verdict},
+};
 use goqueue_postgres::sqlx::{self, Connection, Executor, Row};
 
 /// Stores jobs as a caller's transaction does, which leaves it to a claim to block the second one.
@@ -32,7 +37,13 @@ async fn a_scan_start_skips_the_entries_that_an_old_snapshot_keeps() {
     tx.execute("SET LOCAL enable_seqscan = off").await.unwrap();
     let mut entries_read = async |start: f64| {
         let claim = sqlx::query(crate::sql::CLAIM);
-        let claim = claim.bind("q").bind(start).bind(1).bind(600.0).bind(1_i64);
+        let claim = claim
+            .bind("q")
+            .bind(start)
+            .bind(1)
+            .bind(600.0)
+            .bind(1_i64)
+            .bind(0.5);
         assert_eq!(claim.fetch_all(&mut *tx).await.unwrap().len(), 1);
         let read = "SELECT pg_stat_get_xact_tuples_returned('goqueue_jobs_ready'::regclass)";
         sqlx::query_scalar::<_, i64>(read)
@@ -110,7 +121,12 @@ async fn one_statement_claims_a_job_and_takes_its_key_if_that_is_free() {
     let mut has_key = async || {
         let claim = sqlx::query(crate::sql::CLAIM);
         let claim = claim.bind("q").bind(0.0).bind(9_i64).bind(600.0);
-        let rows = claim.bind(7_i64).fetch_all(&mut connection).await.unwrap();
+        let rows = claim
+            .bind(7_i64)
+            .bind(0.5)
+            .fetch_all(&mut connection)
+            .await
+            .unwrap();
         Vec::from_iter(rows.iter().map(|row| row.get::<bool, _>("has_key")))
     };
     assert_eq!(has_key().await, [true, false, false]);
@@ -156,5 +172,41 @@ async fn large_claims_from_a_backlog_keep_their_limit_and_the_order() {
     for expected in bodies.chunks(401) {
         assert_eq!(bodies_of(&claim(&driver, 401).await), expected);
     }
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn a_claim_that_takes_the_last_ready_jobs_says_when_to_ask_again() {
+    const MINUTE: Duration = Duration::from_secs(60);
+    let database = Database::new().await;
+    let config = database.config_with("[postgres]\npoll_interval = '1m'");
+    let driver = goqueue_postgres::PostgresDriver::connect(&config)
+        .await
+        .unwrap();
+    let next_after_one_job = async || {
+        push(&driver, vec![job("ready")]).await;
+        let share = QueueShare::new(QueueName::new("q").unwrap(), 9);
+        let mut request = ClaimRequest::new(vec![share], MINUTE * 60);
+        request.wait = MINUTE;
+        let claim = driver.claim(request).await.unwrap().remove(0);
+        assert!(claim.jobs.len() == 1 && !claim.has_more, "{claim:?}");
+        claim.next.unwrap()
+    };
+    assert_eq!(next_after_one_job().await, MINUTE);
+
+    let later = "INSERT INTO goqueue_jobs (queue, body, visible_after) VALUES ('q', 'later', now() + interval '45 s')";
+    database.run(later).await;
+    let next = next_after_one_job().await;
+    assert!(Duration::ZERO < next && next <= MINUTE * 3 / 4, "{next:?}");
+
+    // A job that is ready but locked has to be asked for again at once.
+    database
+        .run("UPDATE goqueue_jobs SET visible_after = now() WHERE body = 'later'")
+        .await;
+    let mut other = database.connection().await;
+    let lock = "BEGIN; SELECT FROM goqueue_jobs WHERE body = 'later' FOR UPDATE";
+    other.execute(lock).await.unwrap();
+    assert_eq!(next_after_one_job().await, Duration::ZERO);
+    other.execute("ROLLBACK").await.unwrap();
     database.drop().await;
 }

@@ -66,15 +66,15 @@ async fn ordered_jobs_and_lookups_read_few_rows_with_any_statistics() {
         tx.execute(BEGIN).await.unwrap();
         let (firsts, token, new) = ([1_i64, 501, 1_001], 7_i64, JobId::new().to_string());
         let steps = [
-            (3, query!(CLAIM, "q", 0.0, 100, 600.0, token)),
+            (3, query!(CLAIM, "q", 0.0, 100, 600.0, token, 0.5)),
             (3, query!(TAKE_KEYS, firsts, token, false)),
             (3, query!(ACK, firsts, [token; 3])),
-            (3, query!(CLAIM, "q", 0.0, 100, 600.0, token)),
+            (3, query!(CLAIM, "q", 0.0, 100, 600.0, token, 0.5)),
             (
                 3,
                 query!(ACK_ORDERED, firsts.map(|seq| seq + 1), [token; 3]),
             ),
-            (3, query!(CLAIM, "q", 0.0, 100, 600.0, token)),
+            (3, query!(CLAIM, "q", 0.0, 100, 600.0, token, 0.5)),
             (
                 0,
                 query!(
@@ -172,7 +172,8 @@ async fn groups_and_priorities_read_few_rows_with_any_statistics() {
                 100,
                 600.0,
                 token,
-                2e9
+                2e9,
+                i64::MAX
             )
         };
         let steps = [

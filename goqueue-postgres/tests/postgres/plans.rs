@@ -14,13 +14,14 @@ use crate::{
 };
 
 /// The files with slots, and the statements that are made of them.
-const FILLED: [(&str, &str); 33] = [
+const FILLED: [(&str, &str); 34] = [
     ("ack", sql::ACK),
     ("ack_ordered", sql::ACK_ORDERED),
     ("extend", sql::EXTEND),
     ("replace_tokens", sql::REPLACE_TOKENS),
     ("restart", sql::RESTART),
     ("claim", sql::CLAIM),
+    ("claim within size", sql::CLAIM_WITHIN_SIZE),
     ("claim priority", sql::CLAIM_PRIORITY),
     ("export_remove", sql::EXPORT_REMOVE),
     ("join_claimed", sql::JOIN_CLAIMED),
