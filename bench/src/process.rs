@@ -33,21 +33,26 @@ fn family(pid: u32) -> Option<(u32, u64)> {
 
 /// Returns the peak resident memory, in megabytes.
 pub(crate) fn peak_resident_mb() -> Option<f64> {
-    status_mb("VmHWM:")
+    status_mb("self", "VmHWM:")
+}
+
+/// Like [`peak_resident_mb`], for another process. `None` once that has ended.
+pub(crate) fn peak_resident_mb_of(pid: u32) -> Option<f64> {
+    status_mb(&pid.to_string(), "VmHWM:")
 }
 
 /// Returns the current resident memory, in megabytes.
 pub(crate) fn resident_mb() -> Option<f64> {
-    status_mb("VmRSS:")
+    status_mb("self", "VmRSS:")
 }
 
-fn status_mb(field: &str) -> Option<f64> {
-    let kilobytes: f64 = status(field)?.parse().ok()?;
+fn status_mb(process: &str, field: &str) -> Option<f64> {
+    let kilobytes: f64 = status(process, field)?.parse().ok()?;
     Some(kilobytes / 1024.0)
 }
 
-fn status(field: &str) -> Option<String> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
+fn status(process: &str, field: &str) -> Option<String> {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let line = status.lines().find(|line| line.starts_with(field))?;
     line.split_whitespace().nth(1).map(str::to_owned)
 }
@@ -82,7 +87,7 @@ pub(crate) struct Apart {
 
 impl Apart {
     pub(crate) fn from(server: u32) -> Option<Self> {
-        let all = status("Cpus_allowed_list:")?;
+        let all = status("self", "Cpus_allowed_list:")?;
         let (ours, theirs) = halves(&all)?;
         let apart = Self { server, all };
         (run_on(std::process::id(), &ours) && run_on(server, &theirs)).then_some(apart)

@@ -15,7 +15,10 @@ mod turn;
 use std::{collections::BTreeMap, path::PathBuf};
 
 pub(crate) use self::{ours::contend, place::Place, rows::Timed};
-use self::{rows::Row, turn::Contender};
+use self::{
+    rows::{Row, Terms},
+    turn::Contender,
+};
 use crate::{
     backend::{Amount, Backend, is_in},
     report::{self, Figure},
@@ -49,7 +52,8 @@ impl Field {
     fn entries(&self, place: Place, row: Row) -> Vec<Entry> {
         let is_chosen = |name: &str| self.peers.is_empty() || self.peers.iter().any(|p| p == name);
         let mut entries = vec![(ours::PLAIN, row.ours())];
-        if self.beside.is_some() {
+        // An older build does not know those settings.
+        if self.beside.is_some() && row.terms != Terms::FrequentPolls {
             entries.push((OTHER_BUILD, row.ours()));
         }
         let peers = place.peers().iter();

@@ -29,6 +29,10 @@ const PAYLOAD: usize = 100;
 const SHORT_MILLIS: u64 = 10;
 /// The single jobs of one round.
 const SINGLES: usize = 600;
+/// The empty and the large jobs of [`Load::Large`], and the size of a large payload.
+const EMPTY_FIRST: usize = 30_000;
+const LARGE: usize = 600;
+const LARGE_PAYLOAD: usize = 1_000_000;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -64,6 +68,8 @@ enum Load {
     Empty,
     /// 200 single jobs a second, on four workers
     Singles,
+    /// Jobs of 1 MB behind empty ones, on 32 slots
+    Large,
 }
 
 impl Options {
@@ -84,6 +90,7 @@ impl Options {
             _ => WITH_PREFETCH,
         };
         let peers: &[(&str, &str)] = match (self.server, load) {
+            (_, Load::Large) => &[(ours::EQUAL, "")],
             _ if self.no_peers => &[],
             (Server::Postgres, Load::Singles) => &[
                 ("River", ""),
@@ -110,16 +117,20 @@ struct Contender {
     program: PathBuf,
     size: RoundSize,
     /// For each round of a backlog, the jobs per second. For each round of single jobs, the milliseconds of the server per job,
-    /// and those until the handler.
+    /// and those until the handler. For large jobs, the peak memory in megabytes.
     rounds: Vec<Vec<f64>>,
 }
 
 impl Contender {
     fn start(&self, url: &str, measure: Measure) -> Result<Running, Failure> {
+        self.start_with(PAYLOAD, url, measure)
+    }
+
+    fn start_with(&self, payload: usize, url: &str, measure: Measure) -> Result<Running, Failure> {
         let task = Task {
             queue: self.queue.clone(),
             url: url.into(),
-            payload: PAYLOAD,
+            payload,
             measure,
         };
         Running::start(&self.program, &task)
@@ -170,6 +181,36 @@ impl Contender {
         Ok(vec![time.as_secs_f64() * 1e3 / SINGLES as f64, wait])
     }
 
+    async fn large(&self, place: Place, server: &str) -> Result<Vec<f64>, Failure> {
+        let url = place.empty(server).await?;
+        for (payload, jobs) in [(PAYLOAD, EMPTY_FIRST), (LARGE_PAYLOAD, LARGE)] {
+            let fill = Measure::Bulk { jobs: jobs - 1 };
+            self.start_with(payload, &url, fill)?.only_answer().await?;
+        }
+        place.analyze(&url).await?;
+        let (_relay, url) = place.relay(&url, ROUND_TRIP)?;
+        let measure = Measure::Sleep {
+            backlog: EMPTY_FIRST + LARGE,
+            jobs: EMPTY_FIRST,
+            slots: 32,
+            millis: 0,
+        };
+        let mut running = self.start(&url, measure)?;
+        let (pid, mut peak) = (running.child.id().ok_or("it exited early")?, f64::NAN);
+        // The process exits after its answer, and the kernel then forgets its peak.
+        let watch = async {
+            loop {
+                peak = process::peak_resident_mb_of(pid).unwrap_or(peak);
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::select! {
+            answer = running.answer() => answer?,
+            never = watch => never,
+        };
+        Ok(vec![peak])
+    }
+
     fn percentile(&self, result: usize, share: f64) -> f64 {
         let rounds = self.rounds.iter().map(|round| round[result]);
         percentile(&Vec::from_iter(rounds), share)
@@ -185,7 +226,7 @@ pub(crate) async fn run(options: Options) -> Result<(), Failure> {
             (Place::Redis { pid }, url)
         }
     };
-    for load in [Load::Short, Load::Empty, Load::Singles] {
+    for load in [Load::Short, Load::Empty, Load::Singles, Load::Large] {
         if is_in(load, &options.only) {
             let contenders = take_turns(&options, place, &url, load).await?;
             let results = results(load, &contenders).await;
@@ -223,6 +264,7 @@ async fn take_turns(
             let one = &mut all[(round + turn) % count];
             let result = match load {
                 Load::Singles => one.singles(place, url).await,
+                Load::Large => one.large(place, url).await,
                 _ => one.backlog(place, url, load).await,
             };
             println!("{load:?}, {} as {}: {result:.3?}", one.column, one.queue);
@@ -268,6 +310,13 @@ async fn results(load: Load, all: &[Contender]) -> Vec<Figure> {
             // No target: each queue takes two round trips, and the slowest jobs are those that the machine has delayed.
             let wait = figure("single jobs, p99 until the handler", "ms", all, 1);
             vec![time, wait]
+        }
+        Load::Large => {
+            let name = "peak memory, jobs of 1 MB behind empty ones";
+            let peak = figure(name, "MB", all, 0);
+            let without = all.last().map_or(f64::NAN, |one| one.percentile(0, 0.5));
+            let times = Figure::plain(name, "x without jobs ahead", peak.value / without);
+            vec![peak, times]
         }
     }
 }

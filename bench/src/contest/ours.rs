@@ -12,6 +12,7 @@ pub(super) const PLAIN: &str = "goqueue";
 pub(super) const EQUAL: &str = "goqueue without jobs ahead";
 pub(super) const TRACKED: &str = "goqueue with tracked jobs";
 pub(super) const KEPT: &str = "goqueue with finished jobs";
+pub(super) const EAGER: &str = "goqueue with a short poll interval";
 pub(super) const NO_DISK: &str = "goqueue without waits for the disk";
 
 #[derive(Serialize, Deserialize, Job)]
@@ -89,6 +90,7 @@ pub(crate) fn contend() -> Outcome {
 async fn connect(task: &Task) -> Outcome<Queue> {
     let mut config = Config::from_toml(match task.queue.as_str() {
         NO_DISK => "sqlite.synchronous = 'normal'",
+        EAGER => "mysql.poll_interval = '5ms'",
         KEPT => "finished.keep = '7d'",
         _ => "",
     })?;

@@ -30,6 +30,8 @@ pub(super) enum Terms {
     OutcomesKept,
     /// As `Equal`, but commits do not wait for the disk.
     NoDisk,
+    /// As `Equal`, and goqueue polls as often as it can, which is still less often than the peer does.
+    FrequentPolls,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +49,7 @@ const fn row(title: &'static str, timed: Timed, terms: Terms) -> Row {
     }
 }
 
-const ROWS: [Row; 11] = [
+const ROWS: [Row; 13] = [
     row("enqueue, one caller", Timed::OneCaller, Terms::Equal),
     row("enqueue, 64 callers", Timed::ManyCallers, Terms::Equal),
     row("enqueue, 1,000 per call", Timed::Bulk, Terms::Equal),
@@ -55,6 +57,16 @@ const ROWS: [Row; 11] = [
     row("drain, outcomes kept", Timed::Drain, Terms::OutcomesKept),
     row("pick-up", Timed::PickUp, Terms::Equal),
     row("requests of an idle worker", Timed::Idle, Terms::Equal),
+    row(
+        "a poll every 5 ms: pick-up",
+        Timed::PickUp,
+        Terms::FrequentPolls,
+    ),
+    row(
+        "a poll every 5 ms: requests of an idle worker",
+        Timed::Idle,
+        Terms::FrequentPolls,
+    ),
     row(
         "pick-up from a transaction",
         Timed::InTransaction,
@@ -78,6 +90,7 @@ impl Row {
         ROWS.into_iter().filter(move |row| {
             (row.timed != Timed::InTransaction || place == Place::Postgres)
                 && (row.timed != Timed::Idle || place != Place::Sqlite)
+                && (row.terms != Terms::FrequentPolls || place == Place::Mysql)
                 && (row.terms != Terms::NoDisk || place == Place::Sqlite)
         })
     }
@@ -96,6 +109,7 @@ impl Row {
             Terms::Equal if self.timed == Timed::Drain => ours::EQUAL,
             Terms::Equal => ours::PLAIN,
             Terms::OutcomesKept => ours::TRACKED,
+            Terms::FrequentPolls => ours::EAGER,
             Terms::NoDisk => ours::NO_DISK,
         }
     }
@@ -108,7 +122,7 @@ impl Row {
             // Its worker stops with a script error on any backlog that fills a round.
             _ if peer == "apalis-redis" && self.timed == Timed::Drain => false,
             Terms::OutcomesKept => keeps_outcomes,
-            Terms::Equal | Terms::NoDisk => true,
+            Terms::Equal | Terms::NoDisk | Terms::FrequentPolls => true,
         }
     }
 }
