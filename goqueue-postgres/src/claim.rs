@@ -185,7 +185,8 @@ impl PostgresDriver {
         let token = random_token();
         let horizon = match request.wait.is_zero() {
             true => Duration::ZERO,
-            false => self.horizon(&scan, false),
+            // The claimed jobs are ready again when their leases end.
+            false => self.horizon(&scan, false).min(request.lease),
         };
         let claim = |jobs: usize, bytes: usize| {
             let [jobs, bytes] = [jobs, bytes].map(|most| i64::try_from(most).unwrap_or(i64::MAX));
@@ -222,7 +223,8 @@ impl PostgresDriver {
             next_start(last.due, last.now),
             jobs.len(),
         );
-        // Each half of a split claim has half of the bytes, so the first one may have left out jobs before those of the second.
+        // A large claim runs as two statements, each with half of the bytes. From half the bound on, jobs may have been left out,
+        // so the next scan starts at the first claimed job.
         let bytes: usize = jobs.iter().map(|job| job.body.len()).sum();
         let may_be_cut = jobs.len() < from.share && bytes >= max_bytes.div_ceil(2);
         if may_be_cut {

@@ -29,7 +29,8 @@ pub trait Polling: Send + Sync {
     }
 
     /// Returns whether a claim that takes the last ready jobs does all that an empty claim does: it reports
-    /// [`Claim::next`](super::Claim::next), and the next job is notified. The caller then saves the empty claim, unless that time is zero.
+    /// [`Claim::next`](super::Claim::next), and the next job is notified. If `next` is zero, the caller claims again. Otherwise it
+    /// saves the empty claim.
     fn last_claim_finds_empty(&self) -> bool {
         false
     }

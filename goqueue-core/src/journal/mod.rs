@@ -1,7 +1,7 @@
 //! The steps and waits of one run of a job. Together they are its *leaves*.
 //!
 //! The rule is that a handler does what it would do if it had never been stopped. These invariants keep it, and debug builds
-//! assert them where a leaf gets or takes its turn (`rules.rs`):
+//! assert all but the sixth where a leaf gets or takes its turn (`rules.rs`):
 //!
 //! 1. A leaf has one result. The result is written only if none is stored, and the handler gets it only after that write.
 //! 2. The handler gets one result at a time. It gets them in the order of the history, and after that in the order of their times.

@@ -58,7 +58,7 @@
 // Debug builds assert these rules:
 //
 // 1. A job takes room before it is reserved, and only room that the store has granted.
-// 2. A permit enters the middleware once, so no more jobs are active than have taken room.
+// 2. Each permit begins once, so the active jobs never outnumber those that have taken room.
 // 3. A worker's part of a limit grows only by what is free. The exception is a running job whose permit has expired in the store.
 // 4. A worker never counts on more permits than its entry in the store has.
 

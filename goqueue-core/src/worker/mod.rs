@@ -28,7 +28,7 @@
 // 1. A job is in the `RunningSet` from its claim until it is settled, and it is settled once.
 // 2. A worker never runs a job that it has tried to release. That call may still take effect, and another worker may get the job.
 // 3. A worker with one slot reserves nothing ahead.
-// 4. A run in place has no lease, so it is never settled at the backend.
+// 4. A run in place has no lease, so it never goes to `Driver::settle`.
 //
 // A worker runs in its own task, which [`Worker::run_until`] only controls. So if that future is dropped, the worker still
 // shuts down in order: it waits for the reservation in progress and releases its jobs. That counts as no attempt, since a

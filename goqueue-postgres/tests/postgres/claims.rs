@@ -179,24 +179,24 @@ async fn large_claims_from_a_backlog_keep_their_limit_and_the_order() {
 async fn a_claim_that_takes_the_last_ready_jobs_says_when_to_ask_again() {
     const MINUTE: Duration = Duration::from_secs(60);
     let database = Database::new().await;
-    let config = database.config_with("[postgres]\npoll_interval = '1m'");
+    let config = database.config_with("poll_interval = '1m'");
     let driver = goqueue_postgres::PostgresDriver::connect(&config)
         .await
         .unwrap();
-    let next_after_one_job = async || {
+    let next_after_one_job = async |lease| {
         push(&driver, vec![job("ready")]).await;
         let share = QueueShare::new(QueueName::new("q").unwrap(), 9);
-        let mut request = ClaimRequest::new(vec![share], MINUTE * 60);
+        let mut request = ClaimRequest::new(vec![share], lease);
         request.wait = MINUTE;
         let claim = driver.claim(request).await.unwrap().remove(0);
         assert!(claim.jobs.len() == 1 && !claim.has_more, "{claim:?}");
         claim.next.unwrap()
     };
-    assert_eq!(next_after_one_job().await, MINUTE);
+    assert_eq!(next_after_one_job(MINUTE * 60).await, MINUTE);
 
     let later = "INSERT INTO goqueue_jobs (queue, body, visible_after) VALUES ('q', 'later', now() + interval '45 s')";
     database.run(later).await;
-    let next = next_after_one_job().await;
+    let next = next_after_one_job(MINUTE * 60).await;
     assert!(Duration::ZERO < next && next <= MINUTE * 3 / 4, "{next:?}");
 
     // A job that is ready but locked has to be asked for again at once.
@@ -206,7 +206,11 @@ async fn a_claim_that_takes_the_last_ready_jobs_says_when_to_ask_again() {
     let mut other = database.connection().await;
     let lock = "BEGIN; SELECT FROM goqueue_jobs WHERE body = 'later' FOR UPDATE";
     other.execute(lock).await.unwrap();
-    assert_eq!(next_after_one_job().await, Duration::ZERO);
+    assert_eq!(next_after_one_job(MINUTE * 60).await, Duration::ZERO);
     other.execute("ROLLBACK").await.unwrap();
+
+    // If its worker is killed, the claimed job is the next one.
+    database.run("DELETE FROM goqueue_jobs").await;
+    assert_eq!(next_after_one_job(MINUTE / 2).await, MINUTE / 2);
     database.drop().await;
 }

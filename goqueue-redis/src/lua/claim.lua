@@ -2,7 +2,7 @@
 --
 -- ARGV: the maximum number of jobs, the duration of the lease in milliseconds, a token for this call
 -- (6 bytes), for how many milliseconds a worker that finds no job is notified, 1 if the client has
--- just moved jobs of layout 1, the size of the records from which on it takes no more, and optionally
+-- just moved jobs of layout 1, the total size of the records at which it stops, and optionally
 -- the only priority to take.
 -- Returns the milliseconds until the next job is due if none is left now, whether there are more,
 -- the records of the jobs, and the number of jobs of a later format, which were postponed. Returns nil

@@ -17,7 +17,7 @@ pub(super) struct Denials {
 }
 
 impl Denials {
-    /// Notes that a leaf begins, which may follow from the new denials. Returns their number.
+    /// Notes that a leaf begins, which may follow from the new denials. Returns how many there were, since each raises the revision.
     pub(super) fn confirm(&mut self, leaf: Id) -> u32 {
         let new = mem::take(&mut self.new);
         for (denied, has_awaited) in &new {

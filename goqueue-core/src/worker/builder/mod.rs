@@ -96,9 +96,7 @@ impl WorkerBuilder {
 
     /// Sets the maximum number of jobs running at once.
     ///
-    /// With 1, a job keeps its place in its queue even if the worker has reserved it too early and fails to release it. The worker
-    /// then runs that job itself: at once if the error is permanent, or after about two leases if it is transient. Its other queues
-    /// go on meanwhile.
+    /// With 1, the jobs of one producer start in order, as long as no call fails and no worker is lost.
     pub fn concurrency(mut self, jobs: usize) -> Self {
         self.settings.concurrency = jobs;
         self

@@ -201,7 +201,8 @@ impl<'a> Fetcher<'a> {
         })
     }
 
-    /// Reserves jobs. Meanwhile it starts the prefetched ones, and ends a waiting claim whose room is outdated.
+    /// Reserves jobs. Meanwhile it starts the prefetched ones, and interrupts the claim if a job needs one of its slots, or if a full
+    /// queue has room again.
     async fn claim(
         &mut self,
         plan: Plan,

@@ -54,7 +54,7 @@ pub(super) struct Ahead {
     pub(super) jobs: usize,
     /// How long such a job may wait for a slot before it is left to other workers.
     pub(super) patience: Duration,
-    /// The size of the largest job of the last claim. `None` if the size of the next claim has no bound.
+    /// The next claim allows this many bytes for each free slot: the size of the last claim's largest job. `None` turns the bound off.
     pub(super) largest_job: Option<usize>,
 }
 

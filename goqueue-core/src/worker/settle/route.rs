@@ -147,6 +147,7 @@ impl Channel {
     /// Sends a result. Waits while the receiver is far behind, which keeps the slot of the job
     /// taken.
     pub(super) async fn send(&self, run: Run) {
+        // A large result waits until most of the part for jobs ahead is free, and then takes one place.
         let fitting = MOST_BYTES / run.running.body().len().max(1);
         let needed = 1 + self.ahead.saturating_sub(fitting);
         let (sender, run) = match &*self.sender.lock() {
