@@ -33,7 +33,7 @@
 //! | is unrelated, and the new job is a member | The new job is a duplicate, and no member. |
 //! | is unrelated, and the new job is a callback or a job of a workflow | The new job does not run. That is logged as a warning, and counted in the `duplicates` of the status. |
 //! | belongs to the same batch or workflow | A callback runs anyway, and so does a job of a workflow if the other job has ended. Both are then enqueued without the key. Otherwise the new job is a duplicate. |
-//! | belongs to a cancelled batch | The new job takes its place. If the other job keeps the key, because of `unique_for` or because it does not stop within three seconds, the new job is only unique within its own batch. |
+//! | belongs to a cancelled batch | The new job takes its place. If the other job keeps the key, for example because it does not stop within three seconds, the new job is only unique within its own batch. |
 //! | is a waiting member of an incomplete batch without a key | A new member takes its place. So if you create a batch again after its creator was killed, the new batch gets those members. |
 //! | is a running member of an incomplete batch without a key | A new member is a duplicate. The other job goes on even if the creation of its batch fails. |
 //!

@@ -232,7 +232,8 @@ impl Queue {
     /// write, however many they are. Dead letters that are requeued later run.
     ///
     /// A waiting job stays in its queue until a worker removes it. Workers begin to look for such jobs within a few seconds.
-    /// A new job with the same unique key is stored at once, unless it is enqueued in a transaction.
+    /// A new job with the same unique key removes the cancelled one, unless it is enqueued in a transaction. If a worker has the
+    /// cancelled job, the enqueue waits up to three seconds for it to stop.
     ///
     /// Each worker searches about the first 100 waiting jobs: after this call, a few seconds after its start, and every ten
     /// minutes. One worker searches all others, after this call and once a day. These searches also remove cancelled jobs

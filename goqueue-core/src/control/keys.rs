@@ -1,18 +1,22 @@
-//! Frees the unique key of a job that is cancelled by name, when a new job needs it.
+//! Ends a job that is cancelled by name, when a new job needs its unique key.
 //!
 //! Such a job stays in its queue until a worker removes it. A single enqueue checks for it only when it meets a duplicate. Many
 //! jobs are checked before they are stored, since a job that is stored later would lose its place among those with its ordering key.
+//!
+//! Taking only the key away would not do: a worker that has not read the cancellation yet could start the job beside the new one.
 
 use std::time::Duration;
 
-use tokio::time::timeout;
+use futures_util::future::BoxFuture;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Cancellations, cancellations_key, is_requeued};
 use crate::{
     concurrent,
-    driver::{Feature, JobState, NewJob, PushOutcome},
+    driver::{Feature, JobInfo, JobState, NewJob, PushOutcome, Removal},
+    ending::{Cause, Ties},
     error::Result,
-    job::{Envelope, JobId, QueueName},
+    job::QueueName,
     queue::Queue,
     sorted::set_of,
 };
@@ -23,6 +27,9 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const RECENT: u64 = 3_600_000;
 /// The number of keys that are checked at the same time.
 const AT_ONCE: usize = 16;
+/// How long an enqueue waits for a worker to drop a cancelled job, and the pause between two checks.
+const STOPPING: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(100);
 
 impl Queue {
     /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does. None is a duplicate of a job that is cancelled by name.
@@ -31,8 +38,8 @@ impl Queue {
         for queue in set_of(with_keys().map(|job| &job.queue)) {
             if let Some(list) = self.recent_names(queue).await {
                 let own = with_keys().filter(|job| job.queue == *queue);
-                let checks = Vec::from_iter(own.map(|job| self.free_key_for(&list, job)));
-                concurrent::try_buffered(AT_ONCE, checks).await?;
+                let keys = set_of(own.filter_map(key_of));
+                self.end_holders(&list, queue, Vec::from_iter(keys)).await?;
             }
         }
         self.driver().push(jobs).await
@@ -43,52 +50,78 @@ impl Queue {
         let outcome = self.driver().push_one(job.clone()).await?;
         if matches!(outcome, PushOutcome::Duplicate(holder) if holder != job.id)
             && let Some(list) = self.recent_names(&job.queue).await
-            && self.free_key_for(&list, &job).await?
         {
+            let keys = Vec::from_iter(key_of(&job));
+            self.end_holders(&list, &job.queue, keys).await?;
             return self.driver().push_one(job).await;
         }
         Ok(outcome)
     }
 
-    /// Returns the cancellations of a queue if one by name is recent, they can be read, and the backend can free keys.
+    /// Returns the cancellations of a queue if one by name is recent, they can be read, and the backend can find the holder of a key.
     async fn recent_names(&self, queue: &QueueName) -> Option<Cancellations> {
-        let can_free = self.can_look_up() && self.driver().routing_for(Feature::Replace).is_some();
-        let store = self.optional_store().filter(|_| can_free)?;
+        let can_find = self.can_look_up() && self.driver().routing_for(Feature::Replace).is_some();
+        let store = self.optional_store().filter(|_| can_find)?;
         let list = timeout(PATIENCE, store.get(&cancellations_key(queue))).await;
         let list: Cancellations = list.ok()?.ok()??;
         (list.last_name_at()? + RECENT > self.now_millis()).then_some(list)
     }
 
-    /// Takes the key of `job` from a holder that is cancelled by name. Returns whether the key is free.
-    async fn free_key_for(&self, list: &Cancellations, job: &NewJob) -> Result<bool> {
-        let (Some(routing), Some(unique)) = (self.driver().routing(), &job.unique) else {
-            return Ok(false);
-        };
-        let Some(holder) = routing.key_holder(&job.queue, &unique.key).await? else {
-            return Ok(true);
-        };
-        let is_cancelled = self.waits_cancelled(list, &job.queue, holder).await?;
-        if is_cancelled {
-            routing.free_key(&job.queue, &unique.key, holder).await?;
-        }
-        Ok(is_cancelled)
+    /// Removes the holders of these keys that are cancelled by name. Waits a while for those that a worker has.
+    fn end_holders<'a>(
+        &'a self,
+        list: &'a Cancellations,
+        queue: &'a QueueName,
+        mut keys: Vec<&'a str>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let until = Instant::now() + STOPPING.min(self.config().enqueue_timeout / 2);
+            loop {
+                let mut lookups = Vec::new();
+                for key in &keys {
+                    lookups.push(self.cancelled_holder(list, queue, key));
+                }
+                let holders = concurrent::try_buffered(AT_ONCE, lookups).await?;
+                let (mut taken, mut waiting) = (Vec::new(), Vec::new());
+                for (key, holder) in keys.into_iter().zip(holders) {
+                    let Some(holder) = holder else { continue };
+                    taken.push(key);
+                    if holder.state != JobState::Running {
+                        waiting.push(Ties::of_listed(&holder));
+                    }
+                }
+                let mut removals = self.end_jobs(queue, waiting, Cause::ByName).await?;
+                removals.retain(|removal| matches!(removal, Removal::Removed(_)));
+                if removals.len() == taken.len() || Instant::now() >= until {
+                    return Ok(());
+                }
+                keys = taken;
+                sleep(PAUSE).await;
+            }
+        })
     }
 
-    /// A job keeps its key while it runs, and for the time of `unique_for`, as it does when it is cancelled by its id.
-    async fn waits_cancelled(
+    /// Returns the job that has a key, if it is cancelled by name.
+    async fn cancelled_holder(
         &self,
         list: &Cancellations,
         queue: &QueueName,
-        id: JobId,
-    ) -> Result<bool> {
-        let cancelled_at = (self.look_up(queue, id).await?)
-            .filter(|found| found.state != JobState::Running)
-            .and_then(|found| Envelope::decode(&found.body).ok())
-            .filter(|stored| stored.unique_for.is_none())
-            .and_then(|stored| list.by_name(&stored));
-        match cancelled_at {
-            Some(at) if list.has_requeued => Ok(!is_requeued(self.store("cancel")?, id, at).await?),
-            at => Ok(at.is_some()),
-        }
+        key: &str,
+    ) -> Result<Option<JobInfo>> {
+        let routing = self.driver().routing();
+        let routing = routing.ok_or_else(|| self.unsupported("unique_key"))?;
+        let Some(id) = routing.key_holder(queue, key).await? else {
+            return Ok(None);
+        };
+        let holder = self.look_up(queue, id).await?;
+        let is_cancelled = match holder.as_ref().and_then(|job| list.by_name_in(&job.body)) {
+            Some(at) if list.has_requeued => !is_requeued(self.store("cancel")?, id, at).await?,
+            at => at.is_some(),
+        };
+        Ok(holder.filter(|_| is_cancelled))
     }
+}
+
+fn key_of(job: &NewJob) -> Option<&str> {
+    Some(&job.unique.as_ref()?.key)
 }

@@ -5,6 +5,9 @@
 //!
 //! A pin is a row lock, so deleting a pinned job would block the call that settles all jobs of the worker. The worker therefore asks
 //! again before it ends such a job, for example one that was cancelled.
+//!
+//! An acknowledgement leaves the hold of `unique_for`, while a removal ends it. So a worker frees the key of a job that it drops as
+//! cancelled, and the result is the same whether or not a worker had the job.
 
 mod extras;
 
@@ -23,6 +26,7 @@ use crate::{
     job::membership::Role,
     queue::Queue,
     store::Combiner,
+    telemetry::JobOutcome,
     worker::{
         Decision, Onward, Run, Settings, Shared,
         hooks::{BeforeRun, Check, Recorder, Refusal},
@@ -109,6 +113,22 @@ fn holder(running: &RunningJob) -> Option<KeyHolder> {
     })
 }
 
+/// Returns whether a job ends as cancelled, and its acknowledgement would leave its key taken.
+fn leaves_hold(job: &RunningJob, decision: &Decision) -> bool {
+    decision.outcome == JobOutcome::Cancelled
+        && job.envelope().is_ok_and(|job| job.unique_for.is_some())
+}
+
+async fn end_hold(queue: &Queue, job: &KeyHolder) {
+    let Some(routing) = queue.driver().routing_for(Feature::Replace) else {
+        return;
+    };
+    let free = routing.free_key(&job.queue, &job.key, job.id);
+    if let Err(error) = queue.within_deadline("free a key", free).await {
+        tracing::warn!(%error, job = %job.id, "failed to free the unique key of a cancelled job; it stays taken for its `unique_for`");
+    }
+}
+
 impl BeforeRun for KeyStarts {
     fn check<'a>(&'a self, shared: &'a Shared, context: &'a JobContext) -> Option<Check<'a>> {
         let job = context.envelope();
@@ -152,7 +172,7 @@ impl BeforeRun for KeyStarts {
 
 impl Recorder for KeyStarts {
     fn wants(&self, job: &RunningJob, decision: &Decision) -> bool {
-        self.has_pins
+        (self.has_pins || leaves_hold(job, decision))
             && decision.outcome.is_final()
             // After a lost lease, a job that a recorder wants runs again although it has succeeded.
             && job.interruption() != Some(Interruption::LeaseLost)
@@ -172,8 +192,14 @@ impl Recorder for KeyStarts {
                     // After an error the settler takes over, which retries while the backend is unreachable.
                     let check =
                         || queue.within_deadline("check a job", self.is_unpinned(queue, &job));
-                    while matches!(check().await, Ok(false)) && !shared.must_give_up() {
+                    while self.has_pins
+                        && matches!(check().await, Ok(false))
+                        && !shared.must_give_up()
+                    {
                         sleep(POSTPONED).await;
+                    }
+                    if leaves_hold(&run.running, &run.decision) {
+                        end_hold(queue, &job).await;
                     }
                 }
                 onward.send(run).await;

@@ -3,6 +3,7 @@
 
 mod costs;
 mod erasing;
+mod keys;
 mod left_out;
 mod leftovers;
 
