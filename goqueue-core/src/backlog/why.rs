@@ -115,7 +115,9 @@ impl Queue {
         around: &Surroundings,
     ) -> Result<Option<Vec<Reason>>> {
         let (queue, reference) = (name.as_str(), self.job(name.as_str(), id));
-        let Some(info) = reference.info().await? else {
+        let found = reference.locate(name).await?;
+        // `around` describes this queue, and says nothing about a job that has moved.
+        let Some((_, info)) = found.filter(|(found_in, _)| found_in == name) else {
             // Any other job that is waiting by now has only just arrived.
             let is_waiting = WorkflowJob::find(self, name, id, false).await?.is_some()
                 && reference.status().await? == JobStatus::Waiting;

@@ -78,20 +78,25 @@ impl JobRef {
         self.id
     }
 
-    /// Returns the job as it is stored, if it is waiting or running.
+    /// Returns the job as it is stored, if it is waiting or running, also in a queue to which it has moved.
     ///
     /// # Errors
     /// An invalid queue name, [`Error::Unsupported`] if the backend cannot look up jobs, or its error.
     pub async fn info(&self) -> Result<Option<JobInfo>> {
         let name = QueueName::new(&self.name)?;
+        Ok(self.locate(&name).await?.map(|(_, job)| job))
+    }
+
+    /// Like [`info`](Self::info), and also returns the queue that the job is in. `name` is the queue of the reference.
+    pub(crate) async fn locate(&self, name: &QueueName) -> Result<Option<(QueueName, JobInfo)>> {
         if !self.queue.can_look_up() {
             return Err(self.queue.unsupported("looking up a job"));
         }
-        let mut job = self.queue.look_up(&name, self.id).await?;
+        let (name, mut job) = self.queue.follow(name, self.id).await?.unzip();
         if let Err(error) = self.queue.correct_errors(job.as_mut_slice()).await {
             tracing::debug!(%error, job = %self.id, "failed to check whether a job is in a wait");
         }
-        Ok(job)
+        Ok(name.zip(job))
     }
 
     /// Returns a reference to the job in the queue to which it has moved, if it has.

@@ -23,13 +23,23 @@ impl Queue {
 }
 
 impl JobRef {
-    /// Makes the job due now, as [`Queue::run_now`] does. Returns false if it is ready, running or gone.
+    /// Makes the job due now, as [`Queue::run_now`] does, also in a queue to which it has moved. Returns false if it is ready, running or gone.
     ///
     /// # Errors
     /// As for [`Queue::run_now`].
     pub async fn run_now(&self) -> Result<bool> {
-        let ids = [self.id()];
-        let run = self.queue.run_now(&self.name, &ids);
-        Ok(self.queue.within_deadline("run a job now", run).await? > 0)
+        let (queue, ids) = (&self.queue, [self.id()]);
+        let run = async {
+            if queue.run_now(&self.name, &ids).await? > 0 {
+                return Ok(true);
+            }
+            for target in queue.move_targets(&[QueueName::new(&self.name)?]).await? {
+                if queue.run_now(target.as_str(), &ids).await? > 0 {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        };
+        queue.within_deadline("run a job now", run).await
     }
 }

@@ -235,7 +235,7 @@ impl JobSelection {
     /// Moves the waiting jobs to the end of another queue.
     ///
     /// A job keeps its id, its attempts, its due time, its keys, its steps and its place in a batch or workflow. A
-    /// [`JobRef`](crate::JobRef) with the former queue still has its status, and cancels it. Each job moves in one atomic step, so a
+    /// [`JobRef`](crate::JobRef) with the former queue still finds it. Each job moves in one atomic step, so a
     /// crash neither loses nor repeats it.
     ///
     /// These jobs stay, and count as [`unchanged`](Changed::unchanged):
