@@ -387,6 +387,7 @@ macro_rules! for_each_case {
                 every_cause_reaches_every_listener_behind_a_backlog,
                 every_cause_reaches_every_listener_in_a_paused_queue,
                 every_cause_reaches_every_listener_if_the_caller_is_lost_at_any_call,
+                every_way_to_end_a_job_has_one_result_for_every_kind,
                 erasing_leaves_no_data_of_jobs_however_they_ended,
             }
             State c28_selections {

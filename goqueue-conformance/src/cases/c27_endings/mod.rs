@@ -5,6 +5,7 @@
 
 mod erasing;
 mod jobs;
+mod paths;
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,8 +15,11 @@ use goqueue_core::{
     finished::FinishedOutcome,
 };
 
-pub(crate) use self::erasing::erasing_leaves_no_data_of_jobs_however_they_ended;
 use self::jobs::{OTHER, Relative, Subject, subject, until_waiting, worker};
+pub(crate) use self::{
+    erasing::erasing_leaves_no_data_of_jobs_however_they_ended,
+    paths::every_way_to_end_a_job_has_one_result_for_every_kind,
+};
 use super::{c26_waits::parts, finished_store::keeper};
 use crate::{
     check::{not_applicable, promise},
