@@ -35,6 +35,7 @@ impl Transfer for MemoryDriver {
             queue: queue.clone(),
             ranks: ranks.copied().collect::<Vec<_>>().into_iter(),
             page: Vec::new(),
+            removed: Vec::new(),
         })))
     }
 
@@ -71,6 +72,8 @@ struct Pass {
     queue: QueueName,
     ranks: vec::IntoIter<Rank>,
     page: Vec<JobId>,
+    /// The positions that the last removal has deleted, in ascending order.
+    removed: Vec<usize>,
 }
 
 #[async_trait]
@@ -91,10 +94,13 @@ impl Export for Pass {
     async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
         let mut store = self.driver.change([&self.queue])?;
         let queue = store.queue(&self.queue);
-        let removals = positions.iter().map(|at| queue.remove(self.page[*at]));
-        Ok(removals
-            .filter(|removal| matches!(removal, Removal::Removed(_)))
-            .count())
+        let remove = |at: &usize| matches!(queue.remove(self.page[*at]), Removal::Removed(_));
+        self.removed = positions.iter().copied().filter(remove).collect();
+        Ok(self.removed.len())
+    }
+
+    fn has_removed(&self, position: usize) -> bool {
+        self.removed.binary_search(&position).is_ok()
     }
 }
 

@@ -32,6 +32,7 @@ impl Transfer for PostgresDriver {
             queue: queue.clone(),
             snapshot: Snapshot::default(),
             page: Vec::new(),
+            removed: BTreeSet::new(),
         })))
     }
 
@@ -103,6 +104,8 @@ struct Pass {
     queue: QueueName,
     snapshot: Snapshot,
     page: Vec<i64>,
+    /// The rows that the last removal has deleted.
+    removed: BTreeSet<i64>,
 }
 
 #[async_trait]
@@ -149,14 +152,22 @@ impl Export for Pass {
         self.snapshot.note_removal();
         let seqs: Vec<_> = positions.iter().map(|at| self.page[*at]).collect();
         let remove = || rare(crate::sql::EXPORT_REMOVE).bind(seqs.clone());
-        let (began, mut removed) = (Instant::now(), 0);
+        let began = Instant::now();
+        self.removed.clear();
         loop {
             let rows = self.driver.connections().rows(REMOVE, remove).await?;
-            removed += column::<i64>(&rows[0], "removed")?.unsigned_abs() as usize;
+            self.removed
+                .extend(column::<Vec<i64>>(&rows[0], "removed")?);
             if !self.driver.pause_if_locked(REMOVE, &rows, began).await? {
-                return Ok(removed);
+                return Ok(self.removed.len());
             }
         }
+    }
+
+    fn has_removed(&self, position: usize) -> bool {
+        self.page
+            .get(position)
+            .is_some_and(|seq| self.removed.contains(seq))
     }
 }
 

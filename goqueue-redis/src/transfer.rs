@@ -41,6 +41,7 @@ impl Transfer for RedisDriver {
             kept_scheduled: 0,
             has_more: true,
             page: Vec::new(),
+            removed: Vec::new(),
         })))
     }
 
@@ -125,6 +126,8 @@ struct Pass {
     has_more: bool,
     /// The place and the stored value of each job that was not removed.
     page: Vec<Option<(i64, Bytes)>>,
+    /// The positions that the last removal has deleted, in ascending order.
+    removed: Vec<usize>,
 }
 
 #[async_trait]
@@ -168,12 +171,21 @@ impl Export for Pass {
 
     async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
         let mut command = EXPORT_REMOVE.command(&self.inner.prefix, &self.queue);
-        for (place, value) in positions.iter().filter_map(|at| self.page[*at].take()) {
-            command.arg(place).arg(&value[..]);
+        let mut sent = Vec::new();
+        for at in positions {
+            if let Some((place, value)) = self.page[*at].take() {
+                command.arg(place).arg(&value[..]);
+                sent.push(*at);
+            }
         }
         let connection = &self.inner.connection;
-        connection
-            .run("remove moved jobs", &EXPORT_REMOVE, &command)
-            .await
+        let reply = connection.run("remove moved jobs", &EXPORT_REMOVE, &command);
+        let deleted: Vec<usize> = reply.await?;
+        self.removed = Vec::from_iter(deleted.iter().filter_map(|nth| sent.get(*nth).copied()));
+        Ok(self.removed.len())
+    }
+
+    fn has_removed(&self, position: usize) -> bool {
+        self.removed.binary_search(&position).is_ok()
     }
 }

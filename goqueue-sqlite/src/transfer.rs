@@ -36,6 +36,7 @@ impl Transfer for SqliteDriver {
             next,
             last: (last, last_id),
             page: Vec::new(),
+            removed: Vec::new(),
         })))
     }
 
@@ -97,6 +98,8 @@ struct Pass {
     /// The last row, and the id of its job.
     last: (i64, [u8; 16]),
     page: Vec<(i64, ExportedJob)>,
+    /// The positions that the last removal has deleted, in ascending order.
+    removed: Vec<usize>,
 }
 
 #[async_trait]
@@ -123,11 +126,14 @@ impl Export for Pass {
     }
 
     async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
-        let jobs: Vec<_> = positions.iter().map(|at| self.page[*at].clone()).collect();
+        let jobs: Vec<_> = positions
+            .iter()
+            .map(|at| (*at, self.page[*at].clone()))
+            .collect();
         let queue = self.queue.clone();
         let remove = move |tx: &mut Tx<'_>| {
-            let mut removed = 0;
-            for (seq, ExportedJob { job, .. }) in &jobs {
+            let mut removed = Vec::new();
+            for (at, (seq, ExportedJob { job, .. })) in &jobs {
                 let id = job.id.as_uuid().into_bytes();
                 let rows = tx.execute(sql!("export_remove"), params![seq, id, tx.now])?;
                 if rows > 0
@@ -135,13 +141,22 @@ impl Export for Pass {
                 {
                     tx.execute(sql!("free_key"), params![queue.as_str(), unique.key, id])?;
                 }
-                removed += rows;
+                removed.extend((rows > 0).then_some(*at));
             }
             // The next job of an ordering key may be ready.
             tx.wake(&queue);
             Ok(removed)
         };
-        self.driver.writer().run("remove moved jobs", remove).await
+        self.removed = self
+            .driver
+            .writer()
+            .run("remove moved jobs", remove)
+            .await?;
+        Ok(self.removed.len())
+    }
+
+    fn has_removed(&self, position: usize) -> bool {
+        self.removed.binary_search(&position).is_ok()
     }
 }
 

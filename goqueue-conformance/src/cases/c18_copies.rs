@@ -141,3 +141,29 @@ pub(crate) async fn each_copy_of_a_job_becomes_due(h: &dyn Harness) {
     }
     client.is_over(0).await;
 }
+
+pub(crate) async fn an_export_tells_which_jobs_it_has_removed(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    let client = b.client();
+    let transfer = b.driver.transfer();
+    let Some(transfer) = transfer.filter(|_| b.can().inspect == InspectCapability::Full) else {
+        return not_applicable("no export that shows jobs without reserving them");
+    };
+    for body in ["taken", "kept", "removed", "removed too"] {
+        client.put(body).await;
+    }
+    let export = transfer.export(&client.queue).await;
+    let mut export = export.expect("a pass begins").expect("there are jobs");
+    let page = export.next().await.expect("the jobs are read");
+    let taken = client.take_one().await.lease.id;
+    let is_meant = |at: &usize| page[*at].job.body != "kept";
+    let mut positions = Vec::from_iter((0..page.len()).filter(is_meant));
+    let removed = export.remove(&positions).await.expect("the call succeeds");
+    positions.retain(|at| page[*at].job.id != taken);
+    promise!(removed == positions.len(), "the jobs that wait are removed"; "{removed} were");
+    let told = Vec::from_iter((0..page.len()).filter(|at| export.has_removed(*at)));
+    if told.is_empty() {
+        return not_applicable("the export only counts its removals");
+    }
+    promise!(told == positions, "it tells of the positions {positions:?}"; "{told:?}");
+}

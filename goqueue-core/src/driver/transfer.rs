@@ -122,6 +122,13 @@ pub trait Export: Send {
     /// As for [`next`](Export::next).
     async fn remove(&mut self, positions: &[usize]) -> Result<usize>;
 
+    /// Returns whether the last call of [`remove`](Export::remove) is known to have deleted the job at this position of the page.
+    ///
+    /// The default returns false. A purge then looks up all jobs of a page of which a worker has taken one, which is slow.
+    fn has_removed(&self, _position: usize) -> bool {
+        false
+    }
+
     /// Ends the pass. For backends that hide the jobs which they return.
     async fn end(self: Box<Self>) {}
 }

@@ -388,7 +388,14 @@ impl Shared {
             queue = Name(queue)
         ));
         let count = seqs.len() as u64;
-        Ok((Deleted { count, unblocked }, message))
+        Ok((
+            Deleted {
+                count,
+                seqs,
+                unblocked,
+            },
+            message,
+        ))
     }
 }
 
@@ -400,6 +407,8 @@ struct Purged {
 
 pub(crate) struct Deleted {
     pub(crate) count: u64,
+    /// Their rows.
+    pub(super) seqs: Vec<u64>,
     /// Queues with jobs that were blocked by a deleted one.
     unblocked: BTreeSet<QueueName>,
 }

@@ -1,6 +1,10 @@
 //! Reads and removes jobs that move to another backend.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use goqueue_core::{
@@ -35,6 +39,7 @@ impl Transfer for MysqlDriver {
             queue: queue.clone(),
             snapshot: Snapshot::default(),
             page: Vec::new(),
+            removed: BTreeSet::new(),
         })))
     }
 
@@ -72,6 +77,8 @@ struct Pass {
     queue: QueueName,
     snapshot: Snapshot,
     page: Vec<u64>,
+    /// The rows that the last removal has deleted.
+    removed: BTreeSet<u64>,
 }
 
 #[async_trait]
@@ -97,20 +104,27 @@ impl Export for Pass {
     async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
         self.snapshot.note_removal();
         let delete = async {
-            let (began, mut removed) = (Instant::now(), 0);
+            let (began, mut removed) = (Instant::now(), BTreeSet::new());
             loop {
-                let (count, has_pinned) = self.shared.transact(|| self.delete(positions)).await?;
-                removed += count;
+                let (seqs, has_pinned) = self.shared.transact(|| self.delete(positions)).await?;
+                removed.extend(seqs);
                 if !has_pinned {
                     return Ok(removed);
                 }
                 if began.elapsed() >= self.shared.settings.answer_timeout {
-                    return Err(Fault::PartlyPurged(removed as u64));
+                    return Err(Fault::PartlyPurged(removed.len() as u64));
                 }
                 sleep((began.elapsed() / 2).min(LONGEST_PAUSE)).await;
             }
         };
-        self.shared.call("remove moved jobs", delete).await
+        self.removed = self.shared.call("remove moved jobs", delete).await?;
+        Ok(self.removed.len())
+    }
+
+    fn has_removed(&self, position: usize) -> bool {
+        self.page
+            .get(position)
+            .is_some_and(|seq| self.removed.contains(seq))
     }
 }
 
@@ -157,8 +171,8 @@ impl Pass {
         Ok((page, seqs.last().copied()))
     }
 
-    /// Returns the number removed, and whether a job stays because a transaction has pinned it.
-    async fn delete(&self, positions: &[usize]) -> Result<(usize, bool), Fault> {
+    /// Returns the rows that it has deleted, and whether a job stays because a transaction has pinned it.
+    async fn delete(&self, positions: &[usize]) -> Result<(Vec<u64>, bool), Fault> {
         let seqs = list(positions.iter().map(|at| self.page[*at]));
         let mut message = Message::new();
         message.add(BEGIN);
@@ -174,7 +188,7 @@ impl Pass {
         let deleted = self
             .shared
             .delete_and_commit(session, &self.queue, free, false);
-        Ok((deleted.await?.count as usize, has_pinned))
+        Ok((deleted.await?.seqs, has_pinned))
     }
 }
 

@@ -1,7 +1,7 @@
 -- Deletes jobs that export.lua has listed, unless they are running, and frees their keys.
 --
 -- ARGV: the place and the stored value of each job.
--- Returns how many were deleted.
+-- Returns which of them were deleted, counted from 0.
 local now = clock()
 -- Permits the writes on a server that is out of memory; see claim.lua.
 redis.call('ZREM', blocked, '')
@@ -32,7 +32,7 @@ end
 
 -- Permits the writes on a server that is out of memory; see claim.lua.
 redis.call('ZREM', scheduled, '')
-local removed, unblocked = {}, {}
+local removed, unblocked, numbers = {}, {}, {}
 for i = 1, #ARGV, 2 do
   local place, value = tonumber(ARGV[i]), ARGV[i + 1]
   local record = place == -2 and string.sub(value, 7) or value
@@ -42,6 +42,9 @@ for i = 1, #ARGV, 2 do
     removed[#removed + 1] = job
   elseif place < 0 and redis.call('ZREM', scheduled, record) == 1 or mark(record, place) then
     removed[#removed + 1], unblocked[#unblocked + 1] = job, job
+  end
+  if #removed > #numbers then
+    numbers[#removed] = (i - 1) / 2
   end
 end
 if marked > 0 then
@@ -55,4 +58,4 @@ for _, job in ipairs(unblocked) do
   finish(job, now)
 end
 notify(first_due)
-return #removed
+return numbers

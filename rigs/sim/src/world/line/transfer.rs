@@ -61,6 +61,10 @@ impl Export for Pass {
             .await
     }
 
+    fn has_removed(&self, position: usize) -> bool {
+        self.1.has_removed(position)
+    }
+
     async fn end(self: Box<Self>) {
         self.1.end().await;
     }
