@@ -5,7 +5,7 @@ use std::{mem, time::Duration};
 use super::{Cause, Ends, Ties};
 use crate::{
     concurrent,
-    driver::{MAX_RECORD, RecordKey, Removal},
+    driver::{Export, MAX_RECORD, RecordKey, Removal},
     error::Result,
     job::JobId,
     queue::Queue,
@@ -40,6 +40,8 @@ pub(crate) struct Intention {
     pub(super) queue: Queue,
     pub(super) ends: Ends,
     pub(super) keys: Vec<RecordKey>,
+    /// Further jobs, which the backend may have removed without saying so.
+    unconfirmed: Vec<Ties>,
 }
 
 impl Intention {
@@ -48,6 +50,7 @@ impl Intention {
             queue: queue.clone(),
             ends,
             keys: Vec::new(),
+            unconfirmed: Vec::new(),
         }
     }
 
@@ -110,8 +113,34 @@ impl Intention {
         Ok(removals)
     }
 
+    /// Like [`remove`](Self::remove), with one call. The jobs are at these positions of the last page. Returns the number removed.
+    pub(super) async fn remove_from(
+        &mut self,
+        export: &mut dyn Export,
+        positions: &[usize],
+    ) -> Result<usize> {
+        let removed = export.remove(positions).await?;
+        if removed == positions.len() {
+            return Ok(removed);
+        }
+        let (queue, mut each) = (&self.queue, positions.iter());
+        let stays = |_: &mut Ties| !each.next().is_some_and(|at| export.has_removed(*at));
+        self.unconfirmed = Vec::from_iter(self.ends.jobs.extract_if(.., stays));
+        if self.ends.jobs.len() == removed {
+            // Workers have taken the others, unless the driver has repeated a call whose reply was lost. Only the jobs in the
+            // record are checked for that, as after the loss of the caller.
+            let is_wanted = |job: &Ties| queue.end_listeners().any(|one| one.wants(queue, job));
+            self.unconfirmed.retain(is_wanted);
+        }
+        Ok(removed)
+    }
+
     /// Tells the listeners, and deletes the record. After an error it stays.
     pub(crate) async fn tell(mut self) -> Result<()> {
+        if !self.unconfirmed.is_empty() {
+            self.ends.tell(&self.queue).await?;
+            (self.ends.jobs, self.ends.is_certain) = (mem::take(&mut self.unconfirmed), false);
+        }
         if !self.ends.is_certain && self.queue.can_look_up() {
             let (queue, name) = (&self.queue, &self.ends.queue);
             let if_gone = async |job: Ties| {

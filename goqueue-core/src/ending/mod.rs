@@ -7,6 +7,7 @@
 mod dead_letters;
 mod intention;
 mod order;
+mod pages;
 mod purge;
 pub(crate) mod repair;
 mod replace;
@@ -20,6 +21,7 @@ pub(crate) use self::{
     dead_letters::delete_dead,
     intention::{Intention, KIND},
     order::{STAGES, Stage, stage_of},
+    pages::FEW_JOBS,
     purge::purge,
 };
 use crate::{

@@ -28,11 +28,15 @@ impl Stage {
     }
 }
 
+/// Returns whether a job may block others, or be blocked.
+pub(super) fn takes_turns(job: Option<&Envelope>) -> bool {
+    job.is_none_or(|job| job.ordering_key.is_some() || job.group.is_some())
+}
+
 /// Returns the stage of a job. `job` is `None` if it cannot be decoded.
 pub(crate) fn stage_of(job: Option<&Envelope>, is_ready: bool) -> Stage {
     let is_child = job.is_some_and(|job| job.parent.is_some());
-    let takes_turns = job.is_none_or(|job| job.ordering_key.is_some() || job.group.is_some());
-    match (is_child, is_ready, takes_turns) {
+    match (is_child, is_ready, takes_turns(job)) {
         (false, true, _) => Stage::Ready,
         (false, false, false) => Stage::Waiting,
         (false, false, true) => Stage::Blocking,

@@ -5,11 +5,9 @@
 
 use std::time::Duration;
 
-use super::{Cause, Ends, Intention, Stage, Ties, stage_of};
+use super::{Cause, Ends, Intention, Stage, Ties, pages::choose, stage_of};
 use crate::{
-    driver::{
-        ExportedJob, JobState, QueueShare, Removal, ReserveRequest, Settlement, Transfer, Verdict,
-    },
+    driver::{JobState, QueueShare, Removal, ReserveRequest, Settlement, Transfer, Verdict},
     error::{Error, Result},
     job::{QueueName, membership::Role},
     queue::Queue,
@@ -159,44 +157,17 @@ impl Purge<'_> {
             if page.is_empty() {
                 break;
             }
-            let (mut positions, mut jobs, mut with_hold) = (Vec::new(), Vec::new(), Vec::new());
-            for (
-                at,
-                ExportedJob {
-                    job, has_attempts, ..
-                },
-            ) in page.iter().enumerate().filter(|(_, one)| !one.must_stay)
-            {
-                match Ties::of_stored(job.id, &job.body, *has_attempts, job.delay) {
-                    ties if self.is_released(&ties)
-                        || self.postpones(&ties, job.delay.is_zero()) => {}
-                    // `Export::remove` would end the hold of its key.
-                    ties if ties
-                        .job
-                        .as_ref()
-                        .is_some_and(|job| job.unique_for.is_some()) =>
-                    {
-                        with_hold.push(ties);
-                    }
-                    ties => {
-                        positions.push(at);
-                        jobs.push(ties);
-                    }
-                }
+            let (positions, jobs) = choose(&page, |job, is_ready| {
+                !self.is_released(job) && !self.postpones(job, is_ready)
+            });
+            if jobs.is_empty() {
+                continue;
             }
-            let is_older = jobs
-                .iter()
-                .chain(&with_hold)
-                .any(|job| job.enqueued_at <= self.started);
-            let before = self.purged;
-            if !jobs.is_empty() {
-                let mut intention = self.intend(jobs).await?;
-                let removed = export.remove(&positions).await?;
-                intention.ends.is_certain = removed == positions.len();
-                self.tell(intention, removed).await?;
-            }
-            self.remove(with_hold).await?;
-            has_older |= is_older && self.purged > before;
+            let is_older = jobs.iter().any(|job| job.enqueued_at <= self.started);
+            let mut intention = self.intend(jobs).await?;
+            let removed = intention.remove_from(&mut *export, &positions).await?;
+            self.tell(intention, removed).await?;
+            has_older |= is_older && removed > 0;
         }
         export.end().await;
         Ok(has_older)

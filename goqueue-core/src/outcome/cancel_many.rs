@@ -20,10 +20,13 @@ impl Queue {
     ///
     /// It follows the stages of `ending/order.rs`. Within a stage, the oldest job of each ordering key is removed last, since that
     /// lets the next one start.
+    ///
+    /// If the jobs `were_live`, one that is in no queue has ended, and gets no result. Otherwise it may wait in a workflow.
     pub(crate) async fn cancel_each(
         &self,
         name: &QueueName,
         ids: &[JobId],
+        were_live: bool,
     ) -> Result<Vec<(JobId, Cancelled)>> {
         let mut left = set_of(ids.iter().copied());
         let mut rounds = BTreeMap::<_, (Vec<JobId>, Vec<Ties>)>::new();
@@ -45,19 +48,35 @@ impl Queue {
             }
         }
         let mut results = Vec::new();
-        for (mut others, waiting) in rounds.into_values() {
+        for (mut running, waiting) in rounds.into_values() {
             let ids = Vec::from_iter(waiting.iter().map(|job| job.id));
             let removals = self.end_jobs(name, waiting, Cause::Cancelled).await?;
             for (id, removal) in ids.into_iter().zip(removals) {
                 match removal {
                     Removal::Removed(_) => results.push((id, Cancelled::Cancelled)),
-                    Removal::Running | Removal::Missing => others.push(id),
+                    Removal::Running => running.push(id),
+                    Removal::Missing => drop(left.insert(id)),
                 }
             }
-            results.append(&mut self.cancel_singly(name, others).await?);
+            results.append(&mut self.cancel_singly(name, running).await?);
         }
-        results.append(&mut self.cancel_singly(name, Vec::from_iter(left)).await?);
+        let mut left = Vec::from_iter(left);
+        if were_live && self.can_look_up() && !left.is_empty() {
+            left = self.moved_among(name, &left).await?;
+        }
+        results.append(&mut self.cancel_singly(name, left).await?);
         Ok(results)
+    }
+
+    /// Returns those of these jobs that are live in a queue to which they have moved.
+    async fn moved_among(&self, name: &QueueName, ids: &[JobId]) -> Result<Vec<JobId>> {
+        let mut moved = Vec::new();
+        for target in self.move_targets(std::slice::from_ref(name)).await? {
+            let lookups = Vec::from_iter(ids.iter().map(|id| self.look_up(&target, *id)));
+            let found = concurrent::try_buffered(AT_ONCE, lookups).await?;
+            moved.extend(found.into_iter().flatten().map(|job| job.id));
+        }
+        Ok(moved)
     }
 
     async fn cancel_singly(

@@ -23,6 +23,7 @@ use super::{
 };
 use crate::{
     driver::Selection,
+    ending::FEW_JOBS,
     error::{Error, Result},
     job::{JobId, QueueName},
     outcome::Cancelled,
@@ -72,6 +73,8 @@ pub struct Change {
     source: Source,
     /// The running jobs that were told to stop. A later pass finds them again.
     stopping: BTreeSet<JobId>,
+    /// The stage and the queue whose jobs are no longer cancelled in pages, since that has found few of them.
+    by_id: Option<(u8, QueueName)>,
     /// The settings and counts of a command, or of the requests of the dashboard.
     #[doc(hidden)]
     pub details: Details,
@@ -123,6 +126,7 @@ impl Change {
             action,
             source: Source::Closed(None),
             stopping: BTreeSet::new(),
+            by_id: None,
             details: Details {
                 most: MOST_IDS,
                 ..Details::default()
@@ -170,7 +174,8 @@ impl Change {
         self.at.chosen.len() as u64
     }
 
-    /// Reads one page of jobs, or changes some hundred. Returns false when the change has ended. After an error, call it again to go on.
+    /// Reads one page of jobs, or changes some hundred. It cancels up to 5,000 if they are most of their queue. Returns false when the
+    /// change has ended. After an error, call it again to go on.
     ///
     /// # Errors
     /// As for [`Change`].
@@ -265,10 +270,21 @@ impl Change {
             return Ok(());
         };
         let part = part.clone();
-        let jobs = self
-            .action
-            .next_chunk(&self.selection.backend, part.0, jobs);
-        let (done, others) = self.apply(&part.1, &jobs).await?;
+        let (backend, mut cancelled) = (&self.selection.backend, BTreeSet::new());
+        if self.action == Action::Cancel && self.by_id.as_ref() != Some(&part) {
+            let is_chosen = |id: JobId| jobs.contains(&(0, id));
+            let ids = backend.cancel_pages(&part.1, (part.0, jobs.len()), &is_chosen);
+            cancelled.extend(ids.await?.into_iter().map(|id| (0, id)));
+            self.by_id = (cancelled.len() < FEW_JOBS).then(|| part.clone());
+        }
+        let (jobs, (done, others)) = if cancelled.is_empty() {
+            let jobs = self.action.next_chunk(backend, part.0, jobs);
+            let counts = self.apply(&part.1, &jobs).await?;
+            (jobs, counts)
+        } else {
+            let done = cancelled.len() as u64;
+            (Vec::from_iter(cancelled), (done, 0))
+        };
         self.at.chosen.take_out(&part, &jobs);
         let changed = &mut self.details.changed;
         changed.done += done;
@@ -287,7 +303,8 @@ impl Change {
                 ids.retain(|id| !self.stopping.contains(id));
                 let mut done = 0;
                 let mut stopping = (jobs.len() - ids.len()) as u64;
-                for (id, result) in backend.cancel_each(queue, &ids).await? {
+                let were_live = self.details.checked > 0;
+                for (id, result) in backend.cancel_each(queue, &ids, were_live).await? {
                     done += u64::from(result == Cancelled::Cancelled);
                     if result == Cancelled::Stopping && self.stopping.insert(id) {
                         stopping += 1;

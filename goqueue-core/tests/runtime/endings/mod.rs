@@ -1,6 +1,7 @@
 //! Jobs that end outside a worker. The table of causes and listeners is in the conformance suite.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod backlogs;
 mod costs;
 mod erasing;
 mod keys;
