@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use super::{Cause, Ends, Intention, Stage, Ties, pages::choose, stage_of};
 use crate::{
-    driver::{JobState, QueueShare, Removal, ReserveRequest, Settlement, Transfer, Verdict},
+    driver::{
+        JobState, QueueShare, Removal, ReserveRequest, Reserved, Settlement, Transfer, Verdict,
+    },
     error::{Error, Result},
     job::{QueueName, membership::Role},
     queue::Queue,
@@ -212,7 +214,7 @@ impl Purge<'_> {
 
     /// For a backend that shows jobs only to the caller that reserves them.
     async fn by_reserving(&mut self, ready: u64) -> Result<()> {
-        let (mut with_members, mut is_done) = (Vec::new(), false);
+        let (mut with_members, mut kept, mut is_done) = (Vec::new(), Vec::new(), false);
         while !is_done {
             let share = QueueShare::new(self.name.clone(), CHUNK);
             let mut request = ReserveRequest::new(vec![share], CHUNK, Duration::from_secs(60));
@@ -222,19 +224,28 @@ impl Purge<'_> {
             if reserved.is_empty() {
                 break;
             }
-            self.purged += reserved.len() as u64;
-            let jobs = reserved
-                .iter()
-                .map(|job| Ties::of_stored(job.lease.id, &job.body, false, Duration::ZERO));
-            let jobs = Vec::from_iter(jobs);
+            let (mut jobs, mut acks) = (Vec::new(), Vec::new());
+            for Reserved { lease, body, .. } in reserved {
+                let job = Ties::of_stored(lease.id, &body, false, Duration::ZERO);
+                if self.is_released(&job) {
+                    // It stays reserved until the end, so that the next calls get other jobs.
+                    let verdict = Verdict::Release {
+                        delay: Duration::ZERO,
+                    };
+                    kept.push(Settlement { lease, verdict });
+                } else {
+                    jobs.push(job);
+                    let verdict = Verdict::Ack;
+                    acks.push(Settlement { lease, verdict });
+                }
+            }
+            self.purged += jobs.len() as u64;
             // Ends although producers continue.
             is_done = self.purged >= ready && jobs.iter().all(|job| job.enqueued_at > self.started);
+            if jobs.is_empty() {
+                continue;
+            }
             let mut intention = self.intend(jobs).await?;
-            let ack = |lease| Settlement {
-                lease,
-                verdict: Verdict::Ack,
-            };
-            let acks = reserved.into_iter().map(|job| ack(job.lease)).collect();
             self.queue.driver().settle(acks).await?;
             let jobs = &mut intention.ends.jobs;
             if jobs.iter().all(|job| job.batch.is_none()) {
@@ -249,6 +260,9 @@ impl Purge<'_> {
         // Afterwards, so that the callbacks are not purged as well.
         for intention in with_members {
             intention.tell().await?;
+        }
+        if !kept.is_empty() {
+            self.queue.driver().settle(kept).await?;
         }
         Ok(())
     }

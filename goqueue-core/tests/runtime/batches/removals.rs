@@ -372,3 +372,23 @@ async fn two_purges_that_overlap_leave_the_callbacks_that_they_release() {
         assert_eq!((purged.0 + purged.1, app.count("end")), (4, 3), "{point}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn two_purges_without_lookups_leave_the_callbacks_that_they_release() {
+    let app = App::succeeding();
+    for _ in 0..3 {
+        let batch = app.queue.batch("b").on_end(tag("end"));
+        batch.enqueue_all([tag("a")]).await.unwrap();
+    }
+    sleep(CALL).await;
+    let blind = || crate::rig::without_lookups(Arc::clone(app.queue.driver()));
+    let (first, second) = (blind(), blind());
+    // The second one still waits for jobs when the first one ends.
+    let later = async {
+        sleep(SECOND / 2).await;
+        purge(&second).await
+    };
+    assert_eq!(tokio::try_join!(purge(&first), later).unwrap(), (3, 0));
+    app.drain().await;
+    assert_eq!(app.notes(), "end end end");
+}
