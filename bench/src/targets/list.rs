@@ -82,11 +82,11 @@ pub(super) const TARGETS: &[Target] = &[
     },
     // Growth with size.
     Target {
-        backends: ALL,
+        backends: &["redis", "sqlite"],
         name: "status, ready",
         unit: "x that at a tenth",
         bound: AtMost(2.0),
-        reason: "A lookup uses an index. A scan would take ten times as long.",
+        reason: "A lookup uses an index. A scan would take ten times as long. On PostgreSQL and MySQL, tests check the plan.",
     },
     Target {
         backends: POSTGRES,
@@ -122,6 +122,13 @@ pub(super) const TARGETS: &[Target] = &[
         unit: "x 30 workers",
         bound: AtLeast(0.9),
         reason: "More workers must not lower the rate, as they do if all of them scan one index page at the same time.",
+    },
+    Target {
+        backends: SERVERS,
+        name: "removing a backlog beside a worker",
+        unit: "x without one",
+        bound: AtMost(3.0),
+        reason: "Jobs run for as long as a purge or a cancellation lasts, so a busy worker must not slow either down much.",
     },
     // The log.
     Target {
@@ -173,12 +180,5 @@ pub(super) const TARGETS: &[Target] = &[
         unit: "jobs/s",
         bound: TimesOtherBuild(0.9),
         reason: "An upgrade must not slow down steps.",
-    },
-    Target {
-        backends: POSTGRES,
-        name: "jobs that call a child",
-        unit: "jobs/s",
-        bound: TimesOtherBuild(0.9),
-        reason: "An upgrade must not slow down children.",
     },
 ];

@@ -45,6 +45,9 @@ fn every_target_of_the_page_has_a_recorded_result() {
     let outside_compare = [
         "10 jobs by unique key",
         "workers 100, queues 1, 0 ms: load",
+        "removing a backlog beside a worker",
+        "removing a backlog beside a worker",
+        "removing a backlog beside a worker",
         "consumer, empty handler",
         "consumer, handler of 10 ms",
         "consumer, peak memory",

@@ -2,6 +2,7 @@
 
 mod backlog;
 mod ordered;
+mod removals;
 mod selections;
 
 use std::fs;
@@ -29,6 +30,8 @@ pub(crate) enum Workload {
         #[arg(long, default_value_t = 1_000_000)]
         backlog: usize,
     },
+    /// Purge a backlog of jobs of 100 ms, and cancel it as a selection, without and beside a busy worker
+    Removals(Setup),
     /// Measure selections by id, unique key and tag beside a backlog and beside a tenth of it, and a change of all jobs (PostgreSQL, MySQL)
     Selections(Setup),
 }
@@ -57,7 +60,10 @@ enum Kind {
 
 impl Workload {
     fn setup(&self) -> &Setup {
-        let (Self::Ordered { setup, .. } | Self::Lookups(setup) | Self::Selections(setup)) = self;
+        let (Self::Ordered { setup, .. }
+        | Self::Lookups(setup)
+        | Self::Removals(setup)
+        | Self::Selections(setup)) = self;
         setup
     }
 
@@ -88,6 +94,7 @@ impl Workload {
         match self {
             Self::Lookups(setup) => backlog::lookups(setup).await,
             Self::Ordered { setup, backlog } => ordered::run(setup, *backlog).await,
+            Self::Removals(setup) => removals::run(setup).await,
             Self::Selections(setup) => selections::run(setup).await,
         }
     }
