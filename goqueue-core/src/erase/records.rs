@@ -12,6 +12,7 @@ use crate::{
     sorted::set_of,
     step::index::{Index, index_key},
     store::{Owner, Pages, RecordKind, Store, Write, has_tag},
+    wait::family::are_late_outputs,
 };
 
 /// The keys of the records with the tag.
@@ -73,7 +74,10 @@ impl Queue {
             // A job that this backend lacks may be in another one with the same state store. A listing may also miss a job, and a
             // parent without the tag may have the output of a child.
             let is_resumable = keys.iter().any(|key| owner_of(key) == Owner::ResumableJob);
-            if is_resumable && !self.is_known_to_have_ended(store, job).await? {
+            if is_resumable
+                && !self.is_known_to_have_ended(store, job).await?
+                && !are_late_outputs(store, job, &keys).await?
+            {
                 let queue = self.queue_of(store, job, &queues).await?;
                 erased.live_jobs.push((queue, job));
             } else {

@@ -23,7 +23,7 @@ use crate::{
     job::{Envelope, JobId, parent::Parent},
     queue::Queue,
     step::{self, index},
-    store::{Pages, RecordKind, Versioned, Write},
+    store::{Pages, RecordKind, Store, Versioned, Write, decode},
 };
 
 /// The number of calls that are checked at the same time.
@@ -135,6 +135,25 @@ pub(crate) async fn delete_records(queue: &Queue, job: JobId) -> Result<()> {
         .await?;
     index::delete_steps(store, job, &names).await?;
     store.forget(&[index::index_key(job)]).await
+}
+
+/// Returns whether these records of a job only have the outputs of children that have succeeded after their calls were deleted.
+/// No run can read those.
+pub(crate) async fn are_late_outputs(
+    store: Store<'_>,
+    job: JobId,
+    keys: &[RecordKey],
+) -> Result<bool> {
+    let mut starts = Vec::new();
+    for (key, record) in keys.iter().zip(store.read(keys).await?) {
+        let ending = decode::<Ending>(key, record.as_ref()).ok().flatten();
+        let is_of_child = step::STEP.has(key) && ending.is_some_and(|one| one.child.is_some());
+        match key.id.split_once('/') {
+            Some((_, name)) if is_of_child => starts.push(start_key(job, name)),
+            _ => return Ok(false),
+        }
+    }
+    Ok(store.read(&starts).await?.iter().all(Option::is_none))
 }
 
 /// Cancels the children that a job waits for. Boxed, since they may have children.

@@ -126,3 +126,69 @@ async fn a_cancelled_workflow_is_erased_without_lookups_and_a_late_copy_does_not
     pass(3600).await;
     assert_eq!((rig.runs("secret payload"), waiting(queue).await), (0, 0));
 }
+
+#[derive(Serialize, Deserialize)]
+enum Family {
+    Parent,
+    Child,
+}
+
+impl Job for Family {
+    const NAME: &'static str = "family";
+}
+
+impl Handler for Family {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        if let Self::Child = self {
+            // It succeeds although it is cancelled.
+            cx.cancelled().await;
+            return cx.output(&"secret");
+        }
+        let die = async {
+            cx.sleep("a while", Duration::from_secs(5)).await?;
+            let fail = || async { JobResult::Err(JobError::permanent("no stock")) };
+            cx.step("die", fail).await
+        };
+        let child = cx.call::<String>("child", Self::Child);
+        tokio::try_join!(child, die).map(drop)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn erase_deletes_the_output_of_a_child_that_has_outlasted_its_erased_parent() {
+    let rig = Rig::new();
+    let queue = &rig.queue;
+    queue.enqueue(Family::Parent).tag(TAG).await.unwrap();
+    rig.start(|worker| worker.register::<Family>());
+    pass(20).await;
+    let first = queue.erase(TAG).await.unwrap();
+    assert_eq!((first.dead_letters, first.live_jobs.len()), (1, 1));
+    pass(20).await;
+    let has_secret = async || {
+        let records = queue.state_store().unwrap().scan(PageRequest::first(1_000));
+        let mut records = records.await.unwrap().items.into_iter();
+        records.any(|one| String::from_utf8_lossy(&one.record.unwrap().value).contains("secret"))
+    };
+    assert!(has_secret().await);
+    assert!(!queue.erase(TAG).await.unwrap().has_live());
+    assert!(!has_secret().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn erase_keeps_the_output_of_a_child_whose_parent_waits_in_another_backend() {
+    let there = Rig::new();
+    let here = Queue::new(MemoryDriver::new()).with_state(Arc::clone(there.queue.driver()));
+    let parent = |_: Order, cx: JobContext| async move {
+        let child = cx.queue_handle().enqueue(task("child")).tag(TAG);
+        cx.call::<()>("child", child).await?;
+        cx.sleep("delivery", HOUR).await
+    };
+    let order = Order { dies: false };
+    let id = there.queue.enqueue(order).await.unwrap().id();
+    there.start(|worker| worker.handle(parent));
+    pass(20).await;
+    let live = here.erase(TAG).await.unwrap().live_jobs;
+    assert_eq!(live, [(QueueName::new("default").unwrap(), id)]);
+    pass(3600).await;
+    assert_eq!((there.runs("child"), waiting(&there.queue).await), (1, 0));
+}
