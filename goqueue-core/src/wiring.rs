@@ -157,6 +157,7 @@ impl WorkerBuilder {
         let outcomes = Arc::new(Outcomes::default());
         let held_groups = Arc::new(HeldGroups::default());
         self.state.insert_unlisted(held_groups.clone());
+        let group_rates = Arc::new(GroupRates::default());
         let key_starts = Arc::new(KeyStarts::new(&self.queue, &self.settings));
         let (replaced, journals) = (Arc::new(Replaced), Arc::new(Journals::default()));
         self.state.insert_unlisted(journals.clone());
@@ -178,7 +179,7 @@ impl WorkerBuilder {
             ],
             before_own_run: vec![
                 replaced.clone(),
-                Arc::new(GroupRates),
+                group_rates.clone(),
                 Arc::new(StoredOutcomes),
                 Arc::new(StoredEndings),
                 journals.clone(),
@@ -191,6 +192,7 @@ impl WorkerBuilder {
                 journals,
                 Arc::new(Waits),
                 held_groups.clone(),
+                group_rates,
                 Arc::new(ReceiptKeeper),
                 outcomes.clone(),
             ],

@@ -1,8 +1,14 @@
 //! Checks the rate of a job's group before the job starts, and refunds the start if the handler is not called after all.
 
-use std::sync::atomic::{AtomicBool, Ordering::AcqRel};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering::AcqRel},
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until};
 
 use super::{GroupRate, Turn};
 use crate::{
@@ -10,13 +16,39 @@ use crate::{
     dead_letter::DeadReason,
     job::parse_group_rate,
     worker::{
-        Decision, Shared, check_in_turn,
-        hooks::{BeforeRun, Check, Refusal},
+        Decision, Run, Shared, check_in_turn,
+        hooks::{AtEnd, BeforeRun, Check, Refusal},
         is_suspect,
     },
 };
 
-pub(crate) struct GroupRates;
+#[derive(Debug, Default)]
+pub(crate) struct GroupRates {
+    /// When the jobs are due that a drain has put off. The backend counts them as scheduled, so the drain would end without them.
+    turns: Mutex<BTreeSet<Instant>>,
+}
+
+/// Marks a job that is put off for this long.
+#[derive(Debug)]
+struct PutOff(Duration);
+
+impl Attachment for PutOff {}
+
+impl AtEnd for GroupRates {
+    /// The wait counts from now, so the job is certainly due at its end, however long the release has taken.
+    fn settled(&self, shared: &Shared, runs: &[Run]) {
+        if !shared.is_draining() {
+            return;
+        }
+        for run in runs {
+            if let Some(PutOff(wait)) = run.running.attachments.get() {
+                let (now, mut turns) = (Instant::now(), self.turns.lock());
+                *turns = turns.split_off(&now);
+                turns.insert(now + *wait + shared.queue.capabilities().delay.granularity);
+            }
+        }
+    }
+}
 
 impl BeforeRun for GroupRates {
     fn check<'a>(&'a self, shared: &'a Shared, context: &'a JobContext) -> Option<Check<'a>> {
@@ -24,6 +56,15 @@ impl BeforeRun for GroupRates {
             return None;
         }
         self.check_suspect(shared, context)
+    }
+
+    fn next_turn(&self) -> Option<BoxFuture<'_, ()>> {
+        let turn = *self.turns.lock().first()?;
+        Some(Box::pin(async move {
+            sleep_until(turn).await;
+            let now = Instant::now();
+            self.turns.lock().retain(|later| *later > now);
+        }))
     }
 
     fn check_suspect<'a>(
@@ -39,7 +80,10 @@ impl BeforeRun for GroupRates {
                 Ok(rate) => {
                     let rate = GroupRate::new(&shared.queue, job, &group.key, rate);
                     match rate.start(job.id).await? {
-                        Turn::In(wait) => Some(Refusal::InTurn(wait)),
+                        Turn::In(wait) => {
+                            context.running().attachments.add(Box::new(PutOff(wait)));
+                            Some(Refusal::InTurn(wait))
+                        }
                         Turn::Now { until } => {
                             let is_open = AtomicBool::new(true);
                             let start = Start {

@@ -127,6 +127,11 @@ pub(crate) trait BeforeRun: Send + Sync {
         false
     }
 
+    /// In a drain, waits until the next job is due that this hook has put off for a rate. Returns `None` if there is none.
+    fn next_turn(&self) -> Option<BoxFuture<'_, ()>> {
+        None
+    }
+
     /// Returns whether the worker is to treat no job as plain, from its start.
     fn sees_plain_jobs(&self) -> bool {
         false

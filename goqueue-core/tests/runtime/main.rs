@@ -17,6 +17,7 @@ mod finished;
 mod fleet;
 mod floors;
 mod formats;
+mod group_rates;
 mod held_groups;
 mod history;
 mod hooks;

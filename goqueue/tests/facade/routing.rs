@@ -90,21 +90,21 @@ async fn invalid_options_are_named() {
 
 #[tokio::test(start_paused = true)]
 async fn members_of_a_batch_keep_their_group() {
-    let driver = MemoryDriver::new();
-    let queue = Queue::new(driver.clone());
+    let queue = Queue::new(MemoryDriver::new());
     let batch = queue
         .batch("b")
         .enqueue_all("aaab".chars().map(Import))
         .await
         .unwrap();
-    for succeeded in [3, 4] {
-        let worker = Worker::builder(&queue)
-            .only_registered()
-            .register::<Import>();
-        worker.build().unwrap().drain().await.unwrap();
-        assert_eq!(batch.status().await.unwrap().succeeded, succeeded);
-        driver.advance(HOUR * 2);
-    }
+    let began = tokio::time::Instant::now();
+    let worker = Worker::builder(&queue)
+        .only_registered()
+        .register::<Import>();
+    worker.build().unwrap().drain().await.unwrap();
+    assert!(
+        began.elapsed() >= HOUR,
+        "the third job of `a` waits for the rate"
+    );
     assert_eq!(batch.status().await.unwrap().state, BatchState::Succeeded);
 }
 

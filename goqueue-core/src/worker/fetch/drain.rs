@@ -12,10 +12,20 @@ pub(super) async fn may_have_more(
 ) -> Result<bool> {
     let has_more = async {
         let withheld = async {
-            match rationing(shared).filter(|_| !shared.settings.skips_time) {
-                Some(rationing) => rationing.withholds_jobs(shared, was_idle).await,
-                None => Ok(false),
+            if shared.settings.skips_time {
+                return Ok(false);
             }
+            if let Some(rationing) = rationing(shared)
+                && rationing.withholds_jobs(shared, was_idle).await?
+            {
+                return Ok(true);
+            }
+            let hooks = &shared.hooks.before_own_run;
+            let Some(turn) = hooks.iter().find_map(|hook| hook.next_turn()) else {
+                return Ok(false);
+            };
+            turn.await;
+            Result::<bool>::Ok(true)
         };
         if was_idle {
             return withheld.await;

@@ -250,7 +250,10 @@ async fn read_routes(queue: &Queue) -> Result {
     );
     assert_eq!(runs[..4], ["a1", "a2", "b1", "a3"], "the groups take turns");
 
-    assert_eq!(drain(queue, &["rated"], 0).await?, NONE);
+    // A drain would wait for the rate.
+    let is_put_off = || async { Ok(waiting(queue, "rated").await?.0 == 0) };
+    let runs = Runs::default().until(queue, &["rated"], 0, is_put_off);
+    assert_eq!(runs.await?, NONE);
     assert_eq!(
         waiting(queue, "rated").await?,
         (0, 1),
