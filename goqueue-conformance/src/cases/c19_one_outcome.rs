@@ -127,7 +127,8 @@ pub(crate) async fn an_outcome_expires(h: &dyn Harness) {
     let id = job.await.expect("the job is stored").id();
     let worker = b.worker(|w| w.lease(b.timing.renewable()));
     worker.reported(1, b.patience()).await;
-    b.elapse(b.timing.renewable() + b.timing.tolerance / 10)
+    // A worker keeps an outcome for at least two leases.
+    b.elapse(b.timing.renewable() * 2 + b.timing.tolerance / 10)
         .await;
     let result = b.queue().job("work", id).result::<()>(Duration::ZERO).await;
     promise!(

@@ -50,8 +50,9 @@ pub(crate) struct Outcomes {
 
 impl BeforeRun for Outcomes {
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
-        // If this worker is lost before it acknowledges the job, the next one has to find the outcome.
-        let keep = job.envelope().tracked_for?.max(shared.settings.lease);
+        // If this worker is lost before it acknowledges the job, the next one has to find the outcome. It only gets the job once
+        // the lease has expired.
+        let keep = job.envelope().tracked_for?.max(shared.settings.lease * 2);
         let queue = job.running().lease().queue.clone();
         let (reported, codecs) = (Arc::clone(&self.reported), shared.queue.codecs().clone());
         let tracked = Tracked::new(

@@ -142,7 +142,7 @@ macro_rules! setters {
             }
 
             /// Keeps the outcome of the job for this long after its end, with the output of its handler, and its
-            /// progress while it runs. See [`JobRef`](crate::JobRef).
+            /// progress while it runs. A worker keeps it for at least two leases. See [`JobRef`](crate::JobRef).
             pub fn tracked(mut self, keep: Duration) -> Self {
                 self.over.options.tracked_for = Some(keep);
                 self

@@ -177,3 +177,22 @@ async fn a_job_that_is_removed_just_after_a_failed_run_leaves_no_step() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_short_lived_outcome_outlasts_the_lease_of_a_worker_that_is_lost_after_storing_it() {
+    let rig = Rig::new();
+    let job = rig.queue.enqueue(task("a")).tracked(Duration::from_secs(1));
+    job.await.unwrap();
+    let lost = Rig::on(Arc::clone(rig.queue.driver()));
+    lost.faults.slow(Op::Settle, HOUR);
+    lost.start(|worker| worker.lease(Duration::from_secs(10)));
+    pass(1).await;
+    lost.faults.cut().await;
+    pass(10).await;
+    rig.start(|worker| worker);
+    pass(5).await;
+    assert_eq!(
+        (lost.runs("a"), rig.runs("a"), waiting(&rig.queue).await),
+        (1, 0, 0)
+    );
+}
