@@ -36,11 +36,11 @@ impl Ledger {
             match situation.next(&answers) {
                 Ok(next) => return Ok(next),
                 Err(Question::WaitsUntil) => {
-                    answers.waits_until =
-                        Some(self.find_waits(head, *progress, *now, search).await?);
+                    let own = self.find_waits(head, *progress, *now, search).await?;
+                    answers.waits_until = Some(own).max(self.pending_fans_until(head).await?);
                 }
                 Err(Question::HasPendingFan) => {
-                    answers.has_pending_fan = Some(self.has_pending_fan(head).await?);
+                    answers.has_pending_fan = Some(self.pending_fans_until(head).await?.is_some());
                 }
                 Err(Question::IsHeld) => answers.is_held = Some(self.is_held(head).await?),
                 Err(Question::Jobs) => answers.jobs = Some(self.presence(head, search).await?),
@@ -73,20 +73,21 @@ impl Ledger {
         }
     }
 
-    async fn has_pending_fan(&self, head: &Head) -> Result<bool> {
+    /// Returns the last progress or planned wait of the fan-outs that have ended without success, and still have pending jobs. A
+    /// retried dead letter may let such a fan-out succeed after all, and the later jobs of the workflow then run.
+    async fn pending_fans_until(&self, head: &Head) -> Result<Option<u64>> {
         let was_cut =
             |at: &usize| matches!(head.dependents.get(*at), Mark::Cancelled | Mark::FanFailed);
         let cut = (CALLBACKS..head.dependents.0.len()).filter(was_cut);
         let fans = Vec::from_iter(cut.map(|at| self.fan(at)));
         let keys = Vec::from_iter(fans.iter().map(Self::head_key));
-        for (fan, head) in fans.iter().zip(self.store()?.get_all(&keys).await?) {
-            if let Some(head) = head
-                && fan.count(&head).await?.0.pending > 0
-            {
-                return Ok(true);
-            }
+        let mut until = None;
+        for (fan, head) in fans.iter().zip(self.store()?.get_all::<Head>(&keys).await?) {
+            let Some(head) = head else { continue };
+            let (counts, progress) = fan.count(&head).await?;
+            until = until.max((counts.pending > 0).then_some(progress.max(head.waits_until)));
         }
-        Ok(false)
+        Ok(until)
     }
 
     async fn presence(&self, head: &Head, search: &mut Search) -> Result<Presence> {

@@ -158,3 +158,56 @@ async fn a_batch_is_not_unpacked_again_after_a_pause_that_outlasts_it() {
         assert!(batch.status().await.is_err(), "lookups: {has_lookups}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_workflow_stays_while_a_retried_job_has_added_a_delayed_member() {
+    let app = App::new(|name, cx| async move {
+        if name == "parent" {
+            cx.batch()?.enqueue(tag("early")).await?;
+            if cx.state::<App>()?.count("parent") == 1 {
+                return Err(JobError::permanent("once"));
+            }
+            let late = cx.queue_handle().enqueue(tag("late")).delay(20 * DAY);
+            cx.batch()?.enqueue(late).await?;
+        }
+        Ok(())
+    });
+    let mut flow = app.queue.workflow("w");
+    let parent = flow.add("parent", tag("parent")).id();
+    flow.add("last", tag("last")).after(parent);
+    flow.enqueue().await.unwrap();
+    app.drain().await;
+    app.retry_dead().await;
+    for _ in 0..21 {
+        app.drain_after(DAY).await;
+    }
+    assert_eq!(app.notes(), "parent early parent late last");
+}
+
+#[tokio::test(start_paused = true)]
+async fn erase_leaves_a_batch_that_a_retried_member_revives_during_its_slow_write() {
+    let app = App::new(|name, cx| async move {
+        match name == "a" && cx.state::<App>()?.count("a") == 1 {
+            true => Err(JobError::permanent("once")),
+            false => Ok(()),
+        }
+    });
+    let batch = app.queue.batch("b").tag("customer").on_success(tag("done"));
+    let batch = batch.enqueue_all([tag("a")]).await.unwrap();
+    app.drain().await;
+    let (slow, faults) = app.faulty();
+    faults.slow(Op::StateWrite, SECOND);
+    let revive = async {
+        tokio::time::sleep(SECOND / 2).await;
+        app.retry_dead().await;
+    };
+    let (erased, ()) = tokio::join!(slow.erase("customer"), revive);
+    let erased = erased.unwrap();
+    assert_eq!((erased.batches, erased.live_batches), (0, vec![batch.id()]));
+    assert_eq!(
+        counts(batch.status().await),
+        (BatchState::Succeeded, [1, 0, 0, 0])
+    );
+    assert_eq!(app.notes(), "a a done");
+    assert_eq!(app.queue.erase("customer").await.unwrap().batches, 1);
+}
