@@ -206,3 +206,39 @@ fn the_checker_accepts_what_the_guides_allow() {
         assert_eq!(violations, [], "{what}");
     }
 }
+
+/// Programs of several steps, which have broken a rule or have looked so.
+#[test]
+fn shrunk_failures_keep_all_promises() {
+    for (what, seed, setup, steps) in [
+        (
+            "a new job takes the key of one that is cancelled by name, before the worker knows",
+            1_798_850_229_844_295_u64,
+            "{}",
+            r#"{"wait": "1ms", "action": {"Enqueue": {"jobs": [{"label": 14, "queue": 1, "unique": 80}]}}},
+            {"action": {"CancelNamed": [1, ""]}},
+            {"action": {"Enqueue": {"jobs": [{"label": 15, "queue": 1, "unique": 80}]}}}"#,
+        ),
+        (
+            "the creator of a workflow is killed after its push, and the second job starts hours later",
+            1_798_850_229_834_463,
+            r#"{"traps": [{"call": "push", "is_after": true}, {"blow": {"Stall": "25s"}, "call": "batchpage"}]}"#,
+            r#"{"action": {"Create": {"batch": {"label": 1, "is_workflow": true, "jobs": [
+                {"label": 2, "adds": [{"label": 3}], "retries": 1, "retry_delay": "6h"}, {"label": 5, "after_end": [2]}]}}}}"#,
+        ),
+        (
+            "a dead member is delivered again after the creation of its batch has failed",
+            1_798_850_229_866_977,
+            r#"{"traps": [{"call": "push"}, {"blow": {"Stall": "25s"}, "call": "push", "is_after": true, "skips": 1},
+                {"call": "settle"}]}"#,
+            r#"{"action": {"Create": {"batch": {"label": 1, "on_success": {"label": 5}}}}},
+            {"action": {"Create": {"batch": {"label": 6, "jobs": [{"label": 7}]}}}},
+            {"action": {"Create": {"batch": {"label": 9, "jobs": [{"label": 10, "script": [{"RetryIn": "6h"}]}]}}}}"#,
+        ),
+    ] {
+        let program = format!(r#"{{"seed": {seed}, "setup": {setup}, "steps": [{steps}]}}"#);
+        let program: Program = serde_json::from_str(&program).unwrap();
+        let violations = simulate(&program, Options::default()).violations;
+        assert_eq!(violations, [], "{what}");
+    }
+}

@@ -248,6 +248,12 @@ fn check_answer(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
     }
 }
 
+/// Returns whether a job belongs to a batch whose creator was not told of a success.
+fn has_failed_batch(model: &Model<'_>, life: &Life<'_>) -> bool {
+    life.batch
+        .is_some_and(|batch| model.accepted(batch).is_none())
+}
+
 fn check_attempts(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
     let (key, can, retries) = (life.key, &model.history.can, life.spec.retries as usize);
     let retried = life
@@ -276,11 +282,13 @@ fn check_attempts(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
         )
     };
     let is_touched = model.is_touched(life, (life.offered.0, life.until.min(model.end)));
+    // A creation that fails cancels its batch too.
     let is_cancelled = || {
-        model
-            .ops
-            .iter()
-            .any(|op| matches!(op.call, Call::CancelBatch(batch) if life.batch == Some(batch)))
+        has_failed_batch(model, life)
+            || model
+                .ops
+                .iter()
+                .any(|op| matches!(op.call, Call::CancelBatch(batch) if life.batch == Some(batch)))
     };
     let has_reason = match reason {
         // The letter of an earlier life, whose requeueing has failed.
@@ -295,6 +303,9 @@ fn check_attempts(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
                 || model.excuses(DeadInCancelledBatch, was_dead && is_cancelled())
         }
         DeadReason::Exhausted if life.runs().filter(is_failure).count() > retries => true,
+        DeadReason::Exhausted if is_touched && life.spec.kind == Kind::Forwarded => {
+            model.excuses(AttemptSpentInPlace, true)
+        }
         DeadReason::WorkerLost if is_touched => true,
         _ => model.excuses(
             AttemptSpentOnSqs,
@@ -352,6 +363,12 @@ fn check_errors(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
                 RetriedAfterKeep,
                 (life.is_requeued && error.contains("no longer kept"))
                     || (is_batch_over && error.contains("until it has ended")),
+            )
+            && !model.excuses(
+                SparedCannotAdd,
+                life.spec.unique.is_some()
+                    && has_failed_batch(model, life)
+                    && error.contains("until it has ended"),
             )
             && !model.excuses(
                 CallHit,

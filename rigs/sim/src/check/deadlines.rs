@@ -39,7 +39,14 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
                     "batch expires",
                     format!("batch {key:?} expired at {}, {why}", at(time)),
                 );
-            } else if model.is_behind_rate(key, time, deadline.0) {
+            } else if model.is_behind_rate(key, time, deadline.0)
+                && !model.excuses(
+                    ExpiresUnderLostLease,
+                    model.members(key).any(|one| {
+                        model.has_lost_lease(one, (time.saturating_sub(deadline.0), time))
+                    }),
+                )
+            {
                 found.add(
                     "batch expires",
                     format!("batch {key:?} expired at {}, behind a rate", at(time)),

@@ -56,6 +56,8 @@ exceptions! {
     DeliveredAgain: Stated("A job may run again if its worker is lost or cut off before the job has left its queue."),
     /// A run of a worker that a fault has hit breaks an order or a limit, or reads old data.
     RunsWithoutLease: Stated("A worker that is cut off may briefly run a job after its lease has ended. Ordering keys, unique keys and limits ignore that run."),
+    /// A forwarded job that a fault has touched is dead before it has failed in all its attempts.
+    AttemptSpentInPlace: Stated("A forwarded job that fails while it takes its result counts its lost deliveries as attempts, so it may become a dead letter early."),
     /// A worker that a fault has hit starts a job after a pause, a hold or a cancellation.
     StopUnnoticed: Stated("A worker that is cut off learns of pauses, held limits or groups, and cancellations only when it reaches the backend again."),
     /// A job comes back early, and a fault has hit the worker that delayed it.
@@ -102,6 +104,8 @@ exceptions! {
     DuplicateUnanswered: Stated("A job of a batch is left out if another job has its unique key. After a fault, the enqueue hooks may not be told of this."),
     /// A member never runs, and a member with its key came while its batch was incomplete.
     MemberDisplaced: Stated("While a batch is being created, one of its members may be replaced by a member of another batch with the same unique key."),
+    /// A member with a unique key cannot add to its batch, whose creator was not told of a success.
+    SparedCannotAdd: Stated("If the creation of a batch fails, a member that still runs, because another batch has dropped a duplicate of it, cannot add members."),
     /// A member starts after `cancel` with the id of a call that was repeated.
     IdOfLostCall: Stated("To cancel a batch whose creation you had to repeat, use its `key`, or the id from the call that succeeded."),
     /// A member runs after the jobs that waited for its end.
@@ -116,6 +120,8 @@ exceptions! {
     ShortWaitUnnoted: Stated("A batch's deadline is extended when a member is delayed or retried. Short extensions may be skipped: up to a minute or a sixteenth of `deadline`, whichever is less."),
     /// A batch expires, and no worker knows one of its members.
     ExpiresWithoutHandler: Stated("A batch can reach its deadline while no worker has a handler for one of its members."),
+    /// A batch expires behind a rate, and a worker that a fault has hit had one of its members.
+    ExpiresUnderLostLease: Stated("A batch can reach its deadline while a lost worker still has the lease of one of its members."),
     /// A step or wait is repeated by a job that had ended.
     StepsDeletedAtEnd: Stated("If a fault makes a finished job run again, it repeats its steps and waits, since their values were deleted."),
     /// A job that a fault or a move has touched leaves its steps.

@@ -175,6 +175,16 @@ impl Model<'_> {
         })
     }
 
+    /// Returns whether a worker that a fault has hit had a job reserved during a period.
+    pub(super) fn has_lost_lease(&self, life: &Life<'_>, period: Period) -> bool {
+        self.contacts(life.key).any(|(pid, (from, to), how)| {
+            *how == Handling::Reserves
+                && *from <= period.1
+                && *to >= period.0
+                && self.is_disturbed(*pid, (*from, period.1))
+        })
+    }
+
     /// Returns whether a worker has reserved a job by a time, or a mover has sent it on.
     pub(super) fn was_reserved(&self, life: &Life<'_>, by: Time) -> bool {
         let mut contacts = self.contacts(life.key);

@@ -282,7 +282,14 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
         ));
     let is_packed = batch.spec.into_job && model.batch_removals(key).next().is_some();
     let nodes = model.members(key).filter(|one| one.place == Place::Node);
-    if let Some(first) = nodes.filter_map(|one| Some(one.pushes.first()?.0)).min()
+    // A sender that is killed reports no push, although its job may run.
+    let pushed_at = |one: &Life<'_>| {
+        let reported = one.pushes.first().map(|(at, _)| *at);
+        let is_earlier = |pass: &&Pass| reported.is_none_or(|at| pass.start < at);
+        let unreported = one.passes.first().filter(is_earlier);
+        unreported.map(|_| model.sending(one).0).or(reported)
+    };
+    if let Some(first) = nodes.filter_map(pushed_at).min()
         && model.is_direct(key)
         && model.accepted(key).is_none()
         && first > batch.offered + RECOVERY * 4
