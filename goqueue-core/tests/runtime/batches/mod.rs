@@ -6,6 +6,7 @@ mod crashes;
 mod creation;
 mod deletion;
 mod duplicates;
+mod edges;
 mod keys;
 mod meter;
 mod model;

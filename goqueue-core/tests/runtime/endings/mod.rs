@@ -7,6 +7,7 @@ mod erasing;
 mod keys;
 mod left_out;
 mod leftovers;
+mod refusals;
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
