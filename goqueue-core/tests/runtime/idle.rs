@@ -8,8 +8,9 @@ use goqueue_core::{Queue, batch::BatchState, limit::Limit};
 use goqueue_memory::MemoryDriver;
 
 use crate::{
-    meter::{Meter, Warnings},
+    meter::Meter,
     rig::{Rig, Task, every, pass},
+    warnings::Warnings,
     wrap::{FaultyDriver, Op},
 };
 

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::{
-    meter::Warnings,
     rig::{Rig, Task, pass},
+    warnings::Warnings,
     wrap::{Around, Op, Wrapped},
 };
 

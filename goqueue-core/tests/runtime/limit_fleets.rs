@@ -62,7 +62,7 @@ fn start_with(rig: &Rig, workers: usize, set: fn(WorkerBuilder) -> WorkerBuilder
     starts
 }
 
-async fn limited(limit: impl FnOnce(Limit) -> Limit) -> (Rig, Meter) {
+async fn limited(limit: impl FnOnce(Limit) -> Limit) -> (Rig, Arc<Meter>) {
     let (rig, meter) = Meter::rig();
     let limit = limit(Limit::new(["default"]));
     rig.queue.set_limit("api", limit).await.unwrap();

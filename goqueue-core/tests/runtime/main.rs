@@ -22,6 +22,7 @@ mod held_groups;
 mod history;
 mod hooks;
 mod idle;
+mod inspecting;
 mod kinds;
 mod leases;
 mod life_cycle;
@@ -59,6 +60,7 @@ mod slow_backend;
 mod starting;
 mod suspects;
 mod waits;
+mod warnings;
 mod watching;
 
 // Included by path, so that these tests do not wait for the cases of the conformance suite to compile.

@@ -6,10 +6,8 @@ use futures_util::future::join_all;
 use goqueue_core::{JobStatus, WorkerHandle};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{
-    meter::{Meter, ROUND_TRIP},
-    *,
-};
+use super::*;
+use crate::meter::{Meter, ROUND_TRIP};
 
 type Times = Arc<Mutex<Vec<Instant>>>;
 
@@ -119,7 +117,7 @@ async fn many_workers_of_one_batch_rarely_meet() {
         let batch = fleet.far().batch("b").enqueue_all((0..1_100).map(uneven));
         let status = batch.await.unwrap().wait(DAY).await;
         assert_eq!(counts(status), (BatchState::Succeeded, [1_100, 0, 0, 0]));
-        let failed = fleet.meter.conflicts.take() as f64 / 1_100.0;
+        let failed = fleet.meter.take().conflicts as f64 / 1_100.0;
         at_most("failed writes per member", failed, 0.1);
     }
 }
@@ -133,7 +131,7 @@ async fn a_wide_workflow_moves_few_bytes() {
     let id = flow.enqueue().await.unwrap().id();
     let status = fleet.near.workflow_by_id(id).wait(DAY).await;
     assert_eq!(counts(status), (BatchState::Succeeded, [10_000, 0, 0, 0]));
-    at_most("bytes per job", fleet.meter.bytes.take() / 10_000, 5_000);
+    at_most("bytes per job", fleet.meter.take().bytes / 10_000, 5_000);
 }
 
 #[tokio::test(start_paused = true)]
@@ -141,7 +139,7 @@ async fn members_that_may_have_copies_share_their_calls() {
     for is_added in [true, false] {
         let fleet = Fleet::new();
         fleet.start_all(1, 32).await;
-        fleet.meter.calls.take();
+        fleet.meter.take();
         let batch = fleet.near.batch("b");
         let id = if is_added {
             batch.enqueue_all([Add(1_000)]).await.unwrap().id()
@@ -153,7 +151,7 @@ async fn members_that_may_have_copies_share_their_calls() {
         };
         let status = fleet.near.batch_by_id(id).wait(DAY).await.unwrap();
         assert_eq!(status.succeeded, 1_000 + u64::from(is_added));
-        at_most("calls", fleet.meter.calls.take(), 250);
+        at_most("calls", fleet.meter.take().calls, 250);
     }
 }
 
@@ -191,7 +189,7 @@ async fn workflows_in_a_backlog_share_their_calls() {
         moment(async || worker.stats().succeeded == 3 * workflows).await;
         at_most(
             "calls",
-            fleet.meter.calls.take() as f64 / workflows as f64,
+            fleet.meter.take().calls as f64 / workflows as f64,
             6.0,
         );
         for flow in flows {
@@ -244,9 +242,9 @@ async fn one_read_a_second_follows_all_workflows_of_a_worker() {
     }
     sleep(5 * SECOND).await;
     assert_eq!(fleet.times.lock().len(), 32);
-    fleet.meter.reads.take();
+    fleet.meter.take();
     sleep(MINUTE).await;
-    at_most("reads a minute", fleet.meter.reads.take(), 60);
+    at_most("reads a minute", fleet.meter.take().reads, 60);
 }
 
 #[tokio::test(start_paused = true)]
@@ -262,7 +260,7 @@ async fn concurrent_replacements_take_a_few_calls_each() {
     let mut waiting = 0;
     let ids = join_all((0..200).map(replace)).await;
     // Two pushes, the intention and its deletion, the read, the write and the announcement of the outcome, and the read of the steps.
-    at_most("calls", fleet.meter.calls.take(), 8 * 200 + 1);
+    at_most("calls", fleet.meter.take().calls, 8 * 200 + 1);
     for id in ids {
         match fleet.near.job("default", id).status().await.unwrap() {
             JobStatus::Waiting => waiting += 1,
@@ -293,7 +291,7 @@ async fn a_caller_learns_of_an_end_at_once() {
         assert_eq!(job.result::<u64>(DAY).await.unwrap(), millis);
         let late = fleet.times.lock().last().unwrap().elapsed();
         at_most("result", late, 3 * ROUND_TRIP);
-        at_most("reads", caller.reads.take(), reads);
+        at_most("reads", caller.take().reads, reads);
     }
 
     let batch = fleet
@@ -309,7 +307,7 @@ async fn a_caller_learns_of_an_end_at_once() {
     let ended = moment(async || batch.status().await.unwrap().has_ended());
     let (returned, ended) = tokio::join!(wait, ended);
     at_most("wait", returned - ended, 3 * ROUND_TRIP);
-    at_most("reads", caller.reads.take(), 7);
+    at_most("reads", caller.take().reads, 7);
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,7 +8,6 @@ mod deletion;
 mod duplicates;
 mod edges;
 mod keys;
-mod meter;
 mod model;
 mod old_records;
 mod operators;

@@ -7,7 +7,7 @@ use goqueue_core::{
 use goqueue_memory::MemoryDriver;
 
 use super::*;
-use crate::{meter::Warnings, rig::without_lookups};
+use crate::{rig::without_lookups, warnings::Warnings};
 
 async fn snapshot(app: &App) -> Vec<RecordWrite> {
     let store = app.queue.state_store().unwrap();

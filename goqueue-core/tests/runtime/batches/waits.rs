@@ -9,9 +9,9 @@ use goqueue_core::{
 
 use super::*;
 use crate::{
+    inspecting::Inspecting,
     rig::without_lookups,
-    waits::costs::Distant,
-    wrap::{Faults, Op, Wrapped},
+    wrap::{Faults, Op},
 };
 
 pub(super) async fn pass_days(app: &App, days: u32) {
@@ -431,7 +431,7 @@ async fn a_blocking_job_is_seen_although_it_is_snoozed_during_the_search() {
             let verdict = Verdict::Release { delay: DAY };
             driver.settle(vec![Settlement { lease, verdict }]).await
         };
-        let distant = Queue::new(Wrapped(Distant(Arc::clone(driver))));
+        let distant = Queue::new(Inspecting::distant(driver));
         let (drained, snoozed) =
             tokio::join!(app.worker(&distant).build().unwrap().drain(), snooze);
         drained.and(snoozed).unwrap();

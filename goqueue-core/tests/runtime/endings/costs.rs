@@ -1,120 +1,16 @@
 //! What the end of one job or batch costs does not depend on other jobs.
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
-use async_trait::async_trait;
-use goqueue_core::{
-    Enqueued, Result,
-    driver::{
-        DeadLetterInfo, Driver, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, Removal,
-        Selection,
-    },
-};
+use goqueue_core::Enqueued;
 use goqueue_memory::MemoryDriver;
 
 use super::*;
-use crate::wrap::{Around, Wrapped};
+use crate::inspecting::{Inspecting, Lookups};
 
-#[derive(Debug, Default)]
-struct Counts {
-    /// The jobs that `peek` has returned. Only the reviews of workers use `quick_peek`.
-    listed: AtomicUsize,
-    reviewed_bytes: AtomicUsize,
-    by_id: AtomicUsize,
-}
-
-#[derive(Debug)]
-struct Counting(Arc<dyn Driver>, Arc<Counts>);
-
-fn rig() -> (Rig, Arc<Counts>) {
-    let counts = Arc::<Counts>::default();
-    let driver = Counting(Arc::new(MemoryDriver::new()), Arc::clone(&counts));
-    (Rig::on(Arc::new(Wrapped(driver))), counts)
-}
-
-impl Counting {
-    fn own(&self) -> &dyn Inspect {
-        self.0.inspect().unwrap()
-    }
-}
-
-impl Around for Counting {
-    fn inner(&self) -> &Arc<dyn Driver> {
-        &self.0
-    }
-
-    fn inspect(&self) -> Option<&dyn Inspect> {
-        Some(self)
-    }
-}
-
-#[async_trait]
-impl Inspect for Counting {
-    async fn peek(
-        &self,
-        queue: &QueueName,
-        state: JobState,
-        page: PageRequest,
-    ) -> Result<Page<JobInfo>> {
-        let page = self.own().peek(queue, state, page).await?;
-        self.1.listed.fetch_add(page.items.len(), Relaxed);
-        Ok(page)
-    }
-
-    async fn quick_peek(
-        &self,
-        queue: &QueueName,
-        state: JobState,
-        page: PageRequest,
-    ) -> Result<Page<JobInfo>> {
-        let page = self.own().peek(queue, state, page).await?;
-        self.1
-            .reviewed_bytes
-            .fetch_add(page.items.iter().map(|job| job.body.len()).sum(), Relaxed);
-        Ok(page)
-    }
-
-    async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
-        self.1.by_id.fetch_add(1, Relaxed);
-        self.own().job(queue, id).await
-    }
-
-    async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
-        self.1.by_id.fetch_add(1, Relaxed);
-        self.own().remove(queue, id).await
-    }
-
-    async fn queues(&self) -> Result<Vec<QueueName>> {
-        self.own().queues().await
-    }
-
-    async fn stats(&self, queue: &QueueName) -> Result<QueueStats> {
-        self.own().stats(queue).await
-    }
-
-    async fn dead_letters(
-        &self,
-        queue: &QueueName,
-        page: PageRequest,
-    ) -> Result<Page<DeadLetterInfo>> {
-        self.own().dead_letters(queue, page).await
-    }
-
-    async fn dead_letter(&self, queue: &QueueName, id: JobId) -> Result<Option<DeadLetterInfo>> {
-        self.own().dead_letter(queue, id).await
-    }
-
-    async fn requeue_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
-        self.own().requeue_dead(queue, which).await
-    }
-
-    async fn delete_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
-        self.own().delete_dead(queue, which).await
-    }
-
-    async fn purge(&self, queue: &QueueName) -> Result<u64> {
-        self.own().purge(queue).await
-    }
+fn rig() -> (Rig, Arc<Lookups>) {
+    let (driver, counts) = Inspecting::counted(Arc::new(MemoryDriver::new()));
+    (Rig::on(Arc::new(driver)), counts)
 }
 
 async fn add_delayed(queue: &Queue, jobs: usize, bytes: usize) {

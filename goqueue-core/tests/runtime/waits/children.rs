@@ -6,10 +6,11 @@ use goqueue_core::{
     driver::{JobState, NewJob, Selection},
 };
 
-use super::{costs::Distant, *};
+use super::*;
+use crate::inspecting::Inspecting;
 use crate::{
     rig::{pass, without_lookups},
-    wrap::{Faults, FaultyDriver, Op, Wrapped},
+    wrap::{Faults, FaultyDriver, Op},
 };
 
 /// The parent calls a child, which calls a grandchild in a queue that no worker serves.
@@ -201,7 +202,7 @@ async fn a_copy_of_a_child_runs_if_the_chosen_one_is_dead_or_outdated() {
 async fn a_purge_ends_a_call_that_began_while_it_lasted() {
     goqueue_core::system::simulate(1, std::time::SystemTime::now());
     let mut stage = Stage::new(family);
-    let distant = Wrapped(Distant(Arc::clone(stage.queue.driver())));
+    let distant = Inspecting::distant(stage.queue.driver());
     stage.queue = without_lookups(Arc::new(distant));
     tokio::spawn(stage.worker().build().unwrap().run());
     pass(1).await;
@@ -221,7 +222,7 @@ async fn a_purge_ends_a_call_that_began_while_it_lasted() {
 async fn a_purge_whose_caller_is_lost_ends_earlier_calls_and_no_later_ones() {
     goqueue_core::system::simulate(1, std::time::SystemTime::now());
     let mut stage = Stage::new(family);
-    let distant = Wrapped(Distant(Arc::clone(stage.queue.driver())));
+    let distant = Inspecting::distant(stage.queue.driver());
     stage.queue = without_lookups(Arc::new(distant));
     tokio::spawn(stage.worker().build().unwrap().run());
     stage.queue.enqueue(role("child")).await.unwrap();

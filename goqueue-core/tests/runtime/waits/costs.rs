@@ -1,19 +1,17 @@
 //! How many calls waits take, in all and one after the other.
 
 use futures_util::future::try_join_all;
-use goqueue_core::{
-    QueueName, Result, async_trait,
-    driver::{DeadLetterInfo, Driver, Inspect, JobInfo, JobState, Page, QueueStats, Selection},
-};
+use goqueue_core::{QueueName, driver::Driver};
 use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::{
+    inspecting::Inspecting,
+    meter::ROUND_TRIP as TRIP,
     rig::pass,
-    wrap::{Around, FaultControl, FaultyDriver, Op, Wrapped},
+    wrap::{FaultControl, FaultyDriver, Op},
 };
 
-const TRIP: Duration = Duration::from_millis(10);
 const OPS: [Op; 6] = [
     Op::Push,
     Op::Claim,
@@ -22,45 +20,6 @@ const OPS: [Op; 6] = [
     Op::State,
     Op::StateWrite,
 ];
-
-/// Delays the calls of [`Inspect`], which a [`FaultyDriver`] does not.
-#[derive(Debug)]
-pub(crate) struct Distant(pub(crate) Arc<dyn Driver>);
-
-impl Around for Distant {
-    fn inner(&self) -> &Arc<dyn Driver> {
-        &self.0
-    }
-
-    fn inspect(&self) -> Option<&dyn Inspect> {
-        Some(self)
-    }
-}
-
-macro_rules! delayed {
-    ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {
-        #[async_trait]
-        impl Inspect for Distant {$(
-            async fn $name(&self, $($argument: $type),*) -> Result<$result> {
-                sleep(TRIP).await;
-                self.0.inspect().unwrap().$name($($argument),*).await
-            }
-        )*}
-    };
-}
-
-delayed! {
-    queues() -> Vec<QueueName>;
-    stats(queue: &QueueName) -> QueueStats;
-    peek(queue: &QueueName, state: JobState, page: PageRequest) -> Page<JobInfo>;
-    job(queue: &QueueName, id: JobId) -> Option<JobInfo>;
-    run_now(queue: &QueueName, ids: &[JobId]) -> u64;
-    dead_letters(queue: &QueueName, page: PageRequest) -> Page<DeadLetterInfo>;
-    dead_letter(queue: &QueueName, id: JobId) -> Option<DeadLetterInfo>;
-    requeue_dead(queue: &QueueName, which: Selection) -> u64;
-    delete_dead(queue: &QueueName, which: Selection) -> u64;
-    purge(queue: &QueueName) -> u64;
-}
 
 pub(super) fn count_calls(stage: &mut Stage, driver: Arc<dyn Driver>) -> FaultControl {
     let driver = FaultyDriver::new(driver);
@@ -81,7 +40,7 @@ async fn call_of(child: Duration) -> f64 {
         }
         Ok(())
     });
-    let distant = Arc::new(Wrapped(Distant(Arc::clone(stage.queue.driver()))));
+    let distant = Arc::new(Inspecting::distant(stage.queue.driver()));
     let faults = count_calls(&mut stage, distant);
     OPS.iter().for_each(|op| faults.slow(*op, TRIP));
     tokio::spawn(stage.worker().build().unwrap().run());

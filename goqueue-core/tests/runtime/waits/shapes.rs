@@ -9,7 +9,7 @@ use goqueue_core::wait::StepState;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
-use crate::{meter::Warnings, rig::pass, wrap::Op};
+use crate::{rig::pass, warnings::Warnings, wrap::Op};
 
 pub(super) fn warned(warnings: &Warnings, of: &str) -> usize {
     let warnings = warnings.0.lock();

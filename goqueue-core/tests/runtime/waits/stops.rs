@@ -4,7 +4,7 @@ use futures_util::{StreamExt, stream};
 use tokio::time::sleep;
 
 use super::{shapes::warned, *};
-use crate::{meter::Warnings, rig::pass};
+use crate::{rig::pass, warnings::Warnings};
 
 #[tokio::test(start_paused = true)]
 async fn a_caught_error_outlasts_its_worker_but_not_a_failure_of_its_job() {
