@@ -1,29 +1,36 @@
-//! Ends a job that is cancelled by name, when a new job needs its unique key.
+//! Ends a cancelled job when a new job needs its unique key.
 //!
-//! Such a job stays in its queue until a worker removes it. A single enqueue checks for it only when it meets a duplicate. Many
-//! jobs are checked before they are stored, since a job that is stored later would lose its place among those with its ordering key.
+//! A job that is cancelled by name or with its batch stays in its queue until a worker removes it, and a running one until it has
+//! stopped. A single enqueue checks for that only when it meets a duplicate. Many jobs are also checked before they are stored, since
+//! a job that is stored later loses its place among those with its ordering key.
 //!
 //! Taking only the key away would not do: a worker that has not read the cancellation yet could start the job beside the new one.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, iter, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Cancellations, cancellations_key, is_requeued};
 use crate::{
+    batch::{
+        BatchId,
+        end::removal::member_in,
+        records::{head::Head, ledger::Ledger},
+    },
     concurrent,
     driver::{Feature, JobInfo, JobState, NewJob, PushOutcome, Removal},
     ending::{Cause, Ties},
-    error::Result,
-    job::QueueName,
+    error::{Error, Result},
+    job::{JobId, QueueName},
     queue::Queue,
     sorted::set_of,
+    store::decode,
 };
 
-/// How long an enqueue waits for the list of cancellations. Jobs are also enqueued while the state store is away.
+/// How long an enqueue waits for the cancellations. It works without the state store.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// For how many milliseconds after a cancellation by name keys are checked. Workers have removed the jobs long before.
+/// For how long after a cancellation by name the check is made, in milliseconds. Workers have removed the jobs by then.
 const RECENT: u64 = 3_600_000;
 /// The number of keys that are checked at the same time.
 const AT_ONCE: usize = 16;
@@ -31,46 +38,133 @@ const AT_ONCE: usize = 16;
 const STOPPING: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// What the state store says about the cancelled jobs of a queue.
+#[derive(Default)]
+struct Known {
+    list: Cancellations,
+    has_recent_names: bool,
+    /// The heads of the cancelled batches that were asked for.
+    batches: Vec<(BatchId, Head)>,
+}
+
+impl Known {
+    /// Returns why a job is cancelled, if its id is enough to tell.
+    fn cause_of(&self, id: JobId) -> Option<Cause> {
+        if self.list.has_job(id) {
+            return Some(Cause::Cancelled);
+        }
+        let (batch, role) = BatchId::of_job(id)?;
+        let (_, head) = self.batches.iter().find(|(other, _)| *other == batch)?;
+        head.cancels(role).then_some(Cause::BatchCancelled)
+    }
+}
+
 impl Queue {
-    /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does. None is a duplicate of a job that is cancelled by name.
-    pub(crate) async fn push_past_cancelled(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
+    /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does, after it has ended those holders of their keys that are
+    /// cancelled by id or by name.
+    async fn push_past_listed(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
         let with_keys = || jobs.iter().filter(|job| job.unique.is_some());
         for queue in set_of(with_keys().map(|job| &job.queue)) {
-            if let Some(list) = self.recent_names(queue).await {
+            let known = self.cancellations(queue, &[]).await;
+            if known.has_recent_names || known.list.has_jobs() {
                 let own = with_keys().filter(|job| job.queue == *queue);
-                let keys = set_of(own.filter_map(key_of));
-                self.end_holders(&list, queue, Vec::from_iter(keys)).await?;
+                let keys = Vec::from_iter(set_of(own.filter_map(key_of)));
+                self.end_holders(&known, queue, keys).await?;
             }
         }
         self.driver().push(jobs).await
     }
 
-    /// Like [`push_past_cancelled`](Self::push_past_cancelled), for one job.
+    /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does. None is a duplicate of a cancelled job that stops in time.
+    pub(crate) async fn push_past_cancelled(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
+        let with_keys = jobs.iter().enumerate();
+        let with_keys = with_keys.filter(|(_, job)| job.unique.is_some());
+        let with_keys = Vec::from_iter(with_keys.map(|(at, job)| (at, job.clone())));
+        let mut outcomes = self.push_past_listed(jobs).await?;
+        let mut duplicates = BTreeMap::<_, Vec<_>>::new();
+        for (at, job) in with_keys {
+            if let Some(&PushOutcome::Duplicate(holder)) = outcomes.get(at)
+                && may_yield_for_batch(holder, &job)
+            {
+                let of_queue = duplicates.entry(job.queue.clone()).or_default();
+                of_queue.push((at, holder, job));
+            }
+        }
+        for (queue, mut again) in duplicates {
+            let holders = Vec::from_iter(again.iter().map(|(_, holder, _)| *holder));
+            let known = self.cancellations(&queue, &holders).await;
+            again.retain(|(_, holder, _)| known.cause_of(*holder) == Some(Cause::BatchCancelled));
+            if again.is_empty() {
+                continue;
+            }
+            let jobs = Vec::from_iter(again.iter().map(|(.., job)| job.clone()));
+            let keys = Vec::from_iter(set_of(again.iter().filter_map(|(.., job)| key_of(job))));
+            let pushed = match self.end_holders(&known, &queue, keys).await {
+                Ok(()) => self.driver().push(jobs).await,
+                Err(error) => Err(error),
+            };
+            // An error must not hide that the other jobs are stored.
+            let pushed = pushed.unwrap_or_else(|error| {
+                let refusal = |error| PushOutcome::Refused(Error::Batch(error));
+                Vec::from_iter(iter::repeat_n(Arc::new(error), again.len()).map(refusal))
+            });
+            for ((at, ..), outcome) in again.iter().zip(pushed) {
+                outcomes[*at] = outcome;
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Likewise for one job with a unique key.
     pub(crate) async fn push_one_past_cancelled(&self, job: NewJob) -> Result<PushOutcome> {
         let outcome = self.driver().push_one(job.clone()).await?;
-        if matches!(outcome, PushOutcome::Duplicate(holder) if holder != job.id)
-            && let Some(list) = self.recent_names(&job.queue).await
+        if let PushOutcome::Duplicate(holder) = outcome
+            && holder != job.id
         {
-            let keys = Vec::from_iter(key_of(&job));
-            self.end_holders(&list, &job.queue, keys).await?;
-            return self.driver().push_one(job).await;
+            let member = may_yield_for_batch(holder, &job).then_some(holder);
+            let known = self.cancellations(&job.queue, member.as_slice()).await;
+            if known.has_recent_names || known.cause_of(holder).is_some() {
+                let keys = Vec::from_iter(key_of(&job));
+                self.end_holders(&known, &job.queue, keys).await?;
+                return self.driver().push_one(job).await;
+            }
         }
         Ok(outcome)
     }
 
-    /// Returns the cancellations of a queue if one by name is recent, they can be read, and the backend can find the holder of a key.
-    async fn recent_names(&self, queue: &QueueName) -> Option<Cancellations> {
+    /// Reads the cancellations of a queue, and in the same call the batches of these jobs. Knows nothing if that fails, or if the backend
+    /// cannot find the holder of a key.
+    async fn cancellations(&self, queue: &QueueName, jobs: &[JobId]) -> Known {
         let can_find = self.can_look_up() && self.driver().routing_for(Feature::Replace).is_some();
-        let store = self.optional_store().filter(|_| can_find)?;
-        let list = timeout(PATIENCE, store.get(&cancellations_key(queue))).await;
-        let list: Cancellations = list.ok()?.ok()??;
-        (list.last_name_at()? + RECENT > self.now_millis()).then_some(list)
+        let Some(store) = self.optional_store().filter(|_| can_find) else {
+            return Known::default();
+        };
+        let batches = set_of(jobs.iter().filter_map(|id| Some(BatchId::of_job(*id)?.0)));
+        let mut keys = vec![cancellations_key(queue)];
+        keys.extend(batches.iter().map(|id| Ledger::new(self, *id).head_key()));
+        let Ok(Ok(records)) = timeout(PATIENCE, store.read(&keys)).await else {
+            return Known::default();
+        };
+        let mut records = keys.iter().zip(&records);
+        let list = records.next();
+        let list = list.and_then(|(key, record)| decode(key, record.as_ref()).ok()?);
+        let list: Cancellations = list.unwrap_or_default();
+        let cancelled = |(id, (key, record)): (BatchId, (_, &Option<_>))| {
+            let head: Head = decode(key, record.as_ref()).ok()??;
+            head.cancelled_at.is_some().then_some((id, head))
+        };
+        Known {
+            has_recent_names: (list.last_name_at())
+                .is_some_and(|at| at + RECENT > self.now_millis()),
+            list,
+            batches: Vec::from_iter(batches.into_iter().zip(records).filter_map(cancelled)),
+        }
     }
 
-    /// Removes the holders of these keys that are cancelled by name. Waits a while for those that a worker has.
+    /// Removes the holders of these keys that are cancelled. Waits a while for those that a worker has.
     fn end_holders<'a>(
         &'a self,
-        list: &'a Cancellations,
+        known: &'a Known,
         queue: &'a QueueName,
         mut keys: Vec<&'a str>,
     ) -> BoxFuture<'a, Result<()>> {
@@ -79,20 +173,28 @@ impl Queue {
             loop {
                 let mut lookups = Vec::new();
                 for key in &keys {
-                    lookups.push(self.cancelled_holder(list, queue, key));
+                    lookups.push(self.cancelled_holder(known, queue, key));
                 }
                 let holders = concurrent::try_buffered(AT_ONCE, lookups).await?;
                 let (mut taken, mut waiting) = (Vec::new(), Vec::new());
                 for (key, holder) in keys.into_iter().zip(holders) {
-                    let Some(holder) = holder else { continue };
+                    let Some((holder, cause)) = holder else {
+                        continue;
+                    };
                     taken.push(key);
                     if holder.state != JobState::Running {
-                        waiting.push(Ties::of_listed(&holder));
+                        waiting.push((cause, Ties::of_listed(&holder)));
                     }
                 }
-                let mut removals = self.end_jobs(queue, waiting, Cause::ByName).await?;
-                removals.retain(|removal| matches!(removal, Removal::Removed(_)));
-                if removals.len() == taken.len() || Instant::now() >= until {
+                let mut removed = 0;
+                while let Some(&(cause, _)) = waiting.first() {
+                    let jobs = waiting.extract_if(.., |(other, _)| *other == cause);
+                    let jobs = Vec::from_iter(jobs.map(|(_, job)| job));
+                    let removals = self.end_jobs(queue, jobs, cause).await?;
+                    let is_removed = |one: &&Removal| matches!(one, Removal::Removed(_));
+                    removed += removals.iter().filter(is_removed).count();
+                }
+                if removed == taken.len() || Instant::now() >= until {
                     return Ok(());
                 }
                 keys = taken;
@@ -101,25 +203,40 @@ impl Queue {
         })
     }
 
-    /// Returns the job that has a key, if it is cancelled by name.
+    /// Returns the job that has a key, if it is cancelled.
     async fn cancelled_holder(
         &self,
-        list: &Cancellations,
+        known: &Known,
         queue: &QueueName,
         key: &str,
-    ) -> Result<Option<JobInfo>> {
+    ) -> Result<Option<(JobInfo, Cause)>> {
         let routing = self.driver().routing();
         let routing = routing.ok_or_else(|| self.unsupported("unique_key"))?;
-        let Some(id) = routing.key_holder(queue, key).await? else {
+        let holder = routing.key_holder(queue, key).await?;
+        let may_be_cancelled = |id: &JobId| known.has_recent_names || known.cause_of(*id).is_some();
+        let Some(id) = holder.filter(may_be_cancelled) else {
             return Ok(None);
         };
-        let holder = self.look_up(queue, id).await?;
-        let is_cancelled = match holder.as_ref().and_then(|job| list.by_name_in(&job.body)) {
-            Some(at) if list.has_requeued => !is_requeued(self.store("cancel")?, id, at).await?,
+        let Some(holder) = self.look_up(queue, id).await? else {
+            return Ok(None);
+        };
+        if let Some(cause) = known.cause_of(id) {
+            return Ok(Some((holder, cause)));
+        }
+        let is_cancelled = match known.list.by_name_in(&holder.body) {
+            Some(at) if known.list.has_requeued => {
+                !is_requeued(self.store("cancel")?, id, at).await?
+            }
             at => at.is_some(),
         };
-        Ok(holder.filter(|_| is_cancelled))
+        Ok(is_cancelled.then_some((holder, Cause::ByName)))
     }
+}
+
+/// Returns whether to check if the holder belongs to a cancelled batch. A new job of a batch has its own rules for that, which
+/// `batch/running/push.rs` applies.
+fn may_yield_for_batch(holder: JobId, new: &NewJob) -> bool {
+    BatchId::of_job(holder).is_some() && member_in(&new.body).is_none()
 }
 
 fn key_of(job: &NewJob) -> Option<&str> {

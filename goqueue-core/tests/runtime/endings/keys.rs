@@ -1,4 +1,4 @@
-//! New jobs that need the unique keys of jobs that are cancelled by name.
+//! New jobs that need the unique keys of cancelled jobs.
 
 use goqueue_core::{Enqueued, JobOptions, WorkerBuilder};
 
@@ -102,4 +102,53 @@ async fn a_dead_letter_that_is_retried_after_the_cancellation_keeps_its_key() {
     assert_eq!(queue.jobs().retry().await.unwrap().done, 1);
     let new = queue.enqueue(corrected(1)).await.unwrap();
     assert_eq!(new, Enqueued::Duplicate(old));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_job_can_be_started_again_right_after_any_cancellation() {
+    for (way, is_bulk) in (0..4).flat_map(|way| [(way, false), (way, true)]) {
+        let rig = Rig::new();
+        let queue = &rig.queue;
+        let batch = queue.batch("b").enqueue_all([wrong(1)]).await.unwrap();
+        rig.process().start(with_mails);
+        pass(5).await;
+        let old = queue.jobs().list().next().await.unwrap().unwrap().id();
+        match way {
+            0 => drop(queue.job("default", old).cancel().await.unwrap()),
+            1 => drop(queue.jobs().unique_keys(["user:1"]).cancel().await.unwrap()),
+            2 => queue.cancel_named("default", Wrong::NAME).await.unwrap(),
+            _ => drop(batch.cancel().await.unwrap()),
+        }
+        let new = match is_bulk {
+            true => queue.enqueue_all([corrected(1)]).await.unwrap()[0],
+            false => queue.enqueue(corrected(1)).await.unwrap(),
+        };
+        assert!(!new.is_duplicate(), "{way}, {is_bulk}");
+        pass(10).await;
+        assert_eq!(rig.started(), ["wrong", "corrected"], "{way}, {is_bulk}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn plain_jobs_take_the_keys_of_a_cancelled_batch_and_not_those_of_a_running_one() {
+    for uses_each in [false, true] {
+        let rig = Rig::new();
+        let queue = &rig.queue;
+        let batch = |users: std::ops::Range<u32>| queue.batch("b").enqueue_all(users.map(wrong));
+        let cancelled = batch(0..50).await.unwrap();
+        batch(50..60).await.unwrap();
+        cancelled.cancel().await.unwrap();
+        let jobs = (0..60).map(corrected);
+        let stored = match uses_each {
+            true => {
+                queue
+                    .enqueue_each(jobs.map(|job| queue.enqueue(job)).collect())
+                    .await
+            }
+            false => queue.enqueue_all(jobs).await.map_err(Into::into),
+        };
+        let duplicates = Vec::from_iter(stored.unwrap().iter().map(Enqueued::is_duplicate));
+        assert_eq!(duplicates, Vec::from_iter((0..60).map(|user| user >= 50)));
+        assert_eq!(waiting(queue).await, 60);
+    }
 }

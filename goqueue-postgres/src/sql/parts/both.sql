@@ -1,2 +1,0 @@
-{first}UNION ALL
-{second}
