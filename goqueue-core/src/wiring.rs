@@ -135,6 +135,14 @@ impl WorkerBuilder {
         self.wire(registry, service)
     }
 
+    /// Builds a worker whose drain leaves the jobs that the rate of their group holds back, so that a test can move the clock for them.
+    /// For `goqueue::testing`; not part of the public API.
+    #[doc(hidden)]
+    pub fn build_for_test(mut self) -> Result<Worker> {
+        self.settings.waits_for_groups = false;
+        self.build()
+    }
+
     /// Returns a function that builds the worker again and again, with the same state and layers. Their drains do not wait
     /// for limits. For `TestQueue`, which moves the clock between the drains; not part of the public API.
     #[doc(hidden)]

@@ -22,6 +22,9 @@ use crate::{
     },
 };
 
+/// How often a drain that waits for a turn asks for other jobs.
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
+
 #[derive(Debug, Default)]
 pub(crate) struct GroupRates {
     /// When the jobs are due that a drain has put off. The backend counts them as scheduled, so the drain would end without them.
@@ -37,7 +40,7 @@ impl Attachment for PutOff {}
 impl AtEnd for GroupRates {
     /// The wait counts from now, so the job is certainly due at its end, however long the release has taken.
     fn settled(&self, shared: &Shared, runs: &[Run]) {
-        if !shared.is_draining() {
+        if !(shared.is_draining() && shared.settings.waits_for_groups) {
             return;
         }
         for run in runs {
@@ -61,7 +64,8 @@ impl BeforeRun for GroupRates {
     fn next_turn(&self) -> Option<BoxFuture<'_, ()>> {
         let turn = *self.turns.lock().first()?;
         Some(Box::pin(async move {
-            sleep_until(turn).await;
+            // Other jobs may become due meanwhile.
+            sleep_until(turn.min(Instant::now() + LOOK_AGAIN)).await;
             let now = Instant::now();
             self.turns.lock().retain(|later| *later > now);
         }))

@@ -127,7 +127,7 @@ pub(crate) trait BeforeRun: Send + Sync {
         false
     }
 
-    /// In a drain, waits until the next job is due that this hook has put off for a rate. Returns `None` if there is none.
+    /// In a drain, waits a while for the next job that this hook has put off for a rate. Returns `None` if there is none.
     fn next_turn(&self) -> Option<BoxFuture<'_, ()>> {
         None
     }

@@ -185,7 +185,8 @@ impl Worker {
     }
 
     /// Runs all due jobs, including those they enqueue, and returns when none are left. Scheduled
-    /// jobs stay in the queue, while it waits for those that a limit or the rate of their group holds back. For tests and one-off commands.
+    /// jobs stay in the queue. It does wait for jobs that a limit holds back, and for those that it has put off for the rate of their
+    /// group. For tests and one-off commands.
     ///
     /// # Errors
     /// As for [`run_until`](Worker::run_until), and also transient errors, since the queues cannot

@@ -31,6 +31,8 @@ pub(crate) struct Settings {
     /// Whether this is one of many drains between which a test moves the clock. It then waits for no limit, and judges the waiting
     /// time of a job by its age.
     pub(crate) skips_time: bool,
+    /// Whether a drain waits for the jobs that it has put off for the rate of their group.
+    pub(crate) waits_for_groups: bool,
 }
 
 impl Settings {

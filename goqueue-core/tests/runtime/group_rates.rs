@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::{
-    rig::{Rig, Task},
+    rig::{Rig, Task, pass},
     wrap::Op,
 };
 
@@ -29,4 +29,19 @@ async fn a_drain_waits_for_the_rate_of_a_group_and_not_for_a_delay() {
         assert_eq!(rig.started(), ["due"; 5], "{slots}, {settling}");
         assert!(began.elapsed() >= Duration::from_secs(12));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_that_waits_for_one_group_runs_other_jobs_meanwhile() {
+    let rig = Rig::new();
+    for _ in 0..2 {
+        let job = rig.queue.enqueue(Task("slow".into(), 0));
+        job.group("acme").group_rate("1/1h").await.unwrap();
+    }
+    let drain = tokio::spawn(rig.build(|worker| worker).drain());
+    pass(60).await;
+    rig.queue.enqueue(Task("other".into(), 0)).await.unwrap();
+    pass(2).await;
+    assert_eq!(rig.started(), ["slow", "other"]);
+    assert_eq!(drain.await.unwrap().unwrap().finished, 3);
 }

@@ -69,7 +69,7 @@ impl QueueExt for Queue {
     }
 
     async fn drain(&self) -> Result<Report> {
-        drain_all(self, WorkerBuilder::build).await
+        drain_all(self, WorkerBuilder::build_for_test).await
     }
 }
 

@@ -137,7 +137,7 @@ impl TestQueue {
     /// # Errors
     /// See [`drain`](TestQueue::drain).
     pub async fn drain_with(&self, worker: WorkerBuilder) -> Result<Report> {
-        worker.build()?.drain().await
+        worker.build_for_test()?.drain().await
     }
 
     /// Returns a worker builder for this queue, to configure and pass to

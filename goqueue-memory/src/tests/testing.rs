@@ -261,3 +261,16 @@ async fn schedules_can_be_turned_off() {
         assert_eq!(report.finished, expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_drains_of_a_test_leave_the_jobs_that_the_rate_of_a_group_holds_back() {
+    let test = TestQueue::new();
+    for _ in 0..3 {
+        let job = test.queue().enqueue(mail("a")).group("acme");
+        job.group_rate("1/1h").await.unwrap();
+    }
+    assert_eq!(test.drain().await.unwrap().finished, 1);
+    test.advance(60 * MINUTE + SECOND);
+    let worker = goqueue_core::Worker::builder(test.queue()).queue("mails", 1);
+    assert_eq!(test.drain_with(worker).await.unwrap().finished, 1);
+}

@@ -77,6 +77,7 @@ impl WorkerBuilder {
             dead_letter: config.dead_letter.mode,
             times_runs: false,
             skips_time: false,
+            waits_for_groups: true,
         };
         Self {
             queue,
