@@ -127,8 +127,8 @@ impl Intention {
         let stays = |_: &mut Ties| !each.next().is_some_and(|at| export.has_removed(*at));
         self.unconfirmed = Vec::from_iter(self.ends.jobs.extract_if(.., stays));
         if self.ends.jobs.len() == removed {
-            // Workers have taken the others, unless the driver has repeated a call whose reply was lost. Only the jobs in the
-            // record are checked for that, as after the loss of the caller.
+            // Most likely workers have taken the others. But a driver that has repeated its call may have removed some of them without
+            // reporting it, so those that a listener wants are looked up.
             let is_wanted = |job: &Ties| queue.end_listeners().any(|one| one.wants(queue, job));
             self.unconfirmed.retain(is_wanted);
         }

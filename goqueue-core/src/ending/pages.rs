@@ -8,12 +8,15 @@ use crate::{
     queue::Queue,
 };
 
-/// The most pages of one cancellation, so that its caller can be interrupted.
-const MOST_PAGES: usize = 10;
+/// One call removes this many jobs, or a quarter of the chosen ones if that is more. Its caller can be interrupted between two calls,
+/// but each reads the queue from its start.
+const PER_CALL: usize = 5_000;
+/// A pass is made if the queue has at most this many jobs for each chosen one.
+const SPARSEST: u64 = 10;
 /// Fewer jobs are not worth a pass.
 pub(crate) const FEW_JOBS: usize = 100;
 
-/// Returns the positions and the ties of the waiting jobs on a page that `is_meant` accepts. It also learns whether a job is due.
+/// Returns the positions and the ties of the waiting jobs on a page that `is_meant` accepts. Its second argument says whether the job is due.
 pub(super) fn choose(
     page: &[ExportedJob],
     mut is_meant: impl FnMut(&Ties, bool) -> bool,
@@ -31,10 +34,11 @@ pub(super) fn choose(
 }
 
 impl Queue {
-    /// Cancels some of `count` jobs of one stage as a purge would, and returns their ids. Only does so if they are at least half of
+    /// Cancels some of `count` jobs of one stage as a purge would, and returns their ids. Only does so if they are at least a tenth of
     /// their queue, since a pass reads the other jobs too, and makes Redis drop its index of ids.
     ///
-    /// A pass removes the oldest jobs first. So it leaves children, and the jobs that may block others.
+    /// A pass removes the oldest jobs first, which could start a blocked job or fail a parent. So it leaves children, and jobs with an
+    /// ordering key or a group, to the caller.
     pub(crate) async fn cancel_pages(
         &self,
         name: &QueueName,
@@ -47,7 +51,7 @@ impl Queue {
             return Ok(cancelled);
         };
         let stats = self.driver_inspect()?.quick_stats(name).await?.stats;
-        if stats.ready + stats.scheduled > 2 * count as u64 {
+        if stats.ready + stats.scheduled > SPARSEST * count as u64 {
             return Ok(cancelled);
         }
         let Some(mut export) = transfer.export(name).await? else {
@@ -57,11 +61,15 @@ impl Queue {
             let job = ties.job.as_deref();
             is_chosen(ties.id) && !takes_turns(job) && stage_of(job, is_ready) as u8 <= stage
         };
-        for _ in 0..MOST_PAGES {
+        let most = count.min(PER_CALL.max(count / 4));
+        // Producers may add jobs as fast as the pass reads them.
+        let mut unread = SPARSEST as usize * count;
+        while cancelled.len() < most && unread > 0 {
             let page = export.next().await?;
             if page.is_empty() {
                 break;
             }
+            unread = unread.saturating_sub(page.len());
             let (positions, jobs) = choose(&page, is_meant);
             if jobs.is_empty() {
                 continue;

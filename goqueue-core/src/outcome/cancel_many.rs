@@ -21,7 +21,8 @@ impl Queue {
     /// It follows the stages of `ending/order.rs`. Within a stage, the oldest job of each ordering key is removed last, since that
     /// lets the next one start.
     ///
-    /// If the jobs `were_live`, one that is in no queue has ended, and gets no result. Otherwise it may wait in a workflow.
+    /// `were_live` says that the ids come from a list of live jobs. A job that is now in no queue has then ended, and gets no result.
+    /// Otherwise such a job may be waiting in a workflow.
     pub(crate) async fn cancel_each(
         &self,
         name: &QueueName,

@@ -73,7 +73,7 @@ pub struct Change {
     source: Source,
     /// The running jobs that were told to stop. A later pass finds them again.
     stopping: BTreeSet<JobId>,
-    /// The stage and the queue whose jobs are no longer cancelled in pages, since that has found few of them.
+    /// The stage and the queue in which a pass has found too few jobs. The rest of them are cancelled by their ids.
     by_id: Option<(u8, QueueName)>,
     /// The settings and counts of a command, or of the requests of the dashboard.
     #[doc(hidden)]
@@ -174,7 +174,7 @@ impl Change {
         self.at.chosen.len() as u64
     }
 
-    /// Reads one page of jobs, or changes some hundred. It cancels up to 5,000 if they are most of their queue. Returns false when the
+    /// Reads one page of jobs, or changes some hundred. It cancels thousands if they are a large part of their queue. Returns false when the
     /// change has ended. After an error, call it again to go on.
     ///
     /// # Errors

@@ -89,3 +89,16 @@ async fn selected_jobs_that_have_ended_cost_few_calls_and_those_that_have_moved_
     assert_eq!((changed.done, changed.unchanged), (1, 399));
     assert!(rig.faults.calls(Op::State) - before < 20);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_campaign_behind_many_other_jobs_is_cancelled_in_pages() {
+    let rig = Rig::new();
+    let others = rig.queue.enqueue_all((0..6_000).map(|_| task("other")));
+    others.await.unwrap();
+    let campaign = rig.queue.enqueue_all((0..1_500).map(|_| task("chosen")));
+    campaign.tag("campaign").await.unwrap();
+    let mut change = rig.queue.jobs().tag("campaign").cancel();
+    while change.changed().done == 0 && change.step().await.unwrap() {}
+    assert_eq!(change.changed().done, 1_500, "one step removes all of them");
+    assert_eq!(waiting(&rig.queue).await, 6_000);
+}
