@@ -46,18 +46,14 @@ impl Queue {
     }
 
     fn search_keys(&self, search: &KeySearch<'_>) -> Vec<JobId> {
-        let needs_scan = match search.ordering_key {
-            // If no job is blocked, the known one is the only one.
-            Some(key) => (self.ordering_keys.get(key))
-                .is_some_and(|blocked| !blocked.is_empty() || search.known.is_none()),
-            None => self.ordering_keys.keys().any(|key| search.covers(key)),
-        };
+        let blocked = self.ordering_keys.get(search.ordering_key);
+        // If no job is blocked, the known one is the only one.
+        let needs_scan = blocked.is_some_and(|jobs| !jobs.is_empty() || search.known.is_none());
         if !needs_scan {
             return Vec::new();
         }
         let is_wanted = |job: &Job| {
-            let key = job.ordering_key.as_deref();
-            key.is_some_and(|key| search.covers(key)) && search.matches(&job.body)
+            job.ordering_key.as_deref() == Some(search.ordering_key) && search.matches(&job.body)
         };
         let all = [&self.waiting, &self.blocked, &self.running];
         let all = all.into_iter().flat_map(|jobs| jobs.values());

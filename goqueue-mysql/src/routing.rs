@@ -35,9 +35,6 @@ pub(crate) const ROUTE: &str = "LEFT(body, 48)";
 /// Computes the [`offset`] of the row `job` from its route.
 pub(crate) const OFFSET: &str =
     r#"1000000000000000 * FIELD(LEFT(job.body, 11), '{"route":"l', '{"route":"h')"#;
-/// Selects the ordering keys that do not begin with `goqueue.replace:`.
-const OTHER_KEYS: &str =
-    "place.ordering_key < 'goqueue.replace:' OR place.ordering_key >= 'goqueue.replace;'";
 /// The most jobs that one call reads.
 const MOST: usize = 1_000;
 /// How long after it is due a job may be committed and is still sorted, in milliseconds.
@@ -249,15 +246,11 @@ impl Routing for MysqlDriver {
 
     async fn search_keys(&self, search: &KeySearch<'_>) -> Result<Vec<JobId>> {
         let shared = self.shared();
-        let keys = match search.ordering_key {
-            Some(key) => format!("place.ordering_key = {}", Hex(key.as_bytes())),
-            None => OTHER_KEYS.into(),
-        };
         let find = sql!(
             "without_key",
             shared.settings.prefix,
             queue = Name(search.queue),
-            keys = keys
+            key = Hex(search.ordering_key.as_bytes())
         );
         let ids = async {
             let mut ids = Vec::new();

@@ -16,7 +16,7 @@ use crate::{
 
 /// How long the caller's transaction waits for a statement on a connection of the driver.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The same if that statement may be waiting for the connection of the caller itself.
+/// The limit if the pool or a pooler may have no connection for it until the caller's transaction ends.
 const SHORT_PATIENCE: Duration = Duration::from_millis(250);
 
 /// Returns the queues and the unique keys as parameters.
@@ -115,7 +115,7 @@ pub(crate) async fn raise_predecessors(runner: &mut Runner<'_>, jobs: &[NewJob])
 /// Raises the committed jobs with the unique keys of these jobs, on a connection of the driver. An update in the caller's transaction
 /// would lock a job, and so block the call that acknowledges its predecessor.
 ///
-/// That transaction does not wait for the connection, since a pooler may have none left until it ends.
+/// The caller only waits for this if a connection is certain to be free. A pooler may have none left until that transaction ends.
 async fn raise(runner: &mut Runner<'_>, jobs: &[&NewJob], to: Priority) {
     let Some(own) = runner.outside() else {
         return Box::pin(raise_committed(runner, jobs, to)).await;

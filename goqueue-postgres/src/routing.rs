@@ -73,9 +73,10 @@ impl Routing for PostgresDriver {
 
     async fn search_keys(&self, search: &KeySearch<'_>) -> Result<Vec<JobId>> {
         let queue = search.queue.as_str();
-        let find = || match search.ordering_key {
-            Some(key) => sqlx::query(sql::WITHOUT_KEY).bind(queue).bind(key),
-            None => sqlx::query(sql::WITHOUT_KEY_OF_OTHERS).bind(queue),
+        let find = || {
+            sqlx::query(sql!("without_key"))
+                .bind(queue)
+                .bind(search.ordering_key)
         };
         let mut ids = Vec::new();
         for row in self.connections().rows("read a unique key", find).await? {

@@ -65,14 +65,6 @@ pub(crate) const TRY_KEYS: &str =
     sql!("try_keys", holder = HOLDER, try_key = sql!("parts/try_key"));
 pub(crate) const PUSH_IF_FREE: &str = sql!("push_if_free", try_key = sql!("parts/try_key"));
 
-pub(crate) const WITHOUT_KEY: &str = sql!("without_key", range = "BETWEEN $2 AND $2");
-/// Leaves out the ordering keys that begin with `goqueue.replace:`.
-pub(crate) const WITHOUT_KEY_OF_OTHERS: &str = sql!(
-    "parts/both",
-    first = sql!("without_key", range = "BETWEEN '' AND 'goqueue.replace:'"),
-    second = sql!("without_key", range = ">= 'goqueue.replace;'")
-);
-
 pub(crate) const PUSH_UNIQUE: &str = sql!("push_unique", number = "", seq = "", order = "");
 /// Numbers the jobs in the order of the call, and inserts them in the order of their keys. So two calls cannot deadlock.
 pub(crate) const PUSH_BY_KEY: &str = sql!(

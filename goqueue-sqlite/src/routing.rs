@@ -8,7 +8,6 @@ use async_trait::async_trait;
 use goqueue_core::{
     JobId, Priority, QueueName, Result,
     driver::{Feature, KeySearch, ReadyPriorities, Routing},
-    job::{MAX_KEY, reserved::REPLACE},
 };
 use rusqlite::{Connection, OptionalExtension, params};
 
@@ -40,18 +39,6 @@ fn ready_priorities(tx: &Tx<'_>, queue: &str) -> rusqlite::Result<ReadyPrioritie
         any.exists(params![queue, first, last])
     });
     Ok(ReadyPriorities::new([high?, normal?, low?], sorted == MOST))
-}
-
-/// Returns the first and the last ordering key of each range that a search covers.
-fn ranges(search: &KeySearch<'_>) -> Vec<[String; 2]> {
-    match search.ordering_key {
-        Some(key) => vec![[key.into(), key.into()]],
-        // Hexadecimal digits follow the prefix.
-        None => vec![
-            [String::new(), REPLACE.into()],
-            [format!("{REPLACE}g"), char::MAX.to_string().repeat(MAX_KEY)],
-        ],
-    }
 }
 
 #[async_trait]
@@ -86,16 +73,14 @@ impl Routing for SqliteDriver {
     }
 
     async fn search_keys(&self, search: &KeySearch<'_>) -> Result<Vec<JobId>> {
-        let (queue, ranges) = (search.queue.to_string(), ranges(search));
+        let (queue, key) = (search.queue.to_string(), search.ordering_key.to_owned());
         let read = move |connection: &Connection| {
             let mut find = connection.prepare_cached(sql!("without_key"))?;
             let mut jobs = Vec::new();
-            for [first, last] in ranges {
-                let mut rows = find.query(params![queue, first, last])?;
-                while let Some(row) = rows.next()? {
-                    let body = row.get_ref("body")?.as_bytes()?.to_vec();
-                    jobs.push((job_id(row.get("id")?), body));
-                }
+            let mut rows = find.query(params![queue, key])?;
+            while let Some(row) = rows.next()? {
+                let body = row.get_ref("body")?.as_bytes()?.to_vec();
+                jobs.push((job_id(row.get("id")?), body));
             }
             Ok(jobs)
         };

@@ -19,30 +19,29 @@ use super::{
 pub async fn a_selection_by_key_cancels_extra_jobs<D: Database>() {
     let app = Application::<D>::at_read_committed().await;
     let queue = &app.queue;
-    for ordering_key in [None, Some("account"), Some("user")] {
-        for has_holder in [true, false] {
-            let job = |key| {
-                let job = keyed(queue, key, true);
-                ordering_key.into_iter().fold(job, Enqueue::ordering_key)
-            };
-            let (mut first, mut second) = (app.begin().await, app.begin().await);
-            for key in ["key", "other"] {
-                first.store(job(key)).await;
-                second.store(job(key)).await;
-                second.store(job(key)).await;
-            }
-            second.commit().await;
-            if has_holder {
-                first.commit().await;
-            } else {
-                first.roll_back().await;
-            }
-            let each = 2 + u64::from(has_holder);
-            for (key, left) in [("key", each), ("other", 0)] {
-                let changed = queue.jobs().unique_keys([key]).cancel().await.unwrap();
-                assert_eq!(changed.done, each, "{ordering_key:?}, {has_holder}");
-                assert_eq!(queue.jobs().count().await.unwrap(), left);
-            }
+    // Only the holder leads to an ordering key that the program has chosen.
+    for (ordering_key, has_holder) in [(None, true), (None, false), (Some("account"), true)] {
+        let job = |key| {
+            let job = keyed(queue, key, true);
+            ordering_key.into_iter().fold(job, Enqueue::ordering_key)
+        };
+        let (mut first, mut second) = (app.begin().await, app.begin().await);
+        for key in ["key", "other"] {
+            first.store(job(key)).await;
+            second.store(job(key)).await;
+            second.store(job(key)).await;
+        }
+        second.commit().await;
+        if has_holder {
+            first.commit().await;
+        } else {
+            first.roll_back().await;
+        }
+        let each = 2 + u64::from(has_holder);
+        for (key, left) in [("key", each), ("other", 0)] {
+            let changed = queue.jobs().unique_keys([key]).cancel().await.unwrap();
+            assert_eq!(changed.done, each, "{ordering_key:?}, {has_holder}");
+            assert_eq!(queue.jobs().count().await.unwrap(), left);
         }
     }
     app.database.remove().await;

@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use super::{Driver, Lease, Verdict};
 use crate::{
     error::{Error, Result},
-    job::{Envelope, GroupRoute, JobId, Priority, QueueName, reserved::REPLACE},
+    job::{Envelope, GroupRoute, JobId, Priority, QueueName},
 };
 
 /// An option of jobs that needs the support of the driver.
@@ -46,7 +46,7 @@ pub struct KeyHolder {
     pub frees_key: bool,
 }
 
-/// A search for the live jobs that were enqueued with some unique keys, but do not hold them.
+/// A search for the live jobs that were enqueued with a unique key, but do not hold it.
 ///
 /// Such a job has started with `unique_until_started`, has been replaced, or is an [extra job](super::NewJob::to_extra). It has an
 /// ordering key, so only the jobs with such a key have to be read.
@@ -55,29 +55,19 @@ pub struct KeyHolder {
 pub struct KeySearch<'a> {
     /// The queue.
     pub queue: &'a QueueName,
-    /// The ordering key of the jobs. `None` stands for all that do not begin with `goqueue.replace:`.
-    pub ordering_key: Option<&'a str>,
+    /// The ordering key of the jobs.
+    pub ordering_key: &'a str,
     /// A job with that ordering key which the caller has found already.
     pub known: Option<JobId>,
-    /// Sorted.
-    pub(crate) unique_keys: &'a [String],
+    pub(crate) unique_key: &'a str,
 }
 
 impl KeySearch<'_> {
-    /// Returns whether the jobs with an ordering key have to be read.
-    #[must_use]
-    pub fn covers(&self, ordering_key: &str) -> bool {
-        match self.ordering_key {
-            Some(wanted) => ordering_key == wanted,
-            None => !ordering_key.starts_with(REPLACE),
-        }
-    }
-
-    /// Returns whether a job was enqueued with one of the unique keys. This decodes the body.
+    /// Returns whether a job was enqueued with the unique key. This decodes the body.
     #[must_use]
     pub fn matches(&self, body: &[u8]) -> bool {
         let key = Envelope::decode(body).ok().and_then(|job| job.unique_key);
-        key.is_some_and(|key| self.unique_keys.binary_search(&key).is_ok())
+        key.is_some_and(|key| key == self.unique_key)
     }
 }
 
@@ -102,7 +92,7 @@ pub trait Routing: Send + Sync {
         Err(unsupported::<Self>("replace"))
     }
 
-    /// Returns the jobs that a search [covers](KeySearch::covers) and [matches](KeySearch::matches), in any order. It may leave out
+    /// Returns the jobs with the ordering key of a search that it [matches](KeySearch::matches), in any order. It may leave out
     /// those that hold their unique key. The default returns none, so a selection by unique key finds only the holders.
     async fn search_keys(&self, _search: &KeySearch<'_>) -> Result<Vec<JobId>> {
         Ok(Vec::new())

@@ -8,7 +8,7 @@ pub(crate) const BATCH_START: &str = "goqueue.batch.start";
 /// Begins the unique key by which a moved job is recognized.
 pub(crate) const MOVED: &str = "goqueue.moved:";
 /// Begins the ordering key that a job with `replace` or `unique_until_started` gets if it has none of its own.
-pub const REPLACE: &str = "goqueue.replace:";
+pub(crate) const REPLACE: &str = "goqueue.replace:";
 /// Begins the unique key of a job whose request had an `Idempotency-Key`.
 pub const IDEMPOTENT: &str = "goqueue.idempotent:";
 /// Begins the key of the signal with the result of a forwarded job. The id of the request follows.

@@ -2,7 +2,7 @@
 //!
 //! The backend has an index of the job that holds a key. With `unique_until_started` or `replace`, further jobs may have been enqueued
 //! with that key. They all have one ordering key, by which they are found: that of the holder, or else the one that goes with the
-//! unique key. If neither leads to a job, the program may have chosen any ordering key, so the driver reads the jobs of all such keys.
+//! unique key.
 
 use std::collections::BTreeMap;
 
@@ -63,22 +63,9 @@ impl Lookup<'_> {
     async fn jobs(&self, keys: &[String]) -> Result<BTreeMap<Place, JobInfo>> {
         let lookups = Vec::from_iter(keys.iter().map(|key| self.by_index(key)));
         let found = try_buffered(AT_ONCE, lookups).await?;
-        let (mut jobs, mut missing) = (BTreeMap::new(), Vec::new());
-        for (at, (key, of_key)) in keys.iter().zip(found).enumerate() {
-            if of_key.is_empty() {
-                missing.push(key.clone());
-            }
+        let mut jobs = BTreeMap::new();
+        for (at, of_key) in found.into_iter().enumerate() {
             jobs.extend(of_key.into_iter().map(|job| ((at, job.id), job)));
-        }
-        if missing.is_empty() {
-            return Ok(jobs);
-        }
-        for job in self.search(&missing, None, None).await? {
-            if let Some(key) = envelope(&job).and_then(|job| job.unique_key)
-                && let Ok(at) = keys.binary_search(&key)
-            {
-                jobs.insert((at, job.id), job);
-            }
         }
         Ok(jobs)
     }
@@ -96,29 +83,17 @@ impl Lookup<'_> {
             Some(shared) => (shared, holder.as_ref().map(|job| job.id)),
             None => (ordering_key_of(key), None),
         };
-        let keys = [key.to_owned()];
-        let mut jobs = self.search(&keys, Some(&ordering_key), known).await?;
-        jobs.extend(holder);
-        Ok(jobs)
-    }
-
-    async fn search(
-        &self,
-        unique_keys: &[String],
-        ordering_key: Option<&str>,
-        known: Option<JobId>,
-    ) -> Result<Vec<JobInfo>> {
         let search = KeySearch {
             queue: self.queue,
-            ordering_key,
+            ordering_key: &ordering_key,
             known,
-            unique_keys,
+            unique_key: key,
         };
         let mut ids = self.routing.search_keys(&search).await?;
         ids.retain(|id| Some(*id) != known);
         let lookups = Vec::from_iter(ids.iter().map(|id| self.inspect.job(self.queue, *id)));
         let found = try_buffered(AT_ONCE, lookups).await?;
-        Ok(Vec::from_iter(found.into_iter().flatten()))
+        Ok(Vec::from_iter(found.into_iter().chain([holder]).flatten()))
     }
 }
 

@@ -133,7 +133,7 @@ impl JobSelection {
     /// Selects the jobs that were enqueued with any of these unique keys, also those that do not hold their key: a job with
     /// `unique_until_started` that has started, an extra job, or a running job that was replaced.
     ///
-    /// The key of a job with `unique_by` is `NAME#VALUE`. If a queue has no job for a key, this reads its jobs with ordering keys.
+    /// The key of a job with `unique_by` is `NAME#VALUE`.
     pub fn unique_keys(self, keys: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let stored_form = |key: String| {
             let mut key = key;

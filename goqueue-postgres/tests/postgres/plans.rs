@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The files with slots, and the statements that are made of them.
-const FILLED: [(&str, &str); 34] = [
+const FILLED: [(&str, &str); 32] = [
     ("ack", sql::ACK),
     ("ack_ordered", sql::ACK_ORDERED),
     ("extend", sql::EXTEND),
@@ -47,8 +47,6 @@ const FILLED: [(&str, &str); 34] = [
     ("standing", sql::STANDING),
     ("take_keys", sql::TAKE_KEYS),
     ("try_keys", sql::TRY_KEYS),
-    ("without_key", sql::WITHOUT_KEY),
-    ("without_key of others", sql::WITHOUT_KEY_OF_OTHERS),
 ];
 
 /// These are planned for each call, so a plan for small tables never runs on large ones.

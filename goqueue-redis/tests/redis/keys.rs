@@ -87,6 +87,8 @@ async fn a_job_without_its_key_is_found_in_long_lists() {
     for holder in [expected.remove(3), expected.remove(1)] {
         driver.remove(&queue("q"), holder).await.unwrap();
     }
+    // Without a holder, nothing leads to the ordering key of `b`.
+    expected.truncate(1);
     assert_eq!(found().await, expected);
 }
 
