@@ -30,6 +30,7 @@ mod limit_fleets;
 mod limit_shares;
 mod limits;
 mod long_waits;
+mod meddling;
 mod memory_bound;
 mod meter;
 mod middleware;
@@ -49,6 +50,8 @@ mod results;
 mod returned_jobs;
 mod rig;
 mod schedules;
+#[cfg(feature = "encryption")]
+mod selection_rules;
 mod selections;
 mod set_schedules;
 mod settling;

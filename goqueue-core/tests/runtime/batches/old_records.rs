@@ -15,7 +15,13 @@ use super::{waits::pass_days, *};
 
 const TWO_WEEKS: u64 = 14 * 24 * 3_600_000;
 
-fn envelope(id: JobId, batch: BatchId, role: Value, name: &str, delay: Duration) -> Value {
+pub(super) fn envelope(
+    id: JobId,
+    batch: BatchId,
+    role: Value,
+    name: &str,
+    delay: Duration,
+) -> Value {
     let mut job = json!({
         "v": 1, "id": id, "name": "tag", "queue": "default", "payload": name, "enqueued_at": 1,
         "requires": ["batch"], "member_of": { "id": batch },
@@ -30,7 +36,7 @@ fn envelope(id: JobId, batch: BatchId, role: Value, name: &str, delay: Duration)
     job
 }
 
-async fn push(app: &App, job: &Value, delay: Duration) {
+pub(super) async fn push(app: &App, job: &Value, delay: Duration) {
     let unique = job["unique_key"].as_str().map(|key| UniqueKey {
         key: key.into(),
         hold: Duration::ZERO,
@@ -46,14 +52,14 @@ async fn push(app: &App, job: &Value, delay: Duration) {
     app.queue.driver().push(vec![job]).await.unwrap();
 }
 
-fn write(kind: &'static str, id: String, mut value: Value) -> RecordWrite {
+pub(super) fn write(kind: &'static str, id: String, mut value: Value) -> RecordWrite {
     value["v"] = json!(1);
     let record = Some(Record::new(value.to_string()));
     RecordWrite::new(RecordKey::new(kind, id), WriteCondition::Absent, record)
 }
 
 /// Stores the head with these fields, the timer and the entry of the list.
-async fn store(app: &App, id: BatchId, fields: Value) {
+pub(super) async fn store(app: &App, id: BatchId, fields: Value) {
     let store = app.queue.state_store().unwrap();
     let now = store.due(Vec::new(), Duration::ZERO).await.unwrap().now;
     let now = now.duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
@@ -81,12 +87,17 @@ async fn store(app: &App, id: BatchId, fields: Value) {
     store.write(vec![timer, listed, head]).await.unwrap();
 }
 
-fn new_id() -> BatchId {
+pub(super) fn new_id() -> BatchId {
     JobId::new().to_string().parse().unwrap()
 }
 
 /// Stores a workflow in which `receipt` follows `bill`. Pushes `bill` if its mark is `q`.
-async fn workflow(app: &App, marks: &str, state: &str, delay: Duration) -> goqueue_core::Workflow {
+pub(super) async fn workflow(
+    app: &App,
+    marks: &str,
+    state: &str,
+    delay: Duration,
+) -> goqueue_core::Workflow {
     let (id, mut nodes, mut writes) = (new_id(), Vec::new(), Vec::new());
     let document = |part: &str, text: Value| {
         write(

@@ -1,6 +1,7 @@
 //! Encryption and compression on a paused clock. `goqueue-compat` searches the dumps of the real backends.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod incomplete;
 mod payloads;
 mod repeats;
 mod settings;

@@ -2,12 +2,16 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod backlogs;
+mod cancellations;
 mod costs;
 mod erasing;
+mod erasing_records;
+mod key_starts;
 mod keys;
 mod left_out;
 mod leftovers;
 mod refusals;
+mod stateless;
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 

@@ -1,0 +1,191 @@
+//! What a selection refuses, counts and leaves alone.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use goqueue_core::{
+    Error, JobId, QueueName,
+    codec::Keys,
+    driver::PageRequest,
+    select::{Action, PayloadValue, SelectedJob, State},
+};
+use goqueue_memory::testing::TestQueue;
+use serde_json::{Value, json};
+
+use crate::{
+    rig::{Rig, Task, pass, without_lookups},
+    wrap::Op,
+};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn task() -> Task {
+    Task("a".into(), 999)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_action_names_the_states_that_it_can_change() {
+    let queue = Rig::new().queue;
+    let moving = Action::MoveToQueue("other".into());
+    for (action, state, allowed) in [
+        (Action::Cancel, State::Dead, "`retrying` or `running`"),
+        (Action::Retry, State::Retrying, "`run_now` starts jobs"),
+        (Action::Delete, State::Ready, "`dead`"),
+        (moving, State::Running, "`scheduled` or `retrying`"),
+    ] {
+        let changed = queue.jobs().state(state).change(action).await;
+        let error = changed.unwrap_err().to_string();
+        assert!(error.contains(allowed), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_input_is_refused_by_its_name() {
+    let queue = Rig::new().queue;
+    let jobs = queue.jobs();
+    let page = async |limit, after: Option<&str>| {
+        let after = after.map(String::from);
+        jobs.page(PageRequest { limit, after }).await.unwrap_err()
+    };
+    for (error, name) in [
+        (page(0, None).await, "limit"),
+        (page(1, Some("nonsense")).await, "cursor"),
+        (jobs.cancel().after("1//").unwrap_err(), "cursor"),
+        (queue.jobs().error("").retry().await.unwrap_err(), "error"),
+        ("user".parse::<PayloadValue>().unwrap_err(), "payload value"),
+        (" =7".parse::<PayloadValue>().unwrap_err(), "payload value"),
+        ("asleep".parse::<State>().unwrap_err(), "state"),
+    ] {
+        assert!(error.to_string().contains(name), "{name}: {error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_goes_on_at_a_position_of_an_earlier_release() {
+    let test = TestQueue::new();
+    test.queue().enqueue(task()).await.unwrap();
+    let change = test.queue().jobs().cancel();
+    let position = change.position().unwrap();
+    let old = format!("{}/0/", position.split_once('/').unwrap().0);
+    assert_eq!(change.after(&old).unwrap().await.unwrap().done, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pages_of_a_single_list_have_each_job_once() {
+    let queue = Rig::new().queue;
+    queue.enqueue_all((0..5).map(|_| task())).await.unwrap();
+    let ready = queue.jobs().queue("default").state(State::Ready);
+    let first = ready.page(PageRequest::first(3)).await.unwrap();
+    let (limit, after) = (3, first.next);
+    let second = ready.page(PageRequest { limit, after }).await.unwrap();
+    assert_eq!((second.items.len(), second.next), (2, None));
+    let all = first.items.iter().chain(&second.items);
+    assert_eq!(BTreeSet::from_iter(all.map(SelectedJob::id)).len(), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_cannot_be_decrypted_is_counted_and_not_selected_by_its_payload() {
+    let queue = Rig::new().queue;
+    let secret = queue.with_codec(Keys::new("k", [1; 32]));
+    secret.enqueue(task()).await.unwrap();
+    queue.enqueue(task()).await.unwrap();
+    let mut change = queue.jobs().payload("0", "a").cancel();
+    while change.step().await.unwrap() {}
+    let unreadable = change.details.summary.unreadable;
+    assert_eq!((change.changed().done, unreadable), (1, 1));
+    let left = queue.jobs().list().next().await.unwrap().unwrap();
+    assert!(matches!(left.payload::<Task>(), Err(Error::Codec { .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_selected_job_has_its_time_and_refuses_a_payload_of_another_shape() {
+    let test = TestQueue::new();
+    let queue = test.queue();
+    queue.enqueue_raw("task", "7").await.unwrap();
+    test.advance(HOUR);
+    let job = queue.jobs().list().next().await.unwrap().unwrap();
+    let age = test.now().duration_since(job.enqueued_at().unwrap());
+    assert_eq!(age.unwrap().as_secs(), 3600);
+    assert!(matches!(job.payload::<Task>(), Err(Error::Record { .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_condition_on_runs_needs_the_reports_of_the_workers() {
+    let rig = Rig::new();
+    rig.queue.enqueue(task()).await.unwrap();
+    rig.start(|worker| worker);
+    pass(1).await;
+    rig.faults.fail(Op::State, usize::MAX);
+    let running = || rig.queue.jobs().state(State::Running);
+    assert_eq!(running().count().await.unwrap(), 1);
+    running().running_for(HOUR).count().await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_leaves_jobs_that_run_are_cancelled_or_need_a_newer_release() {
+    let (rig, name) = (Rig::new(), QueueName::new("default").unwrap());
+    let queue = &rig.queue;
+    let running = queue.enqueue(task()).await.unwrap().id();
+    rig.start(|worker| worker.concurrency(1));
+    pass(1).await;
+    let later = |name| queue.enqueue_raw(name, "1").delay(HOUR);
+    let cancelled = later("cancelled").await.unwrap().id();
+    queue.cancel_named("default", "cancelled").await.unwrap();
+    let mut newer = later("newer").into_new_job().unwrap();
+    let mut body: Value = serde_json::from_slice(&newer.body).unwrap();
+    body["requires"] = json!(["teleport"]);
+    newer.body = body.to_string().into();
+    let ids = [running, cancelled, newer.id, JobId::new()];
+    queue.driver().push(vec![newer]).await.unwrap();
+
+    let change = queue.jobs().move_to_queue("other");
+    let changed = change.of_ids(ids.map(|id| (name.clone(), id))).await;
+    assert_eq!(changed.unwrap().unchanged, 4);
+    assert_eq!(queue.jobs().queue("default").count().await.unwrap(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_summary_of_too_many_tags_keeps_the_frequent_ones() {
+    let queue = Rig::new().queue;
+    for number in 0..1_450 {
+        let job = queue.enqueue(task()).tag("usual");
+        let job = (0..7).fold(job, |job, at| job.tag(format!("{number}:{at}")));
+        job.await.unwrap();
+    }
+    let mut change = queue.jobs().cancel();
+    change.details.is_dry = true;
+    while change.step().await.unwrap() {}
+    let summary = &change.details.summary;
+    assert!(summary.more && summary.tags.len() < 10_000);
+    assert_eq!(summary.lines()[2].1[0], ("usual", 1_450));
+    assert_eq!(queue.jobs().count().await.unwrap(), 1_450);
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancelling_a_tag_cancels_more_than_a_page_of_batches() {
+    let queue = Rig::new().queue;
+    for _ in 0..260 {
+        let batch = queue.batch("b").tag("order");
+        batch.enqueue_all([task()]).await.unwrap();
+    }
+    // It leaves their members, since a batch without any ends by itself.
+    let mut change = queue.jobs().tag("order").cancel();
+    change.end_search();
+    assert_eq!(change.await.unwrap().workflows, 260);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_count_of_retries_says_what_it_could_not_read() {
+    let (queue, name) = (Rig::new().queue, QueueName::new("default").unwrap());
+    let count = async |queue: &goqueue_core::Queue, most| {
+        let stats = queue.inspect().unwrap().stats(&name).await.unwrap();
+        let found = queue.retries(&name, &stats, most).await.unwrap();
+        found.map(|found| (found.jobs, found.is_partial))
+    };
+    assert_eq!(count(&queue, 2).await, Some((0, false)));
+    let jobs = queue.enqueue_all((0..3).map(|_| task()));
+    jobs.delay(HOUR).await.unwrap();
+    assert_eq!(count(&queue, 2).await, Some((0, true)));
+    assert_eq!(count(&queue, 9).await, Some((0, false)));
+    let blind = without_lookups(Arc::clone(queue.driver()));
+    assert_eq!(count(&blind, 9).await, None);
+}
