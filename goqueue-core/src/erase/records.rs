@@ -117,7 +117,7 @@ impl Queue {
         queues: &[QueueName],
     ) -> Result<QueueName> {
         for queue in queues.iter().filter(|_| self.can_look_up()) {
-            if self.has_job(queue, job).await? {
+            if self.has_job_in(queue, job).await? {
                 return Ok(queue.clone());
             }
         }

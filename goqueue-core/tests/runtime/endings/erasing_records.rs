@@ -13,6 +13,8 @@ const TAG: &str = "customer:7";
 enum Order {
     /// Stores a step, and works for a minute.
     Charges,
+    /// Gets the output of a child with the tag, and waits for an hour.
+    Calls,
 }
 
 impl Job for Order {
@@ -21,6 +23,11 @@ impl Job for Order {
 
 impl Handler for Order {
     async fn handle(self, cx: JobContext) -> JobResult {
+        if let Self::Calls = self {
+            let child = cx.queue_handle().enqueue(task("child")).tag(TAG);
+            cx.call::<()>("child", child).await?;
+            return cx.sleep("delivery", HOUR).await;
+        }
         cx.step("charge", || async { JobResult::Ok(()) }).await?;
         pass(60).await;
         Ok(())
@@ -46,6 +53,18 @@ async fn erase_deletes_the_steps_that_a_job_which_has_succeeded_has_left() {
 
     assert!(!queue.erase(TAG).await.unwrap().has_live());
     assert!(records(queue, "step").await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn erase_reports_a_parent_without_the_tag_under_the_queue_that_it_is_in() {
+    let rig = Rig::new();
+    let queue = &rig.queue;
+    let id = queue.enqueue(Order::Calls).await.unwrap().id();
+    rig.start(|worker| worker.register::<Order>());
+    pass(20).await;
+    assert_eq!(queue.jobs().move_to_queue("later").await.unwrap().done, 1);
+    let live = queue.erase(TAG).await.unwrap().live_jobs;
+    assert_eq!(live, [(QueueName::new("later").unwrap(), id)]);
 }
 
 #[tokio::test(start_paused = true)]
