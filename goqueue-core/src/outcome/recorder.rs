@@ -298,8 +298,12 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
     };
     let store = shared.patient.store("tracked")?;
     let key = outcome_key(running.lease().id);
-    let mut records = store.read_all_shared(vec![key.clone()]).await?;
-    let record = (records.pop().flatten())
+    let record = match store.read_all_shared(vec![key.clone()]).await {
+        // A shared read first waits for the one in progress. On a slow backend, the two together exceed the deadline.
+        Err(Error::Timeout { .. }) => store.read_one(&key).await?,
+        records => records?.pop().flatten(),
+    };
+    let record = record
         .map(|record| Versioned::<JobRecord>::decode(&key, &record))
         .transpose()?;
     if let Some(record) = &record
