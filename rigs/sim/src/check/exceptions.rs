@@ -105,7 +105,7 @@ exceptions! {
     /// A member never runs, and a member with its key came while its batch was incomplete.
     MemberDisplaced: Stated("While a batch is being created, one of its members may be replaced by a member of another batch with the same unique key."),
     /// A member with a unique key cannot add to its batch, whose creator was not told of a success.
-    SparedCannotAdd: Stated("If the creation of a batch fails, a member that still runs, because another batch has dropped a duplicate of it, cannot add members."),
+    SparedCannotAdd: Stated("A member may outlive the failed creation of its batch if another batch has dropped a duplicate of it. It then cannot add members."),
     /// A member starts after `cancel` with the id of a call that was repeated.
     IdOfLostCall: Stated("To cancel a batch whose creation you had to repeat, use its `key`, or the id from the call that succeeded."),
     /// A member runs after the jobs that waited for its end.
