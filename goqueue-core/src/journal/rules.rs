@@ -18,7 +18,7 @@ impl State {
                 _ if !leaf.can_begin() => {}
                 None => debug_assert!(self.log.is_saved(leaf.revision), "journal invariant 3"),
                 Some(next) => {
-                    debug_assert_eq!(next, (Event::Began, leaf.id), "journal invariant 4")
+                    debug_assert_eq!(next, (Event::Began, leaf.id), "journal invariant 4");
                 }
             }
         }

@@ -145,7 +145,7 @@ async fn plain_jobs_take_the_keys_of_a_cancelled_batch_and_not_those_of_a_runnin
                     .enqueue_each(jobs.map(|job| queue.enqueue(job)).collect())
                     .await
             }
-            false => queue.enqueue_all(jobs).await.map_err(Into::into),
+            false => queue.enqueue_all(jobs).await,
         };
         let duplicates = Vec::from_iter(stored.unwrap().iter().map(Enqueued::is_duplicate));
         assert_eq!(duplicates, Vec::from_iter((0..60).map(|user| user >= 50)));

@@ -172,7 +172,7 @@ impl<'a> Row<'a> {
                 // A cluster has all other features.
                 Err(Error::Unsupported { .. }) => return job.cancel().await.map(|_| None),
                 moved => {
-                    promise!(matches!(moved, Ok(moved) if moved.done == 1), "the job moves"; "{moved:?}")
+                    promise!(matches!(moved, Ok(moved) if moved.done == 1), "the job moves"; "{moved:?}");
                 }
             }
         }
