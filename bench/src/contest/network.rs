@@ -39,7 +39,7 @@ pub(crate) struct Options {
     /// The server to use
     #[arg(value_enum)]
     server: Server,
-    /// The loads to measure; all by default
+    /// The loads to measure; all by default, except `large` on MySQL
     #[arg(long, value_delimiter = ',')]
     only: Vec<Load>,
     /// The number of rounds; the result is their median
@@ -227,7 +227,9 @@ pub(crate) async fn run(options: Options) -> Result<(), Failure> {
         }
     };
     for load in [Load::Short, Load::Empty, Load::Singles, Load::Large] {
-        if is_in(load, &options.only) {
+        // Each round of large jobs adds over 2 GB to the binary log of MySQL, so there they only run on request.
+        let fills_disk = load == Load::Large && options.server == Server::Mysql;
+        if is_in(load, &options.only) && !(fills_disk && options.only.is_empty()) {
             let contenders = take_turns(&options, place, &url, load).await?;
             let results = results(load, &contenders).await;
             results.iter().for_each(report::print);
