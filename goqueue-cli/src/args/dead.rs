@@ -62,7 +62,7 @@ pub(crate) struct Show {
 /// Put dead letters back into the queue, starting again with attempt 1
 ///
 /// Safe to repeat: after an interruption, run it again to retry the rest. A dead letter is not retried
-/// while a live job has its unique key.
+/// while a live job has its unique key. If you have named it by its ID, the command then exits with 1.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue dead retry mail 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e

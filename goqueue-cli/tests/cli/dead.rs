@@ -149,6 +149,9 @@ async fn a_letter_whose_key_is_taken_stays(kind: Kind) {
         "{answer:?}"
     );
     assert_eq!(answer.out(), "retried 0 dead letters from queue `mail`\n");
+    let named = place.run(&["dead", "retry", "mail", &ids(&place, &[])[0]]);
+    let is_told = named.stderr.contains("failed to retry 1 dead letter");
+    assert!(is_told && named.code == Some(1), "{named:?}");
     assert_eq!(counts(&queue).await, (1, 1));
     place.leave().await;
 }

@@ -19,7 +19,8 @@ use crate::{
     },
     backend::Backend,
     commands::select::Run,
-    failure::Result,
+    failure::{Failure, Result},
+    output::human::counted,
     progress::{Interrupt, follow},
 };
 
@@ -79,6 +80,7 @@ async fn change(run: &Run<'_>, ids: &[JobId]) -> Result {
             .map_err(|failure| failure.instead(ADVICE))?,
     };
     let mut is_interrupted = false;
+    let mut refused = 0;
     if run.ask(&change).await? {
         is_interrupted = match queue.filter(|_| !backend.can_page()) {
             Some(queue) if is_whole => in_one_go(run, queue, Selection::All, &mut change).await?,
@@ -88,20 +90,26 @@ async fn change(run: &Run<'_>, ids: &[JobId]) -> Result {
             }
             _ => run.apply(&mut change).await?,
         };
-        if run.action == Action::Retry
-            && change.details.changed.done < change.details.summary.matched
-            && !is_interrupted
-        {
-            say!(
-                "note: a dead letter is not retried while a live job has its unique key, if its batch is cancelled, if \
-                 its deadline has passed, or if another process has just retried or deleted it"
-            );
+        if run.action == Action::Retry && !is_interrupted {
+            let details = &change.details;
+            refused = details.summary.matched.saturating_sub(details.changed.done);
         }
+    }
+    if refused > 0 {
+        say!(
+            "note: a dead letter is not retried while a live job has its unique key, if its batch is cancelled, if \
+             its deadline has passed, or if another process has just retried or deleted it"
+        );
     }
     if !run.is_dry && !ids.is_empty() {
         change.details.summary.matched = BTreeSet::from_iter(ids).len() as u64;
     }
-    run.report(&change, is_interrupted)
+    run.report(&change, is_interrupted)?;
+    if refused > 0 && !ids.is_empty() {
+        let letters = counted(refused, "dead letter");
+        return Err(Failure::new(format!("failed to retry {letters}")));
+    }
+    Ok(())
 }
 
 /// Makes the change with one call, and returns whether it was interrupted. That drops the call between two steps of the driver, and
@@ -128,7 +136,7 @@ async fn in_one_go(
     };
     tokio::select! {
         done = follow(doing, Some(matched), work, &still) => {
-            change.details.changed.done = done.map_err(|error| crate::failure::Failure::from(error).instead(ADVICE))?;
+            change.details.changed.done = done.map_err(|error| Failure::from(error).instead(ADVICE))?;
             if is_all {
                 // The count before was approximate.
                 change.details.summary.matched = change.details.changed.done;
