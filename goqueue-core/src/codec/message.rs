@@ -2,6 +2,8 @@
 
 use serde_json::Error;
 
+use crate::job::JobError;
+
 /// The messages of serde that quote the input between these words and `, expected`.
 const QUOTING: [&str; 4] = [
     "invalid type",
@@ -16,6 +18,22 @@ const HARMLESS: [&str; 4] = [
     "invalid length ",
     "data did not match any variant of untagged enum ",
 ];
+
+/// Returns the error for a payload that cannot be read as `wanted`. Also for the consumer of the log; not part of the public API.
+#[doc(hidden)]
+pub fn undecodable_payload(
+    wanted: &str,
+    error: &(dyn std::error::Error + 'static),
+    was_encoded: bool,
+) -> JobError {
+    let error = match error.downcast_ref() {
+        Some(error) => without_values(error, was_encoded),
+        None => error.to_string(),
+    };
+    JobError::undecodable(format!(
+        "failed to deserialize payload as `{wanted}`: {error}"
+    ))
+}
 
 /// Returns the message of a failed deserialization without the value that it quotes. What a type says in its own words may quote
 /// anything, so that is left out if the value was encoded.

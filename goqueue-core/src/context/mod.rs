@@ -33,7 +33,7 @@ use serde_json::value::RawValue;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use crate::{
-    codec::{DecodeError, without_values},
+    codec::{DecodeError, undecodable_payload},
     error::Result,
     job::{Envelope, Headers, Job, JobError, JobId},
     queue::Queue,
@@ -100,10 +100,14 @@ impl JobContext {
         }))
     }
 
-    /// Tells the worker that the failure of this run has been logged. For `LogLayer`; not part of the public API.
+    /// Takes over logging the failure of this run from the worker. Returns false for a job that may have been replaced, since only the
+    /// worker learns whether it is retried. For `LogLayer`; not part of the public API.
     #[doc(hidden)]
-    pub fn note_logged_failure(&self) {
-        self.0.is_failure_logged.store(true, Ordering::Relaxed);
+    #[must_use]
+    pub fn take_failure_log(&self) -> bool {
+        let is_taken = !self.0.envelope.is_debounced;
+        self.0.is_failure_logged.store(is_taken, Ordering::Relaxed);
+        is_taken
     }
 
     pub(crate) fn is_failure_logged(&self) -> bool {
@@ -216,13 +220,9 @@ impl JobContext {
 
     /// Deserializes the payload.
     pub(crate) fn job<T: Job>(&self) -> Result<T, JobError> {
-        serde_json::from_str(self.payload_json()).map_err(|error| {
-            let error = without_values(&error, self.0.envelope.is_encoded());
-            JobError::undecodable(format!(
-                "failed to deserialize payload as `{}`: {error}",
-                T::NAME
-            ))
-        })
+        let is_encoded = self.0.envelope.is_encoded();
+        serde_json::from_str(self.payload_json())
+            .map_err(|error| undecodable_payload(T::NAME, &error, is_encoded))
     }
 
     /// Returns the value of this type that was passed to

@@ -81,7 +81,10 @@ pub(crate) use run::stopping::knows_of_stop;
 pub use signal::{StopSignal, shutdown_signal};
 // For the consumer of the log; not part of the public API.
 #[doc(hidden)]
-pub use {run::handler::panic_message, signal::second_signal};
+pub use {
+    run::{decision::shortened, handler::panic_message},
+    signal::second_signal,
+};
 
 pub(crate) use self::{
     fetch::{Mode, queue_slots::QueueSlots, slots::Slots},

@@ -18,6 +18,8 @@
 //! | `job failed` | `WARN`, or `DEBUG` if it is dead; the worker logs that at `ERROR` | the same, `took`, `error`, `outcome` |
 //! | `job panicked`, `job dropped` | `WARN` | the same, `took` |
 //!
+//! The worker also logs the `WARN` for a job that was enqueued with `replace`, since only it learns whether that job is retried.
+//!
 //! Inside of the span of [`TraceLayer`](crate::trace::TraceLayer) the lines omit the first four fields,
 //! which the span has.
 
@@ -127,12 +129,20 @@ impl Entry {
                     job, name, queue, attempt, ?took, error = reason, %outcome, "job failed"
                 );
             }
-            _ => {
-                self.cx.note_logged_failure();
+            _ if self.cx.take_failure_log() => {
                 tracing::warn!(
                     job, name, queue, attempt, ?took, error = reason, %outcome, "job failed"
                 );
             }
+            _ => tracing::debug!(
+                job,
+                name,
+                queue,
+                attempt,
+                ?took,
+                error = reason,
+                "job failed"
+            ),
         }
     }
 }

@@ -208,3 +208,28 @@ async fn a_failure_that_is_retried_is_one_warning_with_and_without_the_layer() {
         assert!(dead.starts_with("ERROR job is dead:"), "{dead}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_warning_for_a_failure_says_whether_a_job_with_replace_runs_again() {
+    for stack in [std::convert::identity, default_stack] {
+        for (is_replaced, outcome) in [(true, "outcome=cancelled"), (false, "outcome=retried")] {
+            let lines = Lines::of("goqueue");
+            let _guard = tracing_subscriber::registry()
+                .with(lines.clone().with_filter(LevelFilter::WARN))
+                .set_default();
+            let queue = memory();
+            let enqueue = |act| queue.enqueue(act).unique_key("k").replace();
+            enqueue(Act::PanicLater).max_attempts(2).await.unwrap();
+            let replace = async {
+                tokio::time::sleep(SECOND / 2).await;
+                if is_replaced {
+                    enqueue(Act::Succeed).await.unwrap();
+                }
+            };
+            tokio::join!(serve(&queue, 600, stack), replace);
+            let mut lines = lines.take();
+            lines.retain(|line| line.starts_with("WARN job failed:"));
+            assert!(lines.len() == 1 && lines[0].ends_with(outcome), "{lines:?}");
+        }
+    }
+}

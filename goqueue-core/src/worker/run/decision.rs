@@ -137,7 +137,9 @@ pub(crate) fn decide(
     }
 }
 
-fn shortened(mut error: String) -> String {
+/// Cuts an error to the length that is stored and logged.
+#[must_use]
+pub fn shortened(mut error: String) -> String {
     if error.len() > MAX_ERROR {
         error.truncate(error.floor_char_boundary(MAX_ERROR));
         error.push('…');

@@ -63,7 +63,7 @@ enum Next {
     Postpone(Run),
     /// The job has not run, and is released while it still has the only slot. So the worker claims no later job meanwhile.
     ReleaseInOrder(Arc<RunningJob>),
-    /// The job is no longer this worker's.
+    /// The worker settles nothing: it has passed the job to a sibling, or the job has run in place without ending.
     Nothing,
 }
 

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use tower::Service;
 
 use super::{
-    decision::{Decision, decide},
+    decision::{Decision, decide, shortened},
     stopping::{has_timed_out, has_yielded_to_shutdown},
 };
 use crate::{
@@ -46,11 +46,24 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
             hook.failed(shared, running).await;
         }
     }
-    let mut decision = judge(shared, context, answer);
+    if is_void(shared, running, &answer) {
+        return stopped(running, answer.err());
+    }
+    let plan = context.plan();
+    let mut decision = decide(
+        &answer,
+        context.id(),
+        running.run_number(),
+        plan.max_attempts,
+        &plan.retry,
+    );
     if let JobOutcome::Retried(_) | JobOutcome::Snoozed(_) = decision.outcome {
         for hook in &shared.hooks.at_end {
             hook.revise(shared, context, &mut decision).await;
         }
+    }
+    if let Err(error) = &answer {
+        log_error(context, error, decision.outcome);
     }
     if let JobOutcome::Retried(_) | JobOutcome::Snoozed(_) | JobOutcome::Dead(_) = decision.outcome
     {
@@ -61,13 +74,12 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
     decision
 }
 
-/// Returns the decision for a handler that has answered, perhaps after it was stopped.
-fn judge(shared: &Shared, context: &JobContext, answer: JobResult) -> Decision {
-    let (running, plan) = (context.running(), context.plan());
-    let is_void = match running.interruption() {
-        None => is_failure(&answer) && has_yielded_to_shutdown(running),
+/// Returns whether an answer does not count, because the handler was stopped.
+fn is_void(shared: &Shared, running: &RunningJob, answer: &JobResult) -> bool {
+    match running.interruption() {
+        None => is_failure(answer) && has_yielded_to_shutdown(running),
         Some(Interruption::Cancelled | Interruption::Uncalled) => answer.is_err(),
-        Some(Interruption::Shutdown | Interruption::Revoked) => is_failure(&answer),
+        Some(Interruption::Shutdown | Interruption::Revoked) => is_failure(answer),
         Some(Interruption::LeaseLost) => {
             // A job whose end has to be recorded runs again, since that has not happened.
             let mut recorders = shared.hooks.recorders.iter();
@@ -77,19 +89,7 @@ fn judge(shared: &Shared, context: &JobContext, answer: JobResult) -> Decision {
             }
             true
         }
-    };
-    if is_void {
-        return stopped(running, answer.err());
     }
-    let decision = decide(
-        &answer,
-        context.id(),
-        running.run_number(),
-        plan.max_attempts,
-        &plan.retry,
-    );
-    log_error(context, &answer, decision.outcome);
-    decision
 }
 
 /// Calls the middleware stack with the timeout, and catches panics. Returns `None` if the handler did not
@@ -180,17 +180,17 @@ fn stopped(running: &RunningJob, error: Option<JobError>) -> Decision {
 }
 
 /// Logs results other than success. A dead letter is logged when it is stored.
-fn log_error(context: &JobContext, answer: &JobResult, outcome: JobOutcome) {
-    let Err(error) = answer else { return };
+fn log_error(context: &JobContext, error: &JobError, outcome: JobOutcome) {
     let (job, name, attempt) = (context.id(), context.name(), context.attempt());
     match error.kind() {
         JobErrorKind::Discard => {
             tracing::info!(%job, name, attempt, reason = %error, "job discarded by its handler");
         }
         JobErrorKind::Snooze(delay) => tracing::debug!(%job, name, ?delay, "job snoozed"),
-        _ if matches!(outcome, JobOutcome::Retried(_)) && !context.is_failure_logged() => {
+        _ if !matches!(outcome, JobOutcome::Dead(_)) && !context.is_failure_logged() => {
             let queue = context.queue();
-            tracing::warn!(%job, name, queue, attempt, error = error.message(), %outcome, "job failed");
+            let error = shortened(error.message().into());
+            tracing::warn!(%job, name, queue, attempt, error, %outcome, "job failed");
         }
         _ => tracing::debug!(%job, name, attempt, %error, "job failed"),
     }
