@@ -1,7 +1,7 @@
 //! Finds messages by time: to deliver them to a group again, or to watch a topic.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
     ops::Range,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -27,8 +27,17 @@ const PAUSE: Duration = Duration::from_millis(200);
 const REST: u32 = 4;
 /// The most messages that a tail reads with one call.
 const TAIL_PAGE: usize = 100;
+/// About how many messages a tail keeps in memory, unless more keys than this have a new one.
+const TAIL_BUFFER: usize = 10_000;
 
 type Ranges = Vec<(PartitionKey, Range<u64>)>;
+
+/// The offsets between which a replay moves a group back in one partition.
+struct Rewind {
+    partition: PartitionKey,
+    from: u64,
+    to: u64,
+}
 
 impl LogAdmin {
     /// Delivers the messages that were published at or after a time to a group again, in all partitions.
@@ -47,6 +56,44 @@ impl LogAdmin {
         group: &GroupName,
         since: SystemTime,
     ) -> Result<u64> {
+        let mut messages = 0;
+        for rewinds in self.rewinds(topic, group, since).await?.chunks(STEP) {
+            for rewind in rewinds {
+                let at = GroupPartition {
+                    topic: topic.clone(),
+                    group: group.clone(),
+                    partition: rewind.partition.clone(),
+                };
+                let call = self.0.inner.transactions().reset(&at, rewind.to);
+                let set = self.0.timed(StoreKind::Transactions, "reset", call).await?;
+                messages += set.map_or(0, |set| rewind.from.saturating_sub(set));
+            }
+            self.revise(topic, group).await?;
+        }
+        Ok(messages)
+    }
+
+    /// Returns about how many messages [`replay_since`](LogAdmin::replay_since) would deliver again. Changes nothing.
+    ///
+    /// # Errors
+    /// As for [`replay_since`](LogAdmin::replay_since).
+    pub async fn count_replay(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        since: SystemTime,
+    ) -> Result<u64> {
+        let rewinds = self.rewinds(topic, group, since).await?;
+        Ok(rewinds.iter().map(|rewind| rewind.from - rewind.to).sum())
+    }
+
+    /// Returns the partitions in which a group has read a message that was published at or after a time.
+    async fn rewinds(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        since: SystemTime,
+    ) -> Result<Vec<Rewind>> {
         let offsets = self.0.inner.offsets();
         let groups = self
             .0
@@ -60,32 +107,26 @@ impl LogAdmin {
         }
         let mut ranges = self.ranges(topic, Some(since)).await?;
         ranges.retain(|(_, range)| !range.is_empty());
-        let mut messages = 0;
+        let mut rewinds = Vec::new();
         for ranges in ranges.chunks(STEP) {
             let starts: HashMap<_, _> = ranges.iter().map(|(key, r)| (key, r.start)).collect();
             let keys = Vec::from_iter(ranges.iter().map(|(key, _)| key.clone()));
             let call = offsets.partitions_by_key(topic, group, &keys);
             for read in self.0.timed(StoreKind::Offsets, "partitions", call).await? {
                 let start = starts[&read.partition];
-                if read.cursor < start {
-                    continue;
+                if read.cursor >= start {
+                    rewinds.push(Rewind {
+                        partition: read.partition,
+                        from: read.cursor,
+                        to: read.watermark.min(start - 1),
+                    });
                 }
-                let at = GroupPartition {
-                    topic: topic.clone(),
-                    group: group.clone(),
-                    partition: read.partition,
-                };
-                let to = read.watermark.min(start - 1);
-                let call = self.0.inner.transactions().reset(&at, to);
-                let set = self.0.timed(StoreKind::Transactions, "reset", call).await?;
-                messages += set.map_or(0, |set| read.cursor.saturating_sub(set));
             }
-            self.revise(topic, group).await?;
         }
-        Ok(messages)
+        Ok(rewinds)
     }
 
-    /// Returns the messages of a topic as they are published, each partition in order. The stream starts
+    /// Returns the messages of a topic in the order in which they are published. The stream starts
     /// with the stored messages from `since` on, or without that time at the end of the topic.
     ///
     /// The stream belongs to no group, so it changes nothing. It can miss a message that is collected within
@@ -108,7 +149,7 @@ impl LogAdmin {
             topic: topic.clone(),
             next: ranges.into_iter().map(start).collect(),
             to_read: Vec::new(),
-            read: VecDeque::new(),
+            read: BTreeMap::new(),
             poll_at: Instant::now(),
         };
         let next = |mut tail: Tail| async { Some((tail.next().await, tail)) };
@@ -133,33 +174,51 @@ struct Tail {
     topic: TopicName,
     /// The first offset that no poll has found yet, for each partition with messages.
     next: HashMap<PartitionKey, u64>,
-    /// The offsets that the last poll has found, and that are not read yet.
+    /// The offsets that the last poll has found, in the partitions that need a page before the next message can be chosen.
     to_read: Ranges,
-    read: VecDeque<Message>,
+    /// A page of each other partition, with the offsets after it. The one whose first message is the oldest comes first.
+    read: BTreeMap<(u64, PartitionKey), (VecDeque<Message>, Range<u64>)>,
     poll_at: Instant,
 }
 
 impl Tail {
     async fn next(&mut self) -> Result<Message> {
         loop {
-            if let Some(message) = self.read.pop_front() {
-                return Ok(message);
-            }
-            let Some((key, range)) = self.to_read.last_mut() else {
+            self.read_pages().await?;
+            let Some(((_, key), (mut page, rest))) = self.read.pop_first() else {
                 self.poll().await?;
                 continue;
             };
+            let message = page.pop_front();
+            match page.front() {
+                Some(next) => drop(self.read.insert((next.published_at, key), (page, rest))),
+                None if rest.is_empty() => {}
+                None => self.to_read.push((key, rest)),
+            }
+            if let Some(message) = message {
+                return Ok(message);
+            }
+        }
+    }
+
+    async fn read_pages(&mut self) -> Result<()> {
+        while let Some((key, range)) = self.to_read.last().cloned() {
+            let limit = (TAIL_BUFFER / (self.to_read.len() + self.read.len())).clamp(1, TAIL_PAGE);
             let backend = &self.admin.0;
             let messages = backend.inner.messages();
-            let call = messages.list_from(&self.topic, key, range.start, TAIL_PAGE);
+            let call = messages.list_from(&self.topic, &key, range.start, limit);
             let mut found = backend.timed(StoreKind::Messages, "list", call).await?;
+            self.to_read.pop();
             found.retain(|message| message.offset < range.end);
-            match found.get(TAIL_PAGE - 1) {
-                Some(last) => range.start = last.offset + 1,
-                None => drop(self.to_read.pop()),
+            let after = found
+                .get(limit - 1)
+                .map_or(range.end, |last| last.offset + 1);
+            if let Some(first) = found.first() {
+                let place = (first.published_at, key);
+                self.read.insert(place, (found.into(), after..range.end));
             }
-            self.read = found.into();
         }
+        Ok(())
     }
 
     async fn poll(&mut self) -> Result<()> {
@@ -169,7 +228,7 @@ impl Tail {
         self.poll_at = Instant::now() + PAUSE.max(asked.elapsed() * REST);
         let ranges = ranges?;
         let before = std::mem::take(&mut self.next);
-        for (key, range) in ranges.into_iter().rev() {
+        for (key, range) in ranges {
             // The offsets of a key start again after `key_retention`.
             let known = before.get(&key).filter(|next| **next <= range.end);
             let new = known.map_or(range.start, |next| range.start.max(*next))..range.end;

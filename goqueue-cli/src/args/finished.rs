@@ -39,7 +39,7 @@ pub(crate) struct List {
     /// Only jobs with this outcome: succeeded, discarded, cancelled or dead
     #[arg(long, value_parser = outcome)]
     pub(crate) outcome: Option<FinishedOutcome>,
-    /// Only jobs that ended since this time: `2h` for two hours ago, or a timestamp like 2026-12-24T18:00:00Z
+    /// Only jobs that ended since this time: `2h` for two hours ago, a date, or a time like 2026-12-24T18:00:00+01:00; in UTC unless it has an offset
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) since: Option<SystemTime>,
     /// Only jobs that ended before this time

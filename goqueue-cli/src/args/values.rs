@@ -110,8 +110,45 @@ pub(super) fn time(text: &str) -> Result<SystemTime, String> {
                 }),
         )
     };
-    let time = humantime::parse_rfc3339_weak(text).ok().or_else(ago);
+    let time = absolute(text).or_else(ago);
     time.ok_or_else(|| {
-        "expected a duration such as 2h, or a time in UTC such as 2026-12-24T18:00:00Z".into()
+        "expected a duration such as 2h, a date such as 2026-12-24, or a time such as 2026-12-24T18:00:00+01:00".into()
     })
+}
+
+/// Parses a date or a time. Without an offset, it is in UTC.
+fn absolute(text: &str) -> Option<SystemTime> {
+    let in_utc = || {
+        let time: jiff::civil::DateTime = text.parse().ok()?;
+        jiff::tz::Offset::UTC.to_timestamp(time).ok()
+    };
+    let time: jiff::Timestamp = text.parse().ok().or_else(in_utc)?;
+    let millis = u64::try_from(time.as_millisecond()).unwrap_or_default();
+    Some(SystemTime::UNIX_EPOCH + Duration::from_millis(millis))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_a_date_or_has_an_optional_offset() {
+        for (given, expected) in [
+            ("2027-01-02", "2027-01-02T00:00:00Z"),
+            ("2027-01-02T10:30:00+01:00", "2027-01-02T09:30:00Z"),
+            ("2027-01-02T10:30:00-0230", "2027-01-02T13:00:00Z"),
+            ("2027-01-02 10:30:00+01", "2027-01-02T09:30:00Z"),
+            ("2027-01-02T10:30:00Z", "2027-01-02T10:30:00Z"),
+            ("2027-01-02 10:30:00", "2027-01-02T10:30:00Z"),
+            ("2027-01-02 10:30:00.000Z", "2027-01-02T10:30:00Z"),
+            ("2027-01-02T10:30", "2027-01-02T10:30:00Z"),
+            ("1960-01-01", "1970-01-01T00:00:00Z"),
+        ] {
+            let expected = humantime::parse_rfc3339(expected).unwrap();
+            assert_eq!(time(given), Ok(expected), "{given}");
+        }
+        for invalid in ["2027-02-30", "02.01.2027", "2027", ""] {
+            assert!(time(invalid).unwrap_err().starts_with("expected"));
+        }
+    }
 }

@@ -161,7 +161,7 @@ pub(crate) struct Tail {
     /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
-    /// Start with the stored messages since this time: a duration such as 2h, or a time in UTC
+    /// Start with the stored messages since this time: `2h` for two hours ago, a date, or a time; in UTC unless it has an offset
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) since: Option<SystemTime>,
     /// Only messages of this partition
@@ -188,7 +188,7 @@ pub(crate) struct Replay {
     /// Name of the group
     #[arg(long, value_parser = group)]
     pub(crate) group: GroupName,
-    /// A duration such as 2h, or a time in UTC
+    /// `2h` for two hours ago, a date, or a time; in UTC unless it has an offset
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) since: SystemTime,
     #[command(flatten)]

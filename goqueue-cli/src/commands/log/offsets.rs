@@ -177,10 +177,14 @@ pub(super) async fn replay(admin: &LogAdmin, args: &Replay) -> Result {
     }
     let since = humantime::format_rfc3339_seconds(args.since);
     let age = args.since.elapsed();
-    let what = format!(
-        "this delivers the messages of topic `{topic}` since {since} to group `{group}` again"
-    );
-    confirm(&what, args.confirm.yes)?;
+    if !args.confirm.yes {
+        let messages = admin.count_replay(topic, group, args.since).await?;
+        let what = format!(
+            "this delivers {} of topic `{topic}` since {since} to group `{group}` again",
+            counted(messages, "message")
+        );
+        confirm(&what, false)?;
+    }
     let done = admin.replay_since(topic, group, args.since).await?;
     match age {
         Err(_) => say!("warning: {since} is in the future"),

@@ -7,9 +7,10 @@ use goqueue::{
     log::{Log, NewMessage},
 };
 
-use super::json;
+use super::{json, note_unknown};
 use crate::{
     args::log::Publish,
+    backend::Guess,
     failure::{Failure, Result},
     output::{self, human::plain},
 };
@@ -24,6 +25,7 @@ pub(super) async fn run(log: &Log, args: Publish) -> Result {
     for (name, value) in args.metadata {
         message = message.metadata(name, value);
     }
+    note_unknown(&log.admin(), &args.topic, Guess::Nearest).await?;
     let delay = args.delay.unwrap_or_default();
     let published = log
         .publish_after(args.topic.as_str(), [message], delay)

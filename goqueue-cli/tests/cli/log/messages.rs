@@ -21,8 +21,10 @@ async fn published_messages_are_tailed_unchanged() {
         "--id",
         "paid",
     ];
+    let first = run(&publish);
+    assert!(first.stderr.contains("has never been used"), "{first:?}");
     assert_eq!(
-        run(&publish).out(),
+        first.out(),
         "published message `paid` at offset 1 of partition `order-1`\n"
     );
     assert_eq!(
@@ -68,6 +70,9 @@ async fn published_messages_are_tailed_unchanged() {
     assert_eq!(lines[1]["hex"], "fffe0a");
     assert_eq!(lines[1]["metadata"], json!({"a": "b=c"}));
     assert_eq!(run(&["topics", "--json"]).json()["topics"][0]["groups"], 0);
+    assert_eq!(run(&publish).stderr, "");
+    let typo = run(&["publish", "ordres", "{}", "--partition", "order-1"]);
+    assert!(typo.stderr.contains("did you mean `orders`?"), "{typo:?}");
     place.leave().await;
 }
 
@@ -84,7 +89,8 @@ async fn a_replay_is_confirmed_and_warns_of_removed_messages() {
             .json()["groups"][0]["lag"]
             .take()
     };
-    assert_eq!(replay(&["--group", "billing"]).code, Some(2));
+    let asked = replay(&["--group", "billing"]).refused(2);
+    assert!(asked.contains("this delivers 3 messages of"), "{asked}");
     let unknown = replay(&["--group", "biling", "--yes"]);
     assert!(
         unknown.stderr.contains("group `biling` does not read"),
