@@ -3,7 +3,10 @@
 use std::{fmt, time::Duration};
 
 use super::names::{GroupName, SubscriberName, TopicName};
-use goqueue_core::error::{Error, Result};
+use goqueue_core::{
+    JobId, RetryPolicy,
+    error::{Error, Result},
+};
 
 /// Default suffix of dead-letter topics.
 pub const DEFAULT_SUFFIX: &str = "_dlq";
@@ -71,7 +74,8 @@ pub struct SubscriptionConfig {
     pub key_retention: Option<Duration>,
 }
 
-/// When and how often a failed message is redelivered.
+/// When and how often a failed message is redelivered. The defaults are those of a stream; a [`Consumer`](crate::Consumer) retries like a
+/// job unless one of these fields is set.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RetryConfig {
     /// The most deliveries of a message. Default: 3.
@@ -87,7 +91,7 @@ pub struct RetryConfig {
 /// What happens to messages that are out of attempts or rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetterTopicConfig {
-    /// Whether they become dead letters. If not, they count as acked, with a warning in the log.
+    /// Whether they become dead letters. If not, they count as acked, with an error in the log.
     pub enabled: bool,
     /// Appended to the topic's name to form that of the dead-letter topic. Default: `_dlq`.
     pub topic_suffix: String,
@@ -218,11 +222,13 @@ impl RetryConfig {
     /// failed.
     #[must_use]
     pub fn backoff_after(&self, attempt: u32) -> Duration {
-        let exponent = f64::from(attempt.saturating_sub(1));
-        // Finite, since zero times infinity is not a number.
-        let growth = self.multiplier.powf(exponent).min(f64::MAX);
-        let backoff = Duration::try_from_secs_f64(self.initial_backoff.as_secs_f64() * growth);
-        backoff.map_or(self.max_backoff, |backoff| backoff.min(self.max_backoff))
+        self.policy().delay_after(attempt, JobId::new())
+    }
+
+    fn policy(&self) -> RetryPolicy {
+        RetryPolicy::exponential(self.initial_backoff)
+            .multiplier(self.multiplier)
+            .max_delay(self.max_backoff)
     }
 }
 
@@ -267,6 +273,10 @@ pub(crate) struct Checked {
     pub(crate) dead_letters: Option<TopicName>,
     pub(crate) config: SubscriptionConfig,
     pub(crate) order: Order,
+    /// The delays before retries. `config` has the number of attempts.
+    pub(crate) backoff: RetryPolicy,
+    /// How many consumers a message may lose before it is a dead letter, even if it has attempts left.
+    pub(crate) max_losses: u32,
 }
 
 impl Checked {
@@ -301,9 +311,17 @@ impl Checked {
             subscriber: SubscriberName::new(&config.subscriber)?,
             topic,
             dead_letters,
+            backoff: config.retry.policy(),
             config,
             order: Order::Stream,
+            max_losses: u32::MAX,
         })
+    }
+
+    /// Returns whether these are the settings [for a dead-letter topic](SubscriptionConfig::for_dead_letters), where giving up a
+    /// message would delete its last copy.
+    pub(crate) fn never_gives_up(&self) -> bool {
+        self.dead_letters.is_none() && self.config.retry.max_attempts == u32::MAX
     }
 
     /// Returns whether the backend has to keep messages from overtaking a delivered one.

@@ -148,6 +148,10 @@ impl Log {
         self.changed(|log| log.hooks.push(Arc::new(hook)))
     }
 
+    pub(crate) fn observers(&self) -> &Observers {
+        &self.0.backend.observers
+    }
+
     fn changed(&self, change: impl FnOnce(&mut Inner)) -> Self {
         let mut log = Inner::clone(&self.0);
         change(&mut log);

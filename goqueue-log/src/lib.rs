@@ -75,7 +75,9 @@ pub use names::{
     GroupName, MAX_GROUP, MAX_MESSAGE_ID, MAX_PARTITION_KEY, MAX_STORED_ID, MAX_TOPIC, MessageId,
     PartitionKey, SubscriberName, TopicName,
 };
-pub use observe::{EventKind, LogObserver, PartitionEvent, PartitionFigures, StoreCall, StoreKind};
+pub use observe::{
+    EventKind, HandlerRun, LogObserver, PartitionEvent, PartitionFigures, StoreCall, StoreKind,
+};
 pub use publisher::{PublishHook, Publisher};
 pub use store::{LogBackend, LogCapabilities};
 pub use subscription::{

@@ -1,7 +1,7 @@
 //! The log's own metadata entries, which mark dead letters and requeued messages.
 //!
 //! A requeued dead letter is a new message for one group. It names that group, and the other groups ack it
-//! automatically.
+//! automatically. It is stored under a new id, since the log may still have the original, but is delivered with the original id.
 
 use super::{
     message::{Message, Metadata},
@@ -76,10 +76,7 @@ pub fn dead_letter(
     set(FAILED_AT, now.to_string());
     set(FAILURE_COUNT, attempts.to_string());
     set(LAST_ERROR, error.to_owned());
-    let original = match message.metadata.get(ORIGINAL_ID) {
-        Some(id) => id.clone(),
-        None => message.id.as_str().to_owned(),
-    };
+    let original = message.original_id().as_str().to_owned();
     let id = id_of_failure(&original, group, message.offset);
     if message.dead_letter().is_some() {
         return (id, metadata);
@@ -152,6 +149,16 @@ impl DeadLetterFacts {
 }
 
 impl Message {
+    /// Returns the id with which the message was published. A dead letter has an id of its own, and so has a requeued message in
+    /// listings.
+    #[must_use]
+    pub fn original_id(&self) -> MessageId {
+        match self.metadata.get(ORIGINAL_ID) {
+            Some(id) => MessageId::from_stored(id.as_str()),
+            None => self.id.clone(),
+        }
+    }
+
     /// Returns the details of the failure if the message is a dead letter.
     #[must_use]
     pub fn dead_letter(&self) -> Option<DeadLetterFacts> {

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::{
     names::{GroupName, PartitionKey, TopicName},
-    observe::{LogObserver, PartitionEvent, PartitionFigures, StoreCall},
+    observe::{HandlerRun, LogObserver, PartitionEvent, PartitionFigures, StoreCall},
     store::GroupLag,
     telemetry::metric::{
         self, EVENT_LABEL, GROUP_LABEL, OPERATION_LABEL, OUTCOME_LABEL, PARTITION_LABEL,
@@ -68,6 +68,11 @@ impl LogMetrics {
             "Age of the oldest message of any partition that a group has not acked"
         );
         describe_histogram!(
+            metric::HANDLER_DURATION,
+            Unit::Seconds,
+            "Duration of the handlers of consumers"
+        );
+        describe_histogram!(
             metric::STORE_DURATION,
             Unit::Seconds,
             "Duration of store calls of the log"
@@ -90,6 +95,15 @@ impl LogObserver for LogMetrics {
             (OUTCOME_LABEL, if call.is_ok { "ok" } else { "error" }),
         ];
         histogram!(metric::STORE_DURATION, &labels).record(call.elapsed);
+    }
+
+    fn handled(&self, run: &HandlerRun<'_>) {
+        let labels = [
+            (TOPIC_LABEL, run.topic.as_str().to_owned()),
+            (GROUP_LABEL, run.group.as_str().to_owned()),
+            (OUTCOME_LABEL, run.outcome.as_str().to_owned()),
+        ];
+        histogram!(metric::HANDLER_DURATION, &labels).record(run.elapsed);
     }
 
     fn happened(&self, event: &PartitionEvent<'_>) {

@@ -25,6 +25,25 @@ pub trait LogObserver: fmt::Debug + Send + Sync + 'static {
     fn group_lag(&self, topic: &TopicName, group: &GroupName, lag: &GroupLag) {
         let _ = (topic, group, lag);
     }
+
+    /// Called when a handler of a [`Consumer`](crate::Consumer) has ended, before its result is stored.
+    fn handled(&self, run: &HandlerRun<'_>) {
+        let _ = run;
+    }
+}
+
+/// One run of a consumer's handler.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct HandlerRun<'a> {
+    /// The topic.
+    pub topic: &'a TopicName,
+    /// The consumer group.
+    pub group: &'a GroupName,
+    /// What the result of the handler does to the message.
+    pub outcome: EventKind,
+    /// How long the layers and the handler took.
+    pub elapsed: Duration,
 }
 
 /// A completed call of one store.

@@ -37,6 +37,8 @@ pub mod target {
 pub mod metric {
     /// Histogram: duration of calls to a store, by store, operation and outcome.
     pub const STORE_DURATION: &str = "goqueue_log_store_seconds";
+    /// Histogram: duration of a consumer's handlers, by topic, group and outcome.
+    pub const HANDLER_DURATION: &str = "goqueue_log_handler_seconds";
     /// Counter: events of messages, by topic, group, partition and event.
     pub const MESSAGES: &str = "goqueue_log_messages_total";
     /// Gauge: messages that a group has not acknowledged, by topic, group and partition.
@@ -60,6 +62,6 @@ pub mod metric {
     pub const STORE_LABEL: &str = "store";
     /// Label: the operation of a store.
     pub const OPERATION_LABEL: &str = "operation";
-    /// Label: `ok` or `error`.
+    /// Label: `ok` or `error` for a call to a store, and for a handler the event that follows from its result.
     pub const OUTCOME_LABEL: &str = "outcome";
 }

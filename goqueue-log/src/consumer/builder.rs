@@ -11,10 +11,10 @@ use goqueue_core::{
 use tokio_util::sync::CancellationToken;
 use tower::{Layer, Service};
 
-use super::{Consumer, FromMessage, MessageContext, MessageService};
+use super::{Consumer, FromMessage, MessageContext, MessageService, retries};
 use crate::{
     Log, SubscriptionConfig,
-    config::{Checked, LONGEST, Order, require},
+    config::{LONGEST, Order, require},
 };
 
 /// The most bytes of the host's name in the default name of a subscriber.
@@ -38,10 +38,12 @@ pub struct ConsumerBuilder {
 
 impl ConsumerBuilder {
     pub(super) fn new(log: Log, topic: String, group: String) -> Self {
+        let mut config = SubscriptionConfig::new(process_name(), group);
+        config.retry = retries::UNSET;
         Self {
             log,
             topic,
-            config: SubscriptionConfig::new(process_name(), group),
+            config,
             order: Order::AfterEnding,
             handlers: Vec::new(),
             layers: Vec::new(),
@@ -110,8 +112,18 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Changes the settings of the subscription, such as its retries. The name of the subscriber is that of the
-    /// host and the id of the process by default.
+    /// Prepares the consumer for a dead-letter topic: a message stays until its handler succeeds or discards it. That includes a
+    /// message that cannot be deserialized, or that fails with a permanent error.
+    pub fn for_dead_letters(mut self) -> Self {
+        self.config = self.config.for_dead_letters();
+        self
+    }
+
+    /// Changes the settings of the subscription. The name of the subscriber is that of the host and the id of the process by default.
+    ///
+    /// A consumer retries like a job, as `[retry]` in the configuration of its log says. If you set a field of `retry` here, it retries
+    /// as a stream does instead, with the [defaults of a stream](crate::RetryConfig) for the other fields. Until you set them, the
+    /// fields of `retry` hold placeholders.
     ///
     /// ```
     /// # fn example(builder: goqueue_log::ConsumerBuilder) {
@@ -128,7 +140,7 @@ impl ConsumerBuilder {
     /// # Errors
     /// [`Error::Invalid`] and [`Error::InvalidSetting`] name an invalid name or setting, also a missing handler.
     pub fn build(mut self) -> Result<Consumer> {
-        let mut checked = Checked::new(&self.topic, self.config)?;
+        let mut checked = retries::check(&self.topic, self.config, self.log.config().retry)?;
         // Each running handler keeps its partition, so with fewer partitions slots would stay empty.
         checked.config.max_partitions = checked.config.max_partitions.max(self.concurrency);
         checked.order = self.order;

@@ -33,7 +33,8 @@ impl MessageContext {
         }))
     }
 
-    /// Returns the message, with its id, partition key, offset and metadata.
+    /// Returns the message, with its id, partition key, offset and metadata. The id is the same in every delivery, also after the
+    /// message was a dead letter and has been requeued.
     #[must_use]
     pub fn message(&self) -> &Message {
         &self.0.message

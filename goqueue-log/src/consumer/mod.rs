@@ -6,6 +6,7 @@
 
 mod builder;
 mod context;
+mod retries;
 mod run;
 mod service;
 
@@ -32,6 +33,13 @@ use crate::{
 
 /// How long an aborted consumer waits for its messages to be released before it returns.
 const ABORT_GRACE: Duration = Duration::from_millis(500);
+
+/// Until when a consumer runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    Serve,
+    Drain,
+}
 
 /// Runs a handler for each message of a topic, as a member of a consumer group.
 ///
@@ -64,7 +72,7 @@ const ABORT_GRACE: Duration = Duration::from_millis(500);
 /// | the handler | the message |
 /// | --- | --- |
 /// | returns `Ok(())` or `JobError::discard` | is acked |
-/// | returns another error, panics or times out | is retried after a backoff, and dead-lettered after its last attempt |
+/// | returns another error, panics or times out | is retried like a job, by default for 69 hours, and then dead-lettered |
 /// | returns `JobError::retry_in` | likewise, after the given time |
 /// | returns `JobError::snooze` | comes again after the given time, without spending an attempt |
 /// | returns `JobError::permanent`, or the payload cannot be deserialized | is dead-lettered at once |
@@ -108,11 +116,29 @@ impl Consumer {
     /// # Errors
     /// An unrecoverable error, such as an incompatible schema or a closed log.
     pub async fn run_until(self, signal: impl StopSignal + Send) -> Result<SubscriptionReport> {
+        self.supervise(Mode::Serve, signal).await
+    }
+
+    /// Handles all messages that are due, including those that handlers publish, and returns when none are left. A delayed message stays
+    /// in the log. So does a message that waits for its retry, with the later ones of its key. For tests and one-off commands.
+    ///
+    /// # Errors
+    /// As for [`run_until`](Consumer::run_until), and also transient errors, since the topic cannot be drained while the backend is
+    /// unreachable.
+    pub async fn drain(self) -> Result<SubscriptionReport> {
+        self.supervise(Mode::Drain, std::future::pending()).await
+    }
+
+    async fn supervise(
+        self,
+        mode: Mode,
+        signal: impl StopSignal + Send,
+    ) -> Result<SubscriptionReport> {
         let stop = self.stop.clone();
         let abort = self.abort.clone();
         let _stop_on_drop = [stop.clone().drop_guard(), abort.clone().drop_guard()];
         // In its own task, so that it also releases its messages if this future is dropped.
-        let mut life = self.spawn();
+        let mut life = self.spawn(mode);
         let stop_on_signals = async {
             signal.await;
             stop.cancel();
@@ -133,20 +159,26 @@ impl Consumer {
     }
 
     /// Neither generic nor async, so that the consumer is compiled in this crate and not in each program.
-    fn spawn(self) -> tokio::task::JoinHandle<Result<SubscriptionReport>> {
-        tokio::spawn(self.live().in_current_span())
+    fn spawn(self, mode: Mode) -> tokio::task::JoinHandle<Result<SubscriptionReport>> {
+        tokio::spawn(self.live(mode).in_current_span())
     }
 
-    async fn live(self) -> Result<SubscriptionReport> {
-        let Some(subscription) = self.stop.run_until_cancelled(self.subscribe()).await else {
+    async fn live(self, mode: Mode) -> Result<SubscriptionReport> {
+        let Some(subscription) = self.stop.run_until_cancelled(self.subscribe(mode)).await else {
             return Ok(SubscriptionReport::default());
         };
         let mut subscription = subscription?;
         let handle = subscription.handle();
+        let mut drained = Ok(());
         let shut_down = async {
             select! {
                 () = self.stop.cancelled() => handle.begin_close(),
                 () = handle.closing() => self.stop.cancel(),
+                ended = handle.drained(), if mode == Mode::Drain => {
+                    drained = ended;
+                    self.stop.cancel();
+                    handle.begin_close();
+                }
             }
             sleep(self.shutdown_grace).await;
             self.abort.cancel();
@@ -158,18 +190,24 @@ impl Consumer {
             () = self.serve(&mut subscription) => {}
         }
         let report = handle.close().await;
-        handle.take_error().map_or(Ok(report), Err)
+        handle.take_error().map_or(drained.map(|()| report), Err)
     }
 
-    async fn subscribe(&self) -> Result<Subscription> {
+    async fn subscribe(&self, mode: Mode) -> Result<Subscription> {
         let mut backoff = TransientBackoff::new();
         loop {
             match self.log.subscriber().start(Arc::clone(&self.checked)).await {
-                Err(error) if error.is_transient() => {
-                    let Checked { topic, group, .. } = &*self.checked;
+                Err(error) if error.is_transient() && mode == Mode::Serve => {
+                    let Checked {
+                        topic,
+                        group,
+                        subscriber,
+                        ..
+                    } = &*self.checked;
                     tracing::warn!(
                         target: SUBSCRIBER,
-                        %topic, consumer_group = %group, %error, "failed to subscribe; retrying"
+                        %topic, consumer_group = %group, subscriber_name = %subscriber, %error,
+                        "failed to subscribe; retrying"
                     );
                     sleep(backoff.next_pause()).await;
                 }

@@ -2,7 +2,11 @@
 
 use std::{future::pending, time::Duration};
 
-use goqueue_core::{JobError, JobErrorKind, JobResult, error::Error, worker::panic_message};
+use goqueue_core::{
+    JobError, JobErrorKind, JobResult,
+    error::Error,
+    worker::{panic_message, shortened},
+};
 use tokio::{
     select,
     time::{Instant, sleep, sleep_until, timeout_at},
@@ -11,10 +15,23 @@ use tower::Service;
 use tracing::Instrument;
 
 use super::{Consumer, MessageContext};
-use crate::{Delivery, config::Checked, telemetry::target::SUBSCRIBER};
+use crate::{
+    Delivery, EventKind, HandlerRun, MessageId, PartitionKey, telemetry::target::SUBSCRIBER,
+};
 
 /// The longest pause after an extension that has failed.
 const EXTEND_AGAIN: Duration = Duration::from_millis(500);
+
+/// Logs an event with the fields that identify a message and its consumer.
+macro_rules! log_message {
+    ($level:ident, $checked:expr, $message:expr, $($fields:tt)+) => {
+        tracing::$level!(
+            target: SUBSCRIBER,
+            topic = %$checked.topic, consumer_group = %$checked.group, subscriber_name = %$checked.subscriber,
+            partition = %$message.partition, id = %$message.id, $($fields)+
+        )
+    };
+}
 
 /// How a handler has ended.
 pub(super) enum End {
@@ -27,6 +44,7 @@ pub(super) enum End {
 
 impl Consumer {
     pub(super) async fn run(&self, delivery: Delivery) -> (Delivery, End) {
+        let started = Instant::now();
         let context = MessageContext::new(self, &delivery);
         let mut service = self.service.clone();
         let call = async move { service.call(context).await.map_err(JobError::from) };
@@ -35,7 +53,7 @@ impl Consumer {
         let handler = task.abort_handle();
         let mut cut_short = None;
         let watch = async {
-            let mut visible = std::pin::pin!(self.keep_invisible(&delivery));
+            let mut visible = std::pin::pin!(self.keep_invisible(&delivery, started));
             let end = select! {
                 biased;
                 () = self.abort.cancelled() => End::Aborted,
@@ -64,7 +82,40 @@ impl Consumer {
             }
             Err(Err(_)) => cut_short.unwrap_or(End::Aborted),
         };
+        let run = HandlerRun {
+            topic: &self.checked.topic,
+            group: &self.checked.group,
+            outcome: self.outcome(&delivery, &end),
+            elapsed: started.elapsed(),
+        };
+        self.log.observers().tell(|observer| observer.handled(&run));
         (delivery, end)
+    }
+
+    /// Returns what will happen to a message whose handler has ended.
+    fn outcome(&self, delivery: &Delivery, end: &End) -> EventKind {
+        let error = match end {
+            End::Returned(Ok(())) => return EventKind::Acked,
+            End::Returned(Err(error)) => error,
+            End::Aborted => return EventKind::Released,
+            End::Lost => return EventKind::LeaseLost,
+        };
+        match error.kind() {
+            JobErrorKind::Snooze(_) => EventKind::Postponed,
+            JobErrorKind::Discard => EventKind::Acked,
+            _ if !self.gives_up(delivery, error) => EventKind::Nacked,
+            _ if self.checked.dead_letters.is_some() => EventKind::DeadLettered,
+            _ => EventKind::Dropped,
+        }
+    }
+
+    /// Returns whether a message is not retried after this failure.
+    fn gives_up(&self, delivery: &Delivery, error: &JobError) -> bool {
+        let is_permanent = matches!(
+            error.kind(),
+            JobErrorKind::Permanent | JobErrorKind::Undecodable
+        );
+        (is_permanent || delivery.is_last_attempt()) && !self.checked.never_gives_up()
     }
 
     async fn time_out(&self) -> JobError {
@@ -76,11 +127,27 @@ impl Consumer {
     }
 
     /// Extends a delivery. Returns when the message may be delivered again.
-    async fn keep_invisible(&self, delivery: &Delivery) {
+    ///
+    /// A handler that hangs stops its key for good. So this warns once it has outlasted its `timeout`, or without one the visibility
+    /// timeout, and again each time its duration has doubled.
+    async fn keep_invisible(&self, delivery: &Delivery, started: Instant) {
         let visibility = self.checked.config.visibility_timeout;
+        let mut warn_after = self.timeout.unwrap_or_default().max(visibility);
         loop {
             let good_until = delivery.good_until();
             sleep_until(good_until.checked_sub(visibility / 2).unwrap_or(good_until)).await;
+            let running_for = started.elapsed();
+            if running_for >= warn_after {
+                warn_after = running_for * 2;
+                log_message!(
+                    warn,
+                    self.checked,
+                    delivery.message(),
+                    attempt = delivery.attempt(),
+                    ?running_for,
+                    "handler is still running; later messages of its key wait"
+                );
+            }
             match timeout_at(good_until, delivery.extend(visibility)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(Error::LeaseLost { .. })) | Err(_) => return,
@@ -95,59 +162,63 @@ impl Consumer {
     }
 
     pub(super) async fn settle(&self, delivery: Delivery, end: End) {
-        let Checked { topic, group, .. } = &*self.checked;
         let message = delivery.message();
-        let (partition, id) = (message.partition.clone(), message.id.clone());
+        let named = Named {
+            partition: message.partition.clone(),
+            id: message.id.clone(),
+        };
         let settled = match end {
             End::Returned(Ok(())) => delivery.ack().await,
             End::Returned(Err(error)) => self.settle_error(delivery, &error).await,
             End::Aborted => delivery.release().await,
             End::Lost => {
-                return tracing::warn!(
-                    target: SUBSCRIBER,
-                    %topic, consumer_group = %group, %partition, %id,
+                return log_message!(
+                    warn,
+                    self.checked,
+                    named,
                     "delivery lost while its handler was running; dropped the handler"
                 );
             }
         };
         // The subscription logs the other errors.
         if let Err(Error::LeaseLost { .. }) = settled {
-            tracing::warn!(
-                target: SUBSCRIBER,
-                %topic, consumer_group = %group, %partition, %id,
+            log_message!(
+                warn,
+                self.checked,
+                named,
                 "delivery lost before the result of its handler was stored"
             );
         }
     }
 
     async fn settle_error(&self, delivery: Delivery, error: &JobError) -> Result<(), Error> {
-        let Checked { topic, group, .. } = &*self.checked;
-        let (partition, id) = (&delivery.message().partition, &delivery.message().id);
+        let (message, attempt) = (delivery.message(), delivery.attempt());
+        let text = shortened(error.message().into());
         let delay = match error.kind() {
-            JobErrorKind::Snooze(delay) => return delivery.postpone(delay).await,
-            JobErrorKind::Permanent | JobErrorKind::Undecodable => {
-                return delivery.reject(error).await;
+            JobErrorKind::Snooze(delay) => {
+                log_message!(debug, self.checked, message, ?delay, "message snoozed");
+                return delivery.postpone(delay).await;
             }
             JobErrorKind::Discard => {
-                tracing::info!(
-                    target: SUBSCRIBER,
-                    %topic, consumer_group = %group, %partition, %id, reason = %error,
-                    "message discarded"
-                );
+                log_message!(info, self.checked, message, attempt, reason = %text, "message discarded");
                 return delivery.ack().await;
             }
+            // The subscription logs a dead letter when it is stored.
+            _ if self.gives_up(&delivery, error) => return delivery.reject(text).await,
             // Zero would mean the retry schedule.
             JobErrorKind::RetryIn(delay) => delay.max(Duration::from_millis(1)),
             _ => Duration::ZERO,
         };
-        // The subscription logs the failure of the last attempt.
-        if !delivery.is_last_attempt() {
-            tracing::warn!(
-                target: SUBSCRIBER,
-                %topic, consumer_group = %group, %partition, %id, attempt = delivery.attempt(), %error,
-                "handler failed; retrying the message"
-            );
-        }
-        delivery.nack_because(delay, error).await
+        log_message!(
+            warn, self.checked, message, attempt, error = %text,
+            "handler failed; retrying the message"
+        );
+        delivery.nack_because(delay, text).await
     }
+}
+
+/// What log lines need of a message after its delivery is settled.
+struct Named {
+    partition: PartitionKey,
+    id: MessageId,
 }

@@ -8,7 +8,10 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use goqueue_core::{JobError, error::BoxError, middleware::Layered, registry::HandlerResult};
+use goqueue_core::{
+    JobError, codec::undecodable_payload, error::BoxError, middleware::Layered,
+    registry::HandlerResult,
+};
 use tower::Service;
 
 use super::{FromMessage, MessageContext};
@@ -41,9 +44,8 @@ impl MessageService {
                 let call = match T::from_message(cx.message()) {
                     Ok(value) => handler(value, cx),
                     Err(error) => {
-                        let wanted = type_name::<T>();
-                        let text = format!("failed to deserialize payload as `{wanted}`: {error}");
-                        return Err(JobError::permanent(text).into_boxed());
+                        let error = undecodable_payload(type_name::<T>(), &*error, false);
+                        return Err(error.into_boxed());
                     }
                 };
                 call.await.into_job_result().map_err(JobError::into_boxed)

@@ -91,6 +91,8 @@ pub struct Prefetched {
     pub has_more: bool,
     /// Whether the lease is not valid, so that nothing was changed.
     pub is_lease_lost: bool,
+    /// Whether the backend does not count timeouts, so that `timeouts` may include failed attempts.
+    pub(crate) is_guessed: bool,
 }
 
 impl Prefetched {
@@ -111,6 +113,7 @@ impl Prefetched {
             messages,
             timeouts,
             is_lease_lost,
+            is_guessed: true,
         }
     }
 }

@@ -272,13 +272,13 @@ impl Acker {
         } = given_up;
         let _entered = span.enter();
         match dead_letters {
-            Some(letters) => tracing::warn!(
+            Some(letters) => tracing::error!(
                 target: SUBSCRIBER,
                 %topic, consumer_group = %group, subscriber_name = %subscriber, %partition,
                 offset, %id, attempts, error, dead_letters = %letters,
                 "message dead-lettered"
             ),
-            None => tracing::warn!(
+            None => tracing::error!(
                 target: SUBSCRIBER,
                 %topic, consumer_group = %group, subscriber_name = %subscriber, %partition,
                 offset, %id, attempts, error,

@@ -9,12 +9,15 @@ use tokio::time::Instant;
 use super::{acker::GivenUp, buffer::Ready, shared::Shared};
 use crate::telemetry::{span, target};
 use crate::{
-    config::Checked,
+    config::{Checked, LONGEST},
     message::{Message, Metadata},
     observe::{EventKind, StoreKind},
     store::{OpenMessage, Settled, Settlement, Verdict},
 };
-use goqueue_core::error::{Error, Result};
+use goqueue_core::{
+    JobId,
+    error::{Error, Result},
+};
 
 /// One delivery of a message. Settle it once, within the visibility timeout, of which at least two
 /// thirds remain on delivery.
@@ -44,7 +47,7 @@ impl Delivery {
         }
     }
 
-    /// Returns the message.
+    /// Returns the message. Its id is the same in every delivery, also after it was a dead letter and has been requeued.
     #[must_use]
     pub fn message(&self) -> &Message {
         &self.message
@@ -186,7 +189,7 @@ impl Delivery {
     /// [`Error::LeaseLost`] if the message has been delivered again since; otherwise the backend's
     /// error.
     pub async fn extend(&self, by: Duration) -> Result<()> {
-        let until = Instant::now() + by.min(crate::config::LONGEST);
+        let until = Instant::now() + by.min(LONGEST);
         let Shared {
             backend, checked, ..
         } = &*self.shared;
@@ -208,13 +211,15 @@ impl Delivery {
     }
 
     async fn fail(self, delay: Duration, error: Option<String>) -> Result<()> {
-        let config = &self.shared.checked.config;
         if self.is_last_attempt() {
             let error = error.unwrap_or_else(|| format!("failed {} times", self.attempt));
             return self.reject(error).await;
         }
         let delay = match delay {
-            Duration::ZERO => config.retry.backoff_after(self.attempt),
+            Duration::ZERO => {
+                let backoff = self.shared.checked.backoff;
+                backoff.delay_after(self.attempt, JobId::new()).min(LONGEST)
+            }
             delay => delay,
         };
         self.settle(Verdict::Retry { delay, error }, EventKind::Nacked, None)

@@ -64,11 +64,17 @@ fn accept(
             lost.push(wanted.partition.clone());
         }
         let mut timeouts = result.timeouts.into_iter();
-        let ready = result.messages.into_iter().map(|delivered| Ready {
-            timeouts: timeouts.next().unwrap_or_default(),
-            delivered,
-            receipt,
-            good_until,
+        let ready = result.messages.into_iter().map(|delivered| {
+            let timeouts = timeouts.next().unwrap_or_default();
+            // A message that was only fetched ahead when its consumer was lost has spent no attempt.
+            let losses = timeouts.min(delivered.attempt.saturating_sub(1));
+            Ready {
+                losses: if result.is_guessed { 0 } else { losses },
+                timeouts,
+                delivered,
+                receipt,
+                good_until,
+            }
         });
         let ready: Vec<_> = ready.filter_map(|ready| sort_out(shared, ready)).collect();
         fetched.push((&wanted.partition, ready, result.has_more));
@@ -90,17 +96,24 @@ fn accept(
     }
 }
 
-/// Settles messages that must not be delivered to the program.
-fn sort_out(shared: &Shared, ready: Ready) -> Option<Ready> {
-    let (Delivered { message, attempt }, checked) = (&ready.delivered, &shared.checked);
-    let is_for_others =
-        marks::only_for(&message.metadata).is_some_and(|group| group != checked.group.as_str());
+/// Prepares a message for the program, or settles it if it must not be delivered.
+fn sort_out(shared: &Shared, mut ready: Ready) -> Option<Ready> {
+    let (Delivered { message, attempt }, checked) = (&mut ready.delivered, &shared.checked);
+    let only_for = marks::only_for(&message.metadata);
+    let is_for_others = only_for.is_some_and(|group| group != checked.group.as_str());
+    if only_for.is_some() {
+        // A requeued message is stored under a new id, but handlers use the id to recognize what they have done already.
+        message.id = message.original_id();
+    }
     let (verdict, kind, given_up) = if is_for_others {
         (Verdict::Ack, EventKind::Acked, None)
     } else if *attempt > checked.config.retry.max_attempts {
         let times = attempt.saturating_sub(1);
         let error = format!("delivered {times} times and never settled: consumer lost");
         shared.giving_up(message, times, error)
+    } else if ready.losses >= checked.max_losses {
+        let error = format!("lost {} consumers", ready.losses);
+        shared.giving_up(message, attempt.saturating_sub(1), error)
     } else {
         return Some(ready);
     };

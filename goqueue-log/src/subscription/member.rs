@@ -32,7 +32,8 @@ impl Shared {
             for subscriber in dead {
                 tracing::info!(
                     target: SUBSCRIBER,
-                    %topic, consumer_group = %group, %subscriber, "subscriber heartbeat expired"
+                    %topic, consumer_group = %group, subscriber_name = %self.me.name, %subscriber,
+                    "subscriber heartbeat expired"
                 );
             }
         }

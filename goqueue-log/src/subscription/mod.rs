@@ -8,6 +8,7 @@ mod attempts;
 mod buffer;
 mod counts;
 mod delivery;
+mod drain;
 mod fetcher;
 mod member;
 mod poll;

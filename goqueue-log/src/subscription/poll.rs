@@ -24,12 +24,7 @@ const EXTENDED_AT_ONCE: usize = 1_000;
 /// Finds the leased partitions with messages to fetch, until the subscription is closed.
 pub(super) async fn find_messages(shared: Arc<Shared>) {
     let checked = &shared.checked;
-    let request = ReadyRequest {
-        topic: checked.topic.clone(),
-        group: checked.group.clone(),
-        subscriber: shared.me.clone(),
-        is_serial: checked.is_serial(),
-    };
+    let request = shared.ready_request();
     let mut backoff = TransientBackoff::new();
     let mut pause = checked.config.poll_interval;
     while shared.goes_on_after(pause).await {
@@ -118,6 +113,15 @@ async fn extend(shared: &Shared, by: Duration) -> Result<()> {
 }
 
 impl Shared {
+    pub(super) fn ready_request(&self) -> ReadyRequest {
+        ReadyRequest {
+            topic: self.checked.topic.clone(),
+            group: self.checked.group.clone(),
+            subscriber: self.me.clone(),
+            is_serial: self.checked.is_serial(),
+        }
+    }
+
     /// Waits; returns `false` as soon as the subscription is closed.
     pub(super) async fn goes_on_after(&self, pause: Duration) -> bool {
         tokio::select! {

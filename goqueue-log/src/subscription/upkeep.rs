@@ -145,7 +145,8 @@ fn say(shared: &Shared, collected: &Collected) {
         let groups: BTreeSet<_> = collected.expired.iter().flat_map(|e| &e.groups).collect();
         tracing::warn!(
             target: SUBSCRIBER,
-            %topic, partition = %first.partition, other_partitions = collected.expired.len() - 1,
+            %topic, consumer_group = %shared.checked.group, subscriber_name = %shared.me.name,
+            partition = %first.partition, other_partitions = collected.expired.len() - 1,
             messages, unread_by = ?Vec::from_iter(groups),
             "removed messages past their retention"
         );

@@ -23,42 +23,42 @@ use tower::{limit::RateLimitLayer, timeout::TimeoutLayer};
 
 use crate::runtime::Faulty;
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(super) const SECOND: Duration = Duration::from_secs(1);
 
 /// What handlers have noted, each with the whole seconds since the start.
 #[derive(Clone)]
-struct Notes(Instant, Arc<Mutex<Vec<String>>>);
+pub(super) struct Notes(Instant, Arc<Mutex<Vec<String>>>);
 
 impl Notes {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self(Instant::now(), Arc::default())
     }
 
-    fn add(&self, cx: &MessageContext) {
+    pub(super) fn add(&self, cx: &MessageContext) {
         let (id, attempt) = (&cx.message().id, cx.attempt());
         self.1
             .lock()
             .push(format!("{id}#{attempt} at {}", self.0.elapsed().as_secs()));
     }
 
-    fn all(&self) -> Vec<String> {
+    pub(super) fn all(&self) -> Vec<String> {
         self.1.lock().clone()
     }
 }
 
 /// Publishes messages whose key is the first letter of their id.
-async fn publish(log: &Log, ids: &[&str]) {
+pub(super) async fn publish(log: &Log, ids: &[&str]) {
     let messages = ids.iter().map(|id| NewMessage::new(*id, "7", &id[..1]));
     log.publish("orders", messages).await.unwrap();
 }
 
-async fn orders(ids: &[&str]) -> Log {
+pub(super) async fn orders(ids: &[&str]) -> Log {
     let log = Log::new(MemoryLog::new());
     publish(&log, ids).await;
     log
 }
 
-fn billing(log: &Log) -> ConsumerBuilder {
+pub(super) fn billing(log: &Log) -> ConsumerBuilder {
     Consumer::builder(log, "orders", "billing")
 }
 
@@ -72,12 +72,12 @@ fn noting(log: &Log, notes: &Notes, time: Duration) -> ConsumerBuilder {
     })
 }
 
-async fn run_for(consumer: ConsumerBuilder, seconds: u32) -> SubscriptionReport {
+pub(super) async fn run_for(consumer: ConsumerBuilder, seconds: u32) -> SubscriptionReport {
     let consumer = consumer.build().unwrap();
     consumer.run_until(sleep(SECOND * seconds)).await.unwrap()
 }
 
-async fn dead_letters(log: &Log) -> Vec<String> {
+pub(super) async fn dead_letters(log: &Log) -> Vec<String> {
     let (admin, topic) = (log.admin(), TopicName::new("orders_dlq").unwrap());
     let page = admin.messages(&topic, None, PageRequest::first(100)).await;
     let facts = page
@@ -118,7 +118,9 @@ async fn the_result_a_panic_or_a_timeout_decides() {
         "timeout" => pending().await,
         _ => panic!("oh"),
     };
-    let report = run_for(billing(&log).handle(handler).timeout(SECOND), 60).await;
+    let consumer = billing(&log).handle(handler).timeout(SECOND);
+    let consumer = consumer.configure(|config| config.retry.max_attempts = 3);
+    let report = run_for(consumer, 60).await;
     let expected = [
         "bug x3: panicked: oh",
         "error x3: last: true",
@@ -263,7 +265,7 @@ async fn invalid_settings_are_named() {
     }
 }
 
-async fn replay(log: &Log) {
+pub(super) async fn replay(log: &Log) {
     let topic = TopicName::new("orders").unwrap();
     let group = GroupName::new("billing").unwrap();
     let admin = log.admin();
@@ -273,7 +275,7 @@ async fn replay(log: &Log) {
         .unwrap();
 }
 
-async fn kept_orders(ids: &[&str]) -> Log {
+pub(super) async fn kept_orders(ids: &[&str]) -> Log {
     let log = orders(ids).await;
     let topic = TopicName::new("orders").unwrap();
     log.admin()
@@ -404,7 +406,7 @@ async fn a_handler_that_crashes_late_takes_no_other_message_with_it() {
             sleep(SECOND * 100).await;
         }
         let dead = dead_letters(&log).await;
-        assert!(dead.len() == 1 && dead[0].starts_with(culprit), "{dead:?}");
+        assert_eq!(dead, [format!("{culprit} x3: lost 3 consumers")]);
         let done = done.lock();
         let of_key = Vec::from_iter(done.iter().filter(|id| id.starts_with('b')));
         assert_eq!(done.len(), 8, "{done:?}");

@@ -5,7 +5,10 @@ mod conformance;
 mod consumers;
 mod dead_letters;
 mod defaults;
+mod draining;
+mod failures;
 mod handlers;
 #[cfg(feature = "metrics")]
 mod metrics;
 mod runtime;
+mod tail;

@@ -5,8 +5,13 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use goqueue_log::{Log, LogMetrics, MemoryLog, NewMessage, Subscription, SubscriptionConfig};
+use goqueue_core::JobError;
+use goqueue_log::{
+    Log, LogMetrics, MemoryLog, Message, NewMessage, Subscription, SubscriptionConfig,
+};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
+
+use crate::handlers::{billing, orders};
 
 fn recorder() -> (&'static PrometheusRecorder, PrometheusHandle) {
     // Leaked, since the recorder must outlive its guard.
@@ -140,4 +145,26 @@ async fn a_former_reader_reports_no_lag() {
         next.next().await.unwrap().ack().await.unwrap();
     }
     assert_eq!(lags().await, [0.0; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn handlers_are_timed_by_their_outcome() {
+    let (recorder, handle) = recorder();
+    let _guard = metrics::set_default_local_recorder(recorder);
+    let log = orders(&["good", "bad", "fatal"]).await;
+    let log = log.with_observer(LogMetrics::new());
+    let consumer = billing(&log).handle(async |message: Message, _| {
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        match message.id.as_str() {
+            "good" => Ok(()),
+            "bad" => Err(JobError::from("down")),
+            _ => Err(JobError::permanent("no such order")),
+        }
+    });
+    consumer.build().unwrap().drain().await.unwrap();
+    for outcome in ["acked", "nacked", "dead_lettered"] {
+        let labels = format!(r#"{{topic="orders",group="billing",outcome="{outcome}"}}"#);
+        let sample = format!("goqueue_log_handler_seconds_sum{labels}");
+        assert_eq!(value(&handle, &sample), 3.0);
+    }
 }

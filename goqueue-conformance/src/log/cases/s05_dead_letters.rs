@@ -167,6 +167,7 @@ pub(crate) async fn a_requeued_dead_letter_is_delivered_to_its_group_only(h: &dy
             "it is delivered with its payload as attempt 1, round {round}";
             "{delivery:?}"
         );
+        promise!(delivery.message().id.as_str() == "a", "it has its id, round {round}"; "{delivery:?}");
         let rejected = delivery.reject("no").await;
         promise!(rejected.is_ok(), "a rejection before the timeout succeeds"; "{rejected:?}");
         letter(&b).await;

@@ -96,7 +96,7 @@ impl Buffer {
     }
 
     fn is_endangered(&self, ready: &Ready) -> bool {
-        ready.needs_protection(self.checked.config.retry.max_attempts)
+        ready.needs_protection(&self.checked)
     }
 
     fn briefly(&self) -> Duration {

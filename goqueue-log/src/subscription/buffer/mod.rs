@@ -171,6 +171,11 @@ impl Buffer {
         }
     }
 
+    /// Returns whether no message is being fetched, buffered, handled or settled.
+    pub(super) fn is_idle(&self) -> bool {
+        self.busy == 0 && self.consumer.held.is_empty()
+    }
+
     /// Returns whether a message is buffered.
     pub(super) fn is_filled(&self) -> bool {
         self.partitions.values().any(|p| !p.ready().is_empty())

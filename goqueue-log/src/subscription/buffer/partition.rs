@@ -24,6 +24,8 @@ pub(crate) struct Ready {
     pub(crate) good_until: Instant,
     /// How many of its earlier fetches have timed out.
     pub(crate) timeouts: u32,
+    /// At most how many of those were running in a consumer that was lost.
+    pub(crate) losses: u32,
 }
 
 impl Ready {
@@ -33,9 +35,11 @@ impl Ready {
     }
 
     /// Returns whether the crash of another message would make it a dead letter.
-    pub(super) fn needs_protection(&self, max_attempts: u32) -> bool {
+    pub(super) fn needs_protection(&self, checked: &Checked) -> bool {
         let attempt = self.delivered.attempt;
-        attempt >= max_attempts && (self.is_suspect() || (self.timeouts > 0 && attempt > 1))
+        let is_last =
+            attempt >= checked.config.retry.max_attempts || self.losses >= checked.max_losses - 1;
+        is_last && (self.is_suspect() || (self.timeouts > 0 && attempt > 1))
     }
 
     pub(crate) fn open(&self) -> OpenMessage {

@@ -1,0 +1,46 @@
+//! Finds out when a subscription has nothing left to deliver.
+
+use goqueue_core::error::Result;
+use tokio::time::sleep;
+
+use super::{SubscriptionHandle, SubscriptionReport, shared::Shared};
+use crate::observe::StoreKind;
+
+impl SubscriptionHandle {
+    /// Waits until the program has settled all its deliveries, and the backend has no message that it could deliver now.
+    pub(crate) async fn drained(&self) -> Result<()> {
+        let shared = &self.shared;
+        // A partition that is leased or released between the two calls of a check is in the result of neither. The next check finds it.
+        let mut previous = None;
+        loop {
+            sleep(shared.checked.config.poll_interval).await;
+            let counts = shared.counts_if_drained().await?;
+            if counts.is_some() && counts == previous {
+                return Ok(());
+            }
+            previous = counts;
+        }
+    }
+}
+
+impl Shared {
+    /// Returns the counters of the subscription, unless it has a message or can fetch one.
+    async fn counts_if_drained(&self) -> Result<Option<SubscriptionReport>> {
+        let counts = self.counts.report();
+        if !self.buffer.lock().is_idle() {
+            return Ok(None);
+        }
+        let (found, _) = self.discover().await?;
+        if found.is_partial || !found.waiting.is_empty() {
+            self.wakers.supervisor.notify_one();
+            return Ok(None);
+        }
+        let request = self.ready_request();
+        let call = self.backend.inner.transactions().ready(&request);
+        let ready = self.backend.timed(StoreKind::Transactions, "ready", call);
+        let is_drained = ready.await?.is_empty()
+            && self.buffer.lock().is_idle()
+            && counts == self.counts.report();
+        Ok(is_drained.then_some(counts))
+    }
+}
