@@ -251,8 +251,8 @@ impl Inner {
         }
         let gone = parts
             .iter()
-            .flat_map(|p| p.gone.iter().map(|n| (p.partition, *n, *n)));
-        let gone = sql::ranges(gone);
+            .flat_map(|p| p.gone.iter().map(|n| (p.partition, *n)));
+        let gone = sql::places(gone);
         if !gone.is_empty() {
             text.add(sql!(
                 "log/across/forget_removed",
@@ -307,5 +307,5 @@ fn chosen(parts: &[Part<'_>], which: impl Fn(&Part<'_>, &Candidate) -> bool) -> 
         .iter()
         .flat_map(|part| part.chosen.iter().map(move |one| (part, one)));
     let some = all.filter(|(part, one)| which(part, one));
-    sql::ranges(some.map(|(part, one)| (part.partition, one.offset, one.offset)))
+    sql::places(some.map(|(part, one)| (part.partition, one.offset)))
 }

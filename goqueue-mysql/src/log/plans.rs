@@ -48,8 +48,8 @@ const VALUES: &[(&str, &str)] = &[
     ("id", "x'31'"),
     (
         "deliveries",
-        "(partition_key = x'7031' AND receipt = 9 AND `offset` BETWEEN 1 AND 100) OR \
-         (partition_key = x'7032' AND receipt = 9 AND `offset` BETWEEN 1 AND 1)",
+        "(partition_key = x'7031' AND receipt = 9 AND `offset` IN (1,2,3)) OR \
+         (partition_key = x'7032' AND receipt = 9 AND `offset` IN (1))",
     ),
     (
         "ranges",

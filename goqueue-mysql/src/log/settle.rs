@@ -230,7 +230,7 @@ impl Inner {
         if dead.is_empty() {
             return Ok(());
         }
-        let places = sql::ranges(dead.keys().map(|(key, offset)| (*key, *offset, *offset)));
+        let places = sql::places(dead.keys().copied());
         let (messages, now) = self.read(connection, ends.topic, &places).await?;
         let mut letters: BTreeMap<&TopicName, Vec<Outgoing>> = BTreeMap::new();
         for message in messages {

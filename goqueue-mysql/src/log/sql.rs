@@ -88,50 +88,59 @@ pub(crate) fn names(groups: &[GroupName]) -> String {
 }
 
 /// Returns a condition for ranges of offsets, each given by its first and its last one.
+///
+/// The server compares each row with each alternative. So consecutive ranges are merged, and
+/// partitions with the same range share one list.
 pub(crate) fn ranges<'a>(ranges: impl IntoIterator<Item = (&'a PartitionKey, u64, u64)>) -> String {
-    condition(
-        ranges
-            .into_iter()
-            .map(|(key, first, last)| (key, None, first, last))
-            .collect(),
-    )
+    let mut ranges = Vec::from_iter(ranges);
+    ranges.sort_unstable();
+    let mut lists = BTreeMap::<_, Vec<_>>::new();
+    for run in ranges.chunk_by(|a, b| a.0 == b.0 && b.1 <= a.2 + 1) {
+        let ((partition, first, _), (.., last)) = (run[0], run[run.len() - 1]);
+        lists.entry((first, last)).or_default().push(partition);
+    }
+    joined(lists, " OR ", |text, ((first, last), partitions)| {
+        write!(text, "(partition_key IN ({})", keys(partitions))?;
+        if first == last {
+            // A whole key is one lookup, without an estimate of its range.
+            return write!(text, " AND `offset` = {first})");
+        }
+        write!(text, " AND `offset` BETWEEN {first} AND {last})")
+    })
 }
 
-/// Returns a condition for deliveries.
+/// Returns a condition for single messages, with which a statement locks only their rows.
+pub(crate) fn places<'a>(places: impl IntoIterator<Item = (&'a PartitionKey, u64)>) -> String {
+    whole_keys(places.into_iter().map(|(key, offset)| (key, None, offset)))
+}
+
+/// Returns a condition for deliveries, with which a statement locks only their rows.
 pub(crate) fn deliveries<'a>(
     deliveries: impl IntoIterator<Item = (&'a PartitionKey, u64, Receipt)>,
 ) -> String {
-    let range = |(key, offset, receipt)| (key, Some(receipt), offset, offset);
-    condition(deliveries.into_iter().map(range).collect())
+    let deliveries = deliveries.into_iter();
+    whole_keys(deliveries.map(|(key, offset, receipt)| (key, Some(receipt), offset)))
 }
 
-/// The server compares each row with each alternative. So consecutive ranges are merged, and
-/// partitions with the same range share one list.
-fn condition(mut ranges: Vec<(&PartitionKey, Option<Receipt>, u64, u64)>) -> String {
-    ranges.sort_unstable();
+/// Names each offset, also consecutive ones. With a range, MariaDB also locks the row after it, which belongs to the next partition key.
+/// The subscribers of neighbouring keys would then deadlock.
+fn whole_keys<'a>(rows: impl Iterator<Item = (&'a PartitionKey, Option<Receipt>, u64)>) -> String {
+    let mut rows = Vec::from_iter(rows);
+    rows.sort_unstable();
     let mut lists = BTreeMap::<_, Vec<_>>::new();
-    for run in ranges.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1) && b.2 <= a.3 + 1) {
-        let ((partition, receipt, first, _), (.., last)) = (run[0], run[run.len() - 1]);
-        lists
-            .entry((receipt, first, last))
-            .or_default()
-            .push(partition);
+    for run in rows.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
+        let (partition, receipt, _) = run[0];
+        let offsets = Vec::from_iter(run.iter().map(|(.., offset)| *offset));
+        lists.entry((receipt, offsets)).or_default().push(partition);
     }
-    joined(
-        lists,
-        " OR ",
-        |text, ((receipt, first, last), partitions)| {
-            write!(text, "(partition_key IN ({})", keys(partitions))?;
-            if let Some(Receipt(receipt)) = receipt {
-                write!(text, " AND receipt = {receipt}")?;
-            }
-            if first == last {
-                // A whole key is one lookup, without an estimate of its range.
-                return write!(text, " AND `offset` = {first})");
-            }
-            write!(text, " AND `offset` BETWEEN {first} AND {last})")
-        },
-    )
+    joined(lists, " OR ", |text, ((receipt, offsets), partitions)| {
+        write!(text, "(partition_key IN ({})", keys(partitions))?;
+        if let Some(Receipt(receipt)) = receipt {
+            write!(text, " AND receipt = {receipt}")?;
+        }
+        let offsets = joined(offsets, ",", |text, offset| write!(text, "{offset}"));
+        write!(text, " AND `offset` IN ({offsets}))")
+    })
 }
 
 /// Returns a condition for the deliveries of a call.
@@ -226,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_are_one_range() {
+    fn neighbouring_ranges_are_merged_but_deliveries_are_listed() {
         let (a, b) = (
             PartitionKey::from_stored("a"),
             PartitionKey::from_stored("b"),
@@ -235,9 +244,9 @@ mod tests {
         let text = deliveries([(&b, 2, r), (&a, 3, r), (&a, 1, r), (&a, 2, r), (&a, 4, s)]);
         assert_eq!(
             text,
-            "(partition_key IN (x'61') AND receipt = 1 AND `offset` BETWEEN 1 AND 3) OR \
-             (partition_key IN (x'62') AND receipt = 1 AND `offset` = 2) OR \
-             (partition_key IN (x'61') AND receipt = 2 AND `offset` = 4)"
+            "(partition_key IN (x'61') AND receipt = 1 AND `offset` IN (1,2,3)) OR \
+             (partition_key IN (x'62') AND receipt = 1 AND `offset` IN (2)) OR \
+             (partition_key IN (x'61') AND receipt = 2 AND `offset` IN (4))"
         );
         assert_eq!(
             ranges([(&b, 1, 2), (&a, 2, 2), (&a, 1, 1)]),

@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod handlers;
+mod outage;
 
 use crate::support;
 use std::{
@@ -161,6 +162,9 @@ fn ledger(name: &str) -> PathBuf {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subscriber_process_reads_a_message() {
     if let (Ok(url), Some(ledger)) = (std::env::var(URL), std::env::var_os(LEDGER)) {
+        if std::env::var_os(outage::CREDITS).is_some() {
+            return outage::consume(&url, Path::new(&ledger)).await;
+        }
         return consume(&url, Path::new(&ledger)).await;
     }
     let database = Database::new().await;

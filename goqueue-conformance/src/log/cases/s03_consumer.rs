@@ -142,3 +142,24 @@ pub(crate) async fn released_messages_are_not_overtaken_by_ones_that_timed_out(h
     .await;
     promise!(effects.of("p") == [0, 1, 2, 3, 4, 5], "the effects are in order"; "{:?}", effects.of("p"));
 }
+
+pub(crate) async fn a_drain_ends_when_no_message_is_due(h: &dyn LogHarness) {
+    let b = Bench::new(h).await;
+    for key in ["good", "failing"] {
+        b.publish_many(key, 25).await;
+    }
+    let effects = Effects::default();
+    for _ in 0..2 {
+        let own = effects.clone();
+        let handler = async move |message: Message, _| match message.partition.as_str() {
+            "good" => own.add(&message),
+            _ => Err(JobError::retry_in(Duration::from_secs(3600), "down")),
+        };
+        let consumer = consumer(&b).handle(handler).build();
+        let drain = consumer.expect("the settings are valid").drain();
+        let report = tokio::time::timeout(b.patience(), drain).await;
+        promise!(matches!(report, Ok(Ok(_))), "the drain ends"; "{report:?}");
+        let done = effects.of("good");
+        promise!(done == Vec::from_iter(0..25), "each due message has run once"; "{done:?}");
+    }
+}
