@@ -323,6 +323,15 @@ impl LogAdmin {
         Ok(set)
     }
 
+    /// Ends the pauses of the messages that wait for a retry in a group, for example after an outage. Returns their number. They keep
+    /// their attempts, and each key keeps its order.
+    pub async fn retry_now(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {
+        let call = self.0.inner.deliveries().retry_now(topic, group);
+        self.0
+            .timed(StoreKind::DeliveryState, "retry_now", call)
+            .await
+    }
+
     /// Lists the leases of a topic and group, or all leases.
     pub async fn leases(
         &self,

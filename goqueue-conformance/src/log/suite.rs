@@ -44,6 +44,7 @@ macro_rules! for_each_log_case {
                 a_consumer_keeps_the_order_of_keys_with_slow_and_failing_messages,
                 a_failed_message_holds_its_key_for_the_next_consumer,
                 a_drain_ends_when_no_message_is_due,
+                retries_can_be_made_due_at_once,
                 released_messages_are_not_overtaken_by_ones_that_timed_out,
             }
             S3 s03_takeover {

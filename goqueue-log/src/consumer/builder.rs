@@ -114,6 +114,9 @@ impl ConsumerBuilder {
 
     /// Prepares the consumer for a dead-letter topic: a message stays until its handler succeeds or discards it. That includes a
     /// message that cannot be deserialized, or that fails with a permanent error.
+    ///
+    /// A letter that every group has acked is removed, and can no longer be requeued. If the handler only reports the letters, first
+    /// tell their topic to [keep acked messages](crate::LogAdmin::set_keep_acked).
     pub fn for_dead_letters(mut self) -> Self {
         self.config = self.config.for_dead_letters();
         self

@@ -135,7 +135,8 @@ impl Consumer {
         let mut warn_after = self.timeout.unwrap_or_default().max(visibility);
         loop {
             let good_until = delivery.good_until();
-            sleep_until(good_until.checked_sub(visibility / 2).unwrap_or(good_until)).await;
+            let extend_at = good_until.checked_sub(visibility / 2).unwrap_or(good_until);
+            sleep_until(extend_at.min(started + warn_after)).await;
             let running_for = started.elapsed();
             if running_for >= warn_after {
                 warn_after = running_for * 2;

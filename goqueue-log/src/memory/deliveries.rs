@@ -50,6 +50,26 @@ impl DeliveryStateStore for MemoryLog {
         })
     }
 
+    async fn retry_now(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {
+        self.call(|state| {
+            let now = state.now;
+            let Some(topic) = state.topics.get_mut(topic) else {
+                return 0;
+            };
+            let mut partitions = Vec::new();
+            for (key, reader) in topic.groups.get_mut(group).into_iter().flatten() {
+                for offset in reader.waiting_for_retry(now) {
+                    reader.put(offset, now, |open| open.until = now);
+                    partitions.push(key.clone());
+                }
+            }
+            for key in &partitions {
+                topic.set_pending(group, key, now);
+            }
+            partitions.len() as u64
+        })
+    }
+
     async fn of_message(
         &self,
         topic: &TopicName,

@@ -116,6 +116,16 @@ impl Reader {
         hidden.any(|offset| self.open[offset].receipt.is_some())
     }
 
+    /// Returns the messages that have failed, and are not due yet.
+    pub(super) fn waiting_for_retry(&self, now: Duration) -> Vec<u64> {
+        let is_waiting =
+            |open: &Open| open.until > now && open.receipt.is_none() && !open.is_holding;
+        let begun = self.begun.iter().copied();
+        begun
+            .filter(|offset| is_waiting(&self.open[offset]))
+            .collect()
+    }
+
     /// Returns when the next invisible message becomes visible.
     pub(super) fn next_visible(&self) -> Option<Duration> {
         self.waiting.first().map(|(time, _)| *time)

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use goqueue_core::Result;
 use goqueue_log::{
     GroupName, PartitionKey, TopicName,
-    store::{DeliveryState, DeliveryStateStore, GroupPartition, OpenMessage, Settled},
+    store::{DeliveryState, DeliveryStateStore, GroupPartition, OpenMessage, Receipt, Settled},
 };
 use sqlx::mysql::MySqlRow;
 
@@ -27,6 +27,8 @@ use crate::{
 
 /// The kind of an open message that blocks its partition.
 const POSTPONED: u8 = 2;
+/// The most messages that one transaction makes due.
+const RETRIES_AT_ONCE: usize = 500;
 
 #[async_trait]
 impl DeliveryStateStore for MysqlLog {
@@ -39,6 +41,22 @@ impl DeliveryStateStore for MysqlLog {
     ) -> Result<Vec<Settled>> {
         let extend = self.0.extend(topic, group, deliveries, by);
         self.0.call("extend", extend).await
+    }
+
+    async fn retry_now(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {
+        let mut due = 0;
+        let mut from = PartitionKey::from_stored("");
+        loop {
+            let page = self.0.retrying(topic, group, &from);
+            let page = self.0.call("read deliveries", page).await?;
+            let outcomes = self.extend(topic, group, &page, Duration::ZERO).await?;
+            due += outcomes.iter().filter(|one| **one == Settled::Done).count() as u64;
+            // The last partition may have more. Those that are due now are not listed again.
+            match page.get(RETRIES_AT_ONCE - 1) {
+                Some(last) => from = last.partition.clone(),
+                None => return Ok(due),
+            }
+        }
     }
 
     async fn of_message(
@@ -79,6 +97,32 @@ impl DeliveryStateStore for MysqlLog {
 }
 
 impl Inner {
+    /// Returns messages that wait for a retry. They have the receipt 0, as has every message that is not in flight.
+    async fn retrying(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        from: &PartitionKey,
+    ) -> Result<Vec<OpenMessage>, Fault> {
+        let list = sql!(
+            "log/deliveries/retrying",
+            self.prefix(),
+            topic = Word::from(topic),
+            group = Word::from(group),
+            partition = key(from),
+            limit = RETRIES_AT_ONCE
+        );
+        let open = |row| {
+            Ok(OpenMessage {
+                partition: sql::partition(row)?,
+                offset: row::get(row, "offset")?,
+                receipt: Receipt(0),
+            })
+        };
+        let answers = self.ask(Text::of(&list)).await?;
+        answers[0].rows.iter().map(open).collect()
+    }
+
     pub(super) async fn confirm(
         &self,
         topic: &TopicName,

@@ -35,6 +35,7 @@ pub(crate) enum Log {
     Purge(Purge),
     Keep(Keep),
     Replay(Replay),
+    RunNow(RunNow),
     Lag(OfGroup),
     /// List and delete the consumer groups of a topic
     #[command(
@@ -193,6 +194,24 @@ pub(crate) struct Replay {
     pub(crate) since: SystemTime,
     #[command(flatten)]
     pub(crate) confirm: Confirm,
+    #[command(flatten)]
+    pub(crate) output: Output,
+}
+
+/// Retry the failed messages of a group now, for example after an outage
+///
+/// The pause before a retry grows to hours, and later messages of the key wait meanwhile. A message that fails again spends an attempt.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  goqueue log run-now orders --group billing
+  goqueue log run-now orders --group billing --json")]
+pub(crate) struct RunNow {
+    /// Name of the topic
+    #[arg(value_parser = topic)]
+    pub(crate) topic: TopicName,
+    /// Name of the group
+    #[arg(long, value_parser = group)]
+    pub(crate) group: GroupName,
     #[command(flatten)]
     pub(crate) output: Output,
 }

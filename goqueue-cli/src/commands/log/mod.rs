@@ -50,6 +50,7 @@ async fn on_log(log: &Log, args: Args) -> Result {
         Args::Publish(args) => publish::run(log, args).await,
         Args::Tail(args) => tail::run(admin, &args).await,
         Args::Replay(args) => offsets::replay(admin, &args).await,
+        Args::RunNow(args) => offsets::run_now(admin, &args).await,
         Args::Topics(output) => topics::list(admin, output).await,
         Args::Stats(args) => topics::stats(admin, &args).await,
         Args::Purge(args) => topics::purge(admin, &args).await,

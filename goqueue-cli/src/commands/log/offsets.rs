@@ -5,7 +5,7 @@ use goqueue::log::{
 
 use super::{json, note_unknown};
 use crate::{
-    args::log::{OfGroup, Replay, Reset},
+    args::log::{OfGroup, Replay, Reset, RunNow},
     backend::Guess,
     confirm::confirm,
     failure::{Failure, Result},
@@ -164,17 +164,34 @@ pub(super) async fn reset(admin: &LogAdmin, args: &Reset) -> Result {
     printed
 }
 
+/// Fails if a group has never subscribed to a topic.
+async fn check_group(admin: &LogAdmin, topic: &TopicName, group: &GroupName) -> Result {
+    let groups = admin.groups(topic).await?;
+    if groups.iter().any(|(known, _)| known == group) {
+        return Ok(());
+    }
+    note_unknown(admin, topic, Guess::Nothing).await?;
+    Err(not_read(topic, group, None))
+}
+
+pub(super) async fn run_now(admin: &LogAdmin, args: &RunNow) -> Result {
+    let (topic, group) = (&args.topic, &args.group);
+    check_group(admin, topic, group).await?;
+    let done = admin.retry_now(topic, group).await?;
+    if args.output.json {
+        return output::json(&json::Done {
+            topic: topic.to_string(),
+            done,
+            interrupted: false,
+        });
+    }
+    let messages = counted(done, "failed message");
+    output::text(&format!("made {messages} of group `{group}` due now\n"))
+}
+
 pub(super) async fn replay(admin: &LogAdmin, args: &Replay) -> Result {
     let (topic, group) = (&args.topic, &args.group);
-    if !admin
-        .groups(topic)
-        .await?
-        .iter()
-        .any(|(known, _)| known == group)
-    {
-        note_unknown(admin, topic, Guess::Nothing).await?;
-        return Err(not_read(topic, group, None));
-    }
+    check_group(admin, topic, group).await?;
     let since = humantime::format_rfc3339_seconds(args.since);
     let age = args.since.elapsed();
     if !args.confirm.yes {

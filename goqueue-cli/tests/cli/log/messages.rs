@@ -116,3 +116,17 @@ async fn a_replay_is_confirmed_and_warns_of_removed_messages() {
     }
     place.leave().await;
 }
+
+#[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
+async fn the_retries_of_a_group_are_made_due() {
+    let place = Place::new(Kind::Mysql).await;
+    some_read(&place).await;
+    let run_now = |group| place.run(&["log", "run-now", "orders", "--group", group]);
+    assert!(run_now("biling").refused(1).contains("does not read"));
+    for messages in ["1 failed message", "0 failed messages"] {
+        let expected = format!("made {messages} of group `billing` due now\n");
+        assert_eq!(run_now("billing").out(), expected);
+    }
+    place.leave().await;
+}

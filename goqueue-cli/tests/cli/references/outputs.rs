@@ -124,7 +124,7 @@ pub(super) const NOTES: &[(&str, &str)] = &[
     ),
     (
         "log purge",
-        "`goqueue log delete`, `replay`, `dead requeue`, `dead purge`, `groups delete` and `leases release` print the same fields.",
+        "`goqueue log delete`, `replay`, `run-now`, `dead requeue`, `dead purge`, `groups delete` and `leases release` print the same fields.",
     ),
     ("Step", "A field is null where it does not apply."),
     (

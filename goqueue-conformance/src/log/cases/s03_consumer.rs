@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use goqueue_core::{JobError, JobResult};
+use goqueue_core::{Error, JobError, JobResult};
 use goqueue_log::{
     Consumer, ConsumerBuilder, Message, MessageContext,
     store::{Settled, Verdict},
@@ -11,10 +11,10 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::{
-    check::promise,
+    check::{not_applicable, promise},
     log::{
         LogHarness,
-        bench::{Bench, TOPIC, letters},
+        bench::{Bench, TOPIC, group, letters, topic},
     },
 };
 
@@ -162,4 +162,40 @@ pub(crate) async fn a_drain_ends_when_no_message_is_due(h: &dyn LogHarness) {
         let done = effects.of("good");
         promise!(done == Vec::from_iter(0..25), "each due message has run once"; "{done:?}");
     }
+}
+
+pub(crate) async fn retries_can_be_made_due_at_once(h: &dyn LogHarness) {
+    let b = Bench::new(h).await;
+    for key in ["failing", "snoozing"] {
+        b.publish_many(key, 3).await;
+    }
+    let effects = Effects::default();
+    let drain = async || {
+        let own = effects.clone();
+        let hour = Duration::from_secs(3600);
+        let handler = async move |message: Message, cx: MessageContext| match (
+            message.partition.as_str(),
+            message.offset,
+            cx.attempt(),
+        ) {
+            ("snoozing", ..) => Err(JobError::snooze(hour)),
+            (_, 1, 1) => Err(JobError::retry_in(hour, "down")),
+            _ => own.add(&message),
+        };
+        let consumer = consumer(&b).handle(handler).build();
+        let report = consumer.expect("the settings are valid").drain().await;
+        report.expect("the topic is drained")
+    };
+    drain().await;
+    let admin = b.log.admin();
+    let other = admin.retry_now(&topic(), &group("other")).await;
+    if matches!(other, Err(Error::Unsupported { .. })) {
+        return not_applicable("the backend cannot retry messages early");
+    }
+    promise!(matches!(other, Ok(0)), "another group has no retries"; "{other:?}");
+    let due = admin.retry_now(&topic(), &group("g")).await;
+    promise!(matches!(due, Ok(1)), "only the failed message becomes due"; "{due:?}");
+    let report = drain().await;
+    let done = effects.of("failing");
+    promise!(done == [0, 1, 2] && report.delivered == 3, "its key goes on in order"; "{done:?}, {report:?}");
 }

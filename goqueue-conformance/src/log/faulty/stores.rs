@@ -88,6 +88,10 @@ impl DeliveryStateStore for FaultyLog {
             .await
     }
 
+    async fn retry_now(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {
+        self.inner.deliveries().retry_now(topic, group).await
+    }
+
     async fn of_message(
         &self,
         topic: &TopicName,
