@@ -8,6 +8,7 @@ use std::{
 
 use futures_util::{
     StreamExt,
+    future::try_join_all,
     stream::{self, BoxStream},
 };
 use goqueue_core::error::{Error, Result};
@@ -27,8 +28,12 @@ const PAUSE: Duration = Duration::from_millis(200);
 const REST: u32 = 4;
 /// The most messages that a tail reads with one call.
 const TAIL_PAGE: usize = 100;
-/// About how many messages a tail keeps in memory, unless more keys than this have a new one.
-const TAIL_BUFFER: usize = 10_000;
+/// About how many bytes of messages a tail keeps in memory, beyond one message of each key.
+const TAIL_BYTES: usize = 16 << 20;
+/// About how much memory a message takes besides its payload and metadata.
+const MESSAGE_OVERHEAD: usize = 256;
+/// The number of keys that a tail reads at the same time.
+const TAIL_CALLS: usize = 8;
 
 type Ranges = Vec<(PartitionKey, Range<u64>)>;
 
@@ -150,6 +155,7 @@ impl LogAdmin {
             next: ranges.into_iter().map(start).collect(),
             to_read: Vec::new(),
             read: BTreeMap::new(),
+            largest: None,
             poll_at: Instant::now(),
         };
         let next = |mut tail: Tail| async { Some((tail.next().await, tail)) };
@@ -174,10 +180,14 @@ struct Tail {
     topic: TopicName,
     /// The first offset that no poll has found yet, for each partition with messages.
     next: HashMap<PartitionKey, u64>,
-    /// The offsets that the last poll has found, in the partitions that need a page before the next message can be chosen.
+    /// The partitions of which no message is in memory, each with the new offsets that are left to read. The oldest message may be
+    /// in any of them, so all are read before a message is returned.
     to_read: Ranges,
-    /// A page of each other partition, with the offsets after it. The one whose first message is the oldest comes first.
+    /// The other partitions, ordered by the time of their next message. Each has the messages that are in memory, and the offsets that
+    /// are left to read after them.
     read: BTreeMap<(u64, PartitionKey), (VecDeque<Message>, Range<u64>)>,
+    /// The size of the largest message so far.
+    largest: Option<usize>,
     poll_at: Instant,
 }
 
@@ -202,20 +212,28 @@ impl Tail {
     }
 
     async fn read_pages(&mut self) -> Result<()> {
-        while let Some((key, range)) = self.to_read.last().cloned() {
-            let limit = (TAIL_BUFFER / (self.to_read.len() + self.read.len())).clamp(1, TAIL_PAGE);
+        while !self.to_read.is_empty() {
+            let keys = self.to_read.len() + self.read.len();
+            let room = |size: usize| TAIL_BYTES / keys / (size + MESSAGE_OVERHEAD);
+            let limit = self.largest.map_or(1, room).clamp(1, TAIL_PAGE);
             let backend = &self.admin.0;
-            let messages = backend.inner.messages();
-            let call = messages.list_from(&self.topic, &key, range.start, limit);
-            let mut found = backend.timed(StoreKind::Messages, "list", call).await?;
-            self.to_read.pop();
-            found.retain(|message| message.offset < range.end);
-            let after = found
-                .get(limit - 1)
-                .map_or(range.end, |last| last.offset + 1);
-            if let Some(first) = found.first() {
-                let place = (first.published_at, key);
-                self.read.insert(place, (found.into(), after..range.end));
+            let rest = self.to_read.len().saturating_sub(TAIL_CALLS);
+            let calls = self.to_read[rest..].iter().map(|(key, range)| {
+                let call =
+                    (backend.inner.messages()).list_from(&self.topic, key, range.start, limit);
+                backend.timed(StoreKind::Messages, "list", call)
+            });
+            let pages = try_join_all(Vec::from_iter(calls)).await?;
+            for ((key, range), mut page) in self.to_read.drain(rest..).zip(pages) {
+                page.retain(|message| message.offset < range.end);
+                self.largest = page.iter().map(Message::size).chain(self.largest).max();
+                let after = page
+                    .get(limit - 1)
+                    .map_or(range.end, |last| last.offset + 1);
+                if let Some(first) = page.first() {
+                    let place = (first.published_at, key);
+                    self.read.insert(place, (page.into(), after..range.end));
+                }
             }
         }
         Ok(())

@@ -125,8 +125,8 @@ impl ConsumerBuilder {
     /// Changes the settings of the subscription. The name of the subscriber is that of the host and the id of the process by default.
     ///
     /// A consumer retries like a job, as `[retry]` in the configuration of its log says. If you set a field of `retry` here, it retries
-    /// as a stream does instead, with the [defaults of a stream](crate::RetryConfig) for the other fields. Until you set them, the
-    /// fields of `retry` hold placeholders.
+    /// as a stream does instead, with the [defaults of a stream](crate::RetryConfig) for the other fields. Only assign to the
+    /// fields of `retry`, and do not read them: they begin with placeholders, which show that they were not set.
     ///
     /// ```
     /// # fn example(builder: goqueue_log::ConsumerBuilder) {

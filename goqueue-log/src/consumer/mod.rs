@@ -120,7 +120,8 @@ impl Consumer {
     }
 
     /// Handles all messages that are due, including those that handlers publish, and returns when none are left. A delayed message stays
-    /// in the log. So does a message that waits for its retry, with the later ones of its key. For tests and one-off commands.
+    /// in the log. So does a message that waits for its retry or is snoozed, with the later ones of its key. For tests and one-off
+    /// commands. It does not return while a handler keeps snoozing for less than two poll intervals.
     ///
     /// # Errors
     /// As for [`run_until`](Consumer::run_until), and also transient errors, since the topic cannot be drained while the backend is

@@ -9,11 +9,11 @@ use goqueue_core::{RetryPolicy, error::Result, retry::DEFAULT_MAX_ATTEMPTS};
 
 use crate::{RetryConfig, SubscriptionConfig, config::Checked};
 
-/// The fields before the program has changed them.
+/// The fields before the program has changed them. Each duration is a valid value for the other one.
 pub(super) const UNSET: RetryConfig = RetryConfig {
     max_attempts: 1_000_003,
     initial_backoff: Duration::new(1, 1),
-    max_backoff: Duration::new(30, 1),
+    max_backoff: Duration::new(29, 999_999_999),
     multiplier: 2.0,
 };
 /// With the attempts of a job, a message that crashes its process would do so 25 times. A job may lose three workers by default.

@@ -100,6 +100,9 @@ impl State {
             reader.put(offset, now, |open| {
                 open.timeouts = open.timeouts.saturating_add(open.receipt.is_some().into());
                 fetched.timeouts.push(open.timeouts);
+                fetched
+                    .interrupted
+                    .push(open.receipt.is_some() && !open.is_unconfirmed);
                 open.attempt = open.spent().saturating_add(1);
                 open.until = now.saturating_add(request.visibility);
                 open.receipt = Some(request.receipt);

@@ -87,12 +87,13 @@ pub struct Prefetched {
     pub messages: Vec<Delivered>,
     /// For each message, how many of its earlier fetches have timed out. Missing numbers count as 0.
     pub timeouts: Vec<u32>,
+    /// For each message, whether its last fetch has timed out after it was confirmed, so that the program had it then. Missing values
+    /// count as false, and a consumer then lets a message that crashes it spend all its attempts.
+    pub interrupted: Vec<bool>,
     /// Whether the partition may have more to fetch.
     pub has_more: bool,
     /// Whether the lease is not valid, so that nothing was changed.
     pub is_lease_lost: bool,
-    /// Whether the backend does not count timeouts, so that `timeouts` may include failed attempts.
-    pub(crate) is_guessed: bool,
 }
 
 impl Prefetched {
@@ -113,7 +114,7 @@ impl Prefetched {
             messages,
             timeouts,
             is_lease_lost,
-            is_guessed: true,
+            interrupted: Vec::new(),
         }
     }
 }

@@ -10,7 +10,8 @@ impl SubscriptionHandle {
     /// Waits until the program has settled all its deliveries, and the backend has no message that it could deliver now.
     pub(crate) async fn drained(&self) -> Result<()> {
         let shared = &self.shared;
-        // A partition that is leased or released between the two calls of a check is in the result of neither. The next check finds it.
+        // A check first asks for partitions without a lease, and then for those that this subscriber has leased. It misses one whose
+        // lease is released in between, so two checks in a row have to agree.
         let mut previous = None;
         loop {
             sleep(shared.checked.config.poll_interval).await;

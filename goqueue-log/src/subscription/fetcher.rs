@@ -64,17 +64,13 @@ fn accept(
             lost.push(wanted.partition.clone());
         }
         let mut timeouts = result.timeouts.into_iter();
-        let ready = result.messages.into_iter().map(|delivered| {
-            let timeouts = timeouts.next().unwrap_or_default();
-            // A message that was only fetched ahead when its consumer was lost has spent no attempt.
-            let losses = timeouts.min(delivered.attempt.saturating_sub(1));
-            Ready {
-                losses: if result.is_guessed { 0 } else { losses },
-                timeouts,
-                delivered,
-                receipt,
-                good_until,
-            }
+        let mut interrupted = result.interrupted.into_iter();
+        let ready = result.messages.into_iter().map(|delivered| Ready {
+            timeouts: timeouts.next().unwrap_or_default(),
+            was_interrupted: interrupted.next().unwrap_or_default(),
+            delivered,
+            receipt,
+            good_until,
         });
         let ready: Vec<_> = ready.filter_map(|ready| sort_out(shared, ready)).collect();
         fetched.push((&wanted.partition, ready, result.has_more));
@@ -98,7 +94,10 @@ fn accept(
 
 /// Prepares a message for the program, or settles it if it must not be delivered.
 fn sort_out(shared: &Shared, mut ready: Ready) -> Option<Ready> {
-    let (Delivered { message, attempt }, checked) = (&mut ready.delivered, &shared.checked);
+    let checked = &shared.checked;
+    // Its last delivery was protected from the crashes of others, so that crash was its own.
+    let is_culprit = ready.was_interrupted && ready.losses() >= checked.max_losses;
+    let Delivered { message, attempt } = &mut ready.delivered;
     let only_for = marks::only_for(&message.metadata);
     let is_for_others = only_for.is_some_and(|group| group != checked.group.as_str());
     if only_for.is_some() {
@@ -111,8 +110,8 @@ fn sort_out(shared: &Shared, mut ready: Ready) -> Option<Ready> {
         let times = attempt.saturating_sub(1);
         let error = format!("delivered {times} times and never settled: consumer lost");
         shared.giving_up(message, times, error)
-    } else if ready.losses >= checked.max_losses {
-        let error = format!("lost {} consumers", ready.losses);
+    } else if is_culprit {
+        let error = format!("lost {} consumers", checked.max_losses);
         shared.giving_up(message, attempt.saturating_sub(1), error)
     } else {
         return Some(ready);

@@ -364,8 +364,9 @@ async fn a_stopping_consumer_keeps_the_key_of_a_handler_that_outlasts_its_lease(
 
 #[tokio::test(start_paused = true)]
 async fn a_handler_that_crashes_late_takes_no_other_message_with_it() {
-    for culprit in ["a1", "c1", "h1"] {
-        let backend = format!("memory://late-crash-{culprit}");
+    // With earlier failures, as after an outage, each message has spent more attempts than there are crashes.
+    for (culprit, failures) in [("a1", 0), ("c1", 0), ("h1", 0), ("a1", 4), ("h1", 4)] {
+        let backend = format!("memory://late-crash-{culprit}-{failures}");
         let log = Log::connect_url(&backend).await.unwrap();
         publish(
             &log,
@@ -380,6 +381,9 @@ async fn a_handler_that_crashes_late_takes_no_other_message_with_it() {
             let handled = Arc::clone(&done);
             let handler = async move |_: u32, cx: MessageContext| {
                 let id = cx.message().id.to_string();
+                if cx.attempt() <= failures {
+                    return Err(JobError::from("down"));
+                }
                 if id == culprit {
                     sleep(SECOND * 20).await;
                     has_crashed.store(true, Ordering::Relaxed);
@@ -406,7 +410,8 @@ async fn a_handler_that_crashes_late_takes_no_other_message_with_it() {
             sleep(SECOND * 100).await;
         }
         let dead = dead_letters(&log).await;
-        assert_eq!(dead, [format!("{culprit} x3: lost 3 consumers")]);
+        let expected = format!("{culprit} x{}: lost 3 consumers", failures + 3);
+        assert_eq!(dead, [expected]);
         let done = done.lock();
         let of_key = Vec::from_iter(done.iter().filter(|id| id.starts_with('b')));
         assert_eq!(done.len(), 8, "{done:?}");

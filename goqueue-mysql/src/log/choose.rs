@@ -21,6 +21,8 @@ pub(super) struct Candidate {
     /// Whether its last fetch timed out, and how many did in all.
     is_lost: bool,
     pub(super) timeouts: u32,
+    /// Whether that last fetch was confirmed before it timed out.
+    pub(super) is_interrupted: bool,
     /// `None` if the message was deleted.
     size: Option<usize>,
     /// `None` if the message is large, and read only once it is chosen.
@@ -35,6 +37,7 @@ impl Candidate {
             spent: 0,
             is_lost: false,
             timeouts: 0,
+            is_interrupted: false,
             size: row::get::<Option<u32>>(found, "size")?.map(|size| size as usize),
             message: is_inline.then(|| sql::message(found)).transpose()?,
         })
@@ -45,6 +48,7 @@ impl Candidate {
             spent: row::get(found, "attempt")?,
             is_lost: row::get::<u64>(found, "receipt")? != 0,
             timeouts: row::get(found, "timeouts")?,
+            is_interrupted: row::get::<u64>(found, "interrupted")? != 0,
             ..Self::unread(found)?
         })
     }

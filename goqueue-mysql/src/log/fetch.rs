@@ -97,6 +97,7 @@ impl Inner {
                     let attempt = chosen.spent.saturating_add(1);
                     result.messages.push(Delivered { message, attempt });
                     result.timeouts.push(chosen.timeouts);
+                    result.interrupted.push(chosen.is_interrupted);
                 }
             }
             result

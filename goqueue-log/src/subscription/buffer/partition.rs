@@ -24,8 +24,8 @@ pub(crate) struct Ready {
     pub(crate) good_until: Instant,
     /// How many of its earlier fetches have timed out.
     pub(crate) timeouts: u32,
-    /// At most how many of those were running in a consumer that was lost.
-    pub(crate) losses: u32,
+    /// Whether the last one has timed out while the program had the message, and not in the buffer.
+    pub(crate) was_interrupted: bool,
 }
 
 impl Ready {
@@ -34,11 +34,17 @@ impl Ready {
         self.timeouts > 1
     }
 
+    /// Returns an upper bound for the number of consumers that were lost while they handled it. Each of those has cost it a timeout
+    /// and an attempt, but so have a timeout in the buffer and an ordinary failure together.
+    pub(crate) fn losses(&self) -> u32 {
+        self.timeouts.min(self.delivered.attempt.saturating_sub(1))
+    }
+
     /// Returns whether the crash of another message would make it a dead letter.
     pub(super) fn needs_protection(&self, checked: &Checked) -> bool {
         let attempt = self.delivered.attempt;
         let is_last =
-            attempt >= checked.config.retry.max_attempts || self.losses >= checked.max_losses - 1;
+            attempt >= checked.config.retry.max_attempts || self.losses() >= checked.max_losses - 1;
         is_last && (self.is_suspect() || (self.timeouts > 0 && attempt > 1))
     }
 

@@ -4,6 +4,7 @@
 -- `new_at`: the same as `at`, or 0 to select only the released messages among those of kind 0, and no delayed ones.
 SELECT due.`offset`, due.attempt - (due.unconfirmed <=> due.receipt) AS attempt, due.receipt,
     due.timeouts + (due.receipt <> 0) AS timeouts,
+    CAST(due.receipt <> 0 AND NOT (due.unconfirmed <=> due.receipt) AS UNSIGNED) AS interrupted,
     message.partition_key, id, published_at, LENGTH(payload) + COALESCE(LENGTH(metadata), 0) AS size,
     IF(LENGTH(payload) + LENGTH(metadata) <= {inline}, metadata, NULL) AS metadata,
     IF(LENGTH(payload) + COALESCE(LENGTH(metadata), 0) <= {inline}, payload, NULL) AS payload

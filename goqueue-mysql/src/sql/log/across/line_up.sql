@@ -1,7 +1,7 @@
 -- Gives all visible messages that were fetched before the same time, so that `due` has them in
 -- the order of their offsets. Scans ranges of `due`.
--- This inserts nothing, since each row exists. On MariaDB an UPDATE would also lock the row after
--- each range, which belongs to the next partition key. The SELECT of an INSERT locks no row.
+-- On MariaDB, an UPDATE would also lock the row after each range, which belongs to the next partition
+-- key. So this is an INSERT, whose SELECT locks no row. Each row exists already, and is only updated.
 INSERT INTO {prefix}_queue_delivery_state
     (topic, partition_key, consumer_group, `offset`, kind, attempt, receipt, visible_after)
 SELECT topic, partition_key, consumer_group, `offset`, kind, attempt, receipt, 0
