@@ -125,6 +125,8 @@ impl StepBuilder<'_> {
                 JobErrorKind::Retry | JobErrorKind::RetryIn(_) => Duration::ZERO,
                 _ => return Err(error),
             };
+            // Otherwise the job would show it as an error that the handler has yet to look at.
+            drop(error);
             // The start of a wait makes the failure final, so a later run skips this attempt.
             let sleep = format!("retry:{name}#{attempt}");
             let sleep = Open::internal(cx, &sleep, Goal::Sleep(pause))?;

@@ -83,7 +83,7 @@ impl Journals {
     pub(super) fn warn(cx: &JobContext, losses: Vec<Loss>, unused: &[&str]) {
         let (job, name) = (cx.id(), cx.name());
         if !unused.is_empty() {
-            tracing::warn!(%job, name, steps = ?unused, "job has stored steps that its handler has not used; a renamed step runs again");
+            tracing::warn!(%job, name, steps = ?unused, "job has stored steps that its handler has not used; a step was renamed and runs again, or an await outside of steps has changed the handler's path");
         }
         for loss in losses {
             let text = match loss {

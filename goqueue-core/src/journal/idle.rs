@@ -15,7 +15,10 @@ use crate::{
     context::{JobContext, Polled, after},
     job::{JobError, JobErrorKind, JobResult},
     sorted::set_of,
-    step::{history::Id, shown},
+    step::{
+        history::{Death, Id},
+        shown,
+    },
     wait::record::{On, Start},
     worker::Shared,
 };
@@ -208,6 +211,8 @@ impl State {
                 );
             }
             self.log.end_holds();
+            drop(held);
+            self.log.note_kept_error();
             return None;
         };
         let delay = match error.kind() {
@@ -228,6 +233,12 @@ impl State {
             Some(Halt::Failed(error)) => return error.clone(),
             Some(Halt::For(time)) => return self.snooze(*time, Vec::new()),
             None => {}
+        }
+        if let Some((step, error)) = self.log.note_kept_error() {
+            tracing::warn!(
+                job = %cx.id(), name = cx.name(), step = shown(&step), %error,
+                "step has failed, and the handler waits without returning the error; the step is not retried meanwhile"
+            );
         }
         let retry = self.hold_failures(cx);
         let mut time = retry.as_ref().map_or(Duration::MAX, |(delay, _)| *delay);
@@ -319,6 +330,9 @@ impl State {
         if dies {
             let calls = self.leaves.losers().map(|(name, ..)| Id::of(name));
             self.log.retry(calls);
+            if let Some(death) = Death::of(cx, &error) {
+                self.log.note_death(death);
+            }
         }
         Err(error)
     }

@@ -129,7 +129,10 @@ impl<'a> Open<'a> {
         let (job, queue, journal) = (cx.running(), cx.queue_handle(), Journal::of(cx));
         let mut state = journal.lock();
         if state.leaves.count_used() >= MAX_STEPS {
-            return Err(invalid(given, "at most 1000 steps per job"));
+            return Err(invalid(
+                given,
+                "at most 1000 steps per job; go on with `cx.restart_with`, or make the items the jobs of a batch",
+            ));
         }
         let name = match &origin {
             Some(origin) => state.name_wait(origin, &goal),

@@ -213,6 +213,13 @@ impl Work<'_> {
             let retry_in = history.step_retry.as_ref().and_then(|one| left(one.due));
             retry_at = retry_in.map(|left| after(clock.answered, left));
         }
+        if let Some(error) = history
+            .death
+            .as_ref()
+            .and_then(|death| death.error_after_crash(self.cx))
+        {
+            halt = Some(Halt::Failed(error));
+        }
         let mut state = self.journal.lock();
         state.records.index = index;
         state.records.is_outdated = false;

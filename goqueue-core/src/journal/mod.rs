@@ -1,7 +1,21 @@
 //! The steps and waits of one run of a job. Together they are its *leaves*.
 //!
-//! The rule is that a handler does what it would do if it had never been stopped. These invariants keep it, and debug builds
-//! assert all but the sixth where a leaf gets or takes its turn (`rules.rs`):
+//! # The rule
+//!
+//! - A handler does what it would do if it had never been stopped, if every effect is a step, and so is every await whose result or
+//!   timing decides what the handler does next. Waits count as steps.
+//! - Before each step, the journal stores what the handler has seen so far: results, their order, caught errors, and the steps that
+//!   it has given up. A step after which nothing was stored may run again.
+//! - Any other await is allowed. It starts again in each run, and may then win or lose a race differently.
+//! - Once its failure is stored, a step or a child runs again only through a retry, never through a crash (`death.rs`). A retry does
+//!   not reverse the steps that followed the failure.
+//!
+//! So these are limits, and the journal infers nothing further to lift them: an await outside of steps that decides an order; a plain
+//! step whose caught error is followed by a kill and by no other step; a step that the application's own shutdown drops.
+//!
+//! # Invariants
+//!
+//! These keep the rule. Debug builds assert all but the sixth where a leaf gets or takes its turn (`rules.rs`).
 //!
 //! 1. A leaf has one result. The result is written only if none is stored, and the handler gets it only after that write.
 //! 2. The handler gets one result at a time. It gets them in the order of the history, and after that in the order of their times.
@@ -36,6 +50,7 @@ mod calls;
 mod catch_up;
 mod checks;
 mod conduct;
+mod death;
 mod hooks;
 mod idle;
 mod leaf;

@@ -143,7 +143,7 @@ impl State {
         if let Some(hold) = self.log.current_hold().filter(|_| ends_holds) {
             // The handler is still in its `join!` if a leaf from before the failure is open.
             ends_holds = self.leaves.all().all(|leaf| leaf.revision >= hold.revision);
-            // Otherwise it may be or not. Only a signal or a message is worth giving up the retry for.
+            // Otherwise it may be or not. Only a signal, a message or the end of a child is worth giving up the retry for.
             if ends_holds && !hold.has_answer {
                 self.halt.get_or_insert(Halt::For(hold.left));
             }

@@ -152,8 +152,9 @@ impl State {
         self.records.is_loaded && (is_left || is_urgent || self.leaves.all().any(waits_for_it))
     }
 
-    fn has_drop_to_store(&self) -> bool {
-        self.log.has_new_drop() && self.goes_on() && self.is_past_history()
+    /// Returns whether a step has just been dropped or has failed for good, which is stored although no effect waits for it.
+    fn has_end_to_store(&self) -> bool {
+        self.log.has_new_end() && self.goes_on() && self.is_past_history()
     }
 
     fn has_waits(&self) -> bool {
@@ -175,7 +176,7 @@ impl State {
                 && (!self.to_cancel.is_empty() || (!self.to_leave.is_empty() && !self.is_final)))
             || self.leaves.all().any(needs_call)
             || self.needs_saving()
-            || self.has_drop_to_store()
+            || self.has_end_to_store()
             || self.needs_index()
     }
 
@@ -316,31 +317,31 @@ impl<'a> Work<'a> {
     ///
     /// What steps alone do not need is boxed, so that the task of a job with only steps stays small.
     async fn round(&self, polls: bool) {
-        let (values, needs_saving, has_drop, needs_waiters) = {
+        let (values, needs_saving, has_end, needs_waiters) = {
             let mut state = self.journal.lock();
-            let has_drop = state.has_drop_to_store();
-            if has_drop {
+            let has_end = state.has_end_to_store();
+            if has_end {
                 state.log.note_try_to_store();
             }
             state.storing = Vec::from_iter(state.values.iter().map(|(name, _)| name.clone()));
             (
                 mem::take(&mut state.values),
                 state.needs_saving(),
-                has_drop,
+                has_end,
                 state.needs_waiters(),
             )
         };
         // A signal that was sent before a step has ended must not lose against it.
         let polls = polls || !values.is_empty();
         let rest = async {
-            if needs_saving || has_drop || needs_waiters {
+            if needs_saving || has_end || needs_waiters {
                 let save = async {
                     if needs_saving {
                         return self.save_history().await;
                     }
-                    // An error must not end the run, which would then forget the drop.
-                    if has_drop && let Err(error) = Box::pin(self.save(Vec::new(), None)).await {
-                        tracing::debug!(%error, job = %self.cx.id(), "failed to store a dropped step");
+                    // An error must not end the run, which would then forget how the step has ended.
+                    if has_end && let Err(error) = Box::pin(self.save(Vec::new(), None)).await {
+                        tracing::debug!(%error, job = %self.cx.id(), "failed to store a dropped or failed step");
                     }
                     Ok(())
                 };

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use serde::Serialize;
 
 use super::{
-    Action, JobSelection, Reader, SelectedJob, Summary,
+    Action, Followed, JobSelection, Reader, SelectedJob, Summary,
     action::transfer,
     chosen::{Chosen, Entry},
     list::MOST_IDS,
@@ -106,6 +106,8 @@ pub struct Details {
     pub changed: Changed,
     /// What it has chosen.
     pub summary: Summary,
+    /// The dead letters that have run further steps after their failure.
+    pub followed: Followed,
 }
 
 impl Change {
@@ -264,6 +266,7 @@ impl Change {
 
     async fn change_chunk(&mut self) -> Result<()> {
         if self.details.is_dry {
+            self.examine_chosen().await?;
             self.at.chosen = Chosen::default();
         }
         let Some((part, jobs)) = self.at.chosen.first() else {
@@ -294,7 +297,7 @@ impl Change {
         Ok(())
     }
 
-    /// Returns how many jobs have changed, and how many were told to stop.
+    /// Returns how many jobs have changed, and how many were told to stop or set aside.
     async fn apply(&mut self, queue: &QueueName, jobs: &[Entry]) -> Result<(u64, u64)> {
         let backend = &self.selection.backend;
         let mut ids = Vec::from_iter(jobs.iter().map(|(_, id)| *id));
@@ -314,15 +317,20 @@ impl Change {
                 return Ok((done, stopping));
             }
             Action::RunNow => backend.run_now(queue.as_str(), &ids).await?,
-            Action::Retry => match backend
-                .inspect()?
-                .requeue_dead(queue, Selection::Ids(ids))
-                .await
-            {
-                // Only a caller that has named one dead letter needs the reason why it stays.
-                Err(Error::CancelledBatch(_) | Error::Expired(_)) if !self.is_of_one_job() => 0,
-                requeued => requeued?,
-            },
+            Action::Retry => {
+                self.details
+                    .followed
+                    .examine(backend, queue, &mut ids)
+                    .await?;
+                let set_aside = (jobs.len() - ids.len()) as u64;
+                let which = Selection::Ids(ids);
+                let done = match backend.inspect()?.requeue_dead(queue, which).await {
+                    // Only a caller that has named one dead letter needs the reason why it stays.
+                    Err(Error::CancelledBatch(_) | Error::Expired(_)) if !self.is_of_one_job() => 0,
+                    requeued => requeued?,
+                };
+                return Ok((done, set_aside));
+            }
             Action::Delete => {
                 backend
                     .inspect()?
@@ -394,6 +402,20 @@ impl Change {
         self.details.is_narrowed = true;
         self.end_search();
         self
+    }
+
+    /// Examines the chosen dead letters as a retry does, and returns those that are not set aside.
+    pub async fn examine_chosen(&mut self) -> Result<Vec<JobId>> {
+        let mut kept = Vec::new();
+        for (queue, ids) in self.chosen() {
+            let mut ids = Vec::from_iter(ids);
+            let followed = &mut self.details.followed;
+            followed
+                .examine(&self.selection.backend, &queue, &mut ids)
+                .await?;
+            kept.extend(ids);
+        }
+        Ok(kept)
     }
 
     /// Reads no further, and ends with the jobs that it has chosen.

@@ -33,6 +33,7 @@ mod by_key;
 mod change;
 mod chosen;
 mod condition;
+mod followed;
 mod job;
 mod list;
 mod moving;
@@ -51,6 +52,7 @@ pub use self::{
     action::Action,
     change::Details,
     condition::{PayloadValue, Redaction},
+    followed::{Followed, OnFollowed},
     list::Listing,
     reader::Reader,
     retries::Retries,

@@ -122,6 +122,12 @@ pub(crate) struct History {
     pub(crate) step_retry: Option<StepRetry>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) catch_up: Option<CatchUp>,
+    /// The error of a step that the handler keeps while it waits, and that is not retried. Only for those who show the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) kept_error: Option<String>,
+    /// Releases before 0.1.6 do not store it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) death: Option<Death>,
     /// How often the job had started afresh when this was stored.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) restarts: u32,
@@ -139,6 +145,23 @@ pub(crate) struct CatchUp {
     pub(crate) back_at: Option<u64>,
     /// The open steps that had followed from those results.
     pub(crate) steps: Vec<Id>,
+}
+
+/// The run that has made its job a dead letter.
+///
+/// That run stores the history for a retry of the dead letter, and only then is the job dead. If its worker is lost in between, the
+/// next run has to die too instead of trying the failed steps again. A retry has fewer deliveries, since it counts them from 1.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Death {
+    /// The number of the delivery, which also rises when a worker is lost.
+    pub(crate) attempt: u32,
+    /// The number of the run, which does not.
+    pub(crate) run: u32,
+    pub(crate) error: String,
+    pub(crate) is_permanent: bool,
+    /// A step that the handler has given up before a later one succeeded, and that a retry runs again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) given_up: Option<String>,
 }
 
 /// The next try of the steps that have failed beside a wait.

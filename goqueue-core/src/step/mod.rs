@@ -27,9 +27,10 @@
 //! | catches it, and then waits | Later runs get the same error without running the step, so they take the same branch. |
 //! | catches it, goes on with other steps, and its worker stops or is lost | Likewise. |
 //! | catches it, and returns any error before it has waited | The job is retried, and **the step runs again**. To keep to the branch, use [`step_with`](crate::JobContext::step_with). |
-//! | still holds the error in a `join!` with a pending wait | The job shows the error and goes on waiting. The step is retried on the job's schedule and as often as the job would be, but spends none of its attempts. If the wait ends first, the handler gets the error. Its next step ends the retries if a signal or a message has come, or if the error is dropped, and otherwise waits for them. |
+//! | still holds the error in a `join!` with a pending wait | The job shows the error and goes on waiting. The step is retried on the job's schedule and as often as the job would be, but spends none of its attempts. If the wait ends first, the handler gets the error. Its next step ends the retries if a signal, a message or the result of a child has come, or if the error is dropped, and otherwise waits for them. |
+//! | still holds the error when it begins a wait, as in a `join_all` of blocks that each have a step and a wait | The failure is final. The job shows the error and logs a warning, and goes on waiting. To fail at once, use `try_join_all`. To retry the step, use [`step_with`](crate::JobContext::step_with). |
 //!
-//! A signal or a child does not shorten the delay of a retry.
+//! A signal or a child does not shorten the delay of a retry of the job. A retry does not reverse the steps that followed a failure.
 //!
 //! # Steps that are given up
 //!

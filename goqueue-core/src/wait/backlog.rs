@@ -1,7 +1,8 @@
-//! What a sender needs to know of the unread messages of a key, at the same cost however many there are.
+//! What a sender needs to know of the unread messages of a key.
 //!
 //! Up to one page of messages is listed. If there are more, one sender counts them and stores the room that is left. The next
-//! senders use up that room, and count again when it has run out or expired.
+//! senders use up that room, and count again when it has run out or expired. So their cost does not grow with the number of
+//! messages. But of several senders at the same time only one can use the room, and the others count.
 
 use std::time::Duration;
 

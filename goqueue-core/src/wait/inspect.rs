@@ -135,11 +135,11 @@ impl Queue {
         Ok(steps.map(|step| step.into_info(self.codecs())).collect())
     }
 
-    /// Gives each scheduled job with steps an error exactly if it or one of its steps waits for a retry.
+    /// Gives each scheduled job with steps an error exactly if it waits for a retry, or its handler keeps the error of a step.
     ///
     /// A job that is woken during its retry delay is put back with a delay, and drivers then clear its error. Those of 0.1.4 and
-    /// earlier never did, so that a job which has since gone into a wait still has one. The error of a step that is retried beside
-    /// a wait is only in the history.
+    /// earlier never did, so that a job which has since gone into a wait still has one. The error of a step beside a wait
+    /// is only in the history.
     #[doc(hidden)]
     pub async fn correct_errors(&self, jobs: &mut [JobInfo]) -> Result<()> {
         let scheduled = jobs.iter().filter(|job| job.state == JobState::Scheduled);
@@ -153,7 +153,10 @@ impl Queue {
         let histories = map_of(with_steps.into_iter().zip(histories));
         let correct = async |job: &mut JobInfo| {
             let history = histories[&job.id].as_ref();
-            let step_retry = history.and_then(|history| history.step_retry.as_ref());
+            let of_step = history.and_then(|history| match &history.step_retry {
+                Some(retry) => Some(&retry.error),
+                None => history.kept_error.as_ref(),
+            });
             let is_waiting = |step: &StepInfo| matches!(step.state, StepState::Waiting);
             match (
                 history.and_then(|history| history.not_before),
@@ -163,9 +166,7 @@ impl Queue {
                     let last = failed_attempts(self, job.id).await?.pop();
                     job.last_error = last.map(|failed| failed.error);
                 }
-                (None, _) if step_retry.is_some() => {
-                    job.last_error = step_retry.map(|retry| retry.error.clone());
-                }
+                (None, _) if of_step.is_some() => job.last_error = of_step.cloned(),
                 (None, Some(_)) if self.steps(job.id).await?.iter().any(is_waiting) => {
                     job.last_error = None;
                 }

@@ -1,7 +1,7 @@
 //! Jobs that wait: for a time, for a signal, for a message, or for a child job.
 //!
-//! **If its effects are in [steps](crate::JobContext::step), a handler does what it would do if it had never been stopped.** While
-//! it only waits, the job is in its queue and holds no slot. Then the handler starts again from the top, and its steps and waits
+//! **A handler does what it would do if it had never been stopped, if every effect is a [step](crate::JobContext::step), and so is
+//! every await that decides what it does next.** While it only waits, the job is in its queue and holds no slot. Then the handler starts again from the top, and its steps and waits
 //! return their stored results in the same order.
 //!
 //! ```
@@ -37,7 +37,7 @@
 //!
 //! Names, keys and the ids of messages have up to 128 bytes, without control characters.
 //!
-//! # Exceptions to the rule
+//! # Limits of the rule
 //!
 //! If a handler awaits something else beside a wait, the worker keeps it in memory until it has used no step or wait for
 //! five seconds. The job *lingers*, and the worker runs another one meanwhile. A job with a `FuturesUnordered` of waits, or
@@ -76,6 +76,7 @@ pub(crate) mod copies;
 mod counts;
 pub(crate) mod failure;
 pub(crate) mod family;
+mod followed;
 mod hooks;
 pub(crate) mod inbox;
 mod inspect;
@@ -88,8 +89,6 @@ mod transaction;
 mod waiting;
 pub(crate) mod wake;
 
-#[doc(hidden)]
-pub use self::waiting::WaitingJob;
 pub use self::{
     call::{ChildEnd, ChildError},
     inbox::{MAX_UNREAD, MESSAGE_KEEP},
@@ -102,3 +101,5 @@ pub(crate) use self::{
     counts::WaitCounts,
     hooks::Waits,
 };
+#[doc(hidden)]
+pub use self::{followed::FollowedFailure, waiting::WaitingJob};

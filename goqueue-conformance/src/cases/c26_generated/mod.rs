@@ -1,4 +1,4 @@
-//! If its effects are in steps, a handler does what it would do if it had never been stopped.
+//! A handler that keeps to the rule for steps does what it would do if it had never been stopped.
 //!
 //! Each generated handler runs on a reference and on goqueue, and gets the same events in the same order. On a virtual clock,
 //! its workers are also killed or stopped while they handle the events.

@@ -14,7 +14,8 @@ use crate::{
     journal::phase::Leaf,
     step::{
         MAX_STEPS, Place,
-        history::{Event, Id, StepRetry},
+        history::{Death, Event, Id, StepRetry},
+        shown,
     },
     wait::{ChildEnd, ChildError, failure::failure_name},
 };
@@ -39,6 +40,10 @@ pub(super) struct Retries {
     pub(super) due_at: Option<Instant>,
     /// How many such retries there have been.
     pub(super) count: u32,
+    /// The error that the handler keeps although its step is not retried, while the job is suspended.
+    pub(super) kept_error: Option<String>,
+    /// Set while the answer of the handler is one that makes the job a dead letter.
+    pub(super) death: Option<Death>,
 }
 
 /// An error that the handler has got.
@@ -58,7 +63,7 @@ pub(in crate::journal) struct Hold {
     pub(in crate::journal) revision: u32,
     /// The time until the retry.
     pub(in crate::journal) left: Duration,
-    /// Whether a wait for a signal or a message has ended since.
+    /// Whether a wait for a signal, a message or a child has ended since.
     pub(in crate::journal) has_answer: bool,
 }
 
@@ -134,9 +139,11 @@ impl Log {
         self.confirm(|entry| entry.standing != Standing::Held);
     }
 
-    /// Makes the failure of a step final that has used up its own attempts.
+    /// Makes the failure of a step final that has used up its own attempts, and has it stored without waiting for the next step.
     pub(in crate::journal) fn confirm_failure(&mut self, error: &JobError) {
+        let before = self.revision;
         self.confirm(|entry| entry.error().is_some_and(|own| own.is_clone_of(error)));
+        self.saved.has_new_failure |= self.revision > before;
         let is_meant = |entry: &&Entry| entry.error().is_some_and(|own| own.is_clone_of(error));
         let step = self.entries.iter().find(is_meant).map(|entry| entry.id);
         let attempts = self
@@ -169,13 +176,29 @@ impl Log {
 
     /// Returns the failures that are not final, and whose errors the handler still has, as a `join!` does until its end.
     pub(in crate::journal) fn held_failures(&self) -> Vec<(String, JobError)> {
+        self.with_held_errors(|entry| entry.standing != Standing::Firm)
+    }
+
+    /// Notes the first final failure of a step whose error the handler still has, so that the job shows it while it waits. Returns
+    /// that step and its error, unless an earlier run has noted it.
+    pub(in crate::journal) fn note_kept_error(&mut self) -> Option<(String, JobError)> {
+        let is_final =
+            |entry: &Entry| entry.standing == Standing::Firm && entry.event == Event::Failure;
+        let kept = self.with_held_errors(is_final).into_iter().next();
+        self.retries.kept_error = kept.as_ref().map(|(_, error)| shown_part(error.message()));
+        let is_new = self.retries.kept_error != self.saved.history.kept_error;
+        self.revision += u32::from(is_new);
+        kept.filter(|_| is_new)
+    }
+
+    /// Returns the names and errors of some failures, if the handler still has these errors.
+    fn with_held_errors(&self, is_meant: fn(&Entry) -> bool) -> Vec<(String, JobError)> {
         let errors = || self.entries.iter().filter_map(Entry::error);
         let is_held = |error: &JobError| {
             error.clones() > errors().filter(|own| own.is_clone_of(error)).count()
         };
-        let open = self.entries.iter();
-        let open = open.filter(|entry| entry.standing != Standing::Firm);
-        let held = open.filter_map(|entry| Some((&entry.name, entry.error()?)));
+        let meant = self.entries.iter().filter(|entry| is_meant(entry));
+        let held = meant.filter_map(|entry| Some((&entry.name, entry.error()?)));
         // Collected before the errors are cloned, since their clones are counted.
         let held = Vec::from_iter(held.filter(|(_, error)| is_held(error)));
         Vec::from_iter(
@@ -217,7 +240,7 @@ impl Log {
 
     /// Notes when the held failures are tried again, by the clock of the store.
     pub(in crate::journal) fn set_step_retry(&mut self, due: u64, error: &str) {
-        let error = error[..error.floor_char_boundary(MAX_SHOWN)].into();
+        let error = shown_part(error);
         self.retries.of_steps = Some(StepRetry { due, error });
     }
 
@@ -283,6 +306,18 @@ impl Log {
         self.revision += 1;
     }
 
+    /// Notes that the error from [`note_returned`](Self::note_returned) makes the job a dead letter.
+    pub(in crate::journal) fn note_death(&mut self, death: Death) {
+        let is_given_up = |entry: &&Entry| {
+            entry.event == Event::Dropped
+                && entry.is_replaced
+                && entry.standing == Standing::Tentative
+        };
+        let given_up = self.entries.iter().find(is_given_up);
+        let given_up = given_up.map(|entry| shown(&entry.name).into());
+        self.retries.death = Some(Death { given_up, ..death });
+    }
+
     pub(in crate::journal) fn retry(&mut self, calls: impl IntoIterator<Item = Id>) {
         self.retries.dead_children.extend(calls);
         self.is_needed |= !self.retries.dead_children.is_empty();
@@ -296,6 +331,10 @@ impl Log {
         self.retries.dead_children.remove(&call);
         self.revision += 1;
     }
+}
+
+fn shown_part(error: &str) -> String {
+    error[..error.floor_char_boundary(MAX_SHOWN)].into()
 }
 
 /// Returns whether a job that ends with this error runs again, if it has an attempt left.

@@ -24,7 +24,10 @@ use self::{
     pauses::Pauses,
     saving::Saved,
 };
-use super::{idle::LINGER, phase::Leaf};
+use super::{
+    idle::LINGER,
+    phase::{Goal, Leaf},
+};
 use crate::{
     job::JobError,
     sorted::map_of,
@@ -63,7 +66,7 @@ struct Entry {
     is_replaced: bool,
     /// Whether it is the drop of a running step. Until something follows from it, that is a [`recent`] drop.
     is_recent: bool,
-    /// Whether it is the result of a wait for a signal or a message.
+    /// Whether it is the result of a wait for a signal, a message or a child.
     is_answer: bool,
 }
 
@@ -128,6 +131,11 @@ impl Log {
         self.retries.count = history.retries;
         self.pauses.busy_before = Duration::from_millis(history.busy_for);
         self.drops.dropped_after = self.drops.dropped_after.max(history.dropped_after);
+        if history.death.is_some() {
+            // This is the retry of the dead letter. If its worker is lost, the next run must not take that for the earlier death.
+            self.revision += 1;
+            self.store_soon();
+        }
         self.saved.history = history;
         self.match_early_drops();
     }
@@ -223,6 +231,8 @@ impl Log {
         self.drops.unexpected.retain(|other| other.name != name);
         let id = Id::of(name);
         self.drops.lost.remove(&id);
+        // A layer may call the handler again.
+        self.retries.death = None;
         // The urgent changes may be stored already, but the history also has to name this step before it runs.
         if !is_wait && self.saved.urgent > 0 && self.saved.urgent == self.revision {
             self.revision += 1;
@@ -262,7 +272,7 @@ impl Log {
             let failure = error.map(|error| Failure::new(error, place, None));
             let entry = self.add(Event::Result, name, &leaf.within);
             entry.failure = failure;
-            entry.is_answer = leaf.origin.is_some();
+            entry.is_answer = leaf.origin.is_some() || matches!(leaf.goal, Goal::Child);
         }
     }
 

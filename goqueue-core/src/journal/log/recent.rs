@@ -30,13 +30,15 @@ impl Log {
             .collect()
     }
 
-    /// Returns whether a recent drop is to be stored. There is only one try, since no effect waits for it.
-    pub(in crate::journal) fn has_new_drop(&self) -> bool {
-        self.drops.has_new_drop && self.recent_drops() != self.saved_recent_drops()
+    /// Returns whether a recent drop, or the last failure of a step, is to be stored. There is only one try, since no effect waits for it.
+    pub(in crate::journal) fn has_new_end(&self) -> bool {
+        (self.drops.has_new_drop && self.recent_drops() != self.saved_recent_drops())
+            || (self.saved.has_new_failure && !self.is_saved(self.revision))
     }
 
     pub(in crate::journal) fn note_try_to_store(&mut self) {
         self.drops.has_new_drop = false;
+        self.saved.has_new_failure = false;
     }
 
     /// Returns whether this run has to hold a step back.

@@ -20,6 +20,8 @@ pub(super) struct Saved {
     pub(super) history: History,
     /// A revision that is to be stored even if no effect waits for it.
     pub(super) urgent: u32,
+    /// Whether a step has used up its own attempts since the last try to store the log.
+    pub(super) has_new_failure: bool,
 }
 
 /// What has to be written for a revision of the log.
@@ -122,6 +124,9 @@ impl Log {
             .or(catch_up.filter(|_| self.is_needed));
         history.step_retry =
             (self.retries.of_steps.clone()).filter(|_| has(|one| one == Event::Held));
+        history.kept_error.clone_from(&self.retries.kept_error);
+        let is_for_retry = has(|one| one == Event::Again) || !self.retries.dead_children.is_empty();
+        history.death = self.retries.death.clone().filter(|_| is_for_retry);
         let inner = events
             .iter()
             .flat_map(|(_, id)| self.outer_steps(*id).chain([*id]));

@@ -5,6 +5,7 @@ mod additions;
 mod beside_drops;
 mod children;
 pub(crate) mod costs;
+mod failures;
 mod given_up;
 mod identity;
 mod late_results;

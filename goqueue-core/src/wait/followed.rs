@@ -1,0 +1,122 @@
+//! Finds the dead letters whose handlers have run further steps after a failure that a retry would try again.
+//!
+//! Such steps often undo the earlier ones, as in a saga. A retry keeps the values of both, so it would go on with work that no longer
+//! exists. The command and the dashboard ask first.
+
+use std::collections::BTreeSet;
+
+use super::{
+    StepInfo, StepKind, StepState,
+    failure::{Failed, failed_step},
+};
+use crate::{
+    concurrent,
+    error::Result,
+    job::JobId,
+    queue::Queue,
+    sorted::set_of,
+    step::{
+        self, Place,
+        history::{self, Event, History, Id},
+        index, shown,
+    },
+    store::Store,
+};
+
+/// The number of jobs whose steps are read at the same time.
+const AT_ONCE: usize = 16;
+
+/// A failure of a step that a retry would try again, although other steps have followed from it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FollowedFailure {
+    /// The job.
+    pub job: JobId,
+    /// The step or call that has failed, or that the handler has given up.
+    pub step: String,
+    /// The steps and calls that have succeeded before, in their order.
+    pub earlier: Vec<String>,
+    /// Those that have followed.
+    pub later: Vec<String>,
+}
+
+impl Queue {
+    /// Returns such a failure for each of these dead letters that has one. Others cost no call of their own. For the command and the
+    /// dashboard; not part of the public API.
+    ///
+    /// # Errors
+    /// The error of the state store.
+    #[doc(hidden)]
+    pub async fn followed_failures(&self, jobs: &[JobId]) -> Result<Vec<FollowedFailure>> {
+        let Some(store) = self.optional_store() else {
+            return Ok(Vec::new());
+        };
+        let keys = Vec::from_iter(jobs.iter().copied().map(history::key));
+        let histories = store.get_all::<History>(&keys).await?;
+        let searches = jobs.iter().zip(histories).filter_map(|(job, history)| {
+            let history = history.filter(|history| !results_after(history, |_| true).is_empty())?;
+            Some(async move { find(self, store, *job, &history).await })
+        });
+        let found = concurrent::try_buffered(AT_ONCE, Vec::from_iter(searches)).await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+}
+
+/// Returns the leaves whose results the handler has got after the first of some leaves that a retry tries again.
+fn results_after(history: &History, is_meant: impl Fn(Id) -> bool) -> BTreeSet<Id> {
+    let rest =
+        (history.events()).skip_while(|(event, id)| *event != Event::Again || !is_meant(*id));
+    set_of(rest.filter_map(|(event, id)| (event == Event::Result).then_some(id)))
+}
+
+async fn find(
+    queue: &Queue,
+    store: Store<'_>,
+    job: JobId,
+    history: &History,
+) -> Result<Option<FollowedFailure>> {
+    let (done, others): (Vec<_>, Vec<_>) = queue.steps(job).await?.into_iter().partition(is_done);
+    let mut failures = failed_steps(store, job).await?;
+    let calls = others.into_iter();
+    let calls = calls.filter(|call| matches!(call.state, StepState::Failed(_)));
+    failures.extend(calls.map(|call| (call.name, call.place)));
+    let given_up = history.death.iter().flat_map(|death| &death.given_up);
+    failures.extend(given_up.map(|step| (step.clone(), Place::default())));
+
+    let followed = |(step, place): (String, Place)| {
+        let results = results_after(history, |id| id == Id::of(&step));
+        // A step that had begun by the failure, as in a `join!`, has not followed from it.
+        let is_later = |other: &&StepInfo| {
+            results.contains(&Id::of(&other.name)) && other.place.number > place.last
+        };
+        let names =
+            |steps: Vec<&StepInfo>| Vec::from_iter(steps.iter().map(|step| step.name.clone()));
+        let (later, earlier): (Vec<_>, Vec<_>) = done.iter().partition(is_later);
+        let has_succeeded_since = done.iter().any(|other| other.name == step);
+        (!later.is_empty() && !has_succeeded_since).then(|| FollowedFailure {
+            job,
+            earlier: names(earlier),
+            later: names(later),
+            step,
+        })
+    };
+    let all = failures.into_iter().filter_map(followed);
+    Ok(all.max_by_key(|failure| failure.later.len()))
+}
+
+fn is_done(step: &StepInfo) -> bool {
+    matches!(step.kind, StepKind::Step | StepKind::Call { .. })
+        && matches!(step.state, StepState::Done(_) | StepState::Unreadable(_))
+}
+
+/// Returns the name and the place of each stored failure. A failure is stored before any step follows it.
+async fn failed_steps(store: Store<'_>, job: JobId) -> Result<Vec<(String, Place)>> {
+    let mut names = Vec::from_iter(index::names(store, job).await?);
+    names.retain(|name| failed_step(name).is_some());
+    let keys = Vec::from_iter(names.iter().map(|name| step::key(job, name)));
+    let records = names.iter().zip(store.get_all::<Failed>(&keys).await?);
+    let failure = |(name, failed): (&String, Option<Failed>)| {
+        Some((shown(failed_step(name)?).into(), failed?.place))
+    };
+    Ok(records.filter_map(failure).collect())
+}
