@@ -133,7 +133,11 @@ impl Run<'_> {
 
     /// Finds as many selected jobs in these states as fit into memory, and changes none. A dry run counts all.
     pub(super) async fn find(&self, states: &[State]) -> Result<Change> {
-        let mut change = self.change(states);
+        self.search(self.change(states)).await
+    }
+
+    /// Like [`find`](Self::find), for a change that the caller has begun.
+    pub(super) async fn search(&self, mut change: Change) -> Result<Change> {
         let mut progress = Progress::new("searching");
         while (self.is_dry || change.is_choosing()) && change.step().await? {
             progress.at(change.checked(), None);

@@ -423,3 +423,25 @@ async fn a_view_without_its_backend_ends_before_it_takes_the_screen() {
     let piped = run(goqueue().args(args));
     assert_eq!(piped.code, Some(1), "{piped:?}");
 }
+
+#[tokio::test]
+async fn a_retry_asks_about_the_jobs_that_went_on_after_their_failure() {
+    let place = Place::new(Kind::Sqlite).await;
+    let saga = crate::waits::sagas_die(&place).await;
+    let dead = || place.run(&["stats", "default", "--json"]).json()["queues"][0]["dead"].take();
+    for (which, answer, code, left) in [
+        ("--all", "\n", 0, 1),
+        (&*saga, "\n", 1, 1),
+        (&*saga, "y\n", 0, 0),
+    ] {
+        let mut terminal = Terminal::start(&place.command(&["dead", "retry", "default", which]));
+        let question = "this retries 1 dead letter nevertheless. Continue? [y/N]";
+        terminal
+            .shows_all(&["`release`", "--from-step", question])
+            .await;
+        terminal.press(answer);
+        assert_eq!(terminal.code().await, Some(code), "{which} {answer:?}");
+        assert_eq!(dead(), left, "{which} {answer:?}");
+    }
+    place.leave().await;
+}

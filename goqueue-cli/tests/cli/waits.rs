@@ -156,3 +156,56 @@ async fn an_operator_sends_messages(kind: Kind) {
     assert!(drain_and_show().await.contains("dead: [Some(-1), Some(2)]"));
     place.leave().await;
 }
+
+#[derive(Serialize, Deserialize, Job)]
+#[job(name = "booking", register = false)]
+struct Booking {
+    releases: bool,
+}
+
+impl Handler for Booking {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        let done = async || JobResult::Ok(());
+        cx.step("hold", done).await?;
+        let declined = async || JobResult::Err(JobError::permanent("declined"));
+        let charged = cx.step("charge", declined).await;
+        if self.releases {
+            cx.step("release", done).await?;
+        }
+        charged
+    }
+}
+
+/// Makes dead letters of two bookings, and returns the id of the one that has released its seat.
+pub(super) async fn sagas_die(place: &Place) -> String {
+    let queue = place.queue().await;
+    queue.enqueue(Booking { releases: false }).await.unwrap();
+    let saga = queue.enqueue(Booking { releases: true }).await.unwrap();
+    let worker = Worker::builder(&queue).only_registered();
+    let worker = worker.register::<Booking>().build().unwrap();
+    worker.drain().await.unwrap();
+    saga.id().to_string()
+}
+
+on_backends!(a_script_is_told_of_the_steps_after_a_failure_and_retries_all: listing);
+async fn a_script_is_told_of_the_steps_after_a_failure_and_retries_all(kind: Kind) {
+    let place = Place::new(kind).await;
+    let saga = sagas_die(&place).await;
+    let listed = format!(
+        "  default {saga}: after `charge` had failed, it ran `release`\n    \
+         to start over: goqueue dead retry default {saga} --from-step 'hold'\n"
+    );
+    for (args, said) in [
+        (&["--all", "--dry-run"][..], "would retry 2 dead letters"),
+        (&[&saga, "--dry-run"], "would retry 1 dead letter"),
+        (&["--all"], "retried 2 dead letters"),
+    ] {
+        let answer = place.run(&[&["dead", "retry", "default"], args].concat());
+        let is_listed = answer
+            .stderr
+            .contains("warning: 1 dead letter ran further steps");
+        assert!(is_listed && answer.stderr.contains(&listed), "{answer:?}");
+        assert!(answer.out().starts_with(said), "{args:?}");
+    }
+    place.leave().await;
+}

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use goqueue::{
     JobId, QueueName,
     driver::Selection,
-    select::{Action, Change, State},
+    select::{Action, Change, OnFollowed, State},
 };
 
-use super::ADVICE;
+use super::{ADVICE, followed};
 use crate::{
     args::{
         dead::{Delete, Purge, Retry, Which},
@@ -34,7 +34,8 @@ pub(in crate::commands) async fn retry(backend: &Backend, args: Retry) -> Result
         is_confirmed: true,
         output: args.output,
     };
-    change(&run, &args.which.ids).await
+    let on_followed = followed::handling(&run, args.confirm.yes);
+    change(&run, &args.which.ids, on_followed).await
 }
 
 pub(in crate::commands) async fn delete(backend: &Backend, args: Delete) -> Result {
@@ -47,7 +48,7 @@ pub(in crate::commands) async fn delete(backend: &Backend, args: Delete) -> Resu
         is_confirmed: args.confirm.yes,
         output: args.output,
     };
-    change(&run, &args.which.ids).await
+    change(&run, &args.which.ids, OnFollowed::Ignore).await
 }
 
 pub(in crate::commands) async fn purge(backend: &Backend, args: Purge) -> Result {
@@ -60,39 +61,51 @@ pub(in crate::commands) async fn purge(backend: &Backend, args: Purge) -> Result
     delete(backend, args).await
 }
 
-async fn change(run: &Run<'_>, ids: &[JobId]) -> Result {
+async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result {
     let (backend, queue) = (run.backend, run.queues.queue.as_ref());
-    let is_whole = ids.is_empty() && run.selector.is_empty() && !backend.can_page();
+    // Only a job that was listed can be set aside, and only one with a state store has steps.
+    let needs_ids = on_followed == OnFollowed::SetAside && backend.queue().state_store().is_some();
+    let is_whole = ids.is_empty() && run.selector.is_empty() && !backend.can_page() && !needs_ids;
+    let mut change = run.change(&[State::Dead]);
+    change.details.followed.handling = on_followed;
     let mut change = match queue {
         Some(queue) if !ids.is_empty() => {
             let there = there(backend, queue, ids).await?;
-            run.change(&[])
-                .of_ids(there.into_iter().map(|id| (queue.clone(), id)))
+            change.of_ids(there.into_iter().map(|id| (queue.clone(), id)))
         }
         Some(queue) if is_whole => {
-            let mut change = run.change(&[]).of_ids([]);
             change.details.summary.matched = backend.inspect()?.stats(queue).await?.dead;
-            change
+            change.of_ids([])
         }
         _ => run
-            .find(&[State::Dead])
+            .search(change)
             .await
             .map_err(|failure| failure.instead(ADVICE))?,
     };
     let mut is_interrupted = false;
     let mut refused = 0;
-    if run.ask(&change).await? {
-        is_interrupted = match queue.filter(|_| !backend.can_page()) {
-            Some(queue) if is_whole => in_one_go(run, queue, Selection::All, &mut change).await?,
-            Some(queue) if change.left() > 0 => {
-                let which = Selection::Ids(Vec::from_iter(change.chosen().into_values().flatten()));
-                in_one_go(run, queue, which, &mut change).await?
-            }
-            _ => run.apply(&mut change).await?,
+    if !run.ask(&change).await? {
+        change.examine_chosen().await?;
+        followed::list(&change);
+    } else {
+        is_interrupted = match queue.filter(|_| is_whole) {
+            Some(queue) => in_one_go(run, queue, Selection::All, &mut change).await?,
+            None => apply(run, &mut change).await?,
         };
+        followed::list(&change);
+        let mut declined = 0;
+        if !is_interrupted && on_followed == OnFollowed::SetAside {
+            match followed::ask(run, &change)? {
+                Some(mut rest) => {
+                    is_interrupted = apply(run, &mut rest).await?;
+                    change.details.changed.done += rest.changed().done;
+                }
+                None => declined = change.details.followed.found.len() as u64,
+            }
+        }
         if run.action == Action::Retry && !is_interrupted {
             let details = &change.details;
-            refused = details.summary.matched.saturating_sub(details.changed.done);
+            refused = (details.summary.matched).saturating_sub(details.changed.done + declined);
         }
     }
     if refused > 0 {
@@ -110,6 +123,17 @@ async fn change(run: &Run<'_>, ids: &[JobId]) -> Result {
         return Err(Failure::new(format!("failed to retry {letters}")));
     }
     Ok(())
+}
+
+/// Changes the chosen dead letters, and returns whether that was interrupted.
+async fn apply(run: &Run<'_>, change: &mut Change) -> Result<bool> {
+    match run.queues.queue.as_ref() {
+        Some(queue) if !run.backend.can_page() && change.left() > 0 => {
+            let which = Selection::Ids(change.examine_chosen().await?);
+            in_one_go(run, queue, which, change).await
+        }
+        _ => run.apply(change).await,
+    }
 }
 
 /// Makes the change with one call, and returns whether it was interrupted. That drops the call between two steps of the driver, and

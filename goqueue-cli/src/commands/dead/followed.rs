@@ -1,0 +1,66 @@
+//! Lists the dead letters that have run further steps after their failure, and asks before retrying them.
+
+use goqueue::select::{Change, OnFollowed};
+
+use crate::{
+    commands::select::Run,
+    confirm::{can_ask, confirm},
+    failure::Result,
+    output::human::{count, counted, plain},
+};
+
+/// How many of them are described.
+const LISTED: usize = 20;
+
+pub(super) fn handling(run: &Run<'_>, has_yes: bool) -> OnFollowed {
+    match can_ask() && !has_yes && !run.is_dry {
+        true => OnFollowed::SetAside,
+        false => OnFollowed::List,
+    }
+}
+
+pub(super) fn list(change: &Change) {
+    let found = &change.details.followed.found;
+    if found.is_empty() {
+        return;
+    }
+    say!(
+        "warning: {} ran further steps after a failure. A retry tries the failed step again, but does not reverse those steps, and \
+         does not repeat the earlier ones that they may have undone:",
+        counted(found.len() as u64, "dead letter")
+    );
+    for ((queue, id), failure) in found.iter().take(LISTED) {
+        let later = Vec::from_iter(
+            failure
+                .later
+                .iter()
+                .map(|step| format!("`{}`", plain(step))),
+        );
+        let step = plain(&failure.step);
+        say!(
+            "  {queue} {id}: after `{step}` had failed, it ran {}",
+            later.join(", ")
+        );
+        if let Some(first) = failure.earlier.first() {
+            let first = plain(first).replace('\'', r"'\''");
+            say!("    to start over: goqueue dead retry {queue} {id} --from-step '{first}'");
+        }
+    }
+    if found.len() > LISTED {
+        say!("  and {} more", count((found.len() - LISTED) as u64));
+    }
+}
+
+/// Asks about the dead letters that were set aside. Returns the change that retries them, unless the user declines.
+pub(super) fn ask(run: &Run<'_>, change: &Change) -> Result<Option<Change>> {
+    let followed = &change.details.followed;
+    if followed.found.is_empty() {
+        return Ok(None);
+    }
+    let letters = counted(followed.found.len() as u64, "dead letter");
+    match confirm(&format!("this retries {letters} nevertheless"), false) {
+        Ok(()) => Ok(Some(run.change(&[]).of_ids(followed.found.keys().cloned()))),
+        Err(declined) if change.changed().done == 0 => Err(declined),
+        Err(_) => Ok(None),
+    }
+}
