@@ -235,23 +235,27 @@ impl JobContext {
         self.0.state.get()
     }
 
-    /// Waits until this run should stop because its job was cancelled, its lease was lost, or the worker's
-    /// shutdown grace is over. The handler's future is dropped shortly afterwards. [`stopping`](Self::stopping) resolves
-    /// earlier in a shutdown, and returns the reason. A [step](Self::step) that begins afterwards only runs if the job was cancelled.
+    /// Waits until this run should stop because its job was cancelled, an operator has stopped it, its lease was lost, or the
+    /// worker's shutdown grace is over. The handler's future is dropped shortly afterwards. [`stopping`](Self::stopping) resolves
+    /// earlier in a shutdown, and returns the reason. A [step](Self::step) that begins afterwards does not run after a
+    /// shutdown or the loss of the lease.
     pub fn cancelled(&self) -> WaitForCancellationFuture<'_> {
-        self.0.running.token().cancelled()
+        self.0.running.handler_token().cancelled()
     }
 
     /// Returns whether this run should stop, or has ended while a [thread](Self::blocking) of it goes on.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
-        self.0.running.interruption().is_some() || self.0.running.has_abandoned_threads()
+        let running = &self.0.running;
+        running.interruption().is_some()
+            || running.is_run_stopped()
+            || running.has_abandoned_threads()
     }
 
     /// Returns the token behind [`cancelled`](JobContext::cancelled), to pass to other tasks.
     #[must_use]
     pub fn cancellation_token(&self) -> CancellationToken {
-        self.0.running.token().clone()
+        self.0.running.handler_token().clone()
     }
 
     /// Returns the queue handle, to enqueue follow-up jobs.

@@ -57,6 +57,12 @@ pub(crate) struct RunningJob {
     stopped: Mutex<Option<Interruption>>,
     /// Created when something waits for it: most jobs end before.
     token: OnceLock<CancellationToken>,
+    /// Like `token`, but also cancelled by [`stop_run`](Self::stop_run), after which the job is settled as usual.
+    handler_token: OnceLock<CancellationToken>,
+    /// Set when the job gets a slot. Until then it is only reserved ahead, and has no run to stop.
+    has_started: AtomicBool,
+    /// Set by the worker's poll when an operator stops the run. The executor then records a failed attempt.
+    is_run_stopped: AtomicBool,
     /// Whether the backend refuses to settle the job.
     pub(crate) is_refused: AtomicBool,
     /// Whether the job only waits for a sink or the state store.
@@ -95,6 +101,9 @@ impl RunningJob {
             expires_at: Mutex::new(expires_at),
             stopped: Mutex::new(None),
             token: OnceLock::new(),
+            handler_token: OnceLock::new(),
+            has_started: AtomicBool::new(false),
+            is_run_stopped: AtomicBool::new(false),
             is_refused: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
             is_settling: AtomicBool::new(false),
@@ -152,6 +161,11 @@ impl RunningJob {
 
     pub(crate) fn occupy(&self, slot: Slot) {
         self.slots.lock().0 = Some(slot);
+        self.has_started.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn has_slot(&self) -> bool {
+        self.slots.lock().0.is_some()
     }
 
     pub(crate) fn occupy_in_queue(&self, slot: Slot) {
@@ -260,6 +274,28 @@ impl RunningJob {
         token
     }
 
+    /// Returns the token that is cancelled when the job or only its run is stopped.
+    pub(crate) fn handler_token(&self) -> &CancellationToken {
+        let stopped = self.stopped.lock();
+        let token = self.handler_token.get_or_init(CancellationToken::new);
+        if stopped.is_some() {
+            token.cancel();
+        }
+        token
+    }
+
+    /// Cancels the handler, if the job has started. The job keeps its lease, and the run counts as a failure.
+    pub(crate) fn stop_run(&self) {
+        if self.has_started.load(Ordering::Acquire) {
+            self.is_run_stopped.store(true, Ordering::Release);
+            self.handler_token().cancel();
+        }
+    }
+
+    pub(crate) fn is_run_stopped(&self) -> bool {
+        self.is_run_stopped.load(Ordering::Acquire)
+    }
+
     pub(crate) fn expires_at(&self) -> Instant {
         *self.expires_at.lock()
     }
@@ -279,7 +315,7 @@ impl RunningJob {
             *stopped = Some(reason);
         }
         drop(stopped);
-        if let Some(token) = self.token.get() {
+        for token in self.token.get().into_iter().chain(self.handler_token.get()) {
             token.cancel();
         }
     }

@@ -59,11 +59,23 @@ pub(crate) struct Cancellations {
     /// Whether a dead letter with a cancelled name was requeued. Otherwise workers need not check for that.
     #[serde(default)]
     pub(crate) has_requeued: bool,
+    /// Jobs whose runs are to fail, if they began before this time of the state store. See [`stop`](super::stop).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) stops: BTreeMap<JobId, u64>,
 }
 
 impl Cancellations {
     pub(crate) fn is_empty(&self) -> bool {
-        self.jobs.is_empty() && self.names.is_empty()
+        !self.cancels_any() && self.stops.is_empty()
+    }
+
+    pub(super) fn cancels_any(&self) -> bool {
+        self.has_jobs() || self.has_names()
+    }
+
+    /// Returns how many more ids fit into the record.
+    pub(super) fn room(&self) -> usize {
+        MAX_CANCELLED.saturating_sub(self.jobs.len() + self.stops.len())
     }
 
     pub(super) fn has_jobs(&self) -> bool {
@@ -101,6 +113,9 @@ impl Cancellations {
     fn add_job(&mut self, id: JobId) -> bool {
         let fits = self.jobs.len() < MAX_CANCELLED || self.has_job(id);
         if fits {
+            if self.room() == 0 {
+                self.stops.pop_first();
+            }
             self.jobs.insert(id, now_millis());
         }
         fits
@@ -215,12 +230,17 @@ pub(super) async fn tidy_cancellations(
     };
     forget_ended(queue, name, to_check).await?;
     let tidy = |mut list: Entry<Cancellations>| async move {
-        let (now, names) = (queue.now_millis(), list.value.names.len());
+        let entries = |list: &Cancellations| list.names.len() + list.stops.len();
+        let now = queue.now_millis();
+        let known = entries(&list.value);
+        if !list.value.stops.is_empty() {
+            list.value.forget_stops(store.now().await?);
+        }
         list.value
             .names
             .retain(|_, before| *before + FORGET_NAME > now);
         let deletion = list.deletion().filter(|_| list.value.is_empty());
-        let shorter = || (list.value.names.len() < names).then(|| list.write().listed());
+        let shorter = || (entries(&list.value) < known).then(|| list.write().listed());
         Ok((deletion.or_else(shorter), ()))
     };
     store.update(key, tidy).await

@@ -1,4 +1,4 @@
-//! Pausing queues, cancelling and replacing jobs, and requeueing dead letters. The public types are exported by [`state`](crate::state).
+//! Pausing queues, cancelling and replacing jobs, stopping runs, and requeueing dead letters. The public types are exported by [`state`](crate::state).
 
 mod cancel;
 mod keys;
@@ -6,6 +6,7 @@ mod pause;
 pub(crate) mod replaced;
 mod requeue;
 mod review;
+mod stop;
 pub(crate) mod watch;
 
 pub use cancel::MAX_CANCELLED;

@@ -124,7 +124,7 @@ impl Watch for Controls {
             }
         }
         cancelled.retain(|_, list| !list.is_empty());
-        let is_active = !paused.is_empty() || !cancelled.is_empty();
+        let is_active = !paused.is_empty() || cancelled.values().any(Cancellations::cancels_any);
         self.is_active.store(is_active, Ordering::Release);
         state.attention = is_active.then(|| Attention::new(shared));
         state.cancelled = Arc::new(cancelled);
@@ -135,7 +135,7 @@ impl Watch for Controls {
         }
     }
 
-    /// Stops the running jobs that are cancelled.
+    /// Stops the running jobs that are cancelled, and the runs that are to fail.
     fn follow_up<'a>(&'a self, shared: &'a Shared) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let lists = self.lists();
@@ -159,6 +159,7 @@ impl Watch for Controls {
             };
             let stopped = concurrent::join_all(Vec::from_iter(listed.into_iter().map(stop))).await;
             stopped.into_iter().collect::<Result<()>>()?;
+            super::stop::apply(shared, &lists).await?;
             self.state.lock().applied = lists;
             Ok(())
         })

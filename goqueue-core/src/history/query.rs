@@ -1,12 +1,12 @@
 //! Reads the history.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use futures_util::future::BoxFuture;
 
 use super::{
     Percentiles, Period,
-    record::{OTHER, Step, Table, Totals},
+    record::{OTHER, Step, Totals},
 };
 use crate::{error::Result, job::QueueName, queue::Queue, sorted::Order, store::Versioned};
 
@@ -44,6 +44,31 @@ pub struct JobRuns {
     pub name: Option<String>,
     /// The runs.
     pub runs: Runs,
+    /// The runs of the newest steps that together have at least 20, or all runs if there are fewer.
+    pub latest: Runs,
+    /// When the newest step with a run starts, as in [`Point::at`].
+    pub last_at: u64,
+}
+
+/// The number of runs in [`JobRuns::latest`].
+const LATEST: u64 = 20;
+
+/// The runs of one job name in one queue, while the steps are added from the newest.
+#[derive(Default)]
+struct Sums {
+    all: Totals,
+    latest: Totals,
+    last_at: u64,
+}
+
+impl Sums {
+    fn add(&mut self, at: u64, step: &Totals) {
+        self.all.add(step);
+        if self.latest.runs() < LATEST {
+            self.latest.add(step);
+        }
+        self.last_at = self.last_at.max(at);
+    }
 }
 
 /// A summary of runs. Those that were released or lost their lease are left out.
@@ -144,15 +169,23 @@ impl HistoryQuery {
         let keys: Vec<_> = period.starts(now).map(|at| period.key(at)).collect();
         let records = store.read(&keys).await?;
 
-        let (mut total, mut table, mut points) = (Totals::default(), Table::default(), Vec::new());
-        for (at, record) in period.starts(now).zip(records) {
+        let mut total = Totals::default();
+        let mut by_job = BTreeMap::<(String, String), Sums>::new();
+        let mut points = Vec::new();
+        for (at, record) in Vec::from_iter(period.starts(now).zip(records))
+            .into_iter()
+            .rev()
+        {
             let step = record
                 .and_then(|record| Versioned::<Step>::decode_or_warn(&period.key(at), &record));
             let mut sum = Totals::default();
             for (queue, name, totals) in step.iter().flat_map(|step| step.value.queues.rows()) {
                 if self.selects(queue, name) {
                     sum.add(totals);
-                    table.add(queue, name, totals);
+                    by_job
+                        .entry((queue.into(), name.into()))
+                        .or_default()
+                        .add(at, totals);
                 }
             }
             total.add(&sum);
@@ -161,10 +194,13 @@ impl HistoryQuery {
                 runs: Runs::of(&sum),
             });
         }
-        let mut jobs = Vec::from_iter(table.rows().map(|(queue, name, totals)| JobRuns {
+        points.reverse();
+        let mut jobs = Vec::from_iter(by_job.into_iter().map(|((queue, name), sums)| JobRuns {
             queue: QueueName::new(queue).ok(),
-            name: (name != OTHER).then(|| name.into()),
-            runs: Runs::of(totals),
+            name: (name != OTHER).then_some(name),
+            runs: Runs::of(&sums.all),
+            latest: Runs::of(&sums.latest),
+            last_at: sums.last_at,
         }));
         jobs.order_by_key(|job| Reverse(job.runs.finished()));
         Ok(History {

@@ -40,7 +40,7 @@ impl Totals {
         self.duration.add(&more.duration);
     }
 
-    fn runs(&self) -> u64 {
+    pub(super) fn runs(&self) -> u64 {
         let counts = [self.succeeded, self.retried, self.dead, self.other];
         counts.into_iter().fold(0, u64::saturating_add)
     }

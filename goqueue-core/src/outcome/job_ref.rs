@@ -164,6 +164,29 @@ impl JobRef {
         }
     }
 
+    /// Stops the current run of the job, for example because its handler hangs. Returns false if the job is not running. A backend
+    /// that cannot look up jobs always returns true.
+    ///
+    /// The handler is told within two seconds, and dropped shortly afterwards. Unless it still succeeds, the run counts as a failed
+    /// attempt with the error `the run was stopped by an operator`. So the job is retried after its backoff, or becomes a dead letter
+    /// if that was its last attempt. A job with a [thread](crate::JobContext::blocking) waits for that to end. Workers of 0.1.5 ignore
+    /// the request.
+    ///
+    /// # Errors
+    /// An invalid queue name, [`Error::Unsupported`] if there is no state store, [`Error::InvalidSetting`] after 1,000 runs of one
+    /// queue within a minute, or the error of the backend.
+    pub async fn stop_run(&self) -> Result<bool> {
+        let mut name = QueueName::new(&self.name)?;
+        if self.queue.can_look_up() {
+            match self.locate(&name).await? {
+                Some((current, job)) if job.state == JobState::Running => name = current,
+                _ => return Ok(false),
+            }
+        }
+        self.queue.stop_runs(&name, &[self.id]).await?;
+        Ok(true)
+    }
+
     /// Returns the result for a job that was removed. Its last worker may have been lost after it had stored an outcome.
     async fn removed(&self, body: &[u8]) -> Result<Cancelled> {
         if Envelope::decode(body).is_ok_and(|job| job.tracked_for.is_some())

@@ -45,7 +45,12 @@ mod summary;
 mod words;
 mod workflows;
 
-use std::{collections::BTreeSet, fmt::Display, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+    sync::Arc,
+    time::Duration,
+};
 
 #[doc(hidden)]
 pub use self::{
@@ -69,6 +74,7 @@ use self::{condition::Condition, state::States};
 pub use crate::worker::monitor::runs::JobRun;
 use crate::{
     dead_letter::DeadReason,
+    error::Result,
     job::{JobId, Priority, shorten_key},
     queue::Queue,
     sorted::set_of,
@@ -220,6 +226,23 @@ impl JobSelection {
     /// tag, the batches and workflows with that tag are cancelled too.
     pub fn cancel(&self) -> Change {
         self.change(Action::Cancel)
+    }
+
+    /// Stops the runs of the running jobs, each as [`JobRef::stop_run`](crate::JobRef::stop_run) does. Returns their number.
+    ///
+    /// # Errors
+    /// An invalid condition, [`Error::Unsupported`](crate::Error::Unsupported) if the backend cannot list jobs, or as for
+    /// [`JobRef::stop_run`](crate::JobRef::stop_run).
+    pub async fn stop_runs(&self) -> Result<u64> {
+        let mut running = self.clone().state(State::Running).list();
+        let mut found = BTreeMap::<_, Vec<_>>::new();
+        while let Some(job) = running.next().await.transpose()? {
+            found.entry(job.queue().clone()).or_default().push(job.id());
+        }
+        for (queue, jobs) in &found {
+            self.backend.stop_runs(queue, jobs).await?;
+        }
+        Ok(found.values().map(|jobs| jobs.len() as u64).sum())
     }
 
     /// Makes the scheduled and retrying jobs due now, as [`Queue::run_now`] does.

@@ -9,7 +9,7 @@ use crate::{
     driver::{JobInfo, JobState, Page, PageRequest},
     error::{Error, Result},
     job::QueueName,
-    worker::monitor::runs::Runs,
+    worker::monitor::runs::Fleet,
 };
 
 /// The size of a page on backends that go through all dead letters for each one.
@@ -245,7 +245,7 @@ impl Reader {
         }
         let runs = self.runs(&items).await?;
         let jobs = items.into_iter().map(|job| {
-            let run = runs.of(&job);
+            let run = runs.run_of(&job);
             SelectedJob::of_live(backend, name, job, run)
         });
         Ok(Page {
@@ -255,14 +255,14 @@ impl Reader {
     }
 
     /// Reads the reports of the workers if a job is running. Only a condition on the runs fails without them.
-    async fn runs(&self, jobs: &[JobInfo]) -> Result<Runs> {
+    async fn runs(&self, jobs: &[JobInfo]) -> Result<Fleet> {
         if jobs.iter().all(|job| job.state != JobState::Running) {
-            return Ok(Runs::default());
+            return Ok(Fleet::default());
         }
         let mut conditions = self.selection.conditions.iter();
         let are_needed = conditions.any(|one| matches!(one, Condition::RunningFor(_)));
-        match self.selection.backend.runs().await {
-            Err(_) if !are_needed => Ok(Runs::default()),
+        match self.selection.backend.fleet().await {
+            Err(_) if !are_needed => Ok(Fleet::default()),
             read => read,
         }
     }

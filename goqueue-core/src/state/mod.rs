@@ -27,5 +27,5 @@ pub use crate::{
     control::{MAX_CANCELLED, Pause, PauseInfo},
     outcome::{Cancelled, JobDetails, JobRef, JobStatus, Progress},
     registry::endpoint::{EndpointInfo, EndpointState},
-    worker::monitor::info::WorkerInfo,
+    worker::monitor::{info::WorkerInfo, runs::Fleet},
 };

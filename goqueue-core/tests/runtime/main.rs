@@ -61,6 +61,7 @@ mod siblings;
 mod sinks;
 mod slow_backend;
 mod starting;
+mod stopped_runs;
 mod suspects;
 mod waits;
 mod warnings;

@@ -33,8 +33,11 @@ pub struct WorkerInfo {
     pub queues: Vec<QueueName>,
     /// The maximum number of jobs that it runs at the same time.
     pub concurrency: u64,
-    /// The number of jobs that it was running.
+    /// The number of jobs that it held. This includes jobs without a slot, such as those that it had reserved ahead.
     pub running: u64,
+    /// How many of those jobs had a slot. Workers of 0.1.5 do not report it.
+    #[serde(default)]
+    pub slots_in_use: Option<u64>,
     /// Its [`saturation`](crate::WorkerStats::saturation): the share of time in which it was fully loaded, from 0 to 1.
     pub saturation: f64,
     /// The number of runs since it started, successful or failed.
@@ -62,6 +65,15 @@ pub struct WorkerInfo {
 }
 
 impl WorkerInfo {
+    /// Returns how many of its jobs had a slot, and how many had none. For a worker of 0.1.5 this is an estimate.
+    #[must_use]
+    pub fn jobs_with_and_without_slot(&self) -> (u64, u64) {
+        let with_slot = self
+            .slots_in_use
+            .unwrap_or(self.running.min(self.concurrency));
+        (with_slot, self.running.saturating_sub(with_slot))
+    }
+
     pub(super) fn is_lost(&self, now: u64) -> bool {
         let silence = LOST_AFTER.saturating_add(self.rests_for.unwrap_or(0));
         self.reported_at.saturating_add(silence) < now
@@ -77,12 +89,7 @@ impl Queue {
     /// [`Error::Unsupported`](crate::Error::Unsupported) if the backend has no state store and `state.url` is not set,
     /// or the error of the backend.
     pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
-        let (mut workers, _) = self.worker_reports().await?;
-        for worker in &mut workers {
-            worker.handles.clear();
-            worker.jobs.clear();
-        }
-        Ok(workers)
+        Ok(self.fleet().await?.workers)
     }
 
     /// Also returns the time of the store.

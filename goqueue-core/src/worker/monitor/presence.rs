@@ -92,6 +92,7 @@ async fn report(
 ) -> Result<bool> {
     let is_dormant = shared.is_dormant();
     let stats = shared.stats.read(shared.running.len() as u64);
+    let with_slot = shared.running.matching(|job| job.has_slot()).len();
     let now = clock.read(store, TRUSTED_FOR).await?.earliest();
     let age = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let info = WorkerInfo {
@@ -101,6 +102,7 @@ async fn report(
         queues: shared.settings.queue_names(),
         concurrency: shared.slots.size() as u64,
         running: stats.in_flight,
+        slots_in_use: Some(stats.in_flight.min(with_slot as u64)),
         saturation: stats.saturation,
         finished: stats.finished(),
         failed: stats.failed(),

@@ -1,10 +1,11 @@
 //! Which worker runs a job, and since when. Workers put this into the reports that they write anyway, so a job pays no call for it.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, mem, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::info::WorkerInfo;
 use crate::{
     driver::{JobInfo, JobState},
     error::Result,
@@ -57,25 +58,45 @@ pub(super) fn longest(shared: &Shared) -> Vec<ReportedRun> {
     reported.collect()
 }
 
-/// The runs in the last reports of all workers.
-#[derive(Debug, Default)]
-pub(crate) struct Runs(BTreeMap<(JobId, u32), JobRun>);
+/// The running workers and their jobs, from [`Queue::fleet`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Fleet {
+    /// The workers, as from [`Queue::workers`].
+    pub workers: Vec<WorkerInfo>,
+    /// When this was read, in milliseconds since the Unix epoch, by the backend's clock.
+    pub read_at: u64,
+    runs: BTreeMap<(JobId, u32), JobRun>,
+}
 
-impl Runs {
-    pub(crate) fn of(&self, job: &JobInfo) -> Option<JobRun> {
-        let run = self.0.get(&(job.id, job.attempts));
+impl Fleet {
+    /// Returns the run of a job, if its worker has reported it.
+    #[must_use]
+    pub fn run_of(&self, job: &JobInfo) -> Option<JobRun> {
+        let run = self.runs.get(&(job.id, job.attempts));
         run.filter(|_| job.state == JobState::Running).cloned()
+    }
+
+    /// Returns all reported runs. Each worker reports the 250 jobs that it has run longest.
+    pub fn runs(&self) -> impl Iterator<Item = &JobRun> {
+        self.runs.values()
     }
 }
 
 impl Queue {
-    pub(crate) async fn runs(&self) -> Result<Runs> {
+    /// Returns the [workers](Self::workers) together with the runs in their last reports.
+    ///
+    /// # Errors
+    /// As for [`workers`](Self::workers).
+    pub async fn fleet(&self) -> Result<Fleet> {
         let (mut workers, now) = self.worker_reports().await?;
         // A job that was released keeps its attempt, so the newest report counts.
-        workers.order_by_key(|worker| worker.reported_at);
-        let mut runs = Runs::default();
-        for worker in workers {
-            for ReportedRun(id, attempt, lasted) in worker.jobs {
+        let mut by_report = Vec::from_iter(&mut workers);
+        by_report.order_by_key(|worker| worker.reported_at);
+        let mut runs = BTreeMap::new();
+        for worker in by_report {
+            worker.handles.clear();
+            for ReportedRun(id, attempt, lasted) in mem::take(&mut worker.jobs) {
                 let started_at = worker.reported_at.saturating_sub(lasted);
                 let run = JobRun {
                     worker: worker.id.clone(),
@@ -84,17 +105,21 @@ impl Queue {
                     started_at,
                     running_for_ms: now.saturating_sub(started_at),
                 };
-                runs.0.insert((id, attempt), run);
+                runs.insert((id, attempt), run);
             }
         }
-        Ok(runs)
+        Ok(Fleet {
+            workers,
+            read_at: now,
+            runs,
+        })
     }
 
     /// Returns the run of a job, if its worker has reported it and the state store answers.
     #[doc(hidden)]
     pub async fn run_of(&self, job: &JobInfo) -> Option<JobRun> {
         match job.state {
-            JobState::Running => self.runs().await.ok()?.of(job),
+            JobState::Running => self.fleet().await.ok()?.run_of(job),
             _ => None,
         }
     }

@@ -1,7 +1,7 @@
 //! Calls the handler of a job, and turns its answer into a decision.
 //!
 //! A handler that is stopped has [`CANCEL_GRACE`] before its future is dropped. An ordinary error in this time is not a
-//! failure, since it most likely only reports the stop.
+//! failure, since it most likely only reports the stop. The exception is a run that an operator stops, which is meant to fail.
 
 use std::{any::Any, future::poll_fn, panic::AssertUnwindSafe, pin::pin, time::Duration};
 
@@ -21,13 +21,19 @@ use crate::{
     worker::{CANCEL_GRACE, Shared},
 };
 
+/// The error of a run that an operator has stopped.
+const STOPPED: &str = "the run was stopped by an operator";
+
 pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
     let running = context.running();
     if !running.attachments.iter().all(|value| value.begin()) {
         return Decision::released();
     }
-    let answer = call(shared, context).await;
-    let left = match has_timed_out(running) {
+    let mut answer = call(shared, context).await;
+    if running.is_run_stopped() && answer.as_ref().is_none_or(is_failure) {
+        answer = Some(Err(JobError::from(STOPPED)));
+    }
+    let left = match has_timed_out(running) || running.is_run_stopped() {
         true => Duration::ZERO,
         false => context.timeout().unwrap_or(Duration::MAX),
     };
@@ -123,7 +129,7 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
         Err(JobError::from(format!("timed out after {limit:?}")))
     };
     let overdue = async {
-        running.token().cancelled().await;
+        running.handler_token().cancelled().await;
         sleep(CANCEL_GRACE).await;
     };
     tokio::select! {

@@ -24,6 +24,8 @@ pub enum StopReason {
     TimedOut,
     /// The worker could not renew the lease of the job, or its place in a limit. Another worker may be running it already.
     LeaseLost,
+    /// An operator has [stopped this run](crate::JobRef::stop_run). Unless the handler still succeeds, the run counts as a failure.
+    Stopped,
 }
 
 /// Attached to a run when its handler first asks whether it should stop, or when it times out.
@@ -84,6 +86,7 @@ impl JobContext {
             Some(Interruption::LeaseLost | Interruption::Revoked) => Some(StopReason::LeaseLost),
             Some(Interruption::Cancelled) => Some(StopReason::Cancelled),
             Some(Interruption::Shutdown | Interruption::Uncalled) => Some(StopReason::Shutdown),
+            None if self.running().is_run_stopped() => Some(StopReason::Stopped),
             None if notice.timed_out.is_cancelled() => Some(StopReason::TimedOut),
             None if Shared::of(self).is_none_or(|worker| worker.stop.is_cancelled()) => {
                 notice.knows_of_shutdown.store(true, Ordering::Release);
@@ -126,5 +129,8 @@ pub(super) fn has_timed_out(job: &RunningJob) -> bool {
 
 /// Returns whether the handler may have learned that it should stop.
 pub(crate) fn knows_of_stop(job: &RunningJob) -> bool {
-    job.interruption().is_some() || has_yielded_to_shutdown(job) || has_timed_out(job)
+    job.interruption().is_some()
+        || job.is_run_stopped()
+        || has_yielded_to_shutdown(job)
+        || has_timed_out(job)
 }
