@@ -56,6 +56,31 @@ pub trait MessageStore: Send + Sync {
         Err(unsupported::<Self>("finding messages by time"))
     }
 
+    /// Lists up to `limit` messages of a topic, the last published first, after the first `skip`. Those of one time are in descending order of
+    /// partition and offset. May scan the whole topic, so it is for administration only.
+    ///
+    /// The default reads all pages of [`list`](Self::list).
+    async fn newest(&self, topic: &TopicName, skip: usize, limit: usize) -> Result<Vec<Message>> {
+        let mut newest = Vec::new();
+        let mut page = PageRequest::first(crate::admin::STEP);
+        loop {
+            let found = self.list(topic, None, page.clone()).await?;
+            newest.extend(found.items);
+            newest.sort_by(|a, b| {
+                (b.published_at, &b.partition, b.offset).cmp(&(
+                    a.published_at,
+                    &a.partition,
+                    a.offset,
+                ))
+            });
+            newest.truncate(skip.saturating_add(limit));
+            page.after = found.next;
+            if page.after.is_none() {
+                return Ok(newest.into_iter().skip(skip).collect());
+            }
+        }
+    }
+
     /// Returns every message of a topic with this id, at most one per partition.
     async fn find(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<Message>>;
 

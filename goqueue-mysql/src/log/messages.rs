@@ -84,6 +84,21 @@ impl MessageStore for MysqlLog {
         self.0.call("find messages by time", find).await
     }
 
+    async fn newest(&self, topic: &TopicName, skip: usize, limit: usize) -> Result<Vec<Message>> {
+        let query = sql!(
+            "log/messages/newest",
+            self.0.prefix(),
+            topic = Word::from(topic),
+            skip = skip,
+            limit = limit
+        );
+        let list = async {
+            let answers = self.0.ask(Text::of(&query)).await?;
+            answers[0].rows.iter().map(sql::message).collect()
+        };
+        self.0.call("list the newest messages", list).await
+    }
+
     async fn find(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<Message>> {
         let mut text = Text::new();
         text.add(sql!(
