@@ -1,12 +1,14 @@
 //! What the forms do.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use goqueue_core::{Error, JobId, QueueName, Result, driver::Selection};
 use maud::{Markup, html};
 
 use crate::{
     dashboard::{Reply, RequestContext, invalid},
     link::{Params, link},
-    pages::{groups, steps},
+    pages::{groups, log, steps},
     report::human::counted,
     selection,
 };
@@ -19,12 +21,17 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
     let action = match form.get("retry") {
         Some(_) => "retry",
         None if form.has("run-now") => "run-now",
+        None if form.has("stop-run") => "stop-run",
         None => form.get("action").unwrap_or_default(),
     };
     if let Some(name) = form.get("schedule") {
         return schedule(cx, name, action, by).await;
     }
     match action {
+        "stop-run" => return stop_runs(cx, form, by).await,
+        "requeue-message" | "requeue-messages" | "delete-message" => {
+            return log::letters::change(cx, form, action, by).await;
+        }
         "signal" => return steps::send_signal(cx, form, by).await,
         "hold-group" | "resume-group" => return groups::change(cx, form, action, by).await,
         "ask-retry-from" => return steps::ask_retry_from(cx, form).await,
@@ -81,6 +88,52 @@ async fn schedule(
         "schedule changed in the dashboard"
     );
     Ok(Reply::Goto(cx.params.with(&[])))
+}
+
+/// Stops the runs of the chosen jobs, so that they are retried.
+async fn stop_runs(cx: &RequestContext<'_>, form: &Params, by: Option<&str>) -> Result<Reply> {
+    let mut chosen = BTreeMap::<_, BTreeSet<_>>::new();
+    for (queue, id) in selection::chosen(form, "stop-run")? {
+        chosen.entry(queue).or_default().insert(id);
+    }
+    let mut stopping = 0;
+    let mut unchanged = 0;
+    for (queue, ids) in chosen {
+        let all = ids.len() as u64;
+        let changed = cx
+            .queue()
+            .jobs()
+            .queue(queue.as_str())
+            .ids(ids)
+            .stop_runs()
+            .await?;
+        tracing::info!(by, action = "stop-run", %queue, changed, "runs stopped in the dashboard");
+        stopping += changed;
+        unchanged += all.saturating_sub(changed);
+    }
+    cx.shared.expire().await;
+    if cx.wants_json {
+        return Ok(Reply::json(
+            &serde_json::json!({ "stopping": stopping, "unchanged": unchanged }),
+        ));
+    }
+    let title = if stopping + unchanged == 0 {
+        "Nothing is selected"
+    } else {
+        "Done"
+    };
+    Ok(page(
+        cx,
+        title,
+        "goqueue stop-run QUEUE ID…",
+        &html! {
+            @if stopping > 0 {
+                p.done { (counted(stopping, "run")) " told to stop." }
+                p.faint { "A run stops within two seconds, and counts as a failed attempt. Its job is retried if it has attempts left." }
+            }
+            @if unchanged > 0 { p { (counted(unchanged, "job")) " unchanged: not running." } }
+        },
+    ))
 }
 
 /// Retries or deletes the selected dead letters.

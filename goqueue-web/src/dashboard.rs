@@ -4,7 +4,7 @@ use std::{
     time::Duration,
 };
 
-use goqueue_core::{Config, Error, Queue, QueueName, driver::Finding};
+use goqueue_core::{Config, Error, Queue, Result, driver::Finding};
 use goqueue_log::Log;
 use maud::Markup;
 use serde::Serialize;
@@ -18,7 +18,11 @@ use crate::{
     causes::{self, Causes},
     link::Params,
     pages,
-    report::{self, human::now},
+    report::{
+        self,
+        human::now,
+        problems::{self, Problems},
+    },
     sampler::{self, Sample, Sampler},
 };
 
@@ -35,6 +39,7 @@ pub(crate) struct Shared {
     start: Once,
     causes: Cached<Causes>,
     findings: Cached<Vec<Finding>>,
+    log_problems: Cached<Problems>,
 }
 
 /// A value, and when to read it again.
@@ -48,7 +53,9 @@ fn fresh<T>(last: &Option<(Instant, Arc<T>)>) -> Option<Arc<T>> {
 
 /// How long a diagnosis is shown. On some backends it stores a test job.
 const DIAGNOSIS: Duration = Duration::from_secs(60);
-/// The time for reading the causes of dead letters.
+/// How long the problems of the log are shown at least.
+const LOG_REST: Duration = Duration::from_secs(30);
+/// The time for reading the causes of dead letters, or the problems of the log.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Shared {
@@ -62,6 +69,7 @@ impl Shared {
             start: Once::new(),
             causes: Mutex::default(),
             findings: Mutex::default(),
+            log_problems: Mutex::default(),
         }
     }
 
@@ -79,16 +87,11 @@ impl Shared {
             return causes;
         }
         let started = Instant::now();
-        let queues = sample.stats.queues.iter();
-        let names = queues.filter_map(|queue| {
-            let name = QueueName::new(&queue.line.queue).ok()?;
-            Some((name, queue.line.dead))
-        });
-        let names: Vec<_> = names.collect();
+        let lines = sample.queue_lines();
         let read = async {
             match &sample.stats.error {
                 Some(error) => Err(error.clone()),
-                None => causes::read(&self.queue, &names, now())
+                None => causes::read(&self.queue, &lines, now())
                     .await
                     .map_err(|error| error.to_string()),
             }
@@ -133,13 +136,50 @@ impl Shared {
 
     /// Returns whether there is a message log to show.
     pub(crate) fn has_log(&self) -> bool {
-        self.log.initialized() || self.queue.capabilities().driver == "mysql"
+        self.log.initialized() || report::has_log(&self.queue)
+    }
+
+    /// Returns the message log, and connects to it the first time.
+    pub(crate) async fn log(&self) -> Result<&Log> {
+        if !self.has_log() {
+            return Err(Error::Unsupported {
+                driver: self.queue.capabilities().driver,
+                capability: "the message log",
+            });
+        }
+        self.log
+            .get_or_try_init(|| Log::of_queue(&self.queue))
+            .await
+    }
+
+    /// Returns the problems of the log, if there is one. Reading them may take a twentieth of the time.
+    pub(crate) async fn log_problems(&self, sample: &Sample) -> Arc<Problems> {
+        if !self.has_log() || sample.stats.error.is_some() {
+            return Arc::default();
+        }
+        let mut last = self.log_problems.lock().await;
+        if let Some(found) = fresh(&last) {
+            return found;
+        }
+        let started = Instant::now();
+        let check = async { problems::log::check(self.log().await).await };
+        let found = timeout(READ_TIMEOUT, check).await;
+        let found = Arc::new(found.unwrap_or_else(|_| Problems {
+            unchecked: vec![format!(
+                "timed out reading the message log after {READ_TIMEOUT:?}"
+            )],
+            ..Problems::default()
+        }));
+        let rest = (started.elapsed() * 20).max(LOG_REST);
+        *last = Some((Instant::now() + rest, Arc::clone(&found)));
+        found
     }
 
     /// Forgets all counts, because many were changed.
     pub(crate) async fn expire(&self) {
         self.sampler.expire();
         *self.causes.lock().await = None;
+        *self.log_problems.lock().await = None;
     }
 }
 

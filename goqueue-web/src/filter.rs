@@ -38,6 +38,8 @@ pub(crate) struct Filter<'a> {
     jobs: JobSelection,
     pub(crate) search: Option<&'a str>,
     pub(crate) cause: Option<CauseKey>,
+    /// The id of the worker that runs the job.
+    pub(crate) worker: Option<&'a str>,
 }
 
 /// Returns the value of a parameter that is an age.
@@ -90,12 +92,16 @@ impl<'a> Filter<'a> {
             exact,
             search,
             cause,
+            worker: params.get("worker"),
         })
     }
 
     /// Returns whether the parameters have any filter.
     pub(crate) fn is_in(params: &Params) -> bool {
-        params.has("error") || params.typed("search").is_some() || Self::has_conditions(params)
+        params.has("error")
+            || params.get("worker").is_some()
+            || params.typed("search").is_some()
+            || Self::has_conditions(params)
     }
 
     fn has_conditions(params: &Params) -> bool {
@@ -105,7 +111,8 @@ impl<'a> Filter<'a> {
 
     /// Returns the arguments with which the command selects the same jobs, if it can.
     pub(crate) fn arguments(&self) -> Option<String> {
-        (self.search.is_none() && self.cause.is_none()).then(|| self.exact.arguments())
+        (self.search.is_none() && self.cause.is_none() && self.worker.is_none())
+            .then(|| self.exact.arguments())
     }
 
     /// Returns the jobs of one queue or of all that meet the exact conditions.
@@ -132,6 +139,7 @@ impl<'a> Filter<'a> {
         self.cause
             .as_ref()
             .is_none_or(|cause| has_cause(job, cause))
+            && (self.worker).is_none_or(|id| job.run().is_some_and(|run| run.worker == id))
             && self
                 .search
                 .is_none_or(|text| self.has_text(job, text, is_whole))

@@ -22,7 +22,7 @@ use tokio::{
 use crate::report::{
     history::History,
     human::now,
-    json::{StatsUpdate, WatchedQueue},
+    json::{QueueLine, StatsUpdate, WatchedQueue},
     quick_counts,
 };
 
@@ -56,6 +56,10 @@ impl Sample {
     pub(crate) fn queue(&self, name: &str) -> Option<&WatchedQueue> {
         let mut queues = self.stats.queues.iter();
         queues.find(|queue| queue.line.queue == name)
+    }
+
+    pub(crate) fn queue_lines(&self) -> Vec<&QueueLine> {
+        self.stats.queues.iter().map(|queue| &queue.line).collect()
     }
 
     pub(crate) fn dead(&self) -> u64 {

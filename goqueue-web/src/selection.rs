@@ -113,11 +113,11 @@ pub(crate) async fn run(
     Ok(cx.page(title, &command, &content))
 }
 
-/// Reads the chosen jobs. Each field is a queue and ids, separated by spaces.
-fn chosen(form: &Params) -> Result<Vec<(QueueName, JobId)>> {
+/// Reads the chosen jobs. Each field is a queue and ids, separated by spaces. `row_button` is the name of the button in each row.
+pub(crate) fn chosen(form: &Params, row_button: &str) -> Result<Vec<(QueueName, JobId)>> {
     // The button of a row ignores the checkboxes.
-    let name = if form.has("run-now") {
-        "run-now"
+    let name = if form.has(row_button) {
+        row_button
     } else {
         "jobs"
     };
@@ -176,7 +176,7 @@ impl<'a> Run<'a> {
             .change(action.clone());
         let mut change = match form.get("at") {
             Some(position) => change.after(position)?,
-            None if !is_all || has_begun => change.of_ids(chosen(form)?),
+            None if !is_all || has_begun => change.of_ids(chosen(form, "run-now")?),
             None if is_of_dead => {
                 // The time at which the page with the button was made.
                 let before = form.get("before").and_then(|before| before.parse().ok());
@@ -199,6 +199,7 @@ impl<'a> Run<'a> {
         details.is_narrowed |= !is_all
             || filter.search.is_some()
             || filter.cause.is_some()
+            || filter.worker.is_some()
             || form.has("error")
             || form.has("member_of");
         details.checked = number("checked");
@@ -210,6 +211,8 @@ impl<'a> Run<'a> {
         }
         let is_confirmed = match action {
             Action::RunNow if !is_all => true,
+            // The button of a cause stands beside the number of its jobs.
+            Action::RunNow if form.has("error") && form.get("state") == Some("retrying") => true,
             // A retry destroys nothing, so it only asks what a filter has selected.
             Action::Retry if filter.exact.is_empty() && filter.search.is_none() => true,
             _ => form.get("confirmed").is_some() && (!is_all || is_of_dead || has_begun),
@@ -246,17 +249,20 @@ impl<'a> Run<'a> {
             let before = self.change.changed();
             let queue = self.change.next_queue().cloned();
             self.one_step().await?;
+            // A later search would find the jobs that have failed again, and use up their attempts.
+            if self.action == Action::RunNow
+                && !self.change.is_choosing()
+                && self.change.is_searching()
+            {
+                self.change.end_search();
+                self.is_partial = true;
+            }
             changed += left.saturating_sub(self.change.left());
             let after = self.change.changed();
             let jobs = after.done + after.stopping - before.done - before.stopping;
             if let Some(queue) = queue.filter(|_| jobs > 0) {
                 tracing::info!(by, action = self.button, %queue, changed = jobs, "{}s changed in the dashboard", noun(&self.action));
             }
-        }
-        // A later search would find the jobs that have failed again, and use up their attempts.
-        if self.action == Action::RunNow && self.must_ask() && self.change.is_searching() {
-            self.change.end_search();
-            self.is_partial = true;
         }
         Ok(())
     }

@@ -73,6 +73,7 @@ pub(crate) static FILES_HASH: LazyLock<String> = LazyLock::new(|| {
 /// | page | reads |
 /// | --- | --- |
 /// | Queues | the counts at most every 1.5 seconds, however many people watch. Except right after an action, reading takes at most 5 % of the time |
+/// | Queues, for its problems | what Failures reads, when the page is loaded and then every 30 seconds. If jobs wait, also the reports of the workers and up to 250 running jobs of a queue. The topics and groups of the log at most every 30 seconds |
 /// | Failures | as often, up to 2,000 dead letters of each queue, newest jobs first, and its next 2,000 scheduled jobs |
 /// | Search, Retries, a queue | up to 5,000 jobs or 8 MiB, or until it has 50 rows. It has a link for each list with more. An id is looked up directly |
 /// | Search, for finished jobs | all of them for an exact id, tag or name, and the latest 500 for any other text |
@@ -80,7 +81,7 @@ pub(crate) static FILES_HASH: LazyLock<String> = LazyLock::new(|| {
 /// | Batches, Workflows | 5,000 for a filter, and goes on by itself until it has a match. "Older than" skips the newer ones without reading them |
 /// | a batch | why its first 20 dead and 20 pending jobs are not done. To find its dead jobs, it goes through the dead letters of all queues |
 /// | a workflow | up to 200 jobs, and draws up to 100 with 400 dependencies. `goqueue workflow show` prints all |
-/// | Log | one row for each partition key and group, and all dead letters of the 50 topics that it shows. It lists 20 dead letters of each |
+/// | Log | one row for each partition key and group, and all dead letters of the 50 topics that it shows. It lists them newest first, 20 on a page |
 ///
 /// A change of all matches goes in steps of 1,000 jobs, and can be stopped. It leaves alone jobs that are enqueued after
 /// the button was pressed, or die after the page was loaded. "Run all now" takes only the first 10,000.

@@ -88,6 +88,41 @@ impl RunNow {
     }
 }
 
+/// Stop the runs of jobs that hang, so that the jobs are retried
+///
+/// A run stops within two seconds, and counts as a failed attempt. Its job is retried after its backoff, or becomes a dead letter if that
+/// was its last attempt.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  goqueue stop-run mail 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e
+  goqueue stop-run --all-queues --running-for 10m --dry-run")]
+pub(crate) struct StopRun {
+    #[command(flatten)]
+    pub(crate) queues: Queues,
+    /// IDs of the jobs
+    #[arg(value_name = "ID", value_parser = job_id, conflicts_with_all = CONDITIONS, conflicts_with = "dry_run")]
+    pub(crate) ids: Vec<JobId>,
+    #[command(flatten)]
+    pub(crate) conditions: Conditions,
+    /// Show what is selected, without changing anything
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) confirm: Confirm,
+}
+
+impl StopRun {
+    /// Checks that the command line selects jobs: there is no default selection.
+    pub(crate) fn check(&self) -> Result {
+        match self.ids.is_empty() && self.conditions.selector().is_empty() {
+            true => Err(Failure::usage(
+                "no jobs selected: pass their IDs, or a condition such as `--running-for` or `--name`",
+            )),
+            false => Ok(()),
+        }
+    }
+}
+
 /// Cancel jobs: waiting ones do not start, and running ones are stopped
 ///
 /// Jobs that are enqueued later are left alone. With only a queue and `--name`, cancelling is a single write to the backend,

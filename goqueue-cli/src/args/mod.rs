@@ -72,7 +72,7 @@ pub(crate) struct Global {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// List all queues with their job counts
+    /// List all queues with their job counts, and their problems
     #[command(after_help = "Examples:
   goqueue queues
   goqueue queues --json | jq -r '.queues[] | select(.dead > 0).queue'")]
@@ -101,6 +101,7 @@ pub(crate) enum Command {
     Pause(control::Pause),
     Resume(control::Resume),
     RunNow(control::RunNow),
+    StopRun(control::StopRun),
     Cancel(control::Cancel),
     Reassign(control::Reassign),
     Signal(signal::Signal),

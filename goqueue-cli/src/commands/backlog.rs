@@ -1,7 +1,7 @@
 //! `goqueue backlog`
 
 use goqueue::{
-    QueueName,
+    QueueName, backlog,
     web::report::backlog::{Backlogs, blocked, ready},
 };
 
@@ -62,27 +62,21 @@ pub(super) async fn run(backend: &Backend, args: &Backlog) -> Result {
     table.print()
 }
 
-/// Returns a note for each queue with blocked jobs, such as `ready: 2 can start, 1,968 waiting for a group`.
-pub(super) async fn notes(backend: &Backend, lines: &[QueueLine]) -> Vec<(QueueName, String)> {
+/// Returns the backlogs of the queues that have ready jobs, or none after a warning.
+pub(super) async fn of_ready(backend: &Backend, lines: &[QueueLine]) -> Vec<backlog::Backlog> {
     let with_jobs = lines.iter().filter(|line| line.ready > 0);
     let names = Vec::from_iter(with_jobs.flat_map(|line| QueueName::new(&line.queue)));
-    let all = backend
-        .queue()
-        .backlogs(&names)
-        .await
-        .unwrap_or_else(|error| {
-            say!("warning: cannot tell which ready jobs are blocked: {error}");
-            Vec::new()
-        });
-    let mut notes = Vec::new();
-    for one in all {
-        let parts = blocked(&one).into_iter();
-        let parts =
-            String::from_iter(parts.map(|(by, jobs)| format!(", {jobs} waiting for a {by}")));
-        if !parts.is_empty() {
-            let startable = ready(&one, one.startable);
-            notes.push((one.queue, format!("ready: {startable} can start{parts}")));
-        }
-    }
-    notes
+    let read = backend.queue().backlogs(&names).await;
+    read.unwrap_or_else(|error| {
+        say!("warning: cannot tell which ready jobs are blocked: {error}");
+        Vec::new()
+    })
+}
+
+/// Returns a note for a queue with blocked jobs, such as `ready: 2 can start, 1,968 waiting for a group`.
+pub(super) fn note(backlog: &backlog::Backlog) -> Option<String> {
+    let parts = blocked(backlog).into_iter();
+    let parts = String::from_iter(parts.map(|(by, jobs)| format!(", {jobs} waiting for a {by}")));
+    let startable = ready(backlog, backlog.startable);
+    (!parts.is_empty()).then(|| format!("ready: {startable} can start{parts}"))
 }

@@ -22,7 +22,7 @@ pub(super) async fn run(global: &Global, output: Output) -> Result {
         findings.extend(super::limit::diagnose(&config).await);
         findings.extend(super::fleet::diagnose(&config).await);
         findings.extend(super::stalled::diagnose(&config).await);
-        findings.extend(super::held_up::diagnose(&config).await);
+        findings.extend(super::problems::diagnose(&config).await);
         findings.extend(super::keys::diagnose(&config).await);
     }
     let driver = config.driver.to_string();

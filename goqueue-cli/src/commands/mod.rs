@@ -11,13 +11,13 @@ mod erase;
 mod finished;
 mod fleet;
 mod group;
-mod held_up;
 mod history;
 mod keys;
 mod limit;
 mod log;
 mod moving;
 mod peek;
+mod problems;
 mod purge;
 mod queues;
 mod reassign;
@@ -28,6 +28,7 @@ mod serve;
 mod show;
 mod stalled;
 mod stats;
+mod stop_run;
 mod timeline;
 mod waits;
 mod web;
@@ -64,6 +65,7 @@ pub(crate) async fn run(cli: Cli) -> Result {
                 Command::Dead(dead) => dead.check()?,
                 Command::Cancel(cancel) => cancel.check()?,
                 Command::RunNow(run) => run.check()?,
+                Command::StopRun(stop) => stop.check()?,
                 Command::Web(web) => web.check()?,
                 _ => {}
             }
@@ -103,6 +105,7 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
         Command::Pause(args) => control::pause(backend, args).await,
         Command::Resume(args) => control::resume(backend, &args).await,
         Command::RunNow(args) => run_now::run(backend, &args).await,
+        Command::StopRun(args) => stop_run::run(backend, &args).await,
         Command::Cancel(args) => control::cancel(backend, &args).await,
         Command::Reassign(args) => reassign::run(backend, &args).await,
         Command::Signal(args) => waits::signal(backend, &args).await,

@@ -1,4 +1,11 @@
-use goqueue::{QueueName, state::PauseInfo, web::report};
+//! `goqueue queues`, and the table that `goqueue stats` shares with it.
+
+use goqueue::{
+    QueueName,
+    backlog::Backlog,
+    state::PauseInfo,
+    web::report::{self, problems::Overview},
+};
 
 use crate::{
     args::Output,
@@ -6,19 +13,59 @@ use crate::{
     failure::Result,
     output::{
         self,
-        human::{age, count, time},
+        human::{age, at_least, count, plain, time},
         json::{QueueLine, Queues},
         table::{Look, Table},
     },
 };
 
+const COLUMNS: [&str; 6] = [
+    "QUEUE",
+    ">READY",
+    ">SCHEDULED",
+    ">RUNNING",
+    ">DEAD",
+    ">OLDEST READY",
+];
+
 pub(super) async fn run(backend: &Backend, output: Output) -> Result {
+    let lines = all_counts(backend, output).await?;
+    let overview = Overview::read(backend.queue(), lines).await;
+    if output.json {
+        return output::json(&overview);
+    }
+    // The last column, so that the others are where `goqueue stats` has them.
+    let mut table = Table::new(&[&COLUMNS[..], &[">RETRYING"]].concat());
+    for row in &overview.queues {
+        let retrying = match row.has_more_retrying {
+            true => at_least(row.retrying),
+            false => count(row.retrying),
+        };
+        add_row(
+            &mut table,
+            &row.line,
+            Some(&retrying),
+            overview.backlogs.get(&row.line.queue),
+        );
+    }
+    table.print()?;
+    for problem in &overview.found.problems {
+        say!("problem: {}", problem.text());
+        say!("  -> {}", plain(&problem.fix));
+    }
+    for error in &overview.found.unchecked {
+        say!("warning: {}", plain(error));
+    }
+    Ok(())
+}
+
+/// Returns the counts of all queues that have been used.
+pub(super) async fn all_counts(backend: &Backend, output: Output) -> Result<Vec<QueueLine>> {
     let names = backend.inspect()?.queues().await?;
-    let queues = counts(backend, &names).await?;
     if names.is_empty() && !output.json {
         say!("note: no queue has been used yet");
     }
-    print(backend, queues, output).await
+    counts(backend, &names).await
 }
 
 /// Returns the counts of each queue.
@@ -28,40 +75,49 @@ pub(super) async fn counts(backend: &Backend, names: &[QueueName]) -> Result<Vec
     Ok(report::counts(backend.queue(), names).await?)
 }
 
+/// Prints only the counts, which takes no list of jobs.
 pub(super) async fn print(backend: &Backend, queues: Vec<QueueLine>, output: Output) -> Result {
     if output.json {
         return output::json(&Queues { queues });
     }
-    let notes = super::backlog::notes(backend, &queues).await;
-    let mut table = Table::new(&[
-        "QUEUE",
-        ">READY",
-        ">SCHEDULED",
-        ">RUNNING",
-        ">DEAD",
-        ">OLDEST READY",
-    ]);
+    let backlogs = super::backlog::of_ready(backend, &queues).await;
+    let mut table = Table::new(&COLUMNS);
     for line in &queues {
-        let dead = if line.dead > 0 {
-            Look::Bad
-        } else {
-            Look::Plain
-        };
-        table.row(&[
-            (&line.queue, Look::Plain),
-            (&count(line.ready), Look::Plain),
-            (&count(line.scheduled), Look::Plain),
-            (&count(line.running), Look::Plain),
-            (&count(line.dead), dead),
-            (&oldest(line), Look::Plain),
-        ]);
-        if let Some(pause) = &line.paused {
-            table.note(&paused(pause));
-        } else if let Some((_, note)) = notes.iter().find(|(name, _)| name.as_str() == line.queue) {
-            table.note(note);
-        }
+        add_row(
+            &mut table,
+            line,
+            None,
+            backlogs.iter().find(|one| one.queue.as_str() == line.queue),
+        );
     }
     table.print()
+}
+
+fn add_row(table: &mut Table, line: &QueueLine, retrying: Option<&str>, backlog: Option<&Backlog>) {
+    let [ready, scheduled, running, dead] =
+        [line.ready, line.scheduled, line.running, line.dead].map(count);
+    let oldest = oldest(line);
+    let mut cells = vec![
+        (line.queue.as_str(), Look::Plain),
+        (&ready, Look::Plain),
+        (&scheduled, Look::Plain),
+        (&running, Look::Plain),
+        (
+            &dead,
+            if line.dead > 0 {
+                Look::Bad
+            } else {
+                Look::Plain
+            },
+        ),
+        (&oldest, Look::Plain),
+    ];
+    cells.extend(retrying.map(|jobs| (jobs, Look::Plain)));
+    table.row(&cells);
+    let note = line.paused.as_ref().map(paused);
+    if let Some(note) = note.or_else(|| super::backlog::note(backlog?)) {
+        table.note(&note);
+    }
 }
 
 /// Describes a pause: `paused since 2026-11-30T22:15:04Z by ann: provider is down`.

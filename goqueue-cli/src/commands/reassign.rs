@@ -1,15 +1,25 @@
 //! `goqueue reassign`.
 
-use goqueue::select::{Action, State};
+use goqueue::{
+    QueueName,
+    select::{Action, State},
+};
 
 use super::select::Run;
-use crate::{args::control::Reassign, backend::Backend, failure::Result};
+use crate::{
+    args::control::Reassign,
+    backend::{Backend, nearest},
+    failure::Result,
+};
 
 pub(super) async fn run(backend: &Backend, args: &Reassign) -> Result {
     let action = match &args.to_queue {
         Some(queue) => Action::MoveToQueue(queue.to_string()),
         None => Action::MoveToPriority(args.to_priority.unwrap_or_default()),
     };
+    if let Some(queue) = &args.to_queue {
+        note_unserved(backend, queue).await;
+    }
     let run = Run {
         backend,
         action,
@@ -30,4 +40,26 @@ pub(super) async fn run(backend: &Backend, args: &Reassign) -> Result {
         );
     }
     Ok(())
+}
+
+/// Prints a note if no worker would run the jobs in their new queue.
+async fn note_unserved(backend: &Backend, queue: &QueueName) {
+    // Without a state store, the workers are unknown.
+    let Ok(workers) = backend.queue().workers().await else {
+        return;
+    };
+    let served = Vec::from_iter(
+        workers
+            .iter()
+            .flat_map(|worker| &worker.queues)
+            .map(QueueName::as_str),
+    );
+    if !served.contains(&queue.as_str()) {
+        let guess =
+            nearest(queue.as_str(), &served).map(|name| format!("; did you mean `{name}`?"));
+        say!(
+            "note: no worker serves queue `{queue}`, so the jobs would wait there{}",
+            guess.unwrap_or_default()
+        );
+    }
 }

@@ -62,6 +62,7 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         "id            {id}\nqueue         {queue}\nstatus        {}\n",
         match all.state.filter(|_| !status.has_ended()) {
             Some(state) => state.to_string(),
+            None if status == JobStatus::Done => "succeeded".into(),
             None => plain(&status.to_string()),
         }
     );

@@ -23,7 +23,8 @@ pub(super) async fn run(backend: &Backend, output: Output) -> Result {
     let mut table = Table::new(&[
         "HOST",
         ">PROCESS",
-        ">RUNNING",
+        ">SLOTS IN USE",
+        ">OTHER JOBS",
         ">LOAD",
         ">FINISHED",
         ">FAILED",
@@ -33,10 +34,12 @@ pub(super) async fn run(backend: &Backend, output: Output) -> Result {
     for worker in &workers {
         let up = worker.reported_at.saturating_sub(worker.started_at);
         let queues: Vec<&str> = worker.queues.iter().map(|queue| queue.as_str()).collect();
+        let (with_slot, others) = worker.jobs_with_and_without_slot();
         table.plain_row(&[
             &worker.host,
             &worker.process.to_string(),
-            &format!("{} of {}", count(worker.running), count(worker.concurrency)),
+            &format!("{} of {}", count(with_slot), count(worker.concurrency)),
+            &count(others),
             &format!("{:.0}%", worker.saturation * 100.0),
             &count(worker.finished),
             &count(worker.failed),

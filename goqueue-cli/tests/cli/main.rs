@@ -32,6 +32,7 @@ mod log;
 mod moving;
 mod no_database;
 mod places;
+mod problems;
 mod program;
 mod queues;
 mod references;

@@ -73,10 +73,17 @@ async function ask(link, accept, use) {
   }
 }
 
+// The problems on the first page cost more than its counts, so they are refreshed every 30 seconds.
+let refreshed = Date.now();
+const isDue = (element) => element.dataset.live !== 'slow' || Date.now() - refreshed >= 30000;
+
 async function poll() {
   if (!document.hidden) {
     if (counts.length) await ask('?', 'application/json', (text) => show(JSON.parse(text)));
-    if (live().length) await ask(location.search || '?', 'text/html', refresh);
+    if ([...live()].some(isDue)) {
+      refreshed = Date.now();
+      await ask(location.search || '?', 'text/html', refresh);
+    }
   }
   setTimeout(poll, Date.now() - touched < 60000 ? 2000 : 15000);
 }

@@ -19,11 +19,13 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     if cx.wants_json {
         return Ok(Reply::json(&*causes));
     }
+    let log = cx.shared.log_problems(&cx.sample).await;
     Ok(cx.page("Failures", "goqueue dead list QUEUE", &html! {
+        (super::problems::list(cx, &log))
         @if let Some(error) = &causes.error {
             p.notice { "Not all failures can be read: " (cell(error)) }
         } @else if causes.causes.is_empty() && causes.all == 0 {
-            p.empty { "There are no dead letters" @if causes.partly_checked.is_empty() { ", and no job is scheduled for a retry" } "." }
+            p.empty { "No queue has dead letters" @if causes.partly_checked.is_empty() { ", and no job is scheduled for a retry" } "." }
         }
         @if !causes.partly_checked.is_empty() {
             p.notice {
@@ -77,12 +79,15 @@ pub(super) fn table(cx: &RequestContext<'_>, causes: &[Cause], only: Option<&str
                     } }
                     td.wide { @if cause.all.count > 0 { (ago(cause.all.first, cx.now)) } }
                     td.when { @if cause.all.count > 0 { (time(cause.all.last, cx.now)) } }
-                    td { @if cx.can_change && cause.all.count > 0 {
-                        (button("Run again", "retry-all", &[
-                            ("name", &cause.name), ("error", &cause.error), ("queue", only.unwrap_or_default()),
-                            ("before", &before),
-                        ]))
-                    } }
+                    td { @if cx.can_change { div.actions {
+                        @let fields = [("name", &*cause.name), ("error", &cause.error), ("queue", only.unwrap_or_default())];
+                        @if cause.all.retrying > 0 {
+                            (button("Run retries now", "run-now-all", &[&fields[..], &[("state", "retrying")]].concat()))
+                        }
+                        @if cause.all.count > 0 {
+                            (button("Run again", "retry-all", &[&fields[..], &[("before", &*before)]].concat()))
+                        }
+                    } } }
                 }
             }
         } }

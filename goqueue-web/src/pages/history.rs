@@ -73,14 +73,24 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     }))
 }
 
-/// Draws the last hour for another page, if anything ran.
-pub(super) async fn last_hour(cx: &RequestContext<'_>, queue: Option<&str>) -> Markup {
+/// Reads the last hour for another page, unless there is no state store or the backend is unavailable.
+pub(super) async fn read_last_hour(
+    cx: &RequestContext<'_>,
+    queue: Option<&str>,
+) -> Option<Result<History>> {
     if cx.sample.stats.error.is_some() || cx.queue().state_store().is_none() {
-        return html! {};
+        return None;
     }
+    Some(runs::read(cx.queue(), Period::Hour, queue, None).await)
+}
+
+/// Draws the last hour, if anything ran.
+pub(super) fn last_hour(history: Option<Result<History>>, queue: Option<&str>) -> Markup {
+    let Some(history) = history else {
+        return html! {};
+    };
     let mut params = vec![("view", "history")];
     params.extend(queue.map(|queue| ("of", queue)));
-    let history = runs::read(cx.queue(), Period::Hour, queue, None).await;
     html! { @match history {
         Err(error) => p.faint { "The history cannot be read: " (cell(&error.to_string())) },
         Ok(history) => @if history.total.finished() > 0 {

@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::rows::can_run_now;
+use super::rows::{can_run_now, can_stop};
 use super::{
     finished,
     parts::{age, button, count, meter, state, tags, time},
@@ -81,6 +81,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
     let can_cancel = now.is_some_and(|now| now != State::Running) || queue.state_store().is_some();
     let buttons = html! {
         @if now.is_some_and(can_run_now) { (button("Run now", "run-now", &[("jobs", &jobs)])) }
+        @if now.is_some_and(|now| can_stop(cx, now)) { (button("Stop and retry", "stop-run", &[("jobs", &jobs)])) }
         @if !status.has_ended() && can_cancel { (button("Cancel", "cancel-jobs", &[("jobs", &jobs)])) }
     };
     let story = Timeline {

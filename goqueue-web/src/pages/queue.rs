@@ -4,6 +4,7 @@ use goqueue_core::{Error, QueueName, Result};
 use maud::{Markup, html};
 
 use super::{
+    history,
     jobs::{self, List},
     parts::{age, button, cell, count, line, mark, time},
 };
@@ -35,7 +36,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str) -> Result<Reply> 
     if let Some(json) = list.json {
         return Ok(json);
     }
-    let last_hour = super::history::last_hour(cx, Some(queue)).await;
+    let last_hour = history::last_hour(history::read_last_hour(cx, Some(queue)).await, Some(queue));
     Ok(cx.page(
         queue,
         &list.command,

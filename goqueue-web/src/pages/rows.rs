@@ -25,6 +25,10 @@ pub(super) fn can_run_now(state: State) -> bool {
     matches!(state, State::Scheduled | State::Retrying)
 }
 
+pub(super) fn can_stop(cx: &RequestContext<'_>, state: State) -> bool {
+    state == State::Running && cx.queue().state_store().is_some()
+}
+
 /// Lists jobs. `all` is the state that the page lists, if it has only one.
 pub(super) fn table(cx: &RequestContext<'_>, rows: &[Row], all: Option<State>) -> Markup {
     let has_queues = !cx.params.has("queue");
@@ -58,13 +62,19 @@ pub(super) fn table(cx: &RequestContext<'_>, rows: &[Row], all: Option<State>) -
                         td.number data-label="Attempts" { (job.attempts) }
                         td.text title=(error) { (error) }
                         (payload(&job.content))
-                        td { @if cx.can_change && can_run_now(*now) { button name="run-now" value=(value) { "Run now" } } }
+                        td { @if cx.can_change {
+                            @if can_run_now(*now) { button name="run-now" value=(value) { "Run now" } }
+                            @if can_stop(cx, *now) { button name="stop-run" value=(value) { "Stop and retry" } }
+                        } }
                     }
                 }
             } }
             @if cx.can_change { div.actions {
                 @if rows.iter().any(|row| can_run_now(row.state)) {
                     button name="action" value="run-now" { "Run selected now" }
+                }
+                @if rows.iter().any(|row| can_stop(cx, row.state)) {
+                    button name="action" value="stop-run" { "Stop and retry selected" }
                 }
                 button.bad name="action" value="cancel-jobs" { "Cancel selected" }
             } }

@@ -18,6 +18,14 @@ pub fn count(number: u64) -> String {
     text
 }
 
+/// A count that may be too low: `2,000+`, or `?` if nothing was counted.
+pub fn at_least(number: u64) -> String {
+    match number {
+        0 => "?".into(),
+        _ => count(number) + "+",
+    }
+}
+
 /// `1 job`, `2 jobs`.
 pub fn counted(number: u64, one: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };

@@ -8,6 +8,7 @@ pub mod human;
 pub mod job;
 pub mod json;
 pub mod limits;
+pub mod problems;
 pub mod runs;
 pub mod steps;
 pub mod timeline;
@@ -24,6 +25,11 @@ use json::{QueueLine, WatchedQueue};
 /// Returns whether reading a page of dead letters costs only that page, and not a scan of all of them.
 pub fn can_page(queue: &Queue) -> bool {
     queue.capabilities().inspect == InspectCapability::Full
+}
+
+/// Returns whether the backend of a queue also has a message log.
+pub(crate) fn has_log(queue: &Queue) -> bool {
+    queue.capabilities().driver == "mysql"
 }
 
 /// Returns the counts of each queue.

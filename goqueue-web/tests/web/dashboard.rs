@@ -5,18 +5,22 @@
     reason = "all of this is test code, the helpers as well"
 )]
 
+mod costs;
 mod finished;
 mod groups;
 mod guards;
 mod hidden;
 mod job_page;
 mod log;
+mod problems;
+mod quiet;
 mod retries;
 mod schedules;
 mod search;
 mod selecting;
 mod steps;
 mod work;
+mod workers;
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -2,5 +2,6 @@
 
 mod dashboard;
 mod orders;
+mod outages;
 mod render;
 mod shop;

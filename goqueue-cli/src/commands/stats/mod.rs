@@ -16,7 +16,8 @@ pub(super) async fn run(backend: &Backend, args: &Stats) -> Result {
         return watch::run(backend, args).await;
     }
     if args.queues.is_empty() {
-        return queues::run(backend, args.output).await;
+        let lines = queues::all_counts(backend, args.output).await?;
+        return queues::print(backend, lines, args.output).await;
     }
     let lines = queues::counts(backend, &args.queues).await?;
     for (name, line) in args.queues.iter().zip(&lines) {

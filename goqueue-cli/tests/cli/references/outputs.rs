@@ -5,6 +5,7 @@ const BACKLOG: &str = "goqueue-web/src/report/backlog.rs";
 const BATCH: &str = "goqueue-web/src/report/batch.rs";
 const FINISHED: &str = "goqueue-web/src/report/finished.rs";
 const LIMITS: &str = "goqueue-web/src/report/limits.rs";
+const OVERVIEW: &str = "goqueue-web/src/report/problems/overview.rs";
 const RUNS: &str = "goqueue-web/src/report/runs.rs";
 const CHANGE: &str = "goqueue-web/src/select/outcome.rs";
 const BATCHES: &str = "goqueue-cli/src/commands/batch.rs";
@@ -15,7 +16,7 @@ const WAITS: &str = "goqueue-cli/src/commands/waits.rs";
 
 /// Each command, with the file and the name of the type that it prints.
 pub(super) const COMMANDS: &[(&str, &str, &str)] = &[
-    ("queues", JSON, "Queues"),
+    ("queues", OVERVIEW, "Overview"),
     ("stats", JSON, "Queues"),
     ("stats --watch", JSON, "StatsUpdate"),
     ("backlog", BACKLOG, "Backlogs"),

@@ -186,6 +186,6 @@ async fn the_first_page_names_a_schedule_that_waits_for_a_retry() {
     worker.build().unwrap().run_until(later).await.unwrap();
     let job = queue.jobs().list().next().await.unwrap().unwrap();
     let page = on(&queue, Access::by(|_| Right::Change)).see("").await;
-    says(&page, "charges</a> skips its times");
+    says(&page, "charges skips its times");
     says(&page, &job.id().to_string());
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::shop::{Task, fail, hostile, import, order, work, worker};
 
 #[track_caller]
-fn has(page: &str, texts: &[&str]) {
+pub(super) fn has(page: &str, texts: &[&str]) {
     for text in texts {
         assert!(page.contains(text), "no `{text}` in {page}");
     }
@@ -157,7 +157,7 @@ async fn a_limit_shows_who_holds_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_alarm_of_a_waiting_queue_names_its_limit() {
+async fn a_queue_that_waits_for_a_limit_links_to_it() {
     let browser = Browser::open();
     let limit = Limit::new(["orders"]).rate("1/1h".parse().unwrap());
     browser.queue.set_limit("stripe", limit).await.unwrap();
@@ -165,7 +165,10 @@ async fn the_alarm_of_a_waiting_queue_names_its_limit() {
     browser.queue.enqueue_all(jobs).await.unwrap();
     tokio::spawn(worker(&browser.queue, false).build().unwrap().run());
     tokio::time::sleep(Duration::from_secs(70)).await;
-    has(&browser.see("?").await, &["stripe</a>: rate reached until"]);
+    has(
+        &browser.see("?").await,
+        &["1 waiting for <a href=\"?view=limits\">a limit"],
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,6 +6,9 @@ mod job_page;
 mod managing;
 #[path = "../../../../goqueue-web/tests/web/orders.rs"]
 mod orders;
+#[path = "../../../../goqueue-web/tests/web/outages.rs"]
+mod outages;
+mod problems;
 #[path = "../../../../goqueue-web/tests/web/render.rs"]
 mod render;
 mod schemathesis;

@@ -69,7 +69,7 @@ async fn chromium_shows_hanging_failing_and_discarded_jobs() {
     };
     let url = visit.open(Access::local()).await;
     visit.see("Schedule often skips its times").await;
-    visit.click("its last job", "the bank is closed").await;
+    visit.click("Schedule often", "the bank is closed").await;
     let process = format!("(process {})", std::process::id());
     for (page, text) in [
         ("", "Schedule often skips its times"),
