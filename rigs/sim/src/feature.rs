@@ -52,6 +52,7 @@ pub enum Feature {
     Selections,
     RetryDead,
     RunNow,
+    StopRuns,
     ChangeLimits,
     Move,
     Prefetch,

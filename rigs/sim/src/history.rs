@@ -86,6 +86,7 @@ pub(crate) enum Call {
     RetryChild(Key),
     DeleteDead(Key),
     RunNow(Key),
+    StopRun(Key),
     SetConcurrency(u32),
     HoldLimit(Duration),
     HoldGroup(usize, u8, Duration),

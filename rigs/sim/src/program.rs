@@ -319,6 +319,7 @@ pub(crate) enum Action {
     RetryDead(usize),
     DeleteDead(usize),
     RunNow(Label),
+    StopRun,
     SetConcurrency(u32),
     /// Changes the run-time schedule with this number.
     Schedule(u8, crate::world::schedules::Change),

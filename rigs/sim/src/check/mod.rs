@@ -24,6 +24,7 @@ mod rivals;
 mod scans;
 mod schedules;
 mod spans;
+mod stops;
 mod surprises;
 mod truth;
 mod waits;
@@ -86,6 +87,7 @@ pub fn check(program: &Program, history: &History) -> (Vec<Violation>, Excused) 
     if found.0.iter().all(|one| one.rule != "spins") {
         accounted::check(&model, &mut found);
         surprises::check(&model, &mut found);
+        stops::check(&model, &mut found);
         order::check(&model, &mut found);
         removals::check(&model, &mut found);
         limits::check(&model, &mut found);

@@ -112,7 +112,7 @@ impl Generator {
     fn choose_behaviour(&mut self, job: &mut JobSpec) {
         job.work = self.span(&[0, 0, 5, 20, 50, 300]);
         job.listens = self.chance(50);
-        if self.uses(LongJobs, 15) {
+        if self.uses(LongJobs, 15) || self.uses(StopRuns, 30) {
             job.work = if self.is_real {
                 self.span(&[SECOND])
             } else {

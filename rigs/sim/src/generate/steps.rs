@@ -19,6 +19,7 @@ const ACTIONS: &[(Feature, u32)] = &[
     (Selections, 5),
     (RetryDead, 4),
     (RunNow, 3),
+    (StopRuns, 6),
     (ChangeLimits, 2),
     (HoldGroups, 10),
     (SetSchedules, 8),
@@ -237,6 +238,7 @@ impl Generator {
             RetryDead if !self.is_real && self.chance(25) => Action::DeleteDead(queue),
             RetryDead => Action::RetryDead(queue),
             RunNow => Action::RunNow(self.recent(false)),
+            StopRuns => Action::StopRun,
             ChangeLimits if self.chance(50) => Action::HoldLimit(self.pause()),
             ChangeLimits => {
                 Action::SetConcurrency(self.rng.u32(1..6) + u32::from(self.is_real) * 3)

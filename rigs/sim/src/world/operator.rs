@@ -136,6 +136,19 @@ impl Process {
                 })
                 .await;
             }
+            Action::StopRun => {
+                // The job that has run longest, since most others have ended by the time that a worker learns of it.
+                let (key, id) = {
+                    let known = world.known.lock();
+                    let ((_, id, _), _) = known.running.iter().min_by_key(|(_, start)| **start)?;
+                    (*known.keys.get(id)?, *id)
+                };
+                let job = queue.job(QUEUES[world.spec(key).queue], id);
+                self.ask(Call::StopRun(key), async {
+                    job.stop_run().await.map(done_if)
+                })
+                .await;
+            }
             Action::CancelNamed(number, kind) => {
                 let cancel = queue.cancel_named(QUEUES[number], NAMES[kind as usize]);
                 self.ask(Call::CancelNamed(number, kind), async {
