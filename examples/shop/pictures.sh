@@ -36,7 +36,7 @@ picture() {
         { cat "$work/browser" >&2; exit 1; }
     mv -v "$work/$1.png" "$folder"
 }
-picture queues "" 800
+picture queues "" 900
 picture failures "?view=failures" 420
 picture history "?view=history" 900
 picture workflow "?view=workflows&id=${order#/orders/}" 720
