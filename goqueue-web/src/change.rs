@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use crate::{
     dashboard::{Reply, RequestContext, invalid},
     link::{Params, link},
-    pages::{groups, log, steps},
+    pages::{followed, groups, log, steps},
     report::human::counted,
     selection,
 };
@@ -148,7 +148,7 @@ async fn change_dead_letters(
         Some(id) => id.parse().map(|id| vec![id]),
         None => form.all("id").map(str::parse).collect(),
     };
-    let ids = ids?;
+    let mut ids = ids?;
     let chosen = ids.len() as u64;
     if chosen == 0 {
         return Ok(page(cx, "Nothing is selected", "", &html! {}));
@@ -157,6 +157,12 @@ async fn change_dead_letters(
         let title = format!("Delete {}?", counted(chosen, "dead letter"));
         return Ok(confirm(cx, form, action, &title));
     }
+    let mut set_aside = BTreeSet::new();
+    if action == "retry" && !cx.wants_json {
+        let failures = cx.queue().followed_failures(&ids).await?;
+        set_aside.extend(failures.iter().map(|failure| (name.clone(), failure.job)));
+        ids.retain(|id| !set_aside.contains(&(name.clone(), *id)));
+    }
     let (inspect, which) = (cx.queue().inspect()?, Selection::Ids(ids));
     let changed = match action {
         "retry" => inspect.requeue_dead(name, which).await?,
@@ -164,6 +170,14 @@ async fn change_dead_letters(
     };
     tracing::info!(by, action, queue = %name, changed, "dead letters changed in the dashboard");
     cx.shared.expire().await;
+    if !set_aside.is_empty() {
+        let (title, question) = followed::question(cx, &set_aside).await?;
+        let content = html! {
+            @if changed > 0 { p.done { (counted(changed, "other job")) " run again." } }
+            (question)
+        };
+        return Ok(page(cx, &title, followed::COMMAND, &content));
+    }
     if changed < chosen {
         let title = format!("{} unchanged", counted(chosen - changed, "dead letter"));
         let why = html! {

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use goqueue_core::{
     Error, JobId, QueueName, Result,
-    select::{Action, Change, SelectedJob, State},
+    select::{Action, Change, OnFollowed, SelectedJob, State},
 };
 use maud::{Markup, html};
 use serde_json::json;
@@ -18,7 +18,7 @@ use crate::{
     dashboard::{Reply, RequestContext, invalid},
     filter::{Filter, has_cause},
     link::Params,
-    pages::{batches::change::is_member, changes},
+    pages::{batches::change::is_member, changes, followed},
     report::human::plain,
     select::noun,
 };
@@ -29,13 +29,16 @@ const STEP_CHECKED: u64 = 100_000;
 const STEP_TIME: Duration = Duration::from_secs(1);
 /// The question comes when so many jobs are chosen, since their ids have to fit into a form.
 pub(crate) const MAX_CHOSEN: u64 = 10_000;
+/// The most dead letters that one retry asks about. Further ones stay dead too, and a later retry asks about them.
+const MAX_SET_ASIDE: usize = 1_000;
 /// The fields that say which jobs an action is for. Each step repeats them.
 const SCOPE: [&str; 5] = ["queue", "state", "name", "error", "member_of"];
 
 /// The buttons, each with its action and whether that is for all jobs of a list.
-const BUTTONS: [(&str, Action, bool); 6] = [
+const BUTTONS: [(&str, Action, bool); 7] = [
     ("run-now", Action::RunNow, false),
     ("cancel-jobs", Action::Cancel, false),
+    (followed::RETRY, Action::Retry, false),
     ("run-now-all", Action::RunNow, true),
     ("cancel-all", Action::Cancel, true),
     ("retry-all", Action::Retry, true),
@@ -61,6 +64,8 @@ pub(crate) struct Run<'a> {
     pub(crate) left_out: u64,
     /// Whether the list has more jobs than the action is for.
     pub(crate) is_partial: bool,
+    /// The dead letters that were not retried, since they have run further steps after their failure.
+    set_aside: BTreeSet<(QueueName, JobId)>,
 }
 
 /// Does one step of the action of a button.
@@ -72,6 +77,9 @@ pub(crate) async fn run(
 ) -> Result<Reply> {
     let mut run = Run::resume(cx, form, button).await?;
     let mut error = run.step(by).await.err();
+    let found = std::mem::take(&mut run.change.details.followed.found);
+    let room = MAX_SET_ASIDE.saturating_sub(run.set_aside.len());
+    run.set_aside.extend(found.into_keys().take(room));
     if run.is_confirmed {
         cx.shared.expire().await;
     }
@@ -91,6 +99,11 @@ pub(crate) async fn run(
     let command = run.command();
     if change.is_done() || (run.must_ask() && change.left() == 0) {
         let (title, content) = changes::end(&run);
+        if !run.set_aside.is_empty() {
+            let (title, question) = followed::question(cx, &run.set_aside).await?;
+            let content = html! { (content) (question) };
+            return Ok(page(cx, &title, followed::COMMAND, &content));
+        }
         return Ok(page(cx, title, &command, &content));
     }
     if error.is_none() && run.must_ask() {
@@ -121,6 +134,10 @@ pub(crate) fn chosen(form: &Params, row_button: &str) -> Result<Vec<(QueueName, 
     } else {
         "jobs"
     };
+    jobs_in(form, name)
+}
+
+fn jobs_in(form: &Params, name: &str) -> Result<Vec<(QueueName, JobId)>> {
     let mut jobs = Vec::new();
     for field in form.all(name) {
         let parts = field.split_once(' ');
@@ -202,6 +219,9 @@ impl<'a> Run<'a> {
             || filter.worker.is_some()
             || form.has("error")
             || form.has("member_of");
+        if action == Action::Retry && button != followed::RETRY && !cx.wants_json {
+            details.followed.handling = OnFollowed::SetAside;
+        }
         details.checked = number("checked");
         details.changed.done = number("done");
         details.changed.stopping = number("stopping");
@@ -228,6 +248,7 @@ impl<'a> Run<'a> {
             change,
             left_out: number("left_out"),
             is_partial: form.has("partial"),
+            set_aside: jobs_in(form, "aside")?.into_iter().collect(),
         })
     }
 
@@ -305,6 +326,7 @@ impl<'a> Run<'a> {
             @if let Some(at) = change.position() { input type="hidden" name="at" value=(at); }
             @for (name, value) in numbers { input type="hidden" name=(name) value=(value); }
             input type="hidden" name="summary" value=(json!(summary).to_string());
+            @for (queue, id) in &self.set_aside { input type="hidden" name="aside" value=(format!("{queue} {id}")); }
             @if self.is_partial { input type="hidden" name="partial" value="yes"; }
         }
     }

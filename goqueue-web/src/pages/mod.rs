@@ -10,6 +10,7 @@ mod chart;
 mod ended;
 mod failures;
 pub(crate) mod finished;
+pub(crate) mod followed;
 pub(crate) mod groups;
 mod history;
 mod job;

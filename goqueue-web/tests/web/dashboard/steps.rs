@@ -137,3 +137,67 @@ async fn a_reserved_signal_is_neither_offered_nor_sent() {
     let reply = browser.post(&link, &form).await;
     assert_eq!(reply.response.status(), StatusCode::BAD_REQUEST);
 }
+
+/// Fails to charge for a seat, and releases it if this is true.
+#[derive(Serialize, Deserialize)]
+struct Booking(bool);
+
+impl Job for Booking {
+    const NAME: &'static str = "booking";
+}
+
+impl Handler for Booking {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        let done = async || JobResult::Ok(());
+        cx.step("<hold>", done).await?;
+        let declined = async || JobResult::Err(JobError::permanent("declined"));
+        let charged = cx.step("charge", declined).await;
+        if self.0 {
+            cx.step("release", done).await?;
+        }
+        charged
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_asks_about_the_jobs_that_went_on_after_their_failure() {
+    for way in ["one", "selected", "all"] {
+        let browser = Browser::open();
+        let saga = browser.queue.enqueue(Booking(true)).await.unwrap().id();
+        let saga = saga.to_string();
+        let plain = browser.queue.enqueue(Booking(false)).await.unwrap().id();
+        let plain = plain.to_string();
+        // So many that the retry of all takes several requests.
+        let more = if way == "all" { 1_500 } else { 0 };
+        for _ in 0..more {
+            browser.queue.enqueue(Booking(false)).await.unwrap();
+        }
+        let worker = Worker::builder(&browser.queue).only_registered();
+        let worker = worker.register::<Booking>().build().unwrap();
+        worker.drain().await.unwrap();
+
+        let form: &[(&str, &str)] = match way {
+            "one" => &[("retry", &saga)],
+            "selected" => &[("action", "retry"), ("id", &saga), ("id", &plain)],
+            _ => &[("action", "retry-all"), ("before", "99999999999999")],
+        };
+        let form = form.iter().chain(&[("queue", "default")]);
+        let form = Vec::from_iter(form.map(|(a, b)| (a.to_string(), b.to_string())));
+        let link = "?queue=default&state=dead";
+        let question = finish(&browser, link, form).await;
+        for text in [
+            "Run 1 dead letter again?",
+            "After <code>charge</code> had failed, it ran <code>release</code>.",
+            "Start over from &lt;hold&gt;",
+        ] {
+            says(&question, text);
+        }
+        assert_eq!(browser.dead("default").await, 1 + u64::from(way == "one"));
+
+        let (_, last_form) = question.rsplit_once("<form method=\"post\">").unwrap();
+        let mut form = fields(last_form);
+        form.push(("action".into(), "retry-followed".into()));
+        says(&finish(&browser, link, form).await, "1 job run again");
+        assert_eq!(browser.dead("default").await, u64::from(way == "one"));
+    }
+}
