@@ -82,7 +82,10 @@ pub use signal::{StopSignal, shutdown_signal};
 // For the consumer of the log; not part of the public API.
 #[doc(hidden)]
 pub use {
-    run::{decision::shortened, handler::panic_message},
+    run::{
+        decision::{shortened, shortened_to},
+        handler::panic_message,
+    },
     signal::second_signal,
 };
 

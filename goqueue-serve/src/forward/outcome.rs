@@ -19,8 +19,6 @@ use crate::{body, fields::Whole, problem::Problem};
 
 /// The most bytes of a body that are read.
 pub(super) const LARGEST: usize = 256 * 1024;
-/// The most bytes of an error that are kept.
-const LONGEST_ERROR: usize = 4096;
 
 /// The result of a job that was answered with 202, or its progress. `{}` is a success without an output.
 #[derive(Deserialize, ToSchema)]
@@ -120,7 +118,7 @@ impl Callback {
             (Some(output), ..) if output.get().len() + r#"{"output":}"#.len() > MAX_OUTPUT => {
                 return Ok(Self::too_large(needs_output));
             }
-            (_, Some(error), _) => error.truncate(error.floor_char_boundary(LONGEST_ERROR)),
+            (_, Some(error), _) => *error = goqueue_core::worker::shortened(std::mem::take(error)),
             _ => {}
         }
         let outcome = Outcome {

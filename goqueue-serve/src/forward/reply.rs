@@ -56,9 +56,12 @@ pub(super) async fn read(reply: Response<Incoming>, cx: &JobContext) -> (Reply, 
         StatusCode::ACCEPTED => ACCEPTED_TIMEOUT,
         _ => EXCERPT_TIMEOUT,
     };
-    let read = timeout(patience, read_beyond(EXCERPT, &mut body, &mut bytes)).await;
-    let is_whole = matches!(read, Ok(Ok(()))) && bytes.len() <= EXCERPT;
-    let excerpt = String::from_utf8_lossy(&bytes[..bytes.len().min(EXCERPT)]);
+    // More than the excerpt is read, to find the last line of a traceback.
+    let read = timeout(patience, read_beyond(MAX_OUTPUT, &mut body, &mut bytes)).await;
+    let is_whole = matches!(read, Ok(Ok(()))) && bytes.len() <= MAX_OUTPUT;
+    let kept = if is_whole { MAX_OUTPUT } else { EXCERPT };
+    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(kept)]);
+    let excerpt = goqueue_core::worker::shortened_to(text.into(), EXCERPT);
     let error = || failure(status, excerpt.trim());
     let reply = match (status, retry_after(&head.headers)) {
         (StatusCode::ACCEPTED, _) => Reply::Of(Ok(Success::Accepted)),

@@ -139,12 +139,23 @@ pub(crate) fn decide(
 
 /// Cuts an error to the length that is stored and logged.
 #[must_use]
-pub fn shortened(mut error: String) -> String {
-    if error.len() > MAX_ERROR {
-        error.truncate(error.floor_char_boundary(MAX_ERROR));
-        error.push('…');
+pub fn shortened(error: String) -> String {
+    shortened_to(error, MAX_ERROR)
+}
+
+/// Cuts an error to `most` bytes and an ellipsis. A short last line stays, since a traceback ends with its cause.
+#[must_use]
+pub fn shortened_to(error: String, most: usize) -> String {
+    if error.len() <= most {
+        return error;
     }
-    error
+    let text = error.trim_end();
+    let last_line = text.rfind('\n').map(|at| &text[at..]);
+    let last_line = last_line.filter(|line| line.len() <= most / 4);
+    let last_line = last_line.unwrap_or_default();
+    let rest = &text[..text.len() - last_line.len()];
+    let start = &rest[..rest.floor_char_boundary(most - last_line.len())];
+    format!("{start}…{last_line}")
 }
 
 #[cfg(test)]
@@ -204,5 +215,10 @@ mod tests {
         let decision = decide(&Err(error), JobId::new(), 1, 3, &POLICY);
         let text = decision.error.unwrap();
         assert!(text.len() <= MAX_ERROR + '…'.len_utf8() && text.ends_with("é…"));
+
+        let traceback = format!("Traceback{}\nKeyError: 'id'\n", "\n  a frame".repeat(1_000));
+        let text = shortened(traceback);
+        assert!(text.len() <= MAX_ERROR + '…'.len_utf8());
+        assert!(text.starts_with("Traceback") && text.ends_with("…\nKeyError: 'id'"));
     }
 }
