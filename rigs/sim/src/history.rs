@@ -194,6 +194,7 @@ pub(crate) enum Event {
         output: Option<Time>,
     },
     Wait(WaitEvent),
+    Journal(crate::world::journal::JournalEvent),
     /// A transaction that got `true` from `once_in` was committed.
     Effect(JobId),
     /// A handler has ended its transaction, and takes its effect as done.

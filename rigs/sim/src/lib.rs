@@ -11,6 +11,7 @@ mod check;
 mod feature;
 mod generate;
 mod history;
+mod print;
 mod program;
 mod shrink;
 mod simulate;

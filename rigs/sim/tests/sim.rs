@@ -173,6 +173,21 @@ fn one_of_many_workers_takes_the_result_of_a_forwarded_job() {
     );
 }
 
+#[test]
+fn a_worker_that_is_killed_as_its_job_dies_retries_nothing() {
+    let saga = r#""journal": {"step": {"failures": 1, "undoes": true, "returns_error": true}}"#;
+    let parent = r#""script": ["Permanent", "Permanent"], "waits": [{"Call": {"label": 2, "script": ["Permanent"]}}]"#;
+    // Each of the first settlements, since one of them is that of the dead letter.
+    for (job, skips) in [(saga, 0), (parent, 0), (parent, 1), (parent, 2)] {
+        let program = format!(
+            r#"{{"seed": 1, "setup": {{"traps": [{{"call": "settle", "skips": {skips}}}]}},
+            "steps": [{{"action": {{"Enqueue": {{"jobs": [{{"label": 1, {job}}}]}}}}}}]}}"#
+        );
+        let outcome = simulate(&serde_json::from_str(&program).unwrap(), Options::default());
+        assert_eq!(outcome.violations, [], "{job}, after {skips} settlements");
+    }
+}
+
 /// Histories that keep all promises, although they look like violations.
 #[test]
 fn the_checker_accepts_what_the_guides_allow() {

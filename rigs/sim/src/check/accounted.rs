@@ -256,9 +256,11 @@ fn has_failed_batch(model: &Model<'_>, life: &Life<'_>) -> bool {
 
 fn check_attempts(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
     let (key, can, retries) = (life.key, &model.history.can, life.spec.retries as usize);
+    let restarted = model.last_restart(life);
     let retried = life
         .passes
         .iter()
+        .filter(|pass| pass.start > restarted)
         .filter(|pass| matches!(pass.outcome(), Some(JobOutcome::Retried(_))));
     if retried.count() > retries && !model.excuses_copy(life) {
         found.add(

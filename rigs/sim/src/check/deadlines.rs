@@ -172,6 +172,7 @@ impl Model<'_> {
         let is_plain = |life: &Life<'_>| {
             let spec = life.spec;
             spec.waits.is_empty()
+                && spec.journal.is_none()
                 && spec.adds.is_empty()
                 && spec.order.is_none()
                 && spec.group.is_none()

@@ -12,6 +12,7 @@ mod faults;
 mod finished;
 mod forwarded;
 mod groups;
+mod journal;
 mod life;
 mod limits;
 mod model;
@@ -97,6 +98,7 @@ pub fn check(program: &Program, history: &History) -> (Vec<Violation>, Excused) 
         endings::check(&model, &mut found);
         deadlines::check(&model, &mut found);
         waits::check(&model, &mut found);
+        journal::check(&model, &mut found);
         forwarded::check(&model, &mut found);
         once::check(&model, &mut found);
         finished::check(&model, &mut found);

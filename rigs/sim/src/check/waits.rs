@@ -260,7 +260,7 @@ impl<'a> Model<'a> {
 }
 
 /// Returns whether the job had been due for two weeks at some time before. SQS would not have kept it, so its records may be gone.
-fn was_overdue(model: &Model<'_>, life: &Life<'_>, time: Time) -> bool {
+pub(super) fn was_overdue(model: &Model<'_>, life: &Life<'_>, time: Time) -> bool {
     life.passes.windows(2).any(|passes| {
         let (due, start) = (life.due_after(&passes[0]), passes[1].start);
         !model.can_remove(due)

@@ -49,6 +49,7 @@ impl Generator {
             self.forward(&mut job);
             return Labelled { label, spec: job };
         }
+        self.choose_journal(&mut job);
         if job.kind != Kind::Unknown && place == Place::Member && self.uses(Adding, 30) {
             job.adds = (0..self.rng.usize(1..4))
                 .map(|_| self.job(Place::Leaf))

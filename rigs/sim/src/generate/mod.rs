@@ -1,6 +1,7 @@
 //! Makes a program from a seed. A new feature adds itself here and to [`Feature`].
 
 mod jobs;
+mod journal;
 mod managing;
 mod scenes;
 mod schedules;

@@ -15,7 +15,7 @@ pub(super) const UNFIT: &[Feature] = &[Sqs, Outbox, Move, Fleet, Bystanders];
 impl Generator {
     pub(super) fn scene(&mut self) -> Vec<Step> {
         self.used.insert(Traps);
-        match self.rng.u8(..19) {
+        match self.rng.u8(..20) {
             0 | 1 => self.child_ends(),
             2 | 3 => self.wait_ends(),
             4 => self.running_job_is_replaced(),
@@ -26,6 +26,7 @@ impl Generator {
             14 | 15 => self.blocked_jobs_are_removed(),
             16 if self.setup.limit.is_none() => self.jobs_change_their_queue(),
             17 if self.setup.limit.is_none() => self.result_comes_during_a_pause(),
+            19 => self.saga_dies(),
             _ if self.chance(50) => self.steps_grow_old(),
             _ => self.batch_is_paused(),
         }
@@ -217,7 +218,7 @@ impl Generator {
         }
     }
 
-    fn before(&mut self, call: &str, skips: u32, blow: Blow) {
+    pub(super) fn before(&mut self, call: &str, skips: u32, blow: Blow) {
         self.setup.traps.push(Trap {
             call: call.into(),
             skips,

@@ -23,6 +23,7 @@ const SUBJECTS: &[&[Feature]] = &[
     &[Waits, LongJobs],
     &[Forwarded],
     &[Waits, Steps, Snoozes],
+    &[StepWith, StoredNow, RestartWith, Failures],
     &[Replace, Failures, LongJobs],
     &[Replace, Delays, Tracking],
 ];
@@ -63,7 +64,10 @@ const OTHERS: &[(&[Feature], &[&str])] = &[
     ),
     (&[Replace, UntilStarted], &["free_key"]),
     (&[Tracking], &["job"]),
-    (&[Steps, Waits], &["step", "step", "steps"]),
+    (
+        &[Steps, StoredNow, StepWith, RestartWith, Waits],
+        &["step", "step", "steps"],
+    ),
     (
         &[Waits],
         &[

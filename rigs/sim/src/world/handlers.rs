@@ -28,6 +28,8 @@ const BULK: (usize, Duration) = (200, Duration::from_millis(300));
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Task<const KIND: usize> {
     job: Key,
+    #[serde(default)]
+    pub(super) restarts: u8,
     #[serde(skip)]
     options: JobOptions,
 }
@@ -77,7 +79,11 @@ impl World {
                 .group_rate
                 .map(|rate| format!("{}/{}ms", rate.count, rate.window.0.as_millis()));
         }
-        Task { job, options }
+        Task {
+            job,
+            restarts: 0,
+            options,
+        }
     }
 
     pub(super) fn spec(&self, job: Key) -> &JobSpec {
@@ -147,6 +153,7 @@ pub(super) async fn watch(process: Process, request: JobRequest, next: Next) -> 
 impl Handler for Plain {
     async fn handle(self, cx: JobContext) -> JobResult {
         let process = cx.state::<Process>()?;
+        process.use_journal(self.job, self.restarts, &cx).await?;
         let (spec, answer) = process.prepare(self.job, &cx).await?;
         tokio::select! {
             biased;

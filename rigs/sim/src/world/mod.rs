@@ -9,6 +9,7 @@ mod fleet;
 mod handlers;
 mod host;
 mod imitation;
+pub(crate) mod journal;
 mod line;
 mod network;
 mod once;

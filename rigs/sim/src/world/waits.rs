@@ -62,7 +62,7 @@ pub(crate) enum Waited {
 }
 
 /// Gives the job its turn back if the run ends in a wait, so that a later one gets the answer of the script.
-struct Turn<'a>(&'a Process, Option<Key>);
+pub(super) struct Turn<'a>(pub(super) &'a Process, pub(super) Option<Key>);
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
