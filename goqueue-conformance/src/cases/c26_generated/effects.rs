@@ -1,6 +1,9 @@
 //! Counts the effects of one handler, and knows which of them the end of a worker may repeat.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
@@ -20,6 +23,8 @@ struct Unstored {
 pub(super) struct Effects {
     all: Vec<String>,
     unstored: BTreeMap<String, Unstored>,
+    /// The steps that have run again because their worker ended before it had to store their error or their drop.
+    repeated_after_loss: BTreeSet<String>,
     /// The worker that has last run each child.
     children: BTreeMap<String, usize>,
     /// Orders what the handler does.
@@ -45,12 +50,20 @@ impl Effects {
         self.unstored.retain(|_, step| {
             step.worker != worker || step.left_at.is_none_or(|time| time > asked_at)
         });
-        if before.is_some_and(|step| step.worker != worker) {
+        if let Some(step) = before.filter(|step| step.worker != worker) {
+            self.repeated_after_loss
+                .extend(step.left_at.map(|_| path.into()));
             return true;
         }
         let is_first = !self.all.iter().any(|other| other == path);
         self.all.push(path.into());
         is_first
+    }
+
+    /// Returns whether a step of this branch has run again because its error or its drop was lost with a worker.
+    pub(super) fn has_lost_end_in(&self, branch: &str) -> bool {
+        let mut paths = self.repeated_after_loss.iter();
+        paths.any(|path| path.starts_with(branch))
     }
 
     /// Notes the effect of a child, which is in no step. Only another worker may repeat it.

@@ -198,7 +198,9 @@ impl Runtime for Run<'_> {
         let mut order = self.order.lock();
         let latest = order.latest.entry(node.into()).or_default();
         *latest = events.max(*latest);
-        if events < *latest {
+        // An error after which nothing was stored has no place in the order. Its step runs again, and may end after later results.
+        let path = format!("{node}{branch}/");
+        if events < *latest && !self.stage.effects.lock().has_lost_end_in(&path) {
             order.overtaken = Some(format!("branch {node}{branch} was overtaken"));
         }
     }
