@@ -243,6 +243,22 @@ async fn a_broken_connection_is_retried() {
 }
 
 #[tokio::test]
+async fn a_long_traceback_keeps_its_last_line() {
+    let mut rig = Rig::new().await;
+    rig.start(rig.endpoint());
+    rig.enqueue(1).await;
+    let frames = "\n  File \"app.py\"".repeat(500);
+    let body = format!("Traceback{frames}\nKeyError: 'id'\n");
+    rig.call().await.reply("500 X", &body).await;
+    let (_, error) = rig.run().await;
+    assert!(
+        error.len() < 1_200 && error.contains("Traceback"),
+        "{error}"
+    );
+    assert!(error.ends_with("…\nKeyError: 'id'"), "{error}");
+}
+
+#[tokio::test]
 async fn an_endless_reply_is_cut_off() {
     let mut rig = Rig::new().await;
     rig.start(rig.endpoint());
