@@ -64,6 +64,8 @@ impl AtEnd for Reporter {
             };
             let totals = names.entry(timing.handler).or_default();
             *match outcome {
+                // One of its steps has failed, and the job waits for the next attempt of that step or for its other branches.
+                JobOutcome::Snoozed(_) if run.decision.error.is_some() => &mut totals.retried,
                 JobOutcome::Succeeded => &mut totals.succeeded,
                 JobOutcome::Retried(_) => &mut totals.retried,
                 JobOutcome::Dead(_) => &mut totals.dead,

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use super::{
     Journal,
     leaf::{Open, check_waits},
+    log::Kept,
     phase::Goal,
 };
 use crate::{
@@ -125,8 +126,8 @@ impl StepBuilder<'_> {
                 JobErrorKind::Retry | JobErrorKind::RetryIn(_) => Duration::ZERO,
                 _ => return Err(error),
             };
-            // Otherwise the job would show it as an error that the handler has yet to look at.
-            drop(error);
+            let journal = Journal::of(cx);
+            journal.lock().log.note_kept(&error, Kept::UntilNextAttempt);
             // The start of a wait makes the failure final, so a later run skips this attempt.
             let sleep = format!("retry:{name}#{attempt}");
             let sleep = Open::internal(cx, &sleep, Goal::Sleep(pause))?;

@@ -24,7 +24,8 @@ impl Death {
     /// Returns the error again if this run is only due to the loss of the worker that had it.
     pub(super) fn error_after_crash(&self, cx: &JobContext) -> Option<JobError> {
         let job = cx.running();
-        // A layer may have turned the error into a retry, which has the next run number. SQS cannot tell that from a crash.
+        // A layer may have turned the error into a retry, which has the next run number and must go on. On SQS a crash raises that
+        // number too, so there the job dies in both cases.
         let counts_losses = cx.queue_handle().capabilities().lost_deliveries;
         let is_same_run = job.run_number() == self.run || !counts_losses;
         let kind = match self.is_permanent || !cx.is_last_attempt() {

@@ -33,7 +33,7 @@ use crate::{
     store::{Clock, millis},
     telemetry::JobOutcome,
     wait::{inbox, wake::run_now},
-    worker::{Decision, Run, Shared, hooks::AtEnd},
+    worker::{Decision, Run, Shared, hooks::AtEnd, shortened},
 };
 
 /// The most jobs of a worker that linger without a slot.
@@ -140,7 +140,8 @@ impl AtEnd for Journals {
         })
     }
 
-    /// Lets a job start afresh, or notes the delay of a retry that signals or children could wake the job before.
+    /// Lets a job start afresh, or notes the delay of a retry that signals or children could wake the job before. A run that waits
+    /// after the failure of a step gets that error.
     fn revise<'a>(
         &'a self,
         _: &'a Shared,
@@ -165,6 +166,11 @@ impl AtEnd for Journals {
             let (step_retry, may_be_woken) = {
                 let mut state = journal.lock();
                 let step_retry = (state.suspension.as_mut()).and_then(|one| one.step_retry.take());
+                if let Some(error) =
+                    (state.suspension.as_mut()).and_then(|one| one.step_error.take())
+                {
+                    decision.error = Some(shortened(error.message().into()));
+                }
                 let is_left = |(name, known): (&String, &Known)| {
                     known.may_have_waiter() && !state.leaves.is_used(name)
                 };

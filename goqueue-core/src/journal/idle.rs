@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::{
     leaves::Cause,
-    log::is_retried,
+    log::{Kept, is_retried},
     phase::{Goal, Leaf, Phase, Rank},
     state::{Halt, State},
     stop::awaits_given_up,
@@ -50,6 +50,8 @@ pub(super) struct Suspension {
     pub(super) waits: Vec<(String, Option<String>)>,
     /// Set if a step has failed beside the waits in this run: the delay until it is tried again, and its error.
     pub(super) step_retry: Option<(Duration, JobError)>,
+    /// The error of a step that has failed in this run, and that the job shows while it waits.
+    pub(super) step_error: Option<JobError>,
 }
 
 pub(super) enum Idle {
@@ -212,7 +214,7 @@ impl State {
             }
             self.log.end_holds();
             drop(held);
-            self.log.note_kept_error();
+            self.log.show_kept_error();
             return None;
         };
         let delay = match error.kind() {
@@ -226,6 +228,19 @@ impl State {
         Some((delay, is_new.then(|| error.clone())))
     }
 
+    /// Has the job show an error that its handler keeps while it waits. Logs and returns it if this run has had it first.
+    fn show_kept_error(&mut self, cx: &JobContext) -> Option<JobError> {
+        let (step, error, kept) = self.log.show_kept_error()?;
+        let text = match kept {
+            Kept::InJoin => {
+                "step has failed, and the handler waits without returning the error; the step is not retried meanwhile"
+            }
+            Kept::UntilNextAttempt => "step has failed; retrying",
+        };
+        tracing::warn!(job = %cx.id(), name = cx.name(), step = shown(&step), %error, "{text}");
+        Some(error)
+    }
+
     /// Returns the answer of a run that is idle.
     pub(super) fn suspend(&mut self, cx: &JobContext) -> JobError {
         let now = Instant::now();
@@ -234,12 +249,7 @@ impl State {
             Some(Halt::For(time)) => return self.snooze(*time, Vec::new()),
             None => {}
         }
-        if let Some((step, error)) = self.log.note_kept_error() {
-            tracing::warn!(
-                job = %cx.id(), name = cx.name(), step = shown(&step), %error,
-                "step has failed, and the handler waits without returning the error; the step is not retried meanwhile"
-            );
-        }
+        let kept = self.show_kept_error(cx);
         let retry = self.hold_failures(cx);
         let mut time = retry.as_ref().map_or(Duration::MAX, |(delay, _)| *delay);
         let mut waits = Vec::new();
@@ -265,6 +275,7 @@ impl State {
         self.suspension = Some(Suspension {
             time,
             waits,
+            step_error: retry.as_ref().and_then(|(_, error)| error.clone()).or(kept),
             step_retry: retry.and_then(|(delay, error)| Some((delay, error?))),
         });
         JobError::snooze(time)
@@ -275,11 +286,10 @@ impl State {
         time: Duration,
         waits: Vec<(String, Option<String>)>,
     ) -> JobError {
-        let step_retry = None;
         self.suspension = Some(Suspension {
             time,
             waits,
-            step_retry,
+            ..Suspension::default()
         });
         JobError::snooze(time)
     }

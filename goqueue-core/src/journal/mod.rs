@@ -5,7 +5,7 @@
 //! - A handler does what it would do if it had never been stopped, if every effect is a step, and so is every await whose result or
 //!   timing decides what the handler does next. Waits count as steps.
 //! - Before each step, the journal stores what the handler has seen so far: results, their order, caught errors, and the steps that
-//!   it has given up. A step after which nothing was stored may run again.
+//!   it has given up. A step may run again if its worker is lost before its result is stored.
 //! - Any other await is allowed. It starts again in each run, and may then win or lose a race differently.
 //! - Once its failure is stored, a step or a child runs again only through a retry, never through a crash (`death.rs`). A retry does
 //!   not reverse the steps that followed the failure.

@@ -8,6 +8,7 @@ use super::{
     idle::{LINGER, Steps},
     leaf::Turn,
     leaves::Cause,
+    log::Kept,
     phase::{Goal, Leaf, Phase, Rank},
     state::{Halt, State},
 };
@@ -415,7 +416,8 @@ impl State {
         self.activity.note_result(ends_stay, has_steps);
         let is_rival =
             |(other, rival): (&String, &Leaf)| rival.is_inside() && !leaf.within.contains(other);
-        if leaf.is_inside() && self.leaves.named().any(is_rival) {
+        let has_rivals = leaf.is_inside() && self.leaves.named().any(is_rival);
+        if has_rivals {
             self.log.note_rivals();
         }
         // A step that does not follow from a missed result ends in the present, so all missed results have come before it.
@@ -458,6 +460,9 @@ impl State {
                 self.log
                     .note_failure(name, leaf, error, place, first_at.is_some());
                 self.note_error(name, leaf, error, first_at.flatten());
+                if has_rivals {
+                    self.log.note_kept(error, Kept::InJoin);
+                }
             }
             self.leaves.free(name);
             return;

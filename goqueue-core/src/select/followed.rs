@@ -9,7 +9,7 @@ use crate::{
     wait::FollowedFailure,
 };
 
-/// What a retry does with such a dead letter.
+/// What a retry does with a dead letter that has run further steps after its failure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OnFollowed {
@@ -22,7 +22,7 @@ pub enum OnFollowed {
     SetAside,
 }
 
-/// Such dead letters among those of a retry.
+/// The dead letters of a retry that have run further steps after their failure.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Followed {

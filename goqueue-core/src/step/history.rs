@@ -122,7 +122,7 @@ pub(crate) struct History {
     pub(crate) step_retry: Option<StepRetry>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) catch_up: Option<CatchUp>,
-    /// The error of a step that the handler keeps while it waits, and that is not retried. Only for those who show the job.
+    /// The error of a step that waits for its next attempt, or that a `join!` keeps while other branches wait. Only for those who show the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) kept_error: Option<String>,
     /// Releases before 0.1.6 do not store it.
@@ -150,7 +150,8 @@ pub(crate) struct CatchUp {
 /// The run that has made its job a dead letter.
 ///
 /// That run stores the history for a retry of the dead letter, and only then is the job dead. If its worker is lost in between, the
-/// next run has to die too instead of trying the failed steps again. A retry has fewer deliveries, since it counts them from 1.
+/// next run has to die too instead of trying the failed steps again. The number of its delivery tells it from a retry: a crash raises
+/// that number, and a retry starts again at 1.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Death {
     /// The number of the delivery, which also rises when a worker is lost.

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::BoxFuture;
+
 use super::{
     StepInfo, StepKind, StepState,
     failure::{Failed, failed_step},
@@ -14,7 +16,7 @@ use crate::{
     error::Result,
     job::JobId,
     queue::Queue,
-    sorted::set_of,
+    sorted::{map_of, set_of},
     step::{
         self, Place,
         history::{self, Event, History, Id},
@@ -25,6 +27,8 @@ use crate::{
 
 /// The number of jobs whose steps are read at the same time.
 const AT_ONCE: usize = 16;
+/// How many generations of dead children are searched.
+const GENERATIONS: u32 = 8;
 
 /// A failure of a step that a retry would try again, although other steps have followed from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,34 +36,82 @@ const AT_ONCE: usize = 16;
 pub struct FollowedFailure {
     /// The job.
     pub job: JobId,
-    /// The step or call that has failed, or that the handler has given up.
+    /// The step or call that has failed, or that the handler has given up. A step of a child follows the name of its call and ` > `.
     pub step: String,
-    /// The steps and calls that have succeeded before, in their order.
+    /// The steps and calls that have succeeded before, in their order. For the step of a child, this is only its call.
     pub earlier: Vec<String>,
     /// Those that have followed.
     pub later: Vec<String>,
 }
 
 impl Queue {
-    /// Returns such a failure for each of these dead letters that has one. Others cost no call of their own. For the command and the
+    /// Returns the [`FollowedFailure`] of each of these dead letters that has one. Others cost no call of their own. For the command and the
     /// dashboard; not part of the public API.
     ///
     /// # Errors
     /// The error of the state store.
     #[doc(hidden)]
     pub async fn followed_failures(&self, jobs: &[JobId]) -> Result<Vec<FollowedFailure>> {
-        let Some(store) = self.optional_store() else {
-            return Ok(Vec::new());
-        };
+        match self.optional_store() {
+            Some(store) => search(self, store, jobs, GENERATIONS).await,
+            None => Ok(Vec::new()),
+        }
+    }
+}
+
+fn search<'a>(
+    queue: &'a Queue,
+    store: Store<'a>,
+    jobs: &'a [JobId],
+    generations: u32,
+) -> BoxFuture<'a, Result<Vec<FollowedFailure>>> {
+    Box::pin(async move {
         let keys = Vec::from_iter(jobs.iter().copied().map(history::key));
         let histories = store.get_all::<History>(&keys).await?;
         let searches = jobs.iter().zip(histories).filter_map(|(job, history)| {
-            let history = history.filter(|history| !results_after(history, |_| true).is_empty())?;
-            Some(async move { find(self, store, *job, &history).await })
+            let history = history?;
+            let has_later_results = !results_after(&history, |_| true).is_empty();
+            let retries_children =
+                generations > 0 && history.with(|event| event == Event::Retry).next().is_some();
+            (has_later_results || retries_children).then_some(async move {
+                let steps = queue.steps(*job).await?;
+                match find(store, *job, &history, &steps).await? {
+                    None if retries_children => {
+                        find_in_children(queue, store, (*job, &history), &steps, generations - 1)
+                            .await
+                    }
+                    own => Ok(own),
+                }
+            })
         });
         let found = concurrent::try_buffered(AT_ONCE, Vec::from_iter(searches)).await?;
         Ok(found.into_iter().flatten().collect())
-    }
+    })
+}
+
+/// Searches the dead children that the retry of a job retries too. To start such a child over, the job has to repeat its call.
+async fn find_in_children(
+    queue: &Queue,
+    store: Store<'_>,
+    (job, history): (JobId, &History),
+    steps: &[StepInfo],
+    generations: u32,
+) -> Result<Option<FollowedFailure>> {
+    let retried = set_of(history.with(|event| event == Event::Retry));
+    let calls = map_of(steps.iter().filter_map(|step| match step.kind {
+        StepKind::Call { id, .. } if retried.contains(&Id::of(&step.name)) => {
+            Some((id, &step.name))
+        }
+        _ => None,
+    }));
+    let children = Vec::from_iter(calls.keys().copied());
+    let found = search(queue, store, &children, generations).await?;
+    Ok(found.into_iter().next().map(|child| FollowedFailure {
+        job,
+        step: format!("{} > {}", calls[&child.job], child.step),
+        earlier: vec![calls[&child.job].clone()],
+        later: child.later,
+    }))
 }
 
 /// Returns the leaves whose results the handler has got after the first of some leaves that a retry tries again.
@@ -70,16 +122,17 @@ fn results_after(history: &History, is_meant: impl Fn(Id) -> bool) -> BTreeSet<I
 }
 
 async fn find(
-    queue: &Queue,
     store: Store<'_>,
     job: JobId,
     history: &History,
+    steps: &[StepInfo],
 ) -> Result<Option<FollowedFailure>> {
-    let (done, others): (Vec<_>, Vec<_>) = queue.steps(job).await?.into_iter().partition(is_done);
+    let done = Vec::from_iter(steps.iter().filter(|step| is_done(step)));
     let mut failures = failed_steps(store, job).await?;
-    let calls = others.into_iter();
-    let calls = calls.filter(|call| matches!(call.state, StepState::Failed(_)));
-    failures.extend(calls.map(|call| (call.name, call.place)));
+    let calls = steps
+        .iter()
+        .filter(|call| matches!(call.state, StepState::Failed(_)));
+    failures.extend(calls.map(|call| (call.name.clone(), call.place.clone())));
     let given_up = history.death.iter().flat_map(|death| &death.given_up);
     failures.extend(given_up.map(|step| (step.clone(), Place::default())));
 
@@ -91,7 +144,7 @@ async fn find(
         };
         let names =
             |steps: Vec<&StepInfo>| Vec::from_iter(steps.iter().map(|step| step.name.clone()));
-        let (later, earlier): (Vec<_>, Vec<_>) = done.iter().partition(is_later);
+        let (later, earlier): (Vec<_>, Vec<_>) = done.iter().copied().partition(is_later);
         let has_succeeded_since = done.iter().any(|other| other.name == step);
         (!later.is_empty() && !has_succeeded_since).then(|| FollowedFailure {
             job,

@@ -102,7 +102,7 @@ pub enum StepState {
     TimedOut,
     /// The child has not succeeded.
     Failed(ChildError),
-    /// The step has returned an error with this text, and the handler has gone on to wait. Later runs get it again.
+    /// The step has returned an error with this text, and the handler has gone on. Later runs get it again, unless they retry the step.
     Error(String),
     /// It has a value that was too large to keep with the finished job.
     NotKept,
@@ -327,7 +327,12 @@ async fn failed_steps(
             .iter()
             .filter_map(|name| Some((failed_step(name)?, name))),
     );
-    let failed = history.with(|event| matches!(event, Event::Failure | Event::Held));
+    // A dead letter also shows the failure that its retry would try again.
+    let is_shown = |event| match event {
+        Event::Again => history.death.is_some(),
+        _ => matches!(event, Event::Failure | Event::Held),
+    };
+    let failed = history.with(is_shown);
     let failed = set_of(failed);
     names.retain(|(step, _)| failed.contains(&Id::of(step)));
     let keys = Vec::from_iter(names.iter().map(|(_, name)| step::key(job, name)));

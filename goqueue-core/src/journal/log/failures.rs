@@ -55,6 +55,19 @@ pub(super) struct Failure {
     pub(super) unwritten: Option<String>,
     /// Whether the step has used up its own attempts.
     is_spent: bool,
+    /// Whether this run has had it first.
+    is_new: bool,
+    /// Why the handler may keep the error through a wait without having looked at it.
+    kept: Option<Kept>,
+}
+
+/// Why a job shows the error of a step while it waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::journal) enum Kept {
+    /// The step has failed beside other leaves, so a `join!` may keep the error until those have ended.
+    InJoin,
+    /// The step waits for its next attempt.
+    UntilNextAttempt,
 }
 
 /// The failure of a step beside a wait, whose error the handler still has, and whose retry is not due yet.
@@ -72,8 +85,10 @@ impl Failure {
         Self {
             error: error.clone(),
             place,
+            is_new: unwritten.is_some(),
             unwritten,
             is_spent: false,
+            kept: None,
         }
     }
 }
@@ -179,16 +194,40 @@ impl Log {
         self.with_held_errors(|entry| entry.standing != Standing::Firm)
     }
 
-    /// Notes the first final failure of a step whose error the handler still has, so that the job shows it while it waits. Returns
-    /// that step and its error, unless an earlier run has noted it.
-    pub(in crate::journal) fn note_kept_error(&mut self) -> Option<(String, JobError)> {
-        let is_final =
-            |entry: &Entry| entry.standing == Standing::Firm && entry.event == Event::Failure;
-        let kept = self.with_held_errors(is_final).into_iter().next();
-        self.retries.kept_error = kept.as_ref().map(|(_, error)| shown_part(error.message()));
-        let is_new = self.retries.kept_error != self.saved.history.kept_error;
-        self.revision += u32::from(is_new);
-        kept.filter(|_| is_new)
+    /// Notes that the handler may keep the error of a step through a wait.
+    pub(in crate::journal) fn note_kept(&mut self, error: &JobError, kept: Kept) {
+        let failures = self
+            .entries
+            .iter_mut()
+            .filter_map(|entry| entry.failure.as_mut());
+        for failure in failures.filter(|failure| failure.error.is_clone_of(error)) {
+            failure.kept = Some(kept);
+        }
+    }
+
+    /// Has the job show the latest of those errors that the handler still has, unless its step is retried beside the wait. Returns
+    /// it with its step if this run has had it first.
+    pub(in crate::journal) fn show_kept_error(&mut self) -> Option<(String, JobError, Kept)> {
+        let is_kept = |entry: &Entry| {
+            entry.standing == Standing::Firm
+                && entry
+                    .failure
+                    .as_ref()
+                    .is_some_and(|failure| failure.kept.is_some())
+        };
+        let latest = self.with_held_errors(is_kept).pop();
+        self.retries.kept_error = latest
+            .as_ref()
+            .map(|(_, error)| shown_part(error.message()));
+        self.revision += u32::from(self.retries.kept_error != self.saved.history.kept_error);
+        let (step, error) = latest?;
+        let mut failures = self
+            .entries
+            .iter()
+            .filter_map(|entry| entry.failure.as_ref());
+        let failure =
+            failures.find(|failure| failure.is_new && failure.error.is_clone_of(&error))?;
+        Some((step, error, failure.kept?))
     }
 
     /// Returns the names and errors of some failures, if the handler still has these errors.

@@ -15,7 +15,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use tokio::time::Instant;
 
-pub(super) use self::failures::is_retried;
+pub(super) use self::failures::{Kept, is_retried};
 use self::{
     denials::Denials,
     drops::Drops,

@@ -58,6 +58,10 @@ pub struct WorkerInfo {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
     pub(super) handles: Vec<String>,
+    /// The names of jobs that it keeps releasing, since it knows of no worker with their handler.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub(super) lacks: Vec<String>,
     /// The jobs that it had run longest. Selections read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]

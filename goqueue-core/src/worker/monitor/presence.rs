@@ -110,6 +110,7 @@ async fn report(
         reported_at: now,
         endpoints: shared.endpoints(),
         handles: reported_names(shared),
+        lacks: shared.run.unknown.stranded(),
         jobs: runs::longest(shared),
         rests_for: is_dormant.then(|| millis(shared.longest_rest())),
     };

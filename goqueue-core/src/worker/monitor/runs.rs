@@ -1,6 +1,10 @@
 //! Which worker runs a job, and since when. Workers put this into the reports that they write anyway, so a job pays no call for it.
 
-use std::{collections::BTreeMap, mem, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -11,7 +15,7 @@ use crate::{
     error::Result,
     job::JobId,
     queue::Queue,
-    sorted::Order,
+    sorted::{Order, set_of},
     store::millis,
     worker::Shared,
 };
@@ -66,6 +70,8 @@ pub struct Fleet {
     pub workers: Vec<WorkerInfo>,
     /// When this was read, in milliseconds since the Unix epoch, by the backend's clock.
     pub read_at: u64,
+    /// The names of jobs that have waited for a minute or more, since no worker has a handler for them.
+    pub without_handler: BTreeSet<String>,
     runs: BTreeMap<(JobId, u32), JobRun>,
 }
 
@@ -90,6 +96,11 @@ impl Queue {
     /// As for [`workers`](Self::workers).
     pub async fn fleet(&self) -> Result<Fleet> {
         let (mut workers, now) = self.worker_reports().await?;
+        let lacking = workers
+            .iter_mut()
+            .flat_map(|worker| mem::take(&mut worker.lacks));
+        let mut without_handler = set_of(lacking);
+        without_handler.retain(|name| workers.iter().all(|worker| !worker.handles.contains(name)));
         // A job that was released keeps its attempt, so the newest report counts.
         let mut by_report = Vec::from_iter(&mut workers);
         by_report.order_by_key(|worker| worker.reported_at);
@@ -111,6 +122,7 @@ impl Queue {
         Ok(Fleet {
             workers,
             read_at: now,
+            without_handler,
             runs,
         })
     }

@@ -244,6 +244,9 @@ async fn without_handler(shared: &Shared, running: &RunningJob, context: &JobCon
         );
         return Refusal::Decided(Decision::dead(DeadReason::UnknownJob, error));
     }
+    if !is_handled {
+        shared.run.unknown.note_stranded(name);
+    }
     if seen.is_news && !has_sibling {
         tracing::warn!(
             name, job = %context.id(), queue = context.queue(), known = ?shared.run.job_names,

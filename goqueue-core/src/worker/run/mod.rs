@@ -48,7 +48,7 @@ pub(super) struct Stage {
     /// Sorted.
     job_names: Vec<String>,
     state: Arc<StateMap>,
-    unknown: unknown::Unknown,
+    pub(super) unknown: unknown::Unknown,
     others: OtherWorkers,
     /// Has a permit for each job that may wait for a sibling.
     passing: Semaphore,

@@ -6,7 +6,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::job::JobId;
+use crate::{job::JobId, sorted::set_of};
 
 /// The minimum and maximum delay of a released job. During a deployment, a worker with the handler
 /// is often available within a second.
@@ -27,6 +27,8 @@ const JOBS: usize = 8;
 /// The maximum number of names to remember. Jobs with other names are treated as seen for the first
 /// time.
 const MOST: usize = 1_000;
+/// The most names in the report of a worker.
+const REPORTED: usize = 10;
 
 /// What this worker lacks: handlers by job name, and features that newer programs require. With the time when each
 /// was first needed.
@@ -40,6 +42,8 @@ struct Name {
     logged: Instant,
     /// When another worker was last known to have the handler, or else when the name was first seen.
     handled: Instant,
+    /// When one of its jobs was last released although no worker had had the handler for a minute.
+    stranded: Option<Instant>,
     /// When the last of the paced jobs is due again.
     last_return: Instant,
     /// The oldest first.
@@ -78,6 +82,26 @@ impl Unknown {
             .map_or(Duration::ZERO, |known| known.handled.elapsed())
     }
 
+    /// Notes that no worker has the handler for a job that this one releases.
+    pub(crate) fn note_stranded(&self, name: &str) {
+        if let Some(known) = self.0.lock().get_mut(name)
+            && known.handled.elapsed() >= LONGEST
+        {
+            known.stranded = Some(Instant::now());
+        }
+    }
+
+    /// Returns some names whose jobs keep coming back, since no worker has their handler.
+    pub(crate) fn stranded(&self) -> Vec<String> {
+        let names = self.0.lock();
+        let is_recent = |at: Instant| at.elapsed() < LONGEST * 2;
+        let names = names
+            .iter()
+            .filter(|(_, known)| known.stranded.is_some_and(is_recent));
+        let sorted = set_of(names.map(|(name, _)| name.to_string()));
+        sorted.into_iter().take(REPORTED).collect()
+    }
+
     /// Records a job with this name and age.
     ///
     /// The waiting time starts when the worker first sees the name, since a job may be old before
@@ -96,6 +120,7 @@ impl Unknown {
                     seen: now,
                     logged: now,
                     handled: now,
+                    stranded: None,
                     last_return: now,
                     jobs: VecDeque::from([job]),
                 };

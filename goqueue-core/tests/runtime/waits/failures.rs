@@ -30,6 +30,9 @@ async fn saga(run: Run) -> JobResult {
     if run.role == "child" {
         return once().await.and_then(|()| run.cx.output(&()));
     }
+    if let Some(child) = run.role.strip_prefix("parent of ") {
+        return run.cx.call("book", role(child)).await;
+    }
     run.step("hold").await?;
     let charged = match &*run.role {
         "plain" => charge().await,
@@ -164,6 +167,31 @@ async fn the_steps_after_a_failure_are_named_and_a_retry_can_start_before_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_saga_is_also_found_through_the_parents_that_would_retry_it() {
+    let stage = Stage::new(saga);
+    let id = stage.start("parent of parent of step_with").await;
+    let found = stage.queue.followed_failures(&[id]).await.unwrap();
+    let [found] = &found[..] else {
+        panic!("{found:?}")
+    };
+    assert_eq!((found.job, &*found.step), (id, "book > book > charge"));
+    assert_eq!([&*found.earlier, &*found.later], [["book"], ["release"]]);
+
+    assert!(stage.queue.retry_from("default", id, "book").await.unwrap());
+    stage.after(HOUR).await;
+    assert_eq!(stage.notes()[3..], ["hold", "charge", "ticket"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_steps_of_a_dead_saga_include_the_one_that_has_failed() {
+    let stage = Stage::new(saga);
+    let id = stage.start("step_with").await;
+    let steps = stage.queue.steps_from(id, "hold").await.unwrap();
+    let names = Vec::from_iter(steps.iter().map(|step| &*step.name));
+    assert_eq!(names, ["hold", "charge", "release"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_retry_sets_aside_only_the_jobs_in_which_a_step_has_followed_a_failure() {
     let stage = Stage::new(async |run: Run| {
         let fail = async |name: &str| {
@@ -247,6 +275,48 @@ async fn an_error_that_a_join_keeps_through_later_waits_is_shown_and_logged_once
     stage.after(HOUR).await;
     assert_eq!(stage.notes(), ["ask a", "ask b", "ask c", "ask a"]);
     assert_eq!(shown().await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_shows_no_error_that_its_handler_has_handled_before_a_wait() {
+    let (warnings, _guard) = Warnings::collect();
+    let stage = Stage::new(async |run: Run| {
+        let charged = run.fails("card", 1).await;
+        if charged.is_err() {
+            run.step("remind").await?;
+            run.cx.sleep("grace", DAY * 3).await?;
+        }
+        Ok(())
+    });
+    let id = stage.start("").await;
+    let job = stage.queue.job("default", id).info().await.unwrap();
+    assert_eq!(job.unwrap().last_error, None);
+    assert_eq!(warned(&warnings, "step has failed"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_shows_and_logs_each_failed_attempt_of_a_step() {
+    let (warnings, _guard) = Warnings::collect();
+    let stage = Stage::new(async |run: Run| {
+        let mail = run.cx.step_with("mail").attempts(3);
+        mail.run(|| async {
+            run.note("mail");
+            let attempt = run.notes.lock().len();
+            match attempt {
+                3 => Ok(()),
+                _ => Err(format!("refused {attempt}")),
+            }
+        })
+        .await?;
+        run.cx.sleep("later", DAY).await
+    });
+    let id = stage.enqueue("").await;
+    for shown in [Some("refused 1"), Some("refused 2"), None] {
+        stage.after(HOUR).await;
+        let job = stage.queue.job("default", id).info().await.unwrap();
+        assert_eq!(job.unwrap().last_error.as_deref(), shown);
+    }
+    assert_eq!(warned(&warnings, "step has failed; retrying"), 2);
 }
 
 #[tokio::test(start_paused = true)]
