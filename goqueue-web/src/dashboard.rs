@@ -152,7 +152,7 @@ impl Shared {
             .await
     }
 
-    /// Returns the problems of the log, if there is one. Reading them may take a twentieth of the time.
+    /// Returns the problems of the log, if there is one. After a check it rests for twenty times as long, and at least for [`LOG_REST`].
     pub(crate) async fn log_problems(&self, sample: &Sample) -> Arc<Problems> {
         if !self.has_log() || sample.stats.error.is_some() {
             return Arc::default();

@@ -231,7 +231,7 @@ impl<'a> Run<'a> {
         }
         let is_confirmed = match action {
             Action::RunNow if !is_all => true,
-            // The button of a cause stands beside the number of its jobs.
+            // The button of a cause stands beside the number of its jobs, so a question would add nothing.
             Action::RunNow if form.has("error") && form.get("state") == Some("retrying") => true,
             // A retry destroys nothing, so it only asks what a filter has selected.
             Action::Retry if filter.exact.is_empty() && filter.search.is_none() => true,

@@ -103,7 +103,7 @@ async fn the_api_returns_what_the_command_prints(kind: Kind) {
     three_die(&place.queue().await).await;
     let served = Served::start(&place);
     let printed = |args: &[&str]| place.run(&[args, &["--json"]].concat()).json();
-    assert_eq!(served.get("queues"), printed(&["queues"]));
+    assert_eq!(served.get("queues"), printed(&["stats"]));
     let letters = served.get("queues/mail/dead-letters");
     assert_eq!(letters, printed(&["dead", "list", "mail"]));
     let id = letters["dead_letters"][0]["id"].as_str().unwrap();

@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Mail {
     /// Fails until the cause is fixed.
     Refused,
+    /// Likewise, but in a step with attempts of its own.
+    RefusedInStep,
     /// Hangs if it starts before the cause is fixed.
     Hanging,
     /// Succeeds after so many seconds.
@@ -36,6 +38,10 @@ impl Handler for Mail {
         let server = cx.state::<Arc<Server>>()?;
         match (self, server.is_fixed.load(Relaxed)) {
             (Self::Refused, false) => return Err("connect to 10.0.0.7: connection refused".into()),
+            (Self::RefusedInStep, is_fixed) => {
+                let send = async || is_fixed.then_some(()).ok_or("connection refused");
+                cx.step_with("send").attempts(10).run(send).await?;
+            }
             (Self::Hanging, false) => std::future::pending().await,
             (Self::Taking(seconds), _) => pass(seconds).await,
             (Self::FailingOnce, _) if cx.attempt() == 1 => return Err("mailbox is busy".into()),

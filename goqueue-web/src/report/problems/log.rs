@@ -18,17 +18,18 @@ pub(crate) async fn check(log: Result<&Log>) -> Problems {
     let mut found = Problems::default();
     let checked = async {
         let log = log?;
+        let topics = log.admin().topics().await?;
         // The span of a topic without messages is 0.
-        for info in log
-            .admin()
-            .topics()
-            .await?
-            .iter()
-            .filter(|info| info.span > 0)
-        {
-            found
-                .problems
-                .extend(dead_messages(log, &info.topic).await?);
+        for info in topics.iter().filter(|info| info.span > 0) {
+            // The name of a dead-letter topic is that of another topic with a suffix.
+            let is_start = |other: &TopicInfo| {
+                other.topic != info.topic && info.topic.as_str().starts_with(other.topic.as_str())
+            };
+            if topics.iter().any(is_start) {
+                found
+                    .problems
+                    .extend(dead_messages(log, &info.topic).await?);
+            }
             found.problems.extend(unread(log, info).await?);
         }
         Result::<()>::Ok(())
@@ -117,8 +118,18 @@ async fn unread(log: &Log, info: &TopicInfo) -> Result<Vec<Problem>> {
     if info.groups == 0 {
         return Ok(problems);
     }
+    let mut absent = Vec::new();
+    for group in log.backend().offsets().groups(topic).await? {
+        if subscribers(log, topic, &group).await? == 0 {
+            absent.push(group);
+        }
+    }
+    // The lag is the most expensive to read.
+    if absent.is_empty() {
+        return Ok(problems);
+    }
     for (group, lag) in log.admin().groups(topic).await? {
-        if millis(lag.age) < PATIENCE || subscribers(log, topic, &group).await? > 0 {
+        if millis(lag.age) < PATIENCE || !absent.contains(&group) {
             continue;
         }
         problems.push(Problem {

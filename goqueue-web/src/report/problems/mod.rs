@@ -89,7 +89,7 @@ impl Problem {
     }
 }
 
-/// What the caller has read, mostly because it shows that too.
+/// The state of the queues. The caller reads it, since it needs most of it for its own table too.
 pub(crate) struct Observed<'a> {
     pub(crate) lines: Vec<&'a QueueLine>,
     /// Of the queues that have waiting jobs.

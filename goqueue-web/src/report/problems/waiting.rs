@@ -19,24 +19,32 @@ use goqueue_core::{
     limit::LimitInfo,
     state::{Fleet, WorkerInfo},
 };
-use tokio::{sync::OnceCell, time::timeout};
+use tokio::{
+    sync::OnceCell,
+    time::{sleep, timeout},
+};
 
 use super::{Cure, LongRun, Observed, PATIENCE, Problem, Problems, is_row_of};
 use crate::{
     report::{
         can_page,
         human::{age, counted, run_text},
-        json::QueueLine,
+        json::{QueueLine, millis},
     },
-    select::Selector,
+    select::{Selector, quoted},
 };
 
 /// How many jobs of a list are read, and with how many calls at most. A worker reports as many runs.
 const JOBS: usize = 250;
 const PAGES: usize = 4;
-/// While runs end, the newest step of the history that has one began less than this many milliseconds ago: the length of a step, and the
-/// time between two reports.
-const RECENT: u64 = 75_000;
+/// The history counts runs by the minute, in milliseconds.
+const MINUTE: u64 = 60_000;
+/// If runs keep ending, the latest minute with an end began at most this long ago. Workers report with a delay of some seconds.
+const RECENT: u64 = MINUTE + 15_000;
+/// A queue that shares its workers counts as passed over when it has waited for this many runs of the others.
+const TURNS: u32 = 20;
+/// A worker learns within a second that a queue is resumed.
+const TIME_TO_START: Duration = Duration::from_secs(2);
 /// The other problems are reported without these if the search takes longer.
 const SEARCH_TIME: Duration = Duration::from_secs(10);
 
@@ -87,8 +95,10 @@ async fn search(queue: &Queue, seen: &Observed<'_>, found: &mut Problems) -> Res
             )),
         }
     }
+    // A job without a handler is put off again and again, so it counts as scheduled.
+    let has_scheduled = seen.lines.iter().any(|line| line.scheduled > 0);
     // Without a state store, workers do not report.
-    if suspects.is_empty() || queue.state_store().is_none() {
+    if (suspects.is_empty() && !has_scheduled) || queue.state_store().is_none() {
         return Ok(());
     }
     let search = Search {
@@ -103,13 +113,15 @@ async fn search(queue: &Queue, seen: &Observed<'_>, found: &mut Problems) -> Res
         limits: OnceCell::new(),
         month: OnceCell::new(),
     };
+    let names = search.fleet.without_handler.iter();
+    found.problems.extend(names.map(|name| no_handler(name)));
     for (line, backlog) in suspects {
         found.problems.extend(search.check(line, backlog).await?);
     }
     Ok(())
 }
 
-/// SQS does not tell for how long its jobs have been due. There it counts that none is running.
+/// SQS does not tell for how long its jobs have been due. There, jobs count as waiting if no job of their queue is running.
 fn has_waited(line: &QueueLine) -> bool {
     (line.oldest_ready_ms).map_or(line.running == 0, |waited| waited >= PATIENCE)
 }
@@ -117,7 +129,9 @@ fn has_waited(line: &QueueLine) -> bool {
 impl Search<'_> {
     async fn check(&self, line: &QueueLine, backlog: &Backlog) -> Result<Option<Problem>> {
         if self.workers_of(&backlog.queue).next().is_none() {
-            return Ok(has_waited(line).then(|| no_worker(line)));
+            // A deploy may replace all workers of a queue with a backlog.
+            let is_abandoned = has_waited(line) && !self.has_recent_end(&backlog.queue);
+            return Ok(is_abandoned.then(|| no_worker(line)));
         }
         if !can_page(self.queue) {
             return Ok(None);
@@ -172,7 +186,37 @@ impl Search<'_> {
         if !running.is_empty() && running.iter().all(|one| one.long.is_some()) {
             return Ok(stalled(line, self.overdue(running).await?));
         }
-        Ok((line.running == 0 && limits.is_empty()).then(|| not_started(line)))
+        let is_passed_over =
+            line.running == 0 && limits.is_empty() && !self.awaits_turn(line, &others);
+        if is_passed_over && others.iter().all(|other| other.running == 0) {
+            // The workers are idle. They may just have started, or the queue may just have been resumed.
+            sleep(TIME_TO_START).await;
+            let now = self.queue.inspect()?.quick_stats(name).await?.stats;
+            if now.running > 0 || now.ready < line.ready {
+                return Ok(None);
+            }
+        }
+        Ok(is_passed_over.then(|| not_started(line)))
+    }
+
+    /// Returns whether a queue without a running job may just be between two of its turns, while `others` have the slots.
+    fn awaits_turn(&self, line: &QueueLine, others: &[&&QueueLine]) -> bool {
+        let rows_of = |queue: &str| {
+            let rows = self.seen.history().into_iter().flat_map(|all| &all.jobs);
+            Vec::from_iter(
+                rows.filter(|row| row.queue.as_ref().is_some_and(|own| own.as_str() == queue)),
+            )
+        };
+        let last_end = rows_of(&line.queue)
+            .into_iter()
+            .map(|row| row.last_at + MINUTE)
+            .max();
+        let since_end = last_end.map(|at| self.fleet.read_at.saturating_sub(at));
+        let waited = since_end.into_iter().chain(line.oldest_ready_ms).min();
+        let rows = others.iter().flat_map(|other| rows_of(&other.queue));
+        let turn = rows.filter_map(|row| Some(row.latest.duration?.p50)).max();
+        let patience = millis(turn.unwrap_or_default().saturating_mul(TURNS)).max(PATIENCE);
+        others.iter().any(|other| other.running > 0) && waited.is_some_and(|time| time < patience)
     }
 
     /// Returns the overdue runs of the groups whose places are all taken by long runs, and that have more jobs.
@@ -327,6 +371,22 @@ fn no_worker(line: &QueueLine) -> Problem {
         cause: ready_jobs(line),
         fix: format!(
             "start a worker that has it in `worker.queues`, or move the jobs with `goqueue reassign {queue} --to-queue QUEUE`"
+        ),
+        runs: Vec::new(),
+        cure: Cure::Workers,
+    }
+}
+
+fn no_handler(name: &str) -> Problem {
+    Problem {
+        kind: "no_worker",
+        queue: None,
+        title: format!("no worker has a handler for `{name}`"),
+        cause: "its jobs are put off, and become dead letters after `worker.unknown_job_timeout`"
+            .into(),
+        fix: format!(
+            "deploy a worker with that handler; if the name is wrong, run `goqueue cancel --all-queues --name {}`",
+            quoted(name)
         ),
         runs: Vec::new(),
         cure: Cure::Workers,

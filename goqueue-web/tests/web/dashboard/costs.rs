@@ -169,7 +169,7 @@ async fn the_first_page_makes_few_calls_in_each_situation() {
     for (situation, backlog) in situations {
         counts.push(calls(situation, backlog).await);
     }
-    assert_eq!(counts, [5, 20, 15, 14, 17]);
+    assert_eq!(counts, [5, 22, 15, 14, 17]);
 }
 
 /// `GOQUEUE_TEST_JOBS` sets the larger backlog.

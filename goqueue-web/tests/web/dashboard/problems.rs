@@ -90,6 +90,20 @@ async fn an_outage_is_named_for_as_long_as_it_lasts_and_one_click_runs_its_jobs(
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_outage_is_also_named_if_steps_have_the_retries() {
+    let browser = Browser::open();
+    let server = Server::start(&browser.queue, |worker| worker);
+    enqueue(&browser.queue, Mail::RefusedInStep, 50).await;
+    pass(40).await;
+    assert_eq!(browser.kinds().await, ["failing"]);
+    has(&browser.see("?").await, &["50 jobs", "connection refused"]);
+    server.fix();
+    pass(120).await;
+    assert_eq!(server.sent(), 50);
+    assert!(browser.kinds().await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_outage_is_over_when_new_jobs_succeed_and_failures_runs_the_rest() {
     let browser = Browser::open();
     let server = Server::start(&browser.queue, |worker| worker);
@@ -231,6 +245,45 @@ async fn due_jobs_without_a_worker_are_named() {
         &browser.see("?").await,
         &["No worker serves queue mial", "goqueue reassign mial"],
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_without_a_handler_are_named_until_a_worker_has_one() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Other;
+    impl goqueue_core::Job for Other {
+        const NAME: &'static str = "other";
+        const QUEUE: &'static str = "mail";
+    }
+    let browser = Browser::open();
+    let worker = goqueue_core::Worker::builder(&browser.queue).only_registered();
+    let worker = worker.handle(async |_: Other, _| goqueue_core::JobResult::Ok(()));
+    tokio::spawn(worker.build().unwrap().run());
+    enqueue(&browser.queue, Mail::Taking(0), 3).await;
+    pass(30).await;
+    assert!(browser.kinds().await.is_empty());
+    // Not at a whole second, when the jobs are being put off again.
+    tokio::time::sleep(Duration::from_millis(60_500)).await;
+    assert_eq!(browser.kinds().await, ["no_worker"]);
+    has(
+        &browser.see("?").await,
+        &["No worker has a handler for mail.welcome"],
+    );
+    Server::start(&browser.queue, |worker| worker);
+    pass(5).await;
+    assert!(browser.kinds().await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hung_run_has_the_documented_fields() {
+    let browser = Browser::open();
+    Server::start(&browser.queue, |worker| worker.concurrency(1));
+    enqueue(&browser.queue, Mail::Hanging, 2).await;
+    pass(120).await;
+    let found = serde_json::json!(browser.overview().await.found);
+    let run = found["problems"][0]["runs"][0].as_object().unwrap();
+    let fields = BTreeSet::from_iter(run.keys().map(String::as_str));
+    assert_eq!(fields, ["id", "name", "queue", "run"].into());
 }
 
 #[tokio::test(start_paused = true)]

@@ -126,3 +126,32 @@ async fn a_backlog_under_a_rate_limit() {
         assert!((1..1_000).contains(&server.sent()), "{rate}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn queues_that_take_turns_on_one_slot() {
+    let browser = Browser::open();
+    for queue in ["mail", "news", "bills"] {
+        for _ in 0..20 {
+            let mail = browser.queue.enqueue(Mail::Taking(25));
+            mail.queue(queue).await.unwrap();
+        }
+    }
+    Server::start(&browser.queue, |worker| {
+        let worker = worker.concurrency(1).queue("mail", 3);
+        worker.queue("news", 1).queue("bills", 1)
+    });
+    stays_quiet(&browser, 15).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_has_just_been_resumed() {
+    let browser = Browser::open();
+    let remote = goqueue_core::Queue::from_shared(std::sync::Arc::clone(browser.queue.driver()));
+    Server::start(&remote, |worker| worker);
+    browser.queue.pause("mail").await.unwrap();
+    pass(5).await;
+    enqueue(&browser.queue, Mail::Taking(1), 100).await;
+    pass(120).await;
+    browser.queue.resume("mail").await.unwrap();
+    assert!(browser.kinds().await.is_empty());
+}
