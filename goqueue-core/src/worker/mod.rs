@@ -16,7 +16,7 @@
 //! On shutdown, running jobs have `worker.shutdown_grace` to finish. Those that take longer return to their queues.
 //! [`WorkerBuilder`] has all options, and a [`WorkerHandle`] controls a running worker and reports its health.
 //!
-//! Guides: `docs/src/getting-started.md` and `docs/src/operating.md`.
+//! Guides: `docs/src/getting-started.md`, `docs/src/timeouts.md` and `docs/src/operating.md`.
 
 // A job passes three stages. `fetch` reserves jobs for the slots, `run` admits it and calls its
 // handler, and `settle` sends the verdicts to the backend in batches. Beside them, `lease` extends the leases
