@@ -80,7 +80,16 @@ impl JobContext {
     ///
     /// `tx` is a transaction of any [client](crate::transaction) on the database of the queue, or on that of `state.url`. While
     /// another transaction that got `true` is open, the call waits for its end. The note is kept while the job waits or is a dead
-    /// letter, and for 30 days after it has ended.
+    /// letter, and for 30 days after it has ended. If one run gets `true` and then `false` for the same name, it logs a warning.
+    ///
+    /// # Locks
+    /// The transaction locks its note and no job, so workers go on while it is open. There are two exceptions:
+    ///
+    /// - SQLite has one writer at a time. Workers wait for any transaction that has written.
+    /// - On MySQL and MariaDB, a transaction that has waited for a note which was then rolled back holds a gap lock. Writes of
+    ///   neighbouring rows of the table wait until it ends.
+    ///
+    /// At `REPEATABLE READ` and `SERIALIZABLE`, PostgreSQL may fail a transaction that has waited for another one.
     ///
     /// # Errors
     /// [`Error::Invalid`] unless the name has 1 to 128 bytes without control characters, and [`Error::Unsupported`] if neither

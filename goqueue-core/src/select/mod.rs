@@ -24,6 +24,13 @@
 //!
 //! [`ids`](JobSelection::ids) and [`unique_keys`](JobSelection::unique_keys) use an index. With any other condition, all jobs of the
 //! selected queues and states are read. Most calls read them twice, because a job may change its state during the first pass.
+//! A selection keeps one page of jobs and up to 250,000 ids in memory.
+//!
+//! A job that has started with `unique_until_started`, or was replaced while it ran, no longer holds its unique key. `unique_keys` finds
+//! it by its ordering key. Redis and the memory driver have no index for that, so they read the queue until they meet the job.
+//!
+//! If the selected jobs are at least a tenth of their queue, [`cancel`](JobSelection::cancel) removes them in pages of 500. Otherwise
+//! each takes two calls, and so do children and jobs with an ordering key or a group.
 //!
 //! SQS can only list and change dead letters, so select [`State::Dead`] there. Other calls return
 //! [`Error::Unsupported`](crate::Error::Unsupported).

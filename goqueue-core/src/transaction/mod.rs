@@ -12,7 +12,7 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Guide: `docs/src/transactional-enqueue.md`.
+//! Guides: `docs/src/transactional-enqueue.md` and `docs/src/sql-clients.md`.
 //!
 //! Any isolation level works. If a job's unique key is taken, the call returns `Enqueued::Duplicate`, and
 //! the transaction continues. The job that has the key then sees your changes if it is still waiting, since

@@ -1,4 +1,4 @@
-//! Tests each file `with_*.rs` on each of its databases. `docs/src/transactional-enqueue.md` shows these files.
+//! Tests each file `with_*.rs` on each of its databases. `docs/src/sql-clients.md` shows these files.
 
 #![cfg(test)]
 #![deny(warnings)]
