@@ -18,7 +18,7 @@
 //! }
 //! ```
 //!
-//! Guide: `docs/src/limits.md`.
+//! Guide: `docs/src/recipes.md`.
 //!
 //! # Calls
 //!

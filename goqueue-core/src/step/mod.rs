@@ -17,7 +17,7 @@
 //!
 //! A step runs again if its worker is killed before the value is stored, so keep it idempotent.
 //!
-//! Guide: `docs/src/waits.md`.
+//! Guides: `docs/src/waits.md` and `docs/src/steps-in-production.md`.
 //!
 //! # Errors of steps
 //!

@@ -17,7 +17,7 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Guide: `docs/src/waits.md`.
+//! Guides: `docs/src/waits.md` and `docs/src/steps-in-production.md`.
 //!
 //! # Waiting jobs
 //!
