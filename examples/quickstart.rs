@@ -17,12 +17,7 @@ use goqueue::{middleware::default_stack, prelude::*};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize, Job)]
-#[job(
-    name = "mail.welcome",
-    queue = "mail",
-    max_attempts = 5,
-    timeout = "30s"
-)]
+#[job(name = "mail.welcome", queue = "mail", timeout = "30s")]
 struct WelcomeMail {
     user_id: u64,
 }
@@ -68,7 +63,7 @@ async fn main() -> goqueue::Result<()> {
     println!("Enqueued a mail for user 1, and one for user 2 that is due in five minutes.");
     println!("The worker waits for jobs until you press Ctrl-C.");
 
-    // `default_stack` logs each run. Without it, failures that are retried are only logged at DEBUG.
+    // `default_stack` logs each run. Without it, the worker only logs failures.
     let report = default_stack(Worker::builder(&queue))
         .state(Mailer)
         .concurrency(32)

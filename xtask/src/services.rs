@@ -96,6 +96,7 @@ pub(crate) const ALL: &[Service] = &[
             "goqueue-compat",
             "goqueue-examples",
             "goqueue-mysql",
+            "goqueue-service",
         ],
         install: &["debian", "mariadbd --version", "mariadb-server", "mariadb"],
         ready: ("", "MariaDB"),
@@ -158,6 +159,7 @@ pub(crate) const ALL: &[Service] = &[
             "goqueue-compat",
             "goqueue-http-tests",
             "goqueue-postgres",
+            "goqueue-service",
         ],
         install: &[
             "debian",

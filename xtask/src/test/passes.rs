@@ -40,6 +40,7 @@ const EXTRA_CRATES: &[&str] = &[
     "goqueue-examples-observability",
     "goqueue-guides",
     "goqueue-http-tests",
+    "goqueue-service",
     "goqueue-shop",
     "goqueue-sim",
 ];

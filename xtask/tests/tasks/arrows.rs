@@ -60,6 +60,7 @@ const RULES: &[Rule] = &[
     ),
     ("goqueue-compat", &["goqueue"]),
     ("goqueue-http-tests", &[]),
+    ("goqueue-service", &["goqueue"]),
     ("goqueue-shop", &["goqueue"]),
     ("goqueue-documents", &["goqueue"]),
     ("goqueue-examples", &["goqueue"]),

@@ -1,0 +1,153 @@
+//! Runs the service as a program on the servers that `cargo xtask test` starts, and uses it over HTTP.
+
+#![cfg(unix)]
+#![expect(clippy::unwrap_used, reason = "helpers of tests are tests too")]
+
+use std::{process::Stdio, time::Duration};
+
+use goqueue::postgres::sqlx::{AssertSqlSafe, Connection, MySqlConnection, PgConnection, raw_sql};
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines},
+    net::TcpStream,
+    process::{Child, ChildStdout, Command},
+    time::timeout,
+};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+struct Service {
+    child: Child,
+    log: Lines<BufReader<ChildStdout>>,
+    logged: Vec<String>,
+    address: String,
+}
+
+impl Service {
+    async fn start(program: &str, url: &str) -> Self {
+        let mut child = Command::new(program)
+            .current_dir(env!("CARGO_TARGET_TMPDIR"))
+            .env_clear()
+            .envs([("DATABASE_URL", url), ("LISTEN", "127.0.0.1:0")])
+            .envs([("NO_COLOR", "1"), ("GOQUEUE_WORKER__CONCURRENCY", "3")])
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .unwrap();
+        let mut service = Self {
+            log: BufReader::new(child.stdout.take().unwrap()).lines(),
+            child,
+            logged: Vec::new(),
+            address: String::new(),
+        };
+        let line = service.logs("the dashboard is at").await;
+        service.address = line.split('/').nth(2).unwrap().into();
+        service
+    }
+
+    /// Reads the log up to a line with `text`, and returns that line.
+    async fn logs(&mut self, text: &str) -> String {
+        loop {
+            let line = timeout(PATIENCE, self.log.next_line()).await;
+            let Ok(Ok(Some(line))) = line else {
+                panic!("no `{text}` in {:#?}", self.logged);
+            };
+            self.logged.push(line.clone());
+            if line.contains(text) {
+                return line;
+            }
+        }
+    }
+
+    /// Returns the whole reply, starting with its status code.
+    async fn send(&self, request: &str, body: &str) -> String {
+        let (host, length) = (&self.address, body.len());
+        let head = format!("{request} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {length}");
+        let mut stream = TcpStream::connect(host).await.unwrap();
+        let request = format!("{head}\r\n\r\n{body}");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut reply = String::new();
+        let read = timeout(PATIENCE, stream.read_to_string(&mut reply));
+        read.await.unwrap().unwrap();
+        reply["HTTP/1.0 ".len()..].into()
+    }
+
+    /// Sends SIGTERM, and returns the whole log.
+    async fn stop(mut self) -> Vec<String> {
+        let id = Pid::from_raw(self.child.id().unwrap().cast_signed());
+        kill(id, Signal::SIGTERM).unwrap();
+        while let Some(line) = timeout(PATIENCE, self.log.next_line())
+            .await
+            .unwrap()
+            .unwrap()
+        {
+            self.logged.push(line);
+        }
+        assert!(self.child.wait().await.unwrap().success());
+        self.logged
+    }
+}
+
+async fn welcomes_each_user_once(program: &str, url: &str) {
+    let mut service = Service::start(program, url).await;
+    for (email, status) in [("a@example.com", "201"), ("a@example.com", "500")] {
+        let reply = service.send("POST /users", email).await;
+        assert!(reply.starts_with(status), "{reply}");
+    }
+    let sent = service.logs("welcome mail sent").await;
+    assert!(sent.contains("mail.welcome"), "{sent}");
+    let page = service.send("GET /jobs/", "").await;
+    assert!(page.starts_with("200") && page.contains("mail"), "{page}");
+
+    let log = service.stop().await;
+    let count = |text| log.iter().filter(|line| line.contains(text)).count();
+    let counts = ["welcome mail sent", "concurrency=3", " WARN ", " ERROR "].map(count);
+    assert_eq!(counts, [1, 1, 0, 1], "{log:#?}");
+}
+
+/// Returns the URL in a variable, the name of a new database on that server, and the URL of that database.
+fn places(variable: &str) -> (String, String, String) {
+    let url = std::env::var(variable)
+        .unwrap_or_else(|_| panic!("{variable} is not set: `cargo xtask test` starts the server"));
+    let name = format!("goqueue_service_{}", std::process::id());
+    let own = format!("{}/{name}", url.rsplit_once('/').unwrap().0);
+    (url, name, own)
+}
+
+#[tokio::test]
+async fn the_real_service_runs_on_postgres() {
+    let (url, name, own) = places("GOQUEUE_TEST_POSTGRES_URL");
+    let mut server = PgConnection::connect(&url).await.unwrap();
+    let statement = |verb| raw_sql(AssertSqlSafe(format!("{verb} DATABASE {name}")));
+    statement("CREATE").execute(&mut server).await.unwrap();
+    welcomes_each_user_once(env!("CARGO_BIN_EXE_service-postgres"), &own).await;
+    statement("DROP").execute(&mut server).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_real_service_runs_on_mysql() {
+    let (url, name, own) = places("GOQUEUE_TEST_MYSQL_URL");
+    let mut server = MySqlConnection::connect(&url).await.unwrap();
+    let statement = |verb| raw_sql(AssertSqlSafe(format!("{verb} DATABASE {name}")));
+    statement("CREATE").execute(&mut server).await.unwrap();
+    welcomes_each_user_once(env!("CARGO_BIN_EXE_service-mysql"), &own).await;
+    statement("DROP").execute(&mut server).await.unwrap();
+}
+
+#[test]
+fn the_real_service_is_the_one_that_the_guide_shows() {
+    let guide = include_str!("../../../../docs/src/real-service.md");
+    let blocks = guide.split("```rs\n").skip(1);
+    let shown: Vec<_> = blocks
+        .map(|rest| rest.split_once("```").unwrap().0)
+        .collect();
+    let first_lines = |program: &'static str| program.split("\n\n").nth(1).unwrap();
+    let postgres = first_lines(include_str!("../../src/postgres.rs"));
+    let mysql = first_lines(include_str!("../../src/mysql.rs"));
+    let service = format!("{postgres}\n\n{}", include_str!("../../src/service.rs"));
+    assert_eq!(shown, [&service, &format!("{mysql}\n")]);
+    assert!(shown.concat().lines().count() <= 100);
+}
