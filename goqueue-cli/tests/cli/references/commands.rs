@@ -55,6 +55,10 @@ impl Help {
             }
             is_new_paragraph = text.is_empty();
         }
+        // Each command aligns its descriptions in its own way, and an option is recognised by its description.
+        for (_, description) in lists.iter_mut().flat_map(|(_, entries)| entries) {
+            *description = one_line(description);
+        }
         Self {
             about: about.into(),
             usage: usage
