@@ -20,8 +20,8 @@ mod guides {
     #[doc = include_str!("src/getting-started.md")]
     mod getting_started {}
 
-    #[doc = include_str!("src/web-applications.md")]
-    mod web_applications {}
+    #[doc = include_str!("src/real-service.md")]
+    mod real_service {}
 
     #[doc = include_str!("src/existing-applications.md")]
     mod existing_applications {}
@@ -157,4 +157,31 @@ mod guides {
 
     #[doc = include_str!("src/exceptions.md")]
     mod exceptions {}
+
+    #[doc = include_str!("src/timeouts.md")]
+    mod timeouts {}
+
+    #[doc = include_str!("src/steps-in-production.md")]
+    mod steps_in_production {}
+
+    #[doc = include_str!("src/job-details.md")]
+    mod job_details {}
+
+    #[doc = include_str!("src/sql-clients.md")]
+    mod sql_clients {}
+
+    #[doc = include_str!("src/all-metrics.md")]
+    mod all_metrics {}
+
+    #[doc = include_str!("src/operation-details.md")]
+    mod operation_details {}
+
+    #[doc = include_str!("src/log-details.md")]
+    mod log_details {}
+
+    #[doc = include_str!("src/providers.md")]
+    mod providers {}
+
+    #[doc = include_str!("src/older-upgrades.md")]
+    mod older_upgrades {}
 }

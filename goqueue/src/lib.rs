@@ -115,17 +115,19 @@
 //! | topic | pages in `docs/src` |
 //! | --- | --- |
 //! | first steps | `getting-started.md`, `concepts.md` |
-//! | adding goqueue to a program | `web-applications.md`, `existing-applications.md` |
+//! | adding goqueue to a program | `real-service.md`, `existing-applications.md` |
 //! | choosing a backend | `backends.md`, `guarantees.md` |
 //! | retries and dead letters | `retries-and-dead-letters.md` |
+//! | timeouts, shutdown and leases | `timeouts.md` |
 //! | status, results and progress | `results.md` |
 //! | enqueueing in a transaction | `transactional-enqueue.md` |
 //! | an effect that happens exactly once | `exactly-once.md` |
 //! | unique and ordering keys | `keys.md` |
 //! | schedules | `schedules.md` |
 //! | batches and workflows | `batches-and-workflows.md` |
-//! | steps and waits | `waits.md` |
-//! | limits, priorities and bulk handlers | `limits.md` |
+//! | steps and waits | `waits.md`, `steps-in-production.md` |
+//! | limits and priorities | `limits.md` |
+//! | bulk handlers and other recipes | `recipes.md` |
 //! | middleware and metrics | `middleware.md`, `metrics.md` |
 //! | tests | `testing-your-jobs.md` |
 //! | configuration | `configuration.md`, `settings.md` |

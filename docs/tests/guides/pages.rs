@@ -100,7 +100,7 @@ fn the_recipes_of_the_guide_are_those_that_are_tested() {
             .collect()
     };
     assert_eq!(
-        shown("transactional-enqueue.md"),
+        shown("sql-clients.md"),
         tested(&[("src", "with_")])
     );
     assert_eq!(

@@ -44,7 +44,7 @@ pub(super) struct RawConfig {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawState {
-    /// Another backend for [the state store](backends.md#the-state-store). SQS needs it. Default: none.
+    /// Another backend for [the state store](operation-details.md#the-state-store). SQS needs it. Default: none.
     url: Option<String>,
     /// A [file with the password](hosted-services.md#credentials-that-change) for `state.url`. Default: none.
     password_file: Option<PathBuf>,
@@ -88,7 +88,7 @@ struct RawWorker {
     /// [leases](concepts.md#leases), so jobs may take longer than this. Default: `"60s"`.
     #[serde(deserialize_with = "duration::deserialize")]
     lease: Duration,
-    /// How long running jobs may continue after the worker is [told to stop](operating.md#graceful-shutdown). Then they
+    /// How long running jobs may continue after the worker is [told to stop](timeouts.md#graceful-shutdown). Then they
     /// are cancelled and return to their queues. Default: `"30s"`.
     #[serde(deserialize_with = "duration::deserialize")]
     shutdown_grace: Duration,
@@ -99,13 +99,13 @@ struct RawWorker {
     /// its handler. Then it becomes a dead letter. Default: `"1d"`.
     #[serde(deserialize_with = "duration::deserialize")]
     unknown_job_timeout: Duration,
-    /// Whether a worker [reserves short jobs](operating.md#reserving-ahead) shortly before it has slots for them. Default: `true`.
+    /// Whether a worker [reserves short jobs](operation-details.md#reserving-ahead) shortly before it has slots for them. Default: `true`.
     reserve_ahead: bool,
-    /// The most jobs to [reserve ahead](operating.md#reserving-ahead), up to 65,535. With 0, the worker chooses. SQS FIFO queues
+    /// The most jobs to [reserve ahead](operation-details.md#reserving-ahead), up to 65,535. With 0, the worker chooses. SQS FIFO queues
     /// refuse any other number. Default: `0`.
     prefetch: u16,
     /// How often a worker without jobs polls, for [servers that bill each
-    /// request](operating.md#servers-that-bill-each-request): 1 s to 1 h. Default: off.
+    /// request](operation-details.md#servers-that-bill-each-request): 1 s to 1 h. Default: off.
     #[serde(deserialize_with = "duration::option")]
     idle_poll: Option<Duration>,
 }

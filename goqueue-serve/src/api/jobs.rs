@@ -43,7 +43,7 @@ enum NewJobs {
 /// `Idempotency-Key`.
 #[utoipa::path(post, path = "/v1/queues/{queue}/jobs", request_body = NewJobs,
     params(("Idempotency-Key" = Option<String>, Header, nullable = false,
-        description = "For 24 hours, a request to this queue with the same key stores nothing and returns the same ids. \
+        description = "For 24 hours, a request to this queue with the same key stores only what is missing, and returns the same ids. \
             The key has up to 200 ASCII characters. For a job with a unique key of its own, use `unique_for_ms` instead. \
             On SQS the header needs FIFO queues and lasts five minutes, and a repeat returns a new id although it stores nothing.")),
     responses((status = 201, description = "Stored, or a duplicate", body = replies::EnqueuedJobs)))]

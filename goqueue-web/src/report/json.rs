@@ -71,7 +71,7 @@ pub struct WatchedQueue {
     pub ready_per_second: Option<f64>,
     /// The change of `dead`, per minute.
     pub dead_per_minute: Option<f64>,
-    /// Which of `"ready"`, `"scheduled"` and `"running"` are [estimates](operating.md#estimated-counts). Empty with
+    /// Which of `"ready"`, `"scheduled"` and `"running"` are [estimates](operation-details.md#estimated-counts). Empty with
     /// `--exact`.
     pub estimated: Vec<String>,
 }
