@@ -24,6 +24,9 @@ use crate::{
     },
 };
 
+/// The number of steps that the error for an unknown step names.
+const NAMED_STEPS: usize = 20;
+
 /// The most waiting jobs that are listed.
 const LISTED: usize = 100;
 
@@ -144,16 +147,22 @@ pub(super) async fn retry_from(backend: &Backend, args: &Retry, step: &str) -> R
         .dead_letter(queue, id)
         .await?
         .ok_or_else(missing)?;
-    let repeated = backend
-        .queue()
-        .steps_from(id, step)
-        .await
-        .map_err(|error| match error {
-            goqueue::Error::Invalid { .. } => {
-                Failure::from(error).help(format!("`goqueue show {queue} {id}` lists its steps"))
-            }
-            error => error.into(),
-        })?;
+    let repeated = match backend.queue().steps_from(id, step).await {
+        Err(error @ goqueue::Error::Invalid { .. }) => {
+            let steps = backend.queue().steps(id).await?;
+            let (earlier, last) = steps.split_at(steps.len().saturating_sub(NAMED_STEPS));
+            let names = Vec::from_iter(last.iter().map(|step| format!("`{}`", step.name)));
+            let names = names.join(", ");
+            return Err(Failure::from(error).help(match (earlier, last) {
+                (_, []) => "the job has no steps".into(),
+                ([], _) => format!("its steps are {names}"),
+                _ => format!(
+                    "its last steps are {names}; `goqueue show {queue} {id} --json` names all"
+                ),
+            }));
+        }
+        repeated => repeated?,
+    };
     let (repeated, dry_run) = (
         Vec::from_iter(repeated.into_iter().map(Step::from)),
         args.which.dry_run,

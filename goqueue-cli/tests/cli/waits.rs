@@ -104,7 +104,12 @@ async fn an_operator_sends_a_signal_and_retries_from_a_step(kind: Kind) {
             && !shown.contains("mail-1"),
         "{shown}"
     );
-    assert!(retry("pay").stderr.contains("invalid step `pay`"));
+    let refused = retry("approved:7").stderr;
+    assert!(
+        refused.contains("invalid step `approved:7`")
+            && refused.contains("its steps are `ask`, `signal:approved:7`"),
+        "{refused}"
+    );
     compare_fields(
         "goqueue dead retry --json",
         &retry("signal:approved:7").json(),

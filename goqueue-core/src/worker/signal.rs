@@ -1,4 +1,4 @@
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Once};
 
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
@@ -25,15 +25,18 @@ impl<F: Future<Output = ()>> StopSignal for F {}
 /// called outside a Tokio runtime. From then on these signals no longer terminate the process.
 #[must_use = "the signal is waited for when this is awaited"]
 pub fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
+    // A server and a worker in one process each wait for the signals, and each signal is logged only once.
+    static LOG_FIRST: Once = Once::new();
+    static LOG_SECOND: Once = Once::new();
     // A signal may arrive before the worker first polls the future.
     let signals = Handle::try_current().is_ok().then(Signals::listen);
     async move {
         let mut signals = signals.unwrap_or_else(Signals::listen);
         signals.next().await;
-        tracing::info!("shutting down; a second signal aborts");
+        LOG_FIRST.call_once(|| tracing::info!("shutting down; a second signal aborts"));
         let task = async move {
             signals.next().await;
-            tracing::warn!("second signal: aborting");
+            LOG_SECOND.call_once(|| tracing::warn!("second signal: aborting"));
             SECOND.cancel();
         };
         tokio::spawn(task.boxed());

@@ -104,8 +104,15 @@ async fn welcomes_each_user_once(program: &str, url: &str) {
 
     let log = service.stop().await;
     let count = |text| log.iter().filter(|line| line.contains(text)).count();
-    let counts = ["welcome mail sent", "concurrency=3", " WARN ", " ERROR "].map(count);
-    assert_eq!(counts, [1, 1, 0, 1], "{log:#?}");
+    let counts = [
+        "welcome mail sent",
+        "concurrency=3",
+        "a second signal",
+        " WARN ",
+        " ERROR ",
+    ]
+    .map(count);
+    assert_eq!(counts, [1, 1, 1, 0, 1], "{log:#?}");
 }
 
 /// Returns the URL in a variable, the name of a new database on that server, and the URL of that database.
